@@ -93,7 +93,10 @@ async function applySource({ name, bytes, metadata }: Source, dataDir: string, s
   }
   const files = await applySteps(steps, { root: '/', isRepeated, say: tell })
   await writeRecord(dataDir, {
-    ...{ source: name, sha256, bootID, files: Object.fromEntries(files) },
+    source: name,
+    sha256,
+    bootID,
+    files: Object.fromEntries(files),
     appliedAt: isRepeated ? before.appliedAt : new Date().toISOString(),
     ...(config.hostname !== undefined && { hostname: config.hostname }),
   })

@@ -32,7 +32,11 @@ export async function openSharedConsole(
   try {
     const { startSharedConsole: serveToOthers } = await import('./console/server/served.ts')
     const { url, close } = await serveToOthers({
-      ...{ listen, origin, server, dataDir, log },
+      listen,
+      origin,
+      server,
+      dataDir,
+      log,
       openId: (await resolveOidcFlags(flags)).oidc,
     })
     say(`console for others: ${origin ?? url}`)

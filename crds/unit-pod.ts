@@ -35,7 +35,10 @@ function podOf(source: ApiObject): ApiObject | undefined {
     apiVersion: 'v1',
     kind: 'Pod',
     metadata: {
-      ...{ name, namespace: NAMESPACE, uid: `${uid}.${machine}`, ownerReferences: [owner] },
+      name,
+      namespace: NAMESPACE,
+      uid: `${uid}.${machine}`,
+      ownerReferences: [owner],
       ...(creationTimestamp && { creationTimestamp }),
       ...(resourceVersion && { resourceVersion }),
       ...(labels && { labels }),

@@ -158,7 +158,8 @@ export function connect(options: ConnectOptions): ApiClient {
       request('PATCH', objectPath(kind, name, o), { ...o, contentType: PATCH_TYPES[type] }),
     delete: (kind, name, { uid, resourceVersion, graceSeconds, ...o } = {}) =>
       request<unknown>('DELETE', objectPath(kind, name, o), {
-        ...{ ...o, ...preconditions(uid, resourceVersion) },
+        ...o,
+        ...preconditions(uid, resourceVersion),
         ...(graceSeconds !== undefined && { query: { gracePeriodSeconds: String(graceSeconds) } }),
       }).then(() => undefined),
     createToken: async (account, { audiences, expirationSeconds, boundObjectRef, ...o }) => {

@@ -68,7 +68,10 @@ function startWatch<K extends Kind>(name: string, options: ObjectWatcherOptions<
   const stopping = new AbortController()
   const where = namespace === undefined ? {} : { namespace }
   const informer = createInformer({
-    ...{ client, kind, log, ...where },
+    client,
+    kind,
+    log,
+    ...where,
     fieldSelector: fieldEquals('metadata.name', name),
     onChange: () => entry.takeIn(),
   })

@@ -88,7 +88,10 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const events = createRecorder({ client, component: 'flotilla-agent', host: name, log })
   const load = machineLoad({ machineName: name, driver, pods: () => manager.pods, dataDir })
   const serving = {
-    ...{ driver, load, dockerSocket: options.dockerSocket, log },
+    driver,
+    load,
+    dockerSocket: options.dockerSocket,
+    log,
     onAction: (news: ActionEvent) => recordManualAction(news, events, log),
     signal: stopping.signal,
     ...(renewal && { followTls: renewal.follow }),
@@ -147,7 +150,12 @@ async function createUnitsRunnable(
   { events, ...others }: Pick<UnitsOptions, 'exclusive' | 'own'> & { readonly events: EventRecorder },
 ): Promise<Runnable> {
   return unitsRunnable({
-    ...{ client, machineName, driver, dataDir, log, ...others },
+    client,
+    machineName,
+    driver,
+    dataDir,
+    log,
+    ...others,
     epoch: await readEpoch(),
     ...(serverWaitMs !== undefined && { serverWaitMs }),
     onDriver: (trouble) => setDriverError(manager, trouble, register),
@@ -180,7 +188,12 @@ function createPodsRunnable(
   others: Pick<PodsOptions, 'events' | 'network' | 'services' | 'policies' | 'pressure' | 'own'>,
 ): Runnable {
   return podsRunnable({
-    ...{ client, machineName, dataDir, serverWaitMs, log, ...others },
+    client,
+    machineName,
+    dataDir,
+    serverWaitMs,
+    log,
+    ...others,
     address: () => manager.hostAddress,
     onPods: (pods) => {
       manager.pods = pods

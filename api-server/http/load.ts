@@ -143,7 +143,9 @@ function cacheSummaries(
 
 function indexSummary({ node, pods, units, windowMs }: StatsSummary): MachineStats {
   return {
-    ...{ node, windowMs, time: node.cpu?.time ?? new Date().toISOString() },
+    node,
+    windowMs,
+    time: node.cpu?.time ?? new Date().toISOString(),
     pods: new Map(pods.map((pod) => [pod.podRef.uid, pod])),
     units: new Map(units.map((unit) => [unit.name, unit])),
   }
@@ -197,8 +199,10 @@ function headOf(kind: Kind, { metadata }: ApiObject, { time, windowMs }: Machine
   const { name, namespace, labels } = metadata
   const timestamp = `${time.slice(0, 19)}Z`
   return {
-    ...{ apiVersion: kind.apiVersion, kind: kind.kind },
+    apiVersion: kind.apiVersion,
+    kind: kind.kind,
     metadata: { name, ...(namespace && { namespace }), creationTimestamp: timestamp, ...(labels && { labels }) },
-    ...{ timestamp, window: `${windowMs / 1_000}s` },
+    timestamp,
+    window: `${windowMs / 1_000}s`,
   }
 }

@@ -128,7 +128,10 @@ async function applyItem(
       warnings,
       object: now,
     } = await applyObject(api, type, object, {
-      ...{ dryRun, fieldManager, serverSide, signal },
+      dryRun,
+      fieldManager,
+      serverSide,
+      signal,
     })
     const repeated = item.repeated.map((field) => `duplicate field ${field} in ${item.source}; the last value is used`)
     const notes = [...repeated, ...warnings].map((warning) => `Warning: ${name}: ${warning}`)

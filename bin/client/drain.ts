@@ -243,8 +243,11 @@ function createDrainProgress(session: Session, name: string, talks: boolean): Dr
       return isDone
     },
     result: () => ({
-      ...{ machine: name, drained: isDone, message },
-      ...{ moved: Object.fromEntries(moved), left: [...here].toSorted() },
+      machine: name,
+      drained: isDone,
+      message,
+      moved: Object.fromEntries(moved),
+      left: [...here].toSorted(),
     }),
   }
 }

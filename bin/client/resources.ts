@@ -147,32 +147,81 @@ export const MACHINES: ResourceType = {
   shortNames: ['ma'],
 }
 export const NAMESPACES: ResourceType = {
-  ...{ group: '', version: 'v1', versions: ['v1'], shortNames: ['ns'], categories: [], namespaced: false },
-  ...{ kind: 'Namespace', plural: 'namespaces', singular: 'namespace' },
+  group: '',
+  version: 'v1',
+  versions: ['v1'],
+  shortNames: ['ns'],
+  categories: [],
+  namespaced: false,
+  kind: 'Namespace',
+  plural: 'namespaces',
+  singular: 'namespace',
 }
 export const CLAIMS: ResourceType = {
-  ...{ group: '', version: 'v1', versions: ['v1'], shortNames: ['pvc'], categories: [], namespaced: true },
-  ...{ kind: 'PersistentVolumeClaim', plural: 'persistentvolumeclaims', singular: 'persistentvolumeclaim' },
+  group: '',
+  version: 'v1',
+  versions: ['v1'],
+  shortNames: ['pvc'],
+  categories: [],
+  namespaced: true,
+  kind: 'PersistentVolumeClaim',
+  plural: 'persistentvolumeclaims',
+  singular: 'persistentvolumeclaim',
 }
 export const VOLUMES: ResourceType = {
-  ...{ group: '', version: 'v1', versions: ['v1'], shortNames: ['pv'], categories: [], namespaced: false },
-  ...{ kind: 'PersistentVolume', plural: 'persistentvolumes', singular: 'persistentvolume' },
+  group: '',
+  version: 'v1',
+  versions: ['v1'],
+  shortNames: ['pv'],
+  categories: [],
+  namespaced: false,
+  kind: 'PersistentVolume',
+  plural: 'persistentvolumes',
+  singular: 'persistentvolume',
 }
 export const PODS: ResourceType = {
-  ...{ group: '', version: 'v1', versions: ['v1'], shortNames: ['po'], categories: [], namespaced: true },
-  ...{ kind: 'Pod', plural: 'pods', singular: 'pod' },
+  group: '',
+  version: 'v1',
+  versions: ['v1'],
+  shortNames: ['po'],
+  categories: [],
+  namespaced: true,
+  kind: 'Pod',
+  plural: 'pods',
+  singular: 'pod',
 }
 export const SERVICES: ResourceType = {
-  ...{ group: '', version: 'v1', versions: ['v1'], shortNames: ['svc'], categories: [], namespaced: true },
-  ...{ kind: 'Service', plural: 'services', singular: 'service' },
+  group: '',
+  version: 'v1',
+  versions: ['v1'],
+  shortNames: ['svc'],
+  categories: [],
+  namespaced: true,
+  kind: 'Service',
+  plural: 'services',
+  singular: 'service',
 }
 export const ENDPOINT_SLICES: ResourceType = {
-  ...{ group: 'discovery.k8s.io', version: 'v1', versions: ['v1'], shortNames: [], categories: [], namespaced: true },
-  ...{ kind: 'EndpointSlice', plural: 'endpointslices', singular: 'endpointslice' },
+  group: 'discovery.k8s.io',
+  version: 'v1',
+  versions: ['v1'],
+  shortNames: [],
+  categories: [],
+  namespaced: true,
+  kind: 'EndpointSlice',
+  plural: 'endpointslices',
+  singular: 'endpointslice',
 }
 export const NETWORK_POLICIES: ResourceType = {
-  ...{ group: 'networking.k8s.io', version: 'v1', versions: ['v1'], shortNames: [], categories: [], namespaced: true },
-  ...{ kind: 'NetworkPolicy', plural: 'networkpolicies', singular: 'networkpolicy' },
+  group: 'networking.k8s.io',
+  version: 'v1',
+  versions: ['v1'],
+  shortNames: [],
+  categories: [],
+  namespaced: true,
+  kind: 'NetworkPolicy',
+  plural: 'networkpolicies',
+  singular: 'networkpolicy',
 }
 export const SUBNETS: ResourceType = { ...OURS, kind: 'Subnet', plural: 'subnets', singular: 'subnet' }
 export const UPDATE_POLICIES: ResourceType = {
@@ -182,8 +231,15 @@ export const UPDATE_POLICIES: ResourceType = {
   singular: 'updatepolicy',
 }
 export const EVENTS: ResourceType = {
-  ...{ group: '', version: 'v1', versions: ['v1'], shortNames: [], categories: [], namespaced: true },
-  ...{ kind: 'Event', plural: 'events', singular: 'event' },
+  group: '',
+  version: 'v1',
+  versions: ['v1'],
+  shortNames: [],
+  categories: [],
+  namespaced: true,
+  kind: 'Event',
+  plural: 'events',
+  singular: 'event',
 }
 
 // Argument forms: `units`, `unit a b`, `unit/a machine/m1`, `units,machines`.

@@ -65,7 +65,10 @@ function statusOf(policy: Policy, own: readonly Readonly<Machine>[], now: Date):
     name: metadata.name,
     phase: spec.paused ? 'Paused' : phase,
     message: said ?? 'no status yet: check that "flotilla controllers" is running',
-    ...{ total, updated, failed, holders },
+    total,
+    updated,
+    failed,
+    holders,
     ...(next && { next: `flotilla update ${next} ${metadata.name}` }),
     machines: own.map((machine) => ({
       name: machine.metadata.name,

@@ -66,7 +66,9 @@ export function createKeysClient(endpoints: readonly Endpoint[]): KeysClient {
   const agent = new Agent({
     connect: { timeout: scaledTimeout(CONNECT_TIMEOUT_MS) },
     // Watches are long and idle, so each call has its own deadline instead.
-    ...{ headersTimeout: 0, bodyTimeout: 0, maxResponseSize: MAX_ANSWER_BYTES },
+    headersTimeout: 0,
+    bodyTimeout: 0,
+    maxResponseSize: MAX_ANSWER_BYTES,
   })
   let preferred = 0
   const call = async (sent: Sent, { signal, timeoutMs }: Call): Promise<Answer | undefined> => {

@@ -46,8 +46,13 @@ async function newSigner(folder: string): Promise<string> {
   const authority = await signAuthority(issuer, notBefore, notAfter)
   const certificate = await signLeaf(issuer, {
     subject: { commonName: 'signer of releases for trying' },
-    ...{ publicKey: publicKeyOf(key), names: [], serverAuth: false, clientAuth: false, codeSigning: true },
-    ...{ notBefore, notAfter },
+    publicKey: publicKeyOf(key),
+    names: [],
+    serverAuth: false,
+    clientAuth: false,
+    codeSigning: true,
+    notBefore,
+    notAfter,
   })
   await Promise.all([writeKey(folder, 'authority', authorityKey), writeKey(folder, 'signer', key)])
   await writeCertificate(folder, 'signer', certificate)

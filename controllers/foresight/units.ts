@@ -90,7 +90,9 @@ function instanceUnit(parent: Readonly<Unit>, { name, spec }: Instance, child: R
   const { labels = {}, annotations = {} } = parent.spec.template ?? {}
   const metadata = {
     ...child?.metadata,
-    ...{ name, labels, annotations: { ...annotations, [INSTANCE_OF]: parent.metadata.name } },
+    name,
+    labels,
+    annotations: { ...annotations, [INSTANCE_OF]: parent.metadata.name },
     ownerReferences: [ownerReference(parent as unknown as ApiObject)],
   }
   return { ...parent, ...child, metadata, spec: child ? withBinding(child.spec, spec) : spec }

@@ -30,7 +30,9 @@ export interface PersistentVolumesOptions {
 /** As k3s calls its own, so that manifests that name it find it here. */
 const OWN_CLASS = {
   metadata: { name: 'local-path' },
-  ...{ provisioner: DIRECTORY_PROVISIONER, reclaimPolicy: 'Delete', volumeBindingMode: 'WaitForFirstConsumer' },
+  provisioner: DIRECTORY_PROVISIONER,
+  reclaimPolicy: 'Delete',
+  volumeBindingMode: 'WaitForFirstConsumer',
 }
 
 /** Events expire after an hour, so a claim that waits repeats its reason. */

@@ -111,7 +111,9 @@ function placeAll({ needing, heldUnit, cluster, refusals }: Cache): Decision[] {
   const evicted = new Map(evict(heldUnit, cluster).map((each) => [each.ask.name, each]))
   const units = [...needing.pending.values(), ...[...evicted.values()].map(({ unit }) => unit)].sort(byPriority)
   const round: Round = {
-    ...{ cluster, refusals, evicted },
+    cluster,
+    refusals,
+    evicted,
     unitOf: new Map(units.map((unit) => [unit.metadata.name, unit])),
     from: new Map([...evicted].map(([name, each]) => [name, each.from])),
   }

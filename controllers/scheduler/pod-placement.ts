@@ -35,8 +35,12 @@ export function buildPodConstraints(pod: Readonly<Pod>, name: string): PodConstr
   const spread = (spec.topologySpreadConstraints ?? []).map((term): SpreadTerm => {
     const meant = buildPodSelector(pod, term)
     return {
-      ...{ ...meant, topologyKey: term.topologyKey, maxSkew: term.maxSkew, minDomains: term.minDomains ?? 1 },
-      ...{ isHard: term.whenUnsatisfiable !== 'ScheduleAnyway', isSelf: matchesSelf(pod, name, meant) },
+      ...meant,
+      topologyKey: term.topologyKey,
+      maxSkew: term.maxSkew,
+      minDomains: term.minDomains ?? 1,
+      isHard: term.whenUnsatisfiable !== 'ScheduleAnyway',
+      isSelf: matchesSelf(pod, name, meant),
     }
   })
   const toleratedPressures = PRESSURES.filter((type) => toleratesPressure(pod, type))
@@ -90,7 +94,8 @@ function buildPodAffinity(pod: Readonly<Pod>, name: string): InterPodConstraints
     (terms?.requiredDuringSchedulingIgnoredDuringExecution ?? []).map(neighbour)
   const preferred = (terms: typeof podAffinity, sign: 1 | -1) =>
     (terms?.preferredDuringSchedulingIgnoredDuringExecution ?? []).map(({ weight, podAffinityTerm }) => ({
-      ...{ weight: sign * weight, term: neighbour(podAffinityTerm) },
+      weight: sign * weight,
+      term: neighbour(podAffinityTerm),
     }))
   const [near, apart] = [required(podAffinity), required(podAntiAffinity)]
   const soft = [...preferred(podAffinity, 1), ...preferred(podAntiAffinity, -1)]

@@ -101,10 +101,13 @@ function translate(pod: Readonly<Pod>, claims?: readonly ClaimConstraint[]): Uni
   const name = `${POD_PREFIX}${metadata.namespace}/${metadata.name}`
   const scheduled = status?.conditions?.find(({ type }) => type === 'PodScheduled')
   return {
-    ...{ apiVersion: 'v1', kind: 'Pod' },
+    apiVersion: 'v1',
+    kind: 'Pod',
     metadata: { ...metadata, name },
     spec: {
-      ...{ content: '', desiredState: 'launched', resources: { requests: requestsOf(spec) } },
+      content: '',
+      desiredState: 'launched',
+      resources: { requests: requestsOf(spec) },
       placement: placementOf(pod, name, claims),
       ...(spec.nodeName && { machineName: spec.nodeName }),
     },

@@ -30,7 +30,9 @@ export function statusOf(rollout: Rollout): Status {
     release: releaseName(policy.spec.release),
     ...stageIn(rollout),
     ...turnSecondsIn(rollout),
-    ...{ holders: [...turns.holders], grants: [...turns.grants], blocked: [...course.blocked] },
+    holders: [...turns.holders],
+    grants: [...turns.grants],
+    blocked: [...course.blocked],
     ...(awaiting && { awaiting }),
     ...(course.halted !== undefined && { haltedReason: course.halted }),
     conditions: conditionsOf(rollout, stand).reduce<Condition[]>(
@@ -81,7 +83,10 @@ function conditionsOf(rollout: Rollout, { phase, message }: PhaseSummary): NewCo
   const { generation } = policy.metadata
   const { halted } = course
   const say = (type: string, holds: boolean, reason: string, words = ''): NewCondition => ({
-    ...{ type, status: holds ? 'True' : 'False', reason, message: words },
+    type,
+    status: holds ? 'True' : 'False',
+    reason,
+    message: words,
     ...(generation !== undefined && { observedGeneration: generation }),
   })
   const fault = faultOf(rollout)

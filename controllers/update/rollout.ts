@@ -54,7 +54,16 @@ export function planRollout(
   const left = releaseSlots(rebootLocksOf(policy), ended)
   const { given, inTheWay } = grantSlots({ policy, members, terms, progress, left, servers })
   return {
-    ...{ policy, membership, terms, course, progress, members, failures, given, ended, inTheWay },
+    policy,
+    membership,
+    terms,
+    course,
+    progress,
+    members,
+    failures,
+    given,
+    ended,
+    inTheWay,
     turns: {
       holders: [...left.holders, ...given.map(({ holder }) => holder)].toSorted(),
       grants: [...left.grants, ...given],

@@ -65,7 +65,9 @@ export function progressOf(
   const told = (rest: Partial<Progress> = {}): Progress => ({
     stage: stages[open]?.name,
     wellSince,
-    ...{ awaiting: undefined, waits: undefined, againAt: undefined },
+    awaiting: undefined,
+    waits: undefined,
+    againAt: undefined,
     admits: (member, taken) => looks.slice(0, open + 1).some((look) => look.admits(member, taken)),
     ...rest,
   })

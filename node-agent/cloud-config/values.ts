@@ -27,8 +27,14 @@ export const text = scalar('text', ({ text: value }) => ({ value }))
 export const written = scalar('text', (value) => ({ value }))
 
 const FLAGS: Readonly<Record<string, boolean>> = {
-  ...{ true: true, yes: true, on: true, y: true },
-  ...{ false: false, no: false, off: false, n: false },
+  true: true,
+  yes: true,
+  on: true,
+  y: true,
+  false: false,
+  no: false,
+  off: false,
+  n: false,
 }
 
 export const flag = scalar('true or false', ({ text: given, isPlain }) => {

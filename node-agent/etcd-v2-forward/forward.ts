@@ -113,7 +113,9 @@ export async function forwardEtcdV2(options: ForwardOptions): Promise<Forward> {
   const { connections, ...limits } = { ...LIMITS, ...options.limits }
   const agent = new Agent({
     ...tls,
-    ...{ keepAlive: true, timeout: IDLE_UPSTREAM_MS, maxFreeSockets: MAX_IDLE_UPSTREAM },
+    keepAlive: true,
+    timeout: IDLE_UPSTREAM_MS,
+    maxFreeSockets: MAX_IDLE_UPSTREAM,
     // No TLS session resumption: every connection must present the current certificate.
     maxCachedSessions: 0,
   })

@@ -137,7 +137,13 @@ function openRequest(
 ): ClientRequest {
   const own = { 'x-forwarded-proto': 'http', 'x-flotilla-door': 'etcd-v2' }
   return open({
-    ...{ agent, host, port, servername: serverName, method, path: url, setHost: false },
+    agent,
+    host,
+    port,
+    servername: serverName,
+    method,
+    path: url,
+    setHost: false,
     // Forward the client's Host header: it is the address at which the client can reach this API.
     headers: { host: `${host}:${port}`, ...requestHeaders(rawHeaders), ...own },
   })

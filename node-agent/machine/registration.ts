@@ -111,7 +111,8 @@ export function registration(options: RegistrationOptions): Registration {
 async function run(options: RegistrationOptions, waker: Waker, signal: AbortSignal): Promise<void> {
   const { client, machineName, onMachine, log } = options
   const informer = createInformer({
-    ...{ client, log },
+    client,
+    log,
     kind: Machine,
     fieldSelector: fieldEquals('metadata.name', machineName),
     onChange: () => {

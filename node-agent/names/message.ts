@@ -35,8 +35,14 @@ const SAME_NAME = Buffer.from([0xc0, HEADER_BYTES])
 const bytesOf = (record: dnsPacket.Answer) =>
   dnsPacket.encode({ type: 'response', answers: [record] }).subarray(HEADER_BYTES)
 const EDNS = bytesOf({
-  ...{ type: 'OPT', name: '.', udpPayloadSize: MAX_UDP_BYTES, extendedRcode: 0, ednsVersion: 0 },
-  ...{ flags: 0, flag_do: false, options: [] },
+  type: 'OPT',
+  name: '.',
+  udpPayloadSize: MAX_UDP_BYTES,
+  extendedRcode: 0,
+  ednsVersion: 0,
+  flags: 0,
+  flag_do: false,
+  options: [],
 })
 
 /** Returns undefined for a packet that is not a query and gets no response. */
@@ -59,7 +65,12 @@ export function readQuery(packet: Buffer, transport: Transport): Query | undefin
     const offered = Math.min(MAX_UDP_BYTES, Math.max(PLAIN_UDP_BYTES, edns?.udpPayloadSize ?? 0))
     const isRefused = asked.class !== 'IN' || TRANSFERS.includes(asked.type)
     return {
-      ...{ id, flags, question, name: asked.name.toLowerCase(), type: asked.type, hasEdns: edns !== undefined },
+      id,
+      flags,
+      question,
+      name: asked.name.toLowerCase(),
+      type: asked.type,
+      hasEdns: edns !== undefined,
       maxBytes: transport === 'tcp' ? maxBytes : offered,
       rcode: isRefused ? RCODE.REFUSED : RCODE.NOERROR,
     }

@@ -83,7 +83,8 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   })
   const reconciler = createReconciler({
     ...options,
-    ...{ copies, subnets },
+    copies,
+    subnets,
     table: { ...table, hear: ears.hear },
     now: systemClock.now,
     below: (count) => randomInt(count),

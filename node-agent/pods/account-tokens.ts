@@ -32,7 +32,10 @@ export function createAccountTokens(client: Pick<ApiClient, 'createToken'>, sign
       const { token, expirationTimestamp }: IssuedToken = await client.createToken(
         spec.serviceAccountName || 'default',
         {
-          ...{ namespace, signal, expirationSeconds, audiences: audience ? [audience] : [] },
+          namespace,
+          signal,
+          expirationSeconds,
+          audiences: audience ? [audience] : [],
           boundObjectRef: { kind: 'Pod', apiVersion: 'v1', name, uid },
         },
       )

@@ -73,7 +73,9 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
   let kept: PolicySnapshot | undefined
   let [isHeard, isUrgent] = [false, false]
   const policies = createInformer({
-    ...{ client, kind: NetworkPolicy, log },
+    client,
+    kind: NetworkPolicy,
+    log,
     onChange: () => {
       isUrgent = true
       fleet.forgetLook()

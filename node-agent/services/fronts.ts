@@ -111,7 +111,11 @@ function unitFrontends({ units, gateway }: MachineContext): Frontend[] {
   return units
     .filter(({ port, endpoint }) => endpoint !== endpointAt(gateway, port))
     .map(({ endpoint, ...port }) => ({
-      ...{ ...port, address: gateway, endpoints: [endpoint], isMasqueraded: false, containers: [] },
+      ...port,
+      address: gateway,
+      endpoints: [endpoint],
+      isMasqueraded: false,
+      containers: [],
     }))
 }
 
@@ -152,7 +156,10 @@ function externalFrontends(
   const isLocal = spec.externalTrafficPolicy === 'Local'
   const endpoints = endpointsOf(backends, spec.externalTrafficPolicy).filter((endpoint) => !isLoopback(endpoint))
   const front = {
-    ...{ endpoints, containers: containersOf(backends), isMasqueraded: !isLocal, affinityS: affinityOf(spec) },
+    endpoints,
+    containers: containersOf(backends),
+    isMasqueraded: !isLocal,
+    affinityS: affinityOf(spec),
     ...(endpoints.length < backends.length && { inside: endpointsOf(backends, undefined) }),
   }
   const opened = [

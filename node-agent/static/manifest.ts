@@ -66,9 +66,12 @@ function toStaticPod(input: ApiObject, machineName: string): Pod {
   const wrong = [...shownAs.split('.'), namespace].map(dnsLabel).find(Boolean)
   if (wrong !== undefined) throw new Error(`${name}: metadata.name: ${wrong}`)
   return {
-    ...{ apiVersion, kind },
+    apiVersion,
+    kind,
     metadata: {
-      ...{ name: shownAs, namespace, uid: uidFor('Pod', namespace, metadata.name, written) },
+      name: shownAs,
+      namespace,
+      uid: uidFor('Pod', namespace, metadata.name, written),
       ...labelsAndAnnotations(metadata),
     },
     spec: { ...spec, nodeName: machineName },
@@ -85,9 +88,12 @@ function toStaticUnit(input: ApiObject, machineName: string): Unit[] {
   if (spec.desiredState === 'inactive' && !isTemplate(unitName)) return []
   return [
     {
-      ...{ apiVersion, kind },
+      apiVersion,
+      kind,
       metadata: {
-        ...{ name: instanceName(metadata.name, machineName), uid: uidFor('Unit', unitName), generation: 1 },
+        name: instanceName(metadata.name, machineName),
+        uid: uidFor('Unit', unitName),
+        generation: 1,
         ...labelsAndAnnotations(metadata),
       },
       spec: { ...spec, unitName, machineName, failover: 'none' },

@@ -72,9 +72,17 @@ interface State {
 export function createExclusive(options: ExclusiveOptions): Exclusive {
   const times = fenceTimes(options.leaseDurationMs)
   const state: State = {
-    ...{ options, fence: options.driver.fence?.(times), stopAfterUs: times.stopAfterMs * 1_000 },
-    ...{ claims: new Map(), listeners: new Set(), prepared: undefined, isNeeded: false },
-    ...{ sentAtUs: Number.NEGATIVE_INFINITY, untilUs: Number.NEGATIVE_INFINITY, term: 0, extending: Promise.resolve() },
+    options,
+    fence: options.driver.fence?.(times),
+    stopAfterUs: times.stopAfterMs * 1_000,
+    claims: new Map(),
+    listeners: new Set(),
+    prepared: undefined,
+    isNeeded: false,
+    sentAtUs: Number.NEGATIVE_INFINITY,
+    untilUs: Number.NEGATIVE_INFINITY,
+    term: 0,
+    extending: Promise.resolve(),
   }
   return {
     renewed: (sentAtUs) => {

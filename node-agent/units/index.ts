@@ -84,7 +84,18 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   const claims = createClaims({ client, machineName, units, state, copies, exclusive, wake, signal, log })
   const statusWriter = createStatusWriter({ ...options, units, state, signal })
   const reconciler: ReconcilerDeps = {
-    ...{ driver, state, copies, records, units, templates, claims, machineName, epoch, exclusive, log, onDriver },
+    driver,
+    state,
+    copies,
+    records,
+    units,
+    templates,
+    claims,
+    machineName,
+    epoch,
+    exclusive,
+    log,
+    onDriver,
     isOnline: () => isOnline,
     sources: sources.of,
     onRound: statusWriter.update,

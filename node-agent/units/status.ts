@@ -60,7 +60,10 @@ export function buildUnitReport(
   const isDecided = unit.unsupported !== undefined || takenBy !== undefined || refusal !== undefined || isWaiting
   if (!isDecided && isStartPending(unit, state)) return undefined
   return report({
-    ...{ unit, record, refusal, takenBy },
+    unit,
+    record,
+    refusal,
+    takenBy,
     observed: state.observed.get(unit.unitName),
     installedHash: record ? state.installed.get(unit.unitName)?.contentHash : undefined,
   })

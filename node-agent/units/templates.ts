@@ -135,7 +135,12 @@ function withSpecifiers(word: string, name: string): string {
   const known = isOne ? 'x' : instance
   const stem = isOne || instance !== '' ? `${prefix}@${known}` : prefix
   const values: Readonly<Record<string, string>> = {
-    ...{ n: `${stem}.${type}`, N: stem, p: prefix, P: prefix, i: known, I: known },
+    n: `${stem}.${type}`,
+    N: stem,
+    p: prefix,
+    P: prefix,
+    i: known,
+    I: known,
     j: prefix.slice(prefix.lastIndexOf('-') + 1),
   }
   return word.replace(/%(.)/g, (all, letter: string) => values[letter] ?? all)

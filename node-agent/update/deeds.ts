@@ -132,7 +132,9 @@ function bootedSlot({ engine }: UpdateObservation): string | undefined {
 
 export function releaseOf({ version, url, sha256, compatible, allowDowngrade }: Readonly<Desired>): Release {
   return {
-    ...{ version, ...(url !== undefined && { url }), ...(sha256 !== undefined && { sha256 }) },
+    version,
+    ...(url !== undefined && { url }),
+    ...(sha256 !== undefined && { sha256 }),
     ...(compatible !== undefined && { compatible }),
     ...(allowDowngrade !== undefined && { allowDowngrade }),
   }

@@ -145,7 +145,11 @@ function open(
     ...parts,
     engine,
     journal: openJournal(dataDir, log),
-    ...{ bootID, now: () => new Date(), bootMs: () => monotonicUs() / 1_000, onNews, log },
+    bootID,
+    now: () => new Date(),
+    bootMs: () => monotonicUs() / 1_000,
+    onNews,
+    log,
   })
 }
 

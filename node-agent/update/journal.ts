@@ -47,13 +47,20 @@ const Progress = z.discriminatedUnion('at', [
   z.object({ at: z.literal('leaving'), trip: UpdateAttempt, bootID: z.string(), isActivated: z.boolean() }),
   /** The release has booted `boots` times and is not yet confirmed. Times use the boot's monotonic clock. */
   z.object({
-    ...{ at: z.literal('trial'), trip: UpdateAttempt, bootID: z.string(), boots: z.int() },
+    at: z.literal('trial'),
+    trip: UpdateAttempt,
+    bootID: z.string(),
+    boots: z.int(),
     arrivedMs: z.number(),
     wellSinceMs: z.number().optional(),
   }),
   /** The machine is rolling back from slot `leaves`. */
   z.object({
-    ...{ at: z.literal('returning'), release: Release, leaves: z.string(), bootID: z.string(), why: z.string() },
+    at: z.literal('returning'),
+    release: Release,
+    leaves: z.string(),
+    bootID: z.string(),
+    why: z.string(),
     /** The release failed, as opposed to a requested rollback. */
     isFailure: z.boolean(),
     /** Number of boots in which the rollback was attempted. */

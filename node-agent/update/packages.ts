@@ -30,7 +30,10 @@ export function packagesEngine({ folder = RUN_DIR, kernel = release() } = {}): U
     stage: async ({ version }) => {
       throw new UpdateRefusedError('Unsupported', `${version} is an image, and this machine has no slots for one`)
     },
-    ...{ activate: nothing, confirm: nothing, reject: nothing, goBack: nothing },
+    activate: nothing,
+    confirm: nothing,
+    reject: nothing,
+    goBack: nothing,
   }
 }
 

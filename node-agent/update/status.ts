@@ -48,7 +48,11 @@ export function updateState(news: UpdateReport, { engine, bootID, lacks }: Engin
   const log = outcome?.phase === 'FellBack' ? outcome.failedBootLog : undefined
   return {
     update: {
-      ...{ phase, engine, version: facts.version, message, bootID },
+      phase,
+      engine,
+      version: facts.version,
+      message,
+      bootID,
       ...(staged && { staged }),
       ...(percent !== undefined && { progressPercent: percent }),
       ...(progress.at === 'trial' && { bootTry: progress.boots }),

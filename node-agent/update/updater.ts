@@ -109,7 +109,12 @@ async function observeUpdate(
   const ill = isTrial ? await health.illness(progress.trip.terms, signal) : undefined
   state.illSinceMs = ill && (state.illSinceMs ?? bootMs())
   return {
-    ...{ desired, isRebootAsked, journal: state.journal, engine: facts, bootID, bootMs: bootMs() },
+    desired,
+    isRebootAsked,
+    journal: state.journal,
+    engine: facts,
+    bootID,
+    bootMs: bootMs(),
     turnLeftMs: turnLeftMs(state, desired?.until, now(), bootMs()),
     closed: rules.closed,
     delay: rules.held ? { phase: 'Held', message: rules.held, againMs: HELD_MS } : delayOf(state, desired, bootMs()),

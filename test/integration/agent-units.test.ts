@@ -89,7 +89,9 @@ async function startAgent(parts: AgentParts = {}): Promise<Agent> {
     what: `${name} ready`,
   })
   return {
-    ...{ name, driver, dataDir },
+    name,
+    driver,
+    dataDir,
     stop: async () => {
       stopping.abort()
       await running

@@ -238,13 +238,13 @@ test('server-side apply takes over fields of other managers only when forced', a
 test('a kind is applied in every version in which it is served, with integers of 64 bits', async () => {
   const schema = { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } }
   const definition = {
-    ...{
-      apiVersion: 'apiextensions.k8s.io/v1',
-      kind: 'CustomResourceDefinition',
-      metadata: { name: 'blobs.example.org' },
-    },
+    apiVersion: 'apiextensions.k8s.io/v1',
+    kind: 'CustomResourceDefinition',
+    metadata: { name: 'blobs.example.org' },
     spec: {
-      ...{ group: 'example.org', scope: 'Namespaced', names: { plural: 'blobs', kind: 'Blob' } },
+      group: 'example.org',
+      scope: 'Namespaced',
+      names: { plural: 'blobs', kind: 'Blob' },
       versions: ['v1', 'v1beta1'].map((name) => ({ name, served: true, storage: name === 'v1', schema })),
     },
   }

@@ -60,7 +60,9 @@ test('get shows tables, wide ones, names and whole objects', async () => {
 
 test('why explains where traffic to a Service fails and suggests a fix', async () => {
   const service = JSON.stringify({
-    ...{ apiVersion: 'v1', kind: 'Service', metadata: { name: 'db', namespace: 'default' } },
+    apiVersion: 'v1',
+    kind: 'Service',
+    metadata: { name: 'db', namespace: 'default' },
     spec: { selector: { app: 'database' }, ports: [{ port: 5432 }] },
   })
   await flotilla('apply -f -', { stdin: `${manifest('a.service', { app: 'db' })}---\n${service}` })

@@ -49,7 +49,8 @@ async function scene(serverCount = 1, limits: Partial<ForwardLimits> = LIMITS): 
   const forward = await forwardEtcdV2({ host: '127.0.0.1', port: 0, servers: list, tls, limits })
   return {
     url: `http://127.0.0.1:${forward.port}`,
-    ...{ forward, servers },
+    forward,
+    servers,
     [Symbol.asyncDispose]: async () => {
       await forward.close()
       await Promise.all(servers.map((way) => way.shut()))

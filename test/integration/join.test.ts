@@ -149,7 +149,9 @@ test("a machine's certificate is renewed before it expires, and the agent uses t
   const file = join(configDir, 'pki/machine.crt')
   const pki = await openPki(server.dataDir)
   const brief = await pki.certify(new X509Certificate(readFileSync(file)).publicKey, {
-    ...{ commonName: 'machine:m2', organizations: ['flotilla:machines'], dnsNames: ['machine-m2'] },
+    commonName: 'machine:m2',
+    organizations: ['flotilla:machines'],
+    dnsNames: ['machine-m2'],
     days: BRIEF_SECONDS / 86_400,
   })
   writeFileSync(file, brief)

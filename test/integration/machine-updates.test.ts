@@ -67,7 +67,12 @@ function boot(bootID: string): Boot {
     return aborted(signal)
   }
   const updates = machineUpdates({
-    ...{ client: admin, dataDir, bootID, log, pods: () => [], conditions: async () => [] },
+    client: admin,
+    dataDir,
+    bootID,
+    log,
+    pods: () => [],
+    conditions: async () => [],
     driver: { kind: 'system', observe: async () => new Map() },
     parts: { engine: machine.engine, health, power: { obstacle: async () => undefined, reboot } },
     onState: (next) => {
@@ -76,7 +81,11 @@ function boot(bootID: string): Boot {
     },
   })
   const look = async () => ({
-    ...{ facts: { bootID }, agentVersion: '1', driver: 'system' as const, trouble: undefined, endpoint: undefined },
+    facts: { bootID },
+    agentVersion: '1',
+    driver: 'system' as const,
+    trouble: undefined,
+    endpoint: undefined,
     update: state,
   })
   const register = registration({ client: admin, machineName: 'm1', log, look, onMachine: updates.heed })

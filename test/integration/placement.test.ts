@@ -56,7 +56,9 @@ interface Asked {
 
 function apply(units: Readonly<Record<string, Asked>>): Promise<string> {
   const items = Object.entries(units).map(([name, { xFleet = '', placement }]) => ({
-    ...{ apiVersion: 'flotilla.dev/v1', kind: 'Unit', metadata: { name } },
+    apiVersion: 'flotilla.dev/v1',
+    kind: 'Unit',
+    metadata: { name },
     spec: { content: `[Service]\nExecStart=/bin/true\n[X-Fleet]\n${xFleet}\n`, ...(placement && { placement }) },
   }))
   return kubectl.given(JSON.stringify({ apiVersion: 'v1', kind: 'List', items }), 'apply', '-f', '-')

@@ -52,8 +52,15 @@ function startAgent() {
   config.loadFromString(kubeconfig)
   const client = connect({ kubeconfig: config })
   const running = runAgent({
-    ...{ client, name: 'm1', driver, dataDir, manifests, log },
-    ...{ signal: stopping.signal, serverWaitMs: 100, dockerSocket: join(dataDir, 'no-docker.sock') },
+    client,
+    name: 'm1',
+    driver,
+    dataDir,
+    manifests,
+    log,
+    signal: stopping.signal,
+    serverWaitMs: 100,
+    dockerSocket: join(dataDir, 'no-docker.sock'),
   })
   return {
     stop: async () => {

@@ -74,8 +74,11 @@ async function report({ metadata, spec, status }: Unit): Promise<void> {
   if (!spec.machineName || findCondition(status?.conditions, 'Active')?.observedGeneration === generation) return
   const isWell = !spec.content.includes('fail')
   const active = {
-    ...{ type: 'Active', status: isWell ? 'True' : 'False', reason: isWell ? 'Running' : 'Failed' },
-    ...{ message: isWell ? 'running' : 'failed: exit-code', observedGeneration: generation },
+    type: 'Active',
+    status: isWell ? 'True' : 'False',
+    reason: isWell ? 'Running' : 'Failed',
+    message: isWell ? 'running' : 'failed: exit-code',
+    observedGeneration: generation,
     lastTransitionTime: new Date().toISOString(),
   }
   const body = { metadata: { resourceVersion }, status: { machineName: spec.machineName, conditions: [active] } }

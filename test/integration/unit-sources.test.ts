@@ -52,7 +52,12 @@ async function withSources(
   let wakes = 0
   const wake = () => void wakes++
   const sources = await openUnitSources({
-    ...{ client, dataDir, wake, log, encrypt, readsSecrets },
+    client,
+    dataDir,
+    wake,
+    log,
+    encrypt,
+    readsSecrets,
     signal: stopping.signal,
   })
   await work({ sources, dataDir, wakes: () => wakes })

@@ -61,7 +61,9 @@ async function setStage(uid: number, costume: HostSandbox, args: readonly string
   let product = await startProduct(['up', ...args], costume)
   const argv = [...costume.before, ...costume.program, 'down', '--data-dir', costume.dataDir]
   return {
-    ...{ uid, args, port: await freePort() },
+    uid,
+    args,
+    port: await freePort(),
     get product() {
       return product
     },

@@ -166,7 +166,7 @@ test('units that replace each other can share a machine', async () => {
 test('placement.replaces is Replaces', async () => {
   await lab.apply({ 'was.service': { placement: { preferred: [prefer('m2')] } } })
   await lab.activeOn('was.service')
-  await lab.apply({ 'is.service': { ...{ xFleet: to('m2') }, placement: { replaces: ['wa?.service'] } } })
+  await lab.apply({ 'is.service': { xFleet: to('m2'), placement: { replaces: ['wa?.service'] } } })
   await lab.unitWhen('was.service', (unit) => unit.spec.machineName !== 'm2' && isActive(unit))
   assert.equal(await lab.activeOn('is.service'), ['m2'])
 })

@@ -82,7 +82,7 @@ const commandsOf = async (names: readonly string[]): Promise<string[]> => {
 test('five replicas with maxPerMachine 1 run on five machines and report all five counts', async () => {
   await lab.apply({
     'web@.service': setOf(5, {
-      ...{ service: ['ExecStart=/bin/sleep 1001', 'TimeoutStopSec=2'] },
+      service: ['ExecStart=/bin/sleep 1001', 'TimeoutStopSec=2'],
       placement: { maxPerMachine: 1 },
     }),
   })

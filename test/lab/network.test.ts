@@ -21,7 +21,9 @@ const HEALED_WITHIN_MS = 10_000
 
 /** It asks for a network, and for a machine that there is not. */
 const POD = JSON.stringify({
-  ...{ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'first' } },
+  apiVersion: 'v1',
+  kind: 'Pod',
+  metadata: { name: 'first' },
   spec: { nodeSelector: { nobody: 'has' }, containers: [{ name: 'a', image: 'a' }] },
 })
 /** Responds to every connection with more data than fits in one packet. */

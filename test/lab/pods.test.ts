@@ -87,7 +87,9 @@ test('a Service serves from a pod and from a systemd unit, for pods and for the 
   await faults.inside('m1', `mkdir ${READY}; touch ${READY}/yes`)
   const readinessProbe = {
     exec: { command: ['/usr/bin/test', '-e', `${READY}/yes`] },
-    ...{ periodSeconds: 1, failureThreshold: 1, timeoutSeconds: 20 },
+    periodSeconds: 1,
+    failureThreshold: 1,
+    timeoutSeconds: 20,
   }
   const pod = withHostDirectory(onFirst([node, '-e', saying('pod', 8_080, '0.0.0.0')]), READY)
   for (const container of pod.containers)

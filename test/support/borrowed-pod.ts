@@ -17,7 +17,9 @@ export function buildHostMountedPod(command: readonly string[], machine?: string
     volumes: names.map(([name, path]) => ({ name, hostPath: { path, type: 'Directory' } })),
     containers: [
       {
-        ...{ name: 'c', image: 'flotilla/sandbox:1', command: [...command] },
+        name: 'c',
+        image: 'flotilla/sandbox:1',
+        command: [...command],
         volumeMounts: names.map(([name, mountPath]) => ({ name, mountPath, readOnly: true })),
       },
     ],

@@ -55,7 +55,11 @@ export async function startDockerd({ network = 'own', options = [], dataRoot }: 
   await start()
   await importBusybox(engine, join(dir, 'busybox'))
   return {
-    ...{ socket, engine, pid: holder.pid, start, stop },
+    socket,
+    engine,
+    pid: holder.pid,
+    start,
+    stop,
     [Symbol.asyncDispose]: async () => {
       for (const { Id } of await engine.docker.listContainers({ all: true })) await engine.remove(Id)
       await stop()

@@ -8,8 +8,13 @@ export interface GrpcHealth extends Disposable {
 
 const asIs = (bytes: Buffer) => bytes
 const METHOD = {
-  ...{ path: '/grpc.health.v1.Health/Check', requestStream: false, responseStream: false },
-  ...{ requestSerialize: asIs, requestDeserialize: asIs, responseSerialize: asIs, responseDeserialize: asIs },
+  path: '/grpc.health.v1.Health/Check',
+  requestStream: false,
+  responseStream: false,
+  requestSerialize: asIs,
+  requestDeserialize: asIs,
+  responseSerialize: asIs,
+  responseDeserialize: asIs,
 }
 
 export async function startGrpcHealth(): Promise<GrpcHealth> {

@@ -73,8 +73,15 @@ export function labFaults(product: Pick<Product, 'dataDir' | 'process'>): LabFau
     await disk.emptyAll()
   }
   return {
-    ...{ exec, inside, ...network, ...disk, ...lastingVerbs, ...ends(product.dataDir, inside) },
-    ...{ pauseControlPlane, resumeControlPlane, restore },
+    exec,
+    inside,
+    ...network,
+    ...disk,
+    ...lastingVerbs,
+    ...ends(product.dataDir, inside),
+    pauseControlPlane,
+    resumeControlPlane,
+    restore,
     [Symbol.asyncDispose]: restore,
   }
 }

@@ -196,7 +196,12 @@ export async function startLabFleet(machineCount: number): Promise<LabFleet> {
   const hands = createHands(bound)
   const [ids, fleet] = [await idsOf(product), fleetctl(url)]
   return {
-    ...{ ...bound, ...eyes, ...waits, ...hands, ids, fleet },
+    ...bound,
+    ...eyes,
+    ...waits,
+    ...hands,
+    ids,
+    fleet,
     disagreements: () => disagreements({ fleet, ids, seen: eyes.seen }),
     ask: (method, path, body) => requestFleetV1(url, method, `/fleet/v1/${path}`, { body }),
     activeOn: async (...names) => {

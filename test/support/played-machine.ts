@@ -34,7 +34,8 @@ export function renewLeases(admin: ApiClient, leaseMs: number, ...machines: read
   let isOver = false
   const renew = (name: string) =>
     admin.patch(Lease, name, {
-      ...{ namespace: MACHINE_LEASES, type: 'merge' },
+      namespace: MACHINE_LEASES,
+      type: 'merge',
       body: { spec: { renewTime: new Date().toISOString().replace('Z', '000Z') } },
     })
   const renewing = (async () => {

@@ -50,7 +50,12 @@ export async function startPodMachine(): Promise<PodMachine> {
   const events = createRecorder({ client, component: 'flotilla-agent', host: MACHINE, log })
   let observed: readonly ObservedPod[] = []
   const pods = podsRunnable({
-    ...{ client, machineName: MACHINE, dataDir, socketPath: dockerd.socket, events, log },
+    client,
+    machineName: MACHINE,
+    dataDir,
+    socketPath: dockerd.socket,
+    events,
+    log,
     address: () => '10.0.0.1',
     onPods: (pods) => {
       observed = pods
@@ -65,7 +70,11 @@ export async function startPodMachine(): Promise<PodMachine> {
   const endpoint = await serveAgent({ ...serving, log, signal: stopping.signal })
   await reportAgentEndpoint(admin, endpoint)
   return {
-    ...{ server, admin, dockerd, dataDir, ...questions(admin) },
+    server,
+    admin,
+    dockerd,
+    dataDir,
+    ...questions(admin),
     [Symbol.asyncDispose]: async () => {
       stopping.abort()
       await Promise.all([agent, endpoint.closed])

@@ -75,7 +75,12 @@ export async function startPodsMachine(options: PodsMachineOptions = {}): Promis
     stopping = new AbortController()
     const events = createRecorder({ client: admin, component: 'flotilla-agent', host: 'm1', log })
     const pods = podsRunnable({
-      ...{ client: admin, machineName: 'm1', dataDir, socketPath, events, log },
+      client: admin,
+      machineName: 'm1',
+      dataDir,
+      socketPath,
+      events,
+      log,
       ...(options.pressure && { pressure: options.pressure }),
       onEngine: (state) => engineStates.push(state),
       address: () => '127.0.0.1',
@@ -89,7 +94,14 @@ export async function startPodsMachine(options: PodsMachineOptions = {}): Promis
   }
   startAgent()
   return {
-    ...{ admin, dockerd, dataDir, engineStates, startAgent, stopAgent, restartServer, ...questions(admin) },
+    admin,
+    dockerd,
+    dataDir,
+    engineStates,
+    startAgent,
+    stopAgent,
+    restartServer,
+    ...questions(admin),
     [Symbol.asyncDispose]: async () => {
       await stopAgent()
       await admin.close()

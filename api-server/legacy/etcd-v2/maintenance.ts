@@ -31,8 +31,10 @@ export interface LogBounds {
  * further behind must list again, as with etcd.
  */
 export const LOG_BOUNDS: LogBounds = {
-  ...{ maxEvents: 130_000, maxBytes: 288 * 1024 * 1024 },
-  ...{ maxEventsBehind: 30_000, maxBytesBehind: 32 * 1024 * 1024 },
+  maxEvents: 130_000,
+  maxBytes: 288 * 1024 * 1024,
+  maxEventsBehind: 30_000,
+  maxBytesBehind: 32 * 1024 * 1024,
 }
 
 const SWEEP_EVERY_MS = 500

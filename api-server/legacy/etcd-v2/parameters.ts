@@ -23,9 +23,20 @@ export interface Parameters {
 }
 
 const NONE: Parameters = {
-  ...{ value: '', ttl: undefined, dir: false, prevExist: undefined, prevValue: '', prevIndex: 0n, refresh: false },
-  ...{ noValueOnSuccess: false, recursive: false, sorted: false, quorum: false },
-  ...{ wait: false, waitIndex: 0n, stream: false },
+  value: '',
+  ttl: undefined,
+  dir: false,
+  prevExist: undefined,
+  prevValue: '',
+  prevIndex: 0n,
+  refresh: false,
+  noValueOnSuccess: false,
+  recursive: false,
+  sorted: false,
+  quorum: false,
+  wait: false,
+  waitIndex: 0n,
+  stream: false,
 }
 
 /** Internal to this file; throwing keeps the sequence of checks readable. */
@@ -69,8 +80,20 @@ function validated(form: Form, method: string): Parameters {
   if (refresh && value !== '') throw new Invalid(failure(211, 'A value was provided on a refresh'))
   if (refresh && ttl === undefined) throw new Invalid(failure(212, 'No TTL value set'))
   return {
-    ...{ value, ttl, dir, prevExist, prevValue: prevValue ?? '', prevIndex, refresh, noValueOnSuccess },
-    ...{ recursive, sorted, quorum, wait, waitIndex, stream },
+    value,
+    ttl,
+    dir,
+    prevExist,
+    prevValue: prevValue ?? '',
+    prevIndex,
+    refresh,
+    noValueOnSuccess,
+    recursive,
+    sorted,
+    quorum,
+    wait,
+    waitIndex,
+    stream,
   }
 }
 

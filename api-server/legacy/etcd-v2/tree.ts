@@ -95,7 +95,11 @@ export interface NodeLookup {
 export class Tree implements NodeLookup {
   readonly #nodes = new Map<string, TreeNode>()
   readonly #root: TreeNode = {
-    ...{ key: '/', value: undefined, created: 0, modified: 0, expires: undefined },
+    key: '/',
+    value: undefined,
+    created: 0,
+    modified: 0,
+    expires: undefined,
     children: new Map(),
   }
 

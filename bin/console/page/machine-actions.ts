@@ -26,7 +26,9 @@ type PatchBuilder = (machine: Machine) => { readonly metadata?: object; readonly
 function action(name: string, title: string, effect: string, wish: PatchBuilder, isDangerous = false): Action {
   const path = `${MACHINES}/${encodeURIComponent(name)}`
   return {
-    ...{ title, of: name, isDangerous },
+    title,
+    of: name,
+    isDangerous,
     effect: [effect, h(DryRunResult, { tries: () => patchWithRetry(path, wish, { dryRun: true }) })],
     wish: { verb: 'patch', group: 'flotilla.dev', resource: 'machines', name },
     run: () => patchWithRetry(path, wish),

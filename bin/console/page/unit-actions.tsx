@@ -61,7 +61,9 @@ function desiredStateAction(
 ): Action {
   const [path, change] = [unitPath(name), { spec: { desiredState } }]
   return {
-    ...{ ...action, of: name, wish: unitPermission(name, 'patch') },
+    ...action,
+    of: name,
+    wish: unitPermission(name, 'patch'),
     effect: (
       <>
         <p>{effect}</p>

@@ -46,7 +46,10 @@ function describeSlotHolders(policy: UpdatePolicy): string {
 
 function action({ metadata: { name } }: UpdatePolicy, step: Step, title: string, effect: string, isDangerous = false) {
   return {
-    ...{ title, of: name, effect, isDangerous },
+    title,
+    of: name,
+    effect,
+    isDangerous,
     wish: { verb: 'patch', group: 'flotilla.dev', resource: 'updatepolicies', name },
     run: () =>
       patchWithRetry<UpdatePolicy>(

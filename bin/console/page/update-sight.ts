@@ -17,8 +17,14 @@ type Policy = Readonly<UpdatePolicy>
 type Machines = readonly Readonly<Machine>[]
 
 const TONES: Readonly<Record<string, Tone>> = {
-  ...{ Complete: 'well', RollingOut: 'working', Incomplete: 'warning', Paused: 'warning' },
-  ...{ Halted: 'broken', Invalid: 'broken', RollingBack: 'warning', AwaitingApproval: 'warning' },
+  Complete: 'well',
+  RollingOut: 'working',
+  Incomplete: 'warning',
+  Paused: 'warning',
+  Halted: 'broken',
+  Invalid: 'broken',
+  RollingBack: 'warning',
+  AwaitingApproval: 'warning',
 }
 
 /** `spec.paused` takes effect immediately, before the controller updates the status. */

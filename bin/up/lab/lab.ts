@@ -134,7 +134,10 @@ async function create(lab: LabState, name: string, options: CreateOptions): Prom
     await entry.power.start()
     options.signal?.throwIfAborted()
     const machine = machineOf({
-      ...{ spec, address: home, machineId, power: entry.power },
+      spec,
+      address: home,
+      machineId,
+      power: entry.power,
       settled: () => entry.cable.queue(async () => {}),
       cut: () => lab.cables.cut(entry.cable),
       heal: () => lab.cables.heal(entry.cable),

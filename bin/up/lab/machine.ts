@@ -73,7 +73,14 @@ export function machine(parts: MachineParts): Machine {
   const { spec, power, cut, heal, isolate, destroy, address, machineId } = parts
   const exec = (argv: readonly string[], options: ExecOptions = {}) => execOn(parts, argv, options)
   return {
-    ...{ name: spec.machine, address, machineId, cut, heal, isolate, destroy, exec },
+    name: spec.machine,
+    address,
+    machineId,
+    cut,
+    heal,
+    isolate,
+    destroy,
+    exec,
     get state() {
       return power.state()
     },

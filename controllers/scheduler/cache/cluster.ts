@@ -64,8 +64,16 @@ export function createCluster({ isSnapshot = false } = {}): ClusterCache {
   const { index } = indexes
   const { place, remove, trial } = createPlacements(parts)
   const cluster: ClusterCache = {
-    ...{ hosts: machines.hosts, hostNamed: machines.named, askNamed: asks.named, index, journals, suspects },
-    ...{ place, remove, trial, ...machineChanges(parts, remove) },
+    hosts: machines.hosts,
+    hostNamed: machines.named,
+    askNamed: asks.named,
+    index,
+    journals,
+    suspects,
+    place,
+    remove,
+    trial,
+    ...machineChanges(parts, remove),
     hostOf: ({ name }) => placed.get(name),
     addAsk: (ask) => {
       asks.add(ask)
@@ -106,8 +114,12 @@ function createParts(isSnapshot: boolean): Parts {
   }
   const time = { nowMs: 0, wallMs: 0 }
   const indexes = createIndexes({
-    ...{ time, isSnapshot },
-    ...{ all: asks.all, knownAs: asks.knownAs, calledOnMachine: asks.calledOnMachine, changed },
+    time,
+    isSnapshot,
+    all: asks.all,
+    knownAs: asks.knownAs,
+    calledOnMachine: asks.calledOnMachine,
+    changed,
     hostOf: ({ name }) => placed.get(name),
     suspect: (name) => void suspects.add(name),
   })
@@ -216,7 +228,8 @@ function createIndexes(units: Omit<IndexContext, 'index'>) {
   for (const rule of RULES) if (rule.index) begin(rule.index)
   const all = [...known.values()]
   return {
-    ...{ index, all },
+    index,
+    all,
     // These run for every placement, so indexes without a handler are filtered out in advance.
     add: all.flatMap(({ add }) => add ?? []),
     remove: all.flatMap(({ remove }) => remove ?? []),

@@ -76,7 +76,10 @@ function findEligible(ask: PlacementRequest, cluster: Cluster, journals: Journal
     return hosts
   }
   return {
-    ...{ hosts: listed, scores, byLoad: heaps.of, has: (host) => members.has(host) },
+    hosts: listed,
+    scores,
+    byLoad: heaps.of,
+    has: (host) => members.has(host),
     domains: (topologyKey) => {
       const values = domains.get(topologyKey) ?? [
         ...new Set(listed().flatMap(({ labels }) => labels[topologyKey] ?? [])),

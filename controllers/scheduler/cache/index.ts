@@ -83,7 +83,10 @@ export function createCache(): Cache {
   const state: State = { cluster, needing, entries: new Map(), missing: new Map(), isDue: true, changes: 0 }
   const heldUnit = (name: string) => findSchedulerBoundUnit(state, name)
   return {
-    ...{ cluster, needing, heldUnit, refusals: createRejectionCache(cluster) },
+    cluster,
+    needing,
+    heldUnit,
+    refusals: createRejectionCache(cluster),
     putMachine: (machine) => {
       if (cluster.setMachine(machine)) markDue(state)
       placeAll(state, state.missing.get(machine.metadata.name))

@@ -31,7 +31,10 @@ export function createPatterns(
     }
   })
   return {
-    ...{ against: matches.against, matched: matches.matched, matching: matching.on, having: having.on },
+    against: matches.against,
+    matched: matches.matched,
+    matching: matching.on,
+    having: having.on,
     add: (ask) => {
       // A second unit with the same name adds no matches.
       if (calledOnMachine(ask.alias).length === 1) matches.addName(ask.alias)

@@ -56,7 +56,9 @@ export function checkEphemeral(spec: Json, previous: Json | undefined): Violatio
 
 function checkOne(container: Json, path: Violation['path'], others: ReadonlySet<unknown>): Violation[] {
   const forbid = (...field: (string | number)[]): Violation => ({
-    ...{ path: [...path, ...field], message: REFUSED, reason: 'FieldValueForbidden' },
+    path: [...path, ...field],
+    message: REFUSED,
+    reason: 'FieldValueForbidden',
   })
   const target = container.targetContainerName
   return [

@@ -78,7 +78,10 @@ function start(
 ): ContainerProbes {
   const target = { id, container, address: pod.spec.hostNetwork ? address() : (sandboxes[0]?.address ?? '') }
   return startContainerProbes({
-    ...{ pod, target, startedAt, onChange },
+    pod,
+    target,
+    startedAt,
+    onChange,
     ask: (settings) => runHandler(settings, target, engine, (settings.timeoutSeconds ?? 1) * 1_000, signal),
     onFailure: (message) => onEvent(pod, 'Warning', 'Unhealthy', message),
   })

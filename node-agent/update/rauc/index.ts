@@ -108,13 +108,18 @@ async function readEngineFacts(work: RaucContext): Promise<EngineFacts> {
   const isGood = (slot: RaucSlot) =>
     variables ? variables[`${slot.bootname}_OK`] === '1' : slot['boot-status'] === 'good'
   const told = (slot: RaucSlot, known: string | undefined, isBooted: boolean) => ({
-    ...{ name: slot.bootname, version: known, isBooted, isGood: isBooted || isGood(slot) },
+    name: slot.bootname,
+    version: known,
+    isBooted,
+    isGood: isBooted || isGood(slot),
     isNext: slot.bootname === next,
   })
   const spareVersion = spare['bundle.version'] || variables?.[`${spare.bootname}_VERSION`]
   return {
     slots: [told(booted, version, true), told(spare, spareVersion, false)],
-    ...{ version, compatible: String(await work.bus.property('Compatible')), waiting: undefined },
+    version,
+    compatible: String(await work.bus.property('Compatible')),
+    waiting: undefined,
   }
 }
 

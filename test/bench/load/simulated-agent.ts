@@ -81,7 +81,10 @@ function caller(connection: Connection, { host, port }: Target, { onAnswer }: Ag
 async function register(call: Call, name: string): Promise<void> {
   await call('POST', `${API}/machines`, { apiVersion: 'flotilla.dev/v1', kind: 'Machine', metadata: { name } })
   const ready = {
-    ...{ type: 'Ready', status: 'True', reason: 'AgentReady', message: 'simulated' },
+    type: 'Ready',
+    status: 'True',
+    reason: 'AgentReady',
+    message: 'simulated',
     lastTransitionTime: new Date().toISOString().replace(/\.\d+/, ''),
   }
   const status = { addresses: [{ type: 'Hostname', address: name }], conditions: [ready] }
@@ -145,8 +148,13 @@ async function run(call: Call, unit: Unit, machineName: string): Promise<boolean
 const RUNNING: UnitReport = {
   currentState: 'launched',
   systemd: {
-    ...{ loadState: 'loaded', activeState: 'active', subState: 'running', result: 'success' },
-    ...{ mainPID: 4242, restarts: 0, exitStatus: 0 },
+    loadState: 'loaded',
+    activeState: 'active',
+    subState: 'running',
+    result: 'success',
+    mainPID: 4242,
+    restarts: 0,
+    exitStatus: 0,
   },
   hash: 'c'.repeat(40),
   active: { status: 'True', reason: 'Running', message: 'running as process 4242' },

@@ -72,7 +72,7 @@ async function startMachine(server: ApiServer, admin: ApiClient, name: string): 
   const stop = new AbortController()
   const tls = { cert: identity.certificate, key: identity.key, ca: identity.ca }
   const serve = { host: '127.0.0.1', port: 0, tls }
-  const running = runAgent({ ...{ client, name, driver, dataDir, serve, log }, signal: stop.signal })
+  const running = runAgent({ client, name, driver, dataDir, serve, log, signal: stop.signal })
   await until(async () => (await admin.get(Machine, name)).status?.agent, { what: `${name} to register` })
   let stopped: Promise<void> | undefined
   const end = async (): Promise<void> => {

@@ -30,7 +30,12 @@ test.before(async () => {
   dockerd = await begun
   const events = createRecorder({ client: admin, component: 'flotilla-agent', host: 'm1', log })
   const pods = podsRunnable({
-    ...{ client: admin, machineName: 'm1', dataDir: tempDir(), socketPath: dockerd.socket, events, log },
+    client: admin,
+    machineName: 'm1',
+    dataDir: tempDir(),
+    socketPath: dockerd.socket,
+    events,
+    log,
     address: () => '10.0.0.1',
     ...POD_DEPENDENCIES,
   })

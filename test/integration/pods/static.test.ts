@@ -55,8 +55,16 @@ async function startAgent() {
   const stopping = new AbortController()
   const tls = { cert: identity.certificate, key: identity.key, ca: identity.ca }
   const running = runAgent({
-    ...{ client, name: 'm1', driver, dataDir, manifests, log, address: '127.0.0.1' },
-    ...{ signal: stopping.signal, serverWaitMs: 100, dockerSocket: dockerd.socket },
+    client,
+    name: 'm1',
+    driver,
+    dataDir,
+    manifests,
+    log,
+    address: '127.0.0.1',
+    signal: stopping.signal,
+    serverWaitMs: 100,
+    dockerSocket: dockerd.socket,
     serve: { host: '127.0.0.1', port: 0, tls },
   })
   return {

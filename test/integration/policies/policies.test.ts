@@ -24,8 +24,13 @@ let fleet: SimulatedFleet
 let spots: Readonly<Record<string, NetworkNamespace | undefined>>
 
 const ADDRESSES: Readonly<Record<string, string>> = {
-  ...{ web: '10.244.1.2', db: '10.244.1.3', far: '10.244.2.2', spy: '10.244.2.3' },
-  ...{ unit: '10.244.2.1', service: '10.96.1.1', m1: '10.244.1.1' },
+  web: '10.244.1.2',
+  db: '10.244.1.3',
+  far: '10.244.2.2',
+  spy: '10.244.2.3',
+  unit: '10.244.2.1',
+  service: '10.96.1.1',
+  m1: '10.244.1.1',
 }
 const PORT = 8080
 

@@ -169,8 +169,11 @@ function plainLine(line: string): string {
 async function kubectlAnswers({ port, ca, admin, kubectls }: Asked): Promise<Record<string, string>> {
   const kubeconfig = join(tempDir(), 'kubeconfig')
   const content: KubeconfigContent = {
-    ...{ server: `https://127.0.0.1:${port}`, caCertificate: ca, user: 'admin' },
-    ...{ certificate: admin.certificate, key: admin.key },
+    server: `https://127.0.0.1:${port}`,
+    caCertificate: ca,
+    user: 'admin',
+    certificate: admin.certificate,
+    key: admin.key,
   }
   await writeKubeconfig(kubeconfig, content)
   const all = kubectls.flatMap((kubectl) => KUBECTL.map((words) => ({ kubectl, words })))

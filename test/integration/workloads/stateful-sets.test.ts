@@ -39,7 +39,10 @@ async function running(): Promise<string> {
 test('pods are created in order, each with its own claims', async () => {
   fleet.played.hold(({ metadata }) => metadata.name === 'db-1')
   const spec = {
-    ...{ replicas: 3, serviceName: 'dbs', selector, template },
+    replicas: 3,
+    serviceName: 'dbs',
+    selector,
+    template,
     persistentVolumeClaimRetentionPolicy: { whenScaled: 'Delete' },
     volumeClaimTemplates: [
       {
@@ -109,7 +112,8 @@ test('a pod on a lost machine is not replaced before the Machine is deleted, nor
   await until(
     async () => (await why())?.includes('the volume of PersistentVolumeClaim default/data-db-1 is on another'),
     {
-      ...{ what: 'its volume is missed', timeoutMs: 30_000 },
+      what: 'its volume is missed',
+      timeoutMs: 30_000,
     },
   )
   // kubectl may miss that the claim was gone: the next one of its name is there within milliseconds.

@@ -43,7 +43,11 @@ export async function runsOf({ inside }: Inside, machines: readonly string[]): P
   const texts = await Promise.all(machines.map((machine) => inside(machine, `awk '${SUMMARY}' ${FOLDER}/ticks`)))
   return texts.flatMap((text, index) =>
     lines(text).map(([invocation = '', token, from, to]) => ({
-      ...{ machine: machines[index] ?? '', invocation, token: Number(token), fromS: Number(from), toS: Number(to) },
+      machine: machines[index] ?? '',
+      invocation,
+      token: Number(token),
+      fromS: Number(from),
+      toS: Number(to),
     })),
   )
 }

@@ -145,7 +145,11 @@ async function addMachine(at: number, admin: ApiClient, kubeconfig: string, star
   const run = async (script: string) => runOrThrow('nsenter', [...enter.slice(1), 'bash', '-c', script])
   let agent: RunningProcess | undefined
   return {
-    ...{ name, pid, address, gateway, run },
+    name,
+    pid,
+    address,
+    gateway,
+    run,
     startAgent: async () => {
       agent = await startProcess([
         ...enter,

@@ -81,7 +81,8 @@ export async function openConnections(fleet: LabFleet, machines: readonly string
   const watched = await watch(dataDir, machines)
   await watched.goOn()
   return {
-    ...{ ...watched, isServed },
+    ...watched,
+    isServed,
     [Symbol.asyncDispose]: async () => {
       const names = machines.flatMap((each) => [`calls-${each}`, `serves-${each}`])
       await Promise.all(names.map((name) => admin.delete(Pod, name, { ...IN_DEFAULT, graceSeconds: 1 })))

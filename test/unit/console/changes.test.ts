@@ -11,7 +11,12 @@ const object = (spec: object, labels = {}) =>
 
 test('server-managed fields are hidden', () => {
   const metadata = {
-    ...{ name: 'a', uid: '1', resourceVersion: '7', managedFields: [], creationTimestamp: 'x', generation: 2 },
+    name: 'a',
+    uid: '1',
+    resourceVersion: '7',
+    managedFields: [],
+    creationTimestamp: 'x',
+    generation: 2,
     annotations: { 'kubectl.kubernetes.io/last-applied-configuration': '{}' },
   }
   const shown = editableFields({ apiVersion: 'v1', kind: 'Thing', metadata, status: {} } as unknown as ApiObject)

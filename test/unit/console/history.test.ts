@@ -5,7 +5,8 @@ import { chartsOf, type History, timesOf, valuesText } from '../../../bin/consol
 const test = suite('usage history')
 
 const HISTORY: History = {
-  ...{ stepSeconds: 10, end: '2026-01-01T00:00:20Z' },
+  stepSeconds: 10,
+  end: '2026-01-01T00:00:20Z',
   capacity: { cpu: 8, memory: 32 * 2 ** 30 },
   series: {
     cpu: [null, 4, 5],

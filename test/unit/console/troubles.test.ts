@@ -6,7 +6,11 @@ import { type Cells, pageList } from './page-list.ts'
 const test = suite('fleet problems')
 
 const unit = (Name: string, Active: string, Reason = 'Running', rest: Cells = {}): Cells => ({
-  ...{ Name, Active, Reason, Desired: 'launched', Machine: 'm1' },
+  Name,
+  Active,
+  Reason,
+  Desired: 'launched',
+  Machine: 'm1',
   ...rest,
 })
 

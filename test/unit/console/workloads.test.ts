@@ -6,7 +6,10 @@ import { problemConditions, selectorText, type Workload, workloadState } from '.
 const test = suite('workloads')
 
 const made = (kind: string, spec: Workload['spec'], status: Workload['status'] = {}): Workload => ({
-  ...{ apiVersion: 'apps/v1', kind, spec, status },
+  apiVersion: 'apps/v1',
+  kind,
+  spec,
+  status,
   metadata: { name: 'web' },
 })
 

@@ -15,7 +15,9 @@ function unitWith(conditions: readonly string[], status: object = {}, spec: obje
     return { type, status: value, reason, message: '', lastTransitionTime, observedGeneration: 2 }
   })
   return {
-    ...{ apiVersion: 'flotilla.dev/v1', kind: 'Unit', metadata: { name: 'web.service', generation: 2 } },
+    apiVersion: 'flotilla.dev/v1',
+    kind: 'Unit',
+    metadata: { name: 'web.service', generation: 2 },
     spec: { machineName: 'm1', ...spec },
     status: { ...status, conditions: said },
   }

@@ -4,7 +4,10 @@ import { findTokenRegressions, guardedResource, overlaps, type Run } from '../..
 
 const test = suite('checks on the runs of an exclusive unit')
 const run = (machine: string, token: number, fromS: number, toS: number): Run => ({
-  ...{ machine, token, fromS, toS },
+  machine,
+  token,
+  fromS,
+  toS,
   invocation: `${machine}-${fromS}`,
 })
 

@@ -8,7 +8,11 @@ import { seeded } from '../../support/random.ts'
 const test = suite('the linearizability checker')
 
 const at = (startedAt: number, endedAt: number, action: Action, outcome: Outcome, key = 'k'): Operation => ({
-  ...{ key, action, outcome, startedAt, endedAt },
+  key,
+  action,
+  outcome,
+  startedAt,
+  endedAt,
 })
 const read = (start: number, end: number, saw: State) => at(start, end, { do: 'read' }, { saw })
 const create = (start: number, end: number, token: string, done = true) =>

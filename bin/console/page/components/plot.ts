@@ -34,12 +34,19 @@ export function openPlot(box: HTMLElement, options: PlotOptions): Plot {
   const colour = (): string => getComputedStyle(box).color
   const plot = new UPlot(
     {
-      ...{ width: box.clientWidth || 300, height, padding: [4, 0, 2, 0], legend: { show: false } },
+      width: box.clientWidth || 300,
+      height,
+      padding: [4, 0, 2, 0],
+      legend: { show: false },
       cursor: { sync: { key: options.group }, drag: { x: false, y: false }, y: false, points: { size: 5 } },
       scales: { x: { time: true }, y: { range: (_, __, highest) => [0, now.most ?? Math.max(1, highest * 1.1)] } },
       axes: [
         {
-          ...{ show: options.hasTimes, size: TIMES_PX, stroke: colour, grid: { show: false }, ticks: { size: 4 } },
+          show: options.hasTimes,
+          size: TIMES_PX,
+          stroke: colour,
+          grid: { show: false },
+          ticks: { size: 4 },
           incrs: STEPS_S,
           values: (_, times) => times.map((seconds) => clockText(1_000 * seconds)),
         },
@@ -48,7 +55,9 @@ export function openPlot(box: HTMLElement, options: PlotOptions): Plot {
       series: [
         {},
         ...Array.from({ length: options.lines }, (_, place) => ({
-          ...{ stroke: colour, width: 1.5, points: { show: false } },
+          stroke: colour,
+          width: 1.5,
+          points: { show: false },
           ...(place === 1 && { dash: [4, 3] }),
         })),
       ],

@@ -43,9 +43,19 @@ function States({ list, feed }: { readonly list: ListName; readonly feed: Feed }
 }
 
 const TONES: Readonly<Record<string, Tone>> = {
-  ...{ running: 'well', ready: 'well', reloading: 'working', starting: 'working', stopping: 'working' },
-  ...{ waiting: 'working', stopped: 'warning', degraded: 'warning', cordoned: 'warning', done: 'quiet' },
-  ...{ 'not wanted': 'quiet', unknown: 'unknown', silent: 'unknown' },
+  running: 'well',
+  ready: 'well',
+  reloading: 'working',
+  starting: 'working',
+  stopping: 'working',
+  waiting: 'working',
+  stopped: 'warning',
+  degraded: 'warning',
+  cordoned: 'warning',
+  done: 'quiet',
+  'not wanted': 'quiet',
+  unknown: 'unknown',
+  silent: 'unknown',
 }
 
 function toneOf(list: ListName, word: string): Tone {

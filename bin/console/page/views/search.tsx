@@ -81,7 +81,10 @@ function useRows(text: string): readonly Rows[] {
   return useMemo(
     () => [
       {
-        ...{ title: 'Machines', at: 'machines', feed: machines, stateOf: machineState },
+        title: 'Machines',
+        at: 'machines',
+        feed: machines,
+        stateOf: machineState,
         keys: keysOf(machines, ['Address', 'Machine-ID']),
       },
       { title: 'Units', at: 'units', feed: units, stateOf: unitState, keys: keysOf(units, []) },
@@ -109,11 +112,15 @@ function RowLinks({ text, rows: { title, at, feed, keys, stateOf } }: { readonly
 /** Kinds with few objects, which are listed in full. */
 const SERVICES = { title: 'Services', group: '', plural: 'services', path: '/api/v1/services' }
 const NETWORK_POLICIES = {
-  ...{ title: 'Network policies', group: 'networking.k8s.io', plural: 'networkpolicies' },
+  title: 'Network policies',
+  group: 'networking.k8s.io',
+  plural: 'networkpolicies',
   path: '/apis/networking.k8s.io/v1/networkpolicies',
 }
 const UPDATES = {
-  ...{ title: 'Updates', group: 'flotilla.dev', plural: 'updatepolicies' },
+  title: 'Updates',
+  group: 'flotilla.dev',
+  plural: 'updatepolicies',
   path: '/apis/flotilla.dev/v1/updatepolicies',
 }
 

@@ -100,17 +100,24 @@ function actionsOf(
   const wish = { group, resource, name, namespace }
   const wanted = { replicas: spec.replicas ?? 1 }
   const restart: Action = {
-    ...{ title: 'Restart', of: name, wish: { ...wish, verb: 'patch' } },
+    title: 'Restart',
+    of: name,
+    wish: { ...wish, verb: 'patch' },
     effect: 'The pods are replaced in a rolling restart.',
     run: () => patch(path, { spec: { template: { metadata: { annotations: { [RESTARTED_AT]: nowText() } } } } }),
   }
   const scale: Action = {
-    ...{ title: 'Scale', of: name, wish: { ...wish, verb: 'patch' } },
+    title: 'Scale',
+    of: name,
+    wish: { ...wish, verb: 'patch' },
     effect: <ReplicaInput path={path} now={wanted.replicas} wish={wanted} />,
     run: () => patch(path, { spec: { replicas: wanted.replicas } }),
   }
   const remove: Action = {
-    ...{ title: 'Delete', of: name, wish: { ...wish, verb: 'delete' }, isDangerous: true },
+    title: 'Delete',
+    of: name,
+    wish: { ...wish, verb: 'delete' },
+    isDangerous: true,
     effect: 'The workload and all its pods are deleted. To undo this, you must apply it again.',
     run: async () => {
       await call('DELETE', path, { body: { propagationPolicy: 'Background' } })

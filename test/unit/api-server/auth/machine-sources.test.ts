@@ -7,7 +7,11 @@ const test = suite('ConfigMaps and Secrets that a machine may read')
 const machine = (name: string) => ({ user: `machine:${name}`, groups: ['flotilla:machines', 'system:authenticated'] })
 const M1 = machine('m1')
 const secret = (name: string, change: object = {}) => ({
-  ...{ verb: 'get', group: '', resource: 'secrets', namespace: 'default', name },
+  verb: 'get',
+  group: '',
+  resource: 'secrets',
+  namespace: 'default',
+  name,
   ...change,
 })
 const unit = (names: readonly string[], spec: object = {}, status: object = {}) => ({
@@ -20,7 +24,7 @@ const pod = (nodeName: string, name = 'mounted') => ({
   spec: { nodeName, serviceAccountName: name, volumes: [{ name: 'v', secret: { secretName: name } }] },
 })
 const token = (name: string, namespace = 'apps') =>
-  secret(name, { ...{ verb: 'create', resource: 'serviceaccounts', subresource: 'token' }, namespace })
+  secret(name, { verb: 'create', resource: 'serviceaccounts', subresource: 'token', namespace })
 
 function sources(): MachineSources {
   const all = new MachineSources()

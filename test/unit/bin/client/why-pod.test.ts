@@ -18,7 +18,9 @@ function host(name: string, allocatable: object = { pods: '10', cpu: '1' }, fact
 
 const pod = (name: string, spec: object = {}, rest: object = {}) =>
   ({
-    ...{ apiVersion: 'v1', kind: 'Pod', metadata: { name, namespace: 'default', ...rest } },
+    apiVersion: 'v1',
+    kind: 'Pod',
+    metadata: { name, namespace: 'default', ...rest },
     spec: { containers: [{ name: 'main' }], ...spec },
   }) as unknown as Pod
 const asking = (cpu: string, spec: object = {}) => ({

@@ -42,7 +42,8 @@ const policy = (name: string, spec: object) => ({ metadata: { name }, spec: { po
 const attempts = (answers: Readonly<Record<string, Attempt['answer']>>) =>
   Object.entries(answers).map(([name, answer]) => ({ machine: name, address: '10.244.1.2', port: 8080, answer }))
 const running = (status: 'True' | 'False') => ({
-  ...{ machineName: 'm1', currentState: 'launched' as const },
+  machineName: 'm1',
+  currentState: 'launched' as const,
   conditions: [{ type: 'Active', status, reason: 'Running', message: '', lastTransitionTime: '' }],
 })
 const db = (spec: object, active: 'True' | 'False' = 'True') =>
@@ -200,7 +201,13 @@ const ROWS: readonly (readonly [title: string, objects: Objects, verdict: RegExp
 
 const sightOf = (objects: Objects) =>
   ({
-    ...{ service: service(), pods: [], units: [], slices: [], policies: [], machines: [], attempts: [] },
+    service: service(),
+    pods: [],
+    units: [],
+    slices: [],
+    policies: [],
+    machines: [],
+    attempts: [],
     ...objects,
   }) as unknown as ServiceSnapshot
 

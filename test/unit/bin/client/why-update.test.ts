@@ -27,7 +27,8 @@ function policy(
   name = 'all',
 ): UpdatePolicy {
   return {
-    ...{ apiVersion: 'flotilla.dev/v1', kind: 'UpdatePolicy' },
+    apiVersion: 'flotilla.dev/v1',
+    kind: 'UpdatePolicy',
     metadata: { name, creationTimestamp: '2026-01-01T00:00:00Z' },
     spec: { strategy: 'coordinated', maxUnavailable: 1, failureAction: 'halt', ...spec },
     status,

@@ -17,7 +17,8 @@ function condition(type: string, status: Condition['status'], reason: string, me
 
 function unit(spec: Partial<Unit['spec']> = {}, status: Unit['status'] = undefined, metadata = {}): Unit {
   return {
-    ...{ apiVersion: 'flotilla.dev/v1', kind: 'Unit' },
+    apiVersion: 'flotilla.dev/v1',
+    kind: 'Unit',
     metadata: { name: 'web.service', creationTimestamp: '2026-01-01T00:00:00Z', ...metadata },
     spec: { desiredState: 'launched', content: '[Service]', failover: 'reschedule', ...spec },
     status,
@@ -26,7 +27,9 @@ function unit(spec: Partial<Unit['spec']> = {}, status: Unit['status'] = undefin
 
 function machine(ready: Condition | undefined, spec: Machine['spec'] = {}): Machine {
   return {
-    ...{ apiVersion: 'flotilla.dev/v1', kind: 'Machine', metadata: { name: 'm1' } },
+    apiVersion: 'flotilla.dev/v1',
+    kind: 'Machine',
+    metadata: { name: 'm1' },
     spec,
     status: { conditions: ready ? [ready] : [] },
   }

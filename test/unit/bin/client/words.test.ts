@@ -9,8 +9,16 @@ import { parseDurationMs } from '../../../../crds/duration.ts'
 const test = suite('argument parsing')
 
 const of = (kind: string, plural: string, more: Partial<ResourceType> = {}): ResourceType => ({
-  ...{ group: 'flotilla.dev', version: 'v1', versions: ['v1'], shortNames: [], categories: [], namespaced: false },
-  ...{ kind, plural, singular: kind.toLowerCase(), ...more },
+  group: 'flotilla.dev',
+  version: 'v1',
+  versions: ['v1'],
+  shortNames: [],
+  categories: [],
+  namespaced: false,
+  kind,
+  plural,
+  singular: kind.toLowerCase(),
+  ...more,
 })
 const UNIT = of('Unit', 'units', { shortNames: ['un'], categories: ['all'] })
 const MACHINE = of('Machine', 'machines', { categories: ['all'] })

@@ -53,7 +53,10 @@ async function campaign(replies: readonly Reply[], { isValueUnique = true } = {}
     return next.value(clock) as Promise<Answer>
   }
   const keys: KeysClient = {
-    ...{ create: reply('create'), refresh: reply('refresh'), get: reply('get'), deleteAt: reply('deleteAt') },
+    create: reply('create'),
+    refresh: reply('refresh'),
+    get: reply('get'),
+    deleteAt: reply('deleteAt'),
     nextEvent: reply('nextEvent'),
     close: async () => {},
   }

@@ -25,7 +25,9 @@ function scene(refresh: () => Promise<Answer>) {
     },
   }
   const keeper = startRenewer({
-    ...{ keys, held: HELD, clock },
+    keys,
+    held: HELD,
+    clock,
     onTerminate: (reason) => note(`terminate: ${reason}`),
     onKill: () => note('kill'),
   })

@@ -26,7 +26,9 @@ function budget(spec: object, status?: object): PodDisruptionBudget {
 
 const maker = (kind: string, name: string, metadata: object = {}, replicas = 3) =>
   ({
-    ...{ apiVersion: kind === 'Unit' ? 'flotilla.dev/v1' : 'apps/v1', kind, spec: { replicas } },
+    apiVersion: kind === 'Unit' ? 'flotilla.dev/v1' : 'apps/v1',
+    kind,
+    spec: { replicas },
     metadata: { name, uid: name, ...metadata },
   }) as unknown as ApiObject
 const madeBy = ({ apiVersion, kind, metadata: { name, uid = '' } }: ApiObject) => ({
@@ -43,8 +45,12 @@ const service = (name: string, isActive = true, metadata: object = {}, spec: Par
       machineName: 'm1',
       conditions: [
         {
-          ...{ type: 'Active', status: isActive ? 'True' : 'False', reason: isActive ? 'Running' : 'Stopped' },
-          ...{ message: '', lastTransitionTime: '', observedGeneration: 1 },
+          type: 'Active',
+          status: isActive ? 'True' : 'False',
+          reason: isActive ? 'Running' : 'Stopped',
+          message: '',
+          lastTransitionTime: '',
+          observedGeneration: 1,
         },
       ],
     },

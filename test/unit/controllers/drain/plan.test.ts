@@ -63,10 +63,8 @@ const pod = (name: string, maker?: string, metadata: object = {}) =>
 const readyPod = (name: string, nodeName: string, namespace = 'default') =>
   ({
     ...pod(name, 'ReplicaSet', { namespace, labels: { app: 'x' } }),
-    ...{
-      spec: { nodeName, containers: [] },
-      status: { phase: 'Running', conditions: [{ type: 'Ready', status: 'True' }] },
-    },
+    spec: { nodeName, containers: [] },
+    status: { phase: 'Running', conditions: [{ type: 'Ready', status: 'True' }] },
   }) as unknown as Pod
 
 const brief = (action: Action): string => {
@@ -250,7 +248,8 @@ const rows: readonly Row[] = [
       unit('api@.service', {
         metadata: { uid: 'api@.service' },
         status: {
-          ...{ desiredReplicas: 2, updatedReplicas: 1 },
+          desiredReplicas: 2,
+          updatedReplicas: 1,
           conditions: [{ ...ACTIVE, type: 'Progressing', reason: 'RollingOut' }],
         },
       }),

@@ -29,7 +29,9 @@ const activeIs = (isActive: boolean, observedGeneration: number): Condition => (
   type: 'Active',
   status: isActive ? 'True' : 'False',
   reason: isActive ? 'Running' : 'Stopped',
-  ...{ message: '', lastTransitionTime: '', observedGeneration },
+  message: '',
+  lastTransitionTime: '',
+  observedGeneration,
 })
 
 function runs(name: string, on: string, spec: Partial<Unit['spec']> = {}, parent?: string): Unit {

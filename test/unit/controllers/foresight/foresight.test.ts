@@ -48,7 +48,9 @@ const onlyOn = (name: string) => {
   return { metadata, spec: { ...spec, nodeSelector: { 'kubernetes.io/hostname': name } } }
 }
 const deployment = (image: string, fields: object = {}) => ({
-  ...{ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name: 'shop', namespace: 'default', uid: 'shop' } },
+  apiVersion: 'apps/v1',
+  kind: 'Deployment',
+  metadata: { name: 'shop', namespace: 'default', uid: 'shop' },
   spec: {
     replicas: 3,
     template: template(image),
@@ -57,12 +59,15 @@ const deployment = (image: string, fields: object = {}) => ({
   },
 })
 const replicaSet = {
-  ...{ apiVersion: 'apps/v1', kind: 'ReplicaSet' },
+  apiVersion: 'apps/v1',
+  kind: 'ReplicaSet',
   metadata: { name: 'shop-a', namespace: 'default', uid: 'shop-a', ...ownedBy('Deployment', 'shop') },
   spec: { replicas: 3, template: template('shop:1') },
 }
 const pods = ['a', 'b', 'c'].map((name) => ({
-  ...{ apiVersion: 'v1', kind: 'Pod', metadata: { name, namespace: 'default', ...ownedBy('ReplicaSet', 'shop-a') } },
+  apiVersion: 'v1',
+  kind: 'Pod',
+  metadata: { name, namespace: 'default', ...ownedBy('ReplicaSet', 'shop-a') },
   spec: { ...template('shop:1').spec, nodeName: 'm1' },
 }))
 

@@ -24,7 +24,9 @@ interface Facts {
 function pod({ metadata = MADE, spec, status, ready = 'True' }: Facts = {}): Pod {
   const conditions = [{ type: 'Ready', status: ready }]
   return {
-    ...{ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'web', namespace: 'default', ...metadata } },
+    apiVersion: 'v1',
+    kind: 'Pod',
+    metadata: { name: 'web', namespace: 'default', ...metadata },
     spec: { nodeName: 'm1', containers: [], ...spec },
     status: { phase: 'Running', conditions, ...status },
   } as unknown as Pod

@@ -10,7 +10,10 @@ const test = suite('duplicate machine IDs')
 function named(name: string, machineID?: string, message?: string): Machine {
   const made = machine(name)
   const said = {
-    ...{ type: UNIQUE, status: 'False' as const, reason: 'DuplicateMachineID', message: message ?? '' },
+    type: UNIQUE,
+    status: 'False' as const,
+    reason: 'DuplicateMachineID',
+    message: message ?? '',
     lastTransitionTime: '2031-01-01T00:00:00Z',
   }
   const conditions = [...(made.status?.conditions ?? []), ...(message === undefined ? [] : [said])]

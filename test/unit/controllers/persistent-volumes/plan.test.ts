@@ -21,7 +21,8 @@ const test = suite('how a claim comes to its volume')
 
 const own = {
   metadata: { name: 'own', annotations: { 'storageclass.kubernetes.io/is-default-class': 'true' } },
-  ...{ provisioner: DIRECTORY_PROVISIONER, reclaimPolicy: 'Delete' },
+  provisioner: DIRECTORY_PROVISIONER,
+  reclaimPolicy: 'Delete',
 } as unknown as StorageClass
 const foreign = { metadata: { name: 'cloud' }, provisioner: 'cloud.example' } as unknown as StorageClass
 
@@ -34,12 +35,19 @@ const local = {
 const asks = (spec: object = {}, metadata: object = {}, status: object = { phase: 'Pending' }) =>
   ({
     metadata: {
-      ...{ name: 'data', namespace: 'default', uid: 'u', finalizers: [PROTECTION] },
-      ...{ annotations: { [PROVISIONER]: DIRECTORY_PROVISIONER }, ...metadata },
+      name: 'data',
+      namespace: 'default',
+      uid: 'u',
+      finalizers: [PROTECTION],
+      annotations: { [PROVISIONER]: DIRECTORY_PROVISIONER },
+      ...metadata,
     },
     spec: {
-      ...{ storageClassName: 'own', accessModes: ['ReadWriteOnce'], volumeMode: 'Filesystem' },
-      ...{ resources: { requests: { storage: '1Gi' } }, ...spec },
+      storageClassName: 'own',
+      accessModes: ['ReadWriteOnce'],
+      volumeMode: 'Filesystem',
+      resources: { requests: { storage: '1Gi' } },
+      ...spec,
     },
     status,
   }) as unknown as PersistentVolumeClaim
@@ -47,8 +55,12 @@ const volume = (name: string, storage: string, spec: object = {}) =>
   ({
     metadata: { name },
     spec: {
-      ...{ storageClassName: 'own', accessModes: ['ReadWriteOnce'], volumeMode: 'Filesystem' },
-      ...{ capacity: { storage }, hostPath: { path: '/data' }, ...spec },
+      storageClassName: 'own',
+      accessModes: ['ReadWriteOnce'],
+      volumeMode: 'Filesystem',
+      capacity: { storage },
+      hostPath: { path: '/data' },
+      ...spec,
     },
   }) as unknown as PersistentVolume
 const pod = (nodeName?: string, phase = 'Running') =>

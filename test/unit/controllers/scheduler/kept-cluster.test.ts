@@ -166,7 +166,11 @@ function planBoth({ cache, machines, units, open }: History): void {
 
 function check(rounds: readonly (readonly Change[])[]): void {
   const history: History = {
-    ...{ cache: createCache(), machines: new Map(), units: new Map(), open: new Map(), versions: 0 },
+    cache: createCache(),
+    machines: new Map(),
+    units: new Map(),
+    open: new Map(),
+    versions: 0,
   }
   for (const each of rounds) {
     for (const change of each) change(history)

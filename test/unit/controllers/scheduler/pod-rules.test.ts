@@ -28,7 +28,9 @@ function host(name: string, zone: string, { pods = '5', hasDocker = true, ...fac
 
 const pod = (name: string, spec: object = {}, labels: Readonly<Record<string, string>> = {}, namespace = 'default') =>
   ({
-    ...{ apiVersion: 'v1', kind: 'Pod', metadata: { name, namespace, labels, resourceVersion: '1' } },
+    apiVersion: 'v1',
+    kind: 'Pod',
+    metadata: { name, namespace, labels, resourceVersion: '1' },
     spec: { containers: [{ name: 'main' }], ...spec },
   }) as unknown as Pod
 

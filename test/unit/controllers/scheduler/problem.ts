@@ -129,7 +129,10 @@ export function unitObject(problem: ProblemUnit, machineName: string): Unit {
   ]
   const fields = {
     ...(machineId === undefined ? {} : { machineID: machineId }),
-    ...{ machineMetadata: [...metadata], machineOf: [...peers], conflicts: [...conflicts], replaces: [...replaces] },
+    machineMetadata: [...metadata],
+    machineOf: [...peers],
+    conflicts: [...conflicts],
+    replaces: [...replaces],
   }
   return unit(name, {
     metadata: { labels: app === undefined ? {} : { app } },

@@ -99,7 +99,9 @@ test('a diagnosis reports an expired toleration as the scheduler does', () => {
 
 test('a taint without timeAdded is dated by the last write of the taints', () => {
   const entry = (field: string, ms: number) => ({
-    ...{ manager: 'kubectl', operation: 'Update', time: new Date(WALL_MS + ms).toISOString() },
+    manager: 'kubectl',
+    operation: 'Update',
+    time: new Date(WALL_MS + ms).toISOString(),
     fieldsV1: { 'f:spec': { [field]: {} } },
   })
   const object = tainted('m1')

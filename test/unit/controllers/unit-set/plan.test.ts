@@ -33,8 +33,12 @@ const status = ({ active = 'True', reason = 'Running', generation = GENERATION, 
   ...(subState === undefined ? {} : { systemd: { subState } }),
   conditions: [
     {
-      ...{ type: 'Active', status: active, reason, message: 'said by a test' },
-      ...{ lastTransitionTime: '2031-01-01T00:00:00Z', observedGeneration: generation },
+      type: 'Active',
+      status: active,
+      reason,
+      message: 'said by a test',
+      lastTransitionTime: '2031-01-01T00:00:00Z',
+      observedGeneration: generation,
     },
   ],
 })
@@ -75,7 +79,11 @@ function brief(action: Action): string {
   return `${[d, r, a, y, u].join(' ')} ${condition?.status} ${condition?.reason}`
 }
 const observe = (parent: Unit, children: readonly Unit[] = [], more: Partial<Observed> = {}): Observed => ({
-  ...{ parent, children, machines: [], isReachable: () => true, isTaken: () => false },
+  parent,
+  children,
+  machines: [],
+  isReachable: () => true,
+  isTaken: () => false,
   wellForMs: () => 60_000,
   ...more,
 })

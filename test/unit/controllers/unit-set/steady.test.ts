@@ -11,8 +11,12 @@ const PARENT = unit('web@.service', { spec: { replicas: 1 } })
 
 function child(mainPID: number, active: 'True' | 'False' = 'True'): Unit {
   const condition = {
-    ...{ type: 'Active', status: active, reason: active === 'True' ? 'Running' : 'Failed', message: '' },
-    ...{ lastTransitionTime: '2031-01-01T00:00:00Z', observedGeneration: 1 },
+    type: 'Active',
+    status: active,
+    reason: active === 'True' ? 'Running' : 'Failed',
+    message: '',
+    lastTransitionTime: '2031-01-01T00:00:00Z',
+    observedGeneration: 1,
   }
   return unit('web@1.service', {
     metadata: { uid: 'u', generation: 1 },

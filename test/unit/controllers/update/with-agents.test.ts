@@ -60,7 +60,10 @@ class Agent {
           this.#journal = journal
         },
       },
-      ...{ bootID: this.#bootID, now: () => clock.now, bootMs: () => clock.now.getTime(), log: { info: () => {} } },
+      bootID: this.#bootID,
+      now: () => clock.now,
+      bootMs: () => clock.now.getTime(),
+      log: { info: () => {} },
       onNews: (news) => {
         this.#news = news
       },

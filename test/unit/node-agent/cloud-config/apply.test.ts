@@ -55,7 +55,9 @@ function machine() {
   }
   const at = (path: string) => join(root, path)
   return {
-    ...{ root, apply, at },
+    root,
+    apply,
+    at,
     text: (path: string) => readFileSync(at(path), 'utf8'),
     mode: (path: string) => (lstatSync(at(path)).mode & 0o7777).toString(8),
     line: (file: string, name: string) =>

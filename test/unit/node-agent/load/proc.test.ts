@@ -49,7 +49,11 @@ test('a process includes its reaped children, whatever its name', () => {
 })
 
 const look = (atMs: number, units: Readonly<Record<string, number>>): UsageSample => ({
-  ...{ atMs, time: '2026-01-01T00:00:00.000Z', interfaces: [], outside: undefined, pods: [] },
+  atMs,
+  time: '2026-01-01T00:00:00.000Z',
+  interfaces: [],
+  outside: undefined,
+  pods: [],
   disks: { readBytes: 0, writtenBytes: 0 },
   machine: { cpuNs: atMs * 1e6, capacityBytes: 100, memory: { usageBytes: 70, workingSetBytes: 60, rssBytes: 50 } },
   units: new Map(Object.entries(units).map(([name, cpuNs]) => [name, { cpuNs }])),

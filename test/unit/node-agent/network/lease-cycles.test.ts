@@ -126,7 +126,11 @@ async function start(registry: Registry, seed: number): Promise<World> {
   const client = clientOf(registry)
   const now = () => new Date(world.nowMs)
   const world: World = {
-    ...{ random, uses: new Map(), last: new Map(), reused: 0, cycles: 0 },
+    random,
+    uses: new Map(),
+    last: new Map(),
+    reused: 0,
+    cycles: 0,
     nowMs: Date.now(),
     deps: { client, now, below: random.below },
   }

@@ -29,7 +29,9 @@ function mesh(
     return { name: machineName, spec: { cidr: `10.1.${at + 1}.0/24`, parent: 'net', machineName, ...ends, ...spec } }
   })
   const subnets = [{ name: 'net', spec: { cidr: '10.1.0.0/16', backend } }, ...parts].map(({ name, spec }) => ({
-    ...{ apiVersion: 'flotilla.dev/v1', kind: 'Subnet', metadata: { name } },
+    apiVersion: 'flotilla.dev/v1',
+    kind: 'Subnet',
+    metadata: { name },
     spec: spec as Subnet['spec'],
   }))
   const { network, leases } = readSubnets(subnets)

@@ -25,7 +25,8 @@ async function dockerWithOldList() {
   })
   await once(server.listen(socketPath), 'listening')
   return {
-    ...{ socketPath, asked },
+    socketPath,
+    asked,
     async end() {
       await until(() => events, { what: 'somebody listens' })
       status = 'exited'

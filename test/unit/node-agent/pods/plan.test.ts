@@ -22,7 +22,14 @@ function container({ name, attempt = 0, sandbox = 's0', ...facts }: Seen): Engin
   const id = facts.id ?? (name === undefined ? `s${attempt}` : `${name}${attempt}`)
   const state = facts.state ?? 'running'
   return {
-    ...{ id, state, image: 'web:1', imageId: 'sha256:1', exitCode: 0, isOutOfMemory: false, error: '', pid: 1 },
+    id,
+    state,
+    image: 'web:1',
+    imageId: 'sha256:1',
+    exitCode: 0,
+    isOutOfMemory: false,
+    error: '',
+    pid: 1,
     startedAt: state === 'created' ? undefined : ago(60),
     finishedAt: state === 'exited' ? ago(1) : undefined,
     address: name === undefined ? '10.1.0.2' : undefined,
@@ -53,12 +60,16 @@ function view({ spec, status, deleted, seen = [], pauses = {}, health, excess }:
   const containers = [{ name: 'web', image: 'web:1' }] as Pod['spec']['containers']
   const metadata = { name: 'p', namespace: 'default', uid: 'u', ...(deleted && { deletionTimestamp: ago(0) }) }
   const pod = {
-    ...{ apiVersion: 'v1', kind: 'Pod', metadata },
+    apiVersion: 'v1',
+    kind: 'Pod',
+    metadata,
     spec: { containers, restartPolicy: 'Always', terminationGracePeriodSeconds: 30, ...spec },
     status: { phase: 'Pending', ...status },
   } as unknown as Pod
   return {
-    ...{ pod, observed: observedPods(seen.map(container)).get('u') ?? emptyObservedPod('u'), troubles: new Map() },
+    pod,
+    observed: observedPods(seen.map(container)).get('u') ?? emptyObservedPod('u'),
+    troubles: new Map(),
     pausesMs: new Map(Object.entries(pauses)),
     excess,
     health: () => ({ isStarted: true, isReady: true, ...health }),
@@ -77,7 +88,8 @@ const init = (...names: string[]) => names.map((name) => ({ name, image: 'web:1'
 const beside = (name: string) => [{ name, image: 'web:1', restartPolicy: 'Always' }] as Pod['spec']['containers']
 
 const KNOWS_ADDRESS = {
-  ...{ name: 'web', image: 'web:1' },
+  name: 'web',
+  image: 'web:1',
   env: [{ name: 'ADDRESS', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } }],
 } as Pod['spec']['containers'][number]
 const IN_MEMORY = { name: 'v', emptyDir: { medium: 'Memory' } }

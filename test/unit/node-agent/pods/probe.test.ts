@@ -11,7 +11,11 @@ async function after(answers: string, settings: object, isLast = (_: boolean) =>
   let asked = 0
   await new Promise<void>((resolve) => {
     const probe = startProbe({
-      ...{ periodSeconds: 0, firstInMs: 0, ...settings, onFailure: () => undefined, isLast },
+      periodSeconds: 0,
+      firstInMs: 0,
+      ...settings,
+      onFailure: () => undefined,
+      isLast,
       ask: async () => {
         const answer = answers[asked++]
         if (answer === undefined || asked > answers.length) probe.stop()

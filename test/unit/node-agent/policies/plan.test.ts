@@ -27,7 +27,9 @@ const NAMESPACES = { shop: { team: 'a' }, other: { team: 'b' }, default: {} }
 
 function rulesOf(...specs: readonly Spec[]): Rules | undefined {
   const policies = specs.map((spec, at) => ({
-    ...{ apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy', metadata: { name: `p${at}`, namespace: 'shop' } },
+    apiVersion: 'networking.k8s.io/v1',
+    kind: 'NetworkPolicy',
+    metadata: { name: `p${at}`, namespace: 'shop' },
     spec: { podSelector: {}, ...spec },
   })) as NetworkPolicy[]
   return plan({ policies, parties: [WEB, API, FAR, SPY, UNIT], own: [WEB, API], namespaces: NAMESPACES })
@@ -78,8 +80,13 @@ function isIn(number: number, text: string, read: (text: string) => number): boo
 }
 
 const PLACES: Readonly<Record<string, string>> = {
-  ...{ web: '10.244.1.2', api: '10.244.1.3', far: '10.244.2.2', spy: '10.244.2.3', unit: '10.244.2.1' },
-  ...{ office: '192.0.2.7', lobby: '192.0.2.200' },
+  web: '10.244.1.2',
+  api: '10.244.1.3',
+  far: '10.244.2.2',
+  spy: '10.244.2.3',
+  unit: '10.244.2.1',
+  office: '192.0.2.7',
+  lobby: '192.0.2.200',
 }
 
 /** `far>web:8080`, with `/udp` behind it. */

@@ -13,8 +13,15 @@ const SUBJECT = { unitName: 'a.service', name: 'a.service', uid: 'u', actor: 'al
 type Moment = readonly [run: string, activeState: string]
 
 const seen = (activeState: string): ObservedUnit => ({
-  ...{ name: 'a.service', loadState: 'loaded', activeState, subState: '', result: 'success', mainPID: 0 },
-  ...{ restarts: 0, activeEnterTimestampUs: 0, exitStatus: 0 },
+  name: 'a.service',
+  loadState: 'loaded',
+  activeState,
+  subState: '',
+  result: 'success',
+  mainPID: 0,
+  restarts: 0,
+  activeEnterTimestampUs: 0,
+  exitStatus: 0,
 })
 
 /** Time goes on with every look at the unit; the last moment stays. */

@@ -22,7 +22,9 @@ const LISTENS: Readonly<Record<string, string>> = {
   'tcp 7003': '0.0.0.0',
 }
 const MACHINE = {
-  ...{ machineName: 'm1', gateway: '10.244.1.1', addresses: ['192.0.2.1'] },
+  machineName: 'm1',
+  gateway: '10.244.1.1',
+  addresses: ['192.0.2.1'],
   range: parseRange('10.244.1.0/24') ?? { first: 0, length: 0 },
   fleet: { ranges: [parseRange('10.244.0.0/16') ?? { first: 0, length: 0 }], addresses: new Set(['192.0.2.2']) },
 }
@@ -232,8 +234,13 @@ test('the older of two conflicting Services gets the address and port', () => {
 })
 
 const front = (endpoints: readonly string[], more: Partial<Frontend> = {}): Frontend => ({
-  ...{ address: CLUSTER, protocol: 'tcp' as const, port: 80, isMasqueraded: false, containers: [] },
-  ...{ endpoints: endpoints.map((address) => `${address} . 80`), ...more },
+  address: CLUSTER,
+  protocol: 'tcp' as const,
+  port: 80,
+  isMasqueraded: false,
+  containers: [],
+  endpoints: endpoints.map((address) => `${address} . 80`),
+  ...more,
 })
 const NONE: Elements = new Map()
 const elements = (endpoints: readonly string[], before = NONE, more: Partial<Frontend> = {}) =>

@@ -8,8 +8,11 @@ const test = suite('before an exclusive unit is started')
 
 const FREE = { claimable: true, confirmed: true }
 const UNIT = {
-  ...{ uid: 'u', unitName: 'a.service', desiredState: 'launched' as const },
-  ...{ startable: true, unsupported: undefined },
+  uid: 'u',
+  unitName: 'a.service',
+  desiredState: 'launched' as const,
+  startable: true,
+  unsupported: undefined,
 }
 const ONLINE = { online: true, hasLease: true }
 
@@ -66,7 +69,8 @@ function seen(activeState: string): ObservedUnit {
 for (const { title, gate, state = 'inactive', unit = {}, hasLease = true, expect } of ROWS)
   test(title, () => {
     const world = {
-      ...{ online: true, hasLease },
+      online: true,
+      hasLease,
       gates: new Map<string, Gate>(gate === undefined ? [] : [['u', gate]]),
       observed: new Map([['a.service', seen(state)]]),
     }

@@ -43,7 +43,10 @@ test('a user manager reports only its own units', () => {
 })
 
 const socket = (port: number, unit?: string, more: Partial<ListeningSocket> = {}): ListeningSocket => ({
-  ...{ port, protocol: 'TCP', address: '0.0.0.0', ...(unit !== undefined && { unit }) },
+  port,
+  protocol: 'TCP',
+  address: '0.0.0.0',
+  ...(unit !== undefined && { unit }),
   ...more,
 })
 
@@ -82,8 +85,12 @@ test('an unavailable scan reports nothing and is not retried constantly', async 
   let looks = 0
   const listens = createListenerTracker({
     driver: { listening: async () => void looks++ },
-    ...{ machineName: 'm1', state: { observed: new Map() }, isOfPod: () => false, signal: stop.signal },
-    ...{ onOthers: (others) => said.push(others), onChange: (uid) => said.push(uid) },
+    machineName: 'm1',
+    state: { observed: new Map() },
+    isOfPod: () => false,
+    signal: stop.signal,
+    onOthers: (others) => said.push(others),
+    onChange: (uid) => said.push(uid),
   })
   const desired = [{ uid: 'u1', unitName: 'web.service', holder: 'm1' }] as DesiredUnit[]
   listens.follow(desired)

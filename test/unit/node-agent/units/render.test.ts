@@ -70,7 +70,13 @@ test('every valid environment value survives a round trip', () => {
   const random = seeded(11)
   const letters = ['%', '%n', '$A', '"', "'", '\\', '\\x41', '\\n', '\n', '\t', ' ', ';', '#', '=', 'é', '🚢', 'x', '0']
   const expand = specifierExpander('a.service', {
-    ...{ hostname: 'h', machineId: 'm', bootId: 'b', runtimeDir: '/run', userName: 'root', uid: 0, home: '/root' },
+    hostname: 'h',
+    machineId: 'm',
+    bootId: 'b',
+    runtimeDir: '/run',
+    userName: 'root',
+    uid: 0,
+    home: '/root',
   })
   for (let round = 0; round < 2_000; round++) {
     const value = Array.from({ length: random.below(10) }, () => random.pick(letters)).join('')

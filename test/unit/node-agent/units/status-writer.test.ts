@@ -21,13 +21,33 @@ const unit: Unit = {
   status: { machineName: 'm1' },
 }
 const desired: DesiredUnit = {
-  ...{ uid: 'u1', name: 'web.service', unitName: 'web.service', createdAt: '', generation: 1, holder: 'm1' },
-  ...{ hash: 'h1', file: undefined, filesHash: 'h1', contentHash: 'h1', desiredState: 'launched' },
-  ...{ deleting: false, kept: true, unsupported: undefined, missing: undefined, startable: true },
+  uid: 'u1',
+  name: 'web.service',
+  unitName: 'web.service',
+  createdAt: '',
+  generation: 1,
+  holder: 'm1',
+  hash: 'h1',
+  file: undefined,
+  filesHash: 'h1',
+  contentHash: 'h1',
+  desiredState: 'launched',
+  deleting: false,
+  kept: true,
+  unsupported: undefined,
+  missing: undefined,
+  startable: true,
 }
 const running = {
-  ...{ name: 'web.service', loadState: 'loaded', activeState: 'active', subState: 'running', result: 'success' },
-  ...{ mainPID: 7, restarts: 0, activeEnterTimestampUs: 1, exitStatus: 0 },
+  name: 'web.service',
+  loadState: 'loaded',
+  activeState: 'active',
+  subState: 'running',
+  result: 'success',
+  mainPID: 7,
+  restarts: 0,
+  activeEnterTimestampUs: 1,
+  exitStatus: 0,
 }
 
 /** The object after a patch of its status, whose operations name one field each. */
@@ -58,8 +78,13 @@ test('the changes of one pass cause one write', async () => {
   const writer = createStatusWriter({
     client: { patch: patch as unknown as ApiClient['patch'] },
     driver: { kind: 'fake', explain: async () => '' },
-    ...{ machineName: 'm1', units: createBoundUnits('m1', { list: () => [unit] }, { list: () => [] }), state, signal },
-    ...{ onEvent: () => undefined, isOfPod: () => false, onOthers: () => undefined },
+    machineName: 'm1',
+    units: createBoundUnits('m1', { list: () => [unit] }, { list: () => [] }),
+    state,
+    signal,
+    onEvent: () => undefined,
+    isOfPod: () => false,
+    onOthers: () => undefined,
     log: pino({ level: 'silent' }),
   })
   writer.update([desired])
@@ -80,8 +105,13 @@ test('a unit that another machine holds is not reported on', async () => {
   const writer = createStatusWriter({
     client: { patch: () => Promise.reject(new Error('nothing is to be written')) },
     driver: { kind: 'fake', explain: async () => '' },
-    ...{ machineName: 'm1', units: { ...units, get: (uid) => void asked.push(uid) }, state, signal: stop.signal },
-    ...{ onEvent: () => undefined, isOfPod: () => false, onOthers: () => undefined },
+    machineName: 'm1',
+    units: { ...units, get: (uid) => void asked.push(uid) },
+    state,
+    signal: stop.signal,
+    onEvent: () => undefined,
+    isOfPod: () => false,
+    onOthers: () => undefined,
     log: pino({ level: 'silent' }),
   })
   writer.update([

@@ -244,8 +244,12 @@ test('the reason for an inactive unit is kept after the agent and systemd lose i
     machineName: 'm1',
     conditions: [
       {
-        ...{ type: 'Active', status: 'False', reason: 'Skipped', message: 'words' },
-        ...{ lastTransitionTime: '2025-01-01T00:00:00Z', observedGeneration: 3 },
+        type: 'Active',
+        status: 'False',
+        reason: 'Skipped',
+        message: 'words',
+        lastTransitionTime: '2025-01-01T00:00:00Z',
+        observedGeneration: 3,
       },
     ],
   }

@@ -6,8 +6,11 @@ updateEngineSuite('fake', {
   open: async () => {
     const machine = new FakeTwoSlots({ refuses: (path) => (path === '/bad' ? 'BadSignature' : undefined) })
     const release = async (version: string): Promise<ReleaseFile> => ({
-      ...{ path: `/${version}`, version, compatible: 'test' },
-      ...{ allowDowngrade: false, diskWriteBytesPerSecond: undefined },
+      path: `/${version}`,
+      version,
+      compatible: 'test',
+      allowDowngrade: false,
+      diskWriteBytesPerSecond: undefined,
     })
     return {
       engine: machine.engine,

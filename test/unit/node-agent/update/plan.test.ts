@@ -235,8 +235,16 @@ for (const { title, progress = STEADY, journal, next, ...view } of [
   test(title, () => {
     const [deed, phase, words = ''] = next
     const step = plan({
-      ...{ desired: RELEASE, isRebootAsked: false, engine: ENGINE, bootID: 'now', bootMs: 0, turnLeftMs: 1_000 },
-      ...{ closed: undefined, delay: undefined, obstacle: undefined, illness: undefined },
+      desired: RELEASE,
+      isRebootAsked: false,
+      engine: ENGINE,
+      bootID: 'now',
+      bootMs: 0,
+      turnLeftMs: 1_000,
+      closed: undefined,
+      delay: undefined,
+      obstacle: undefined,
+      illness: undefined,
       ...view,
       journal: { keptBootID: 'now', rejected: [], progress, ...journal },
     })

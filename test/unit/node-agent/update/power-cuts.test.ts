@@ -111,7 +111,10 @@ class Life {
       },
       power: { obstacle: async () => undefined, reboot: async () => this.#goDown() },
       journal: { load: async () => this.saved, save },
-      ...{ bootID: this.#bootID, now: () => new Date(0), bootMs: () => this.#bootMs, log: { info: () => {} } },
+      bootID: this.#bootID,
+      now: () => new Date(0),
+      bootMs: () => this.#bootMs,
+      log: { info: () => {} },
       onNews: (news) => {
         const { progress, rejected } = news.journal
         if (news.phase === 'Confirmed') assert.is(progress.at, 'steady', 'it is over when others have their turn')

@@ -42,12 +42,16 @@ async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boo
     },
     power: { obstacle, reboot: async () => {} },
     journal: { load: async () => saved, save },
-    ...{ bootID: 'now', now: () => new Date(clocks.wallMs), bootMs: () => clocks.bootMs, log: { info: () => {} } },
+    bootID: 'now',
+    now: () => new Date(clocks.wallMs),
+    bootMs: () => clocks.bootMs,
+    log: { info: () => {} },
     onNews: (news) => told.push(news),
   })
   const { signal } = new AbortController()
   return {
-    ...{ clocks, fails },
+    clocks,
+    fails,
     fetches: () => fetches,
     looks: () => looks,
     saved: () => saved,

@@ -24,7 +24,10 @@ function pod(phase: string, { index, exitCode, endedAgo = 3_600, restarts = 0, m
   const state = phase === 'Running' ? {} : { state: { terminated } }
   return {
     metadata: {
-      ...{ name, namespace: 'default', uid: name, finalizers: [TRACKING_FINALIZER] },
+      name,
+      namespace: 'default',
+      uid: name,
+      finalizers: [TRACKING_FINALIZER],
       ...(index !== undefined && { annotations: { [INDEX]: String(index) } }),
       ...metadata,
     },
@@ -34,7 +37,11 @@ function pod(phase: string, { index, exitCode, endedAgo = 3_600, restarts = 0, m
 }
 
 const said = (type: string, reason: string, ago = 0) => ({
-  ...{ type, status: 'True', reason, message: 'said', lastTransitionTime: before(ago) },
+  type,
+  status: 'True',
+  reason,
+  message: 'said',
+  lastTransitionTime: before(ago),
 })
 const GOING = { metadata: { deletionTimestamp: before(5), deletionGracePeriodSeconds: 30 } }
 

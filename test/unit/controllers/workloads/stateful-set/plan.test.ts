@@ -23,7 +23,9 @@ const pod = (ordinal: number, facts: Facts = {}): Pod => {
   const name = `db-${ordinal}`
   return {
     metadata: {
-      ...{ name, uid: name, labels: { [REVISION_HASH]: old ? 'db-old' : 'db-new' } },
+      name,
+      uid: name,
+      labels: { [REVISION_HASH]: old ? 'db-old' : 'db-new' },
       ...(isGoing && { deletionTimestamp: before(1) }),
     },
     spec: { containers: [] },
@@ -38,7 +40,9 @@ const rolling = (rollingUpdate: object) => ({ updateStrategy: { type: 'RollingUp
 
 const setOf = (spec: object = {}) =>
   ({
-    ...{ apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name: 'db', uid: 'u' } },
+    apiVersion: 'apps/v1',
+    kind: 'StatefulSet',
+    metadata: { name: 'db', uid: 'u' },
     spec: { replicas: 3, serviceName: 'dbs', selector: { matchLabels: { app: 'db' } }, template: {}, ...spec },
     status: { currentRevision: 'db-old' },
   }) as unknown as StatefulSet

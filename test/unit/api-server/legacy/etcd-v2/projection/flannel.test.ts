@@ -26,7 +26,10 @@ const SHOWN: readonly (readonly [what: string, object: ApiObject, key: string, v
     subnet({ cidr: '10.1.0.0/16', prefixLength: 24, min: '10.1.10.0/24', max: '10.1.99.0' }),
     CONFIG,
     {
-      ...{ Network: '10.1.0.0/16', SubnetLen: 24, SubnetMin: '10.1.10.0', SubnetMax: '10.1.99.0' },
+      Network: '10.1.0.0/16',
+      SubnetLen: 24,
+      SubnetMin: '10.1.10.0',
+      SubnetMax: '10.1.99.0',
       Backend: { Type: 'vxlan' },
     },
   ],
@@ -85,7 +88,10 @@ test("flanneld's lease becomes an object that ends when the key does", () => {
   const value = '{"PublicIP":"192.0.2.1","BackendType":"vxlan","BackendData":{"VNI":1,"VtepMAC":"0a:1b:2c:3d:4e:5f"}}'
   const node = { key: `${SUBNETS}/10.1.5.0-24`, value, expires: Date.parse(END) }
   const spec = {
-    ...{ cidr: '10.1.5.0/24', parent: 'root', publicIP: '192.0.2.1', vtepMAC: '0a:1b:2c:3d:4e:5f' },
+    cidr: '10.1.5.0/24',
+    parent: 'root',
+    publicIP: '192.0.2.1',
+    vtepMAC: '0a:1b:2c:3d:4e:5f',
     backend: { type: 'vxlan', vni: 1 },
   }
   const object = FLANNEL.toObject(node, undefined, (key) => (key === CONFIG ? 'root' : undefined))
@@ -186,8 +192,12 @@ const root = fc.record(
 )
 const lease = fc.record(
   {
-    ...{ cidr: range, parent: fc.constantFrom('flannel', 'other'), machineName: fc.string(), publicIP: address },
-    ...{ vtepMAC: mac, reservation: fc.boolean() },
+    cidr: range,
+    parent: fc.constantFrom('flannel', 'other'),
+    machineName: fc.string(),
+    publicIP: address,
+    vtepMAC: mac,
+    reservation: fc.boolean(),
     backend: fc.record({ type, vni: fc.integer({ min: 1, max: 100 }), port: fc.nat(99) }, { requiredKeys: ['type'] }),
   },
   { requiredKeys: ['cidr', 'parent'] },
