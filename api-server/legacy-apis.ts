@@ -1,9 +1,9 @@
 /** Opens the etcd v2 and fleet v1 APIs and their optional dedicated listeners. */
 import type { Logger } from 'pino'
-import { cannotListen } from '../lib/serve.ts'
+import { cannotListen } from '../lib/http/serve.ts'
 import { parseListen } from './address.ts'
 import type { Authorizer } from './auth/rbac/authorizer.ts'
-import type { LegacyApi } from './http/legacy-routes.ts'
+import type { LegacyApi } from './http/routes/legacy-routes.ts'
 import { createEtcdV2Api, type EtcdV2Api } from './legacy/etcd-v2/api.ts'
 import { createTlsHandler, type ListenerTls, listenEtcdV2 } from './legacy/etcd-v2/listen.ts'
 import type { ObjectAccess } from './legacy/etcd-v2/projection/index.ts'

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /** Entry point of the `flotilla` command. */
 import { setFlagsFromString } from 'node:v8'
-import { failWith } from './failure.ts'
+import { failWith } from './cli/terminal/failure.ts'
 import { createProgram } from './program.ts'
 
 const DAEMON_COMMANDS = ['up', 'server', 'controllers', 'agent', 'names']

@@ -2,6 +2,8 @@
  * Assembles the controllers of one process. Informers always run; controllers run only while the process is the leader.
  */
 import type { Logger } from 'pino'
+import { EVENT_NAMESPACE, MACHINE_LEASES } from '../crds/group.ts'
+import type { Kind } from '../crds/kind/kind.ts'
 import {
   ControllerRevision,
   CronJob,
@@ -17,21 +19,19 @@ import {
   ReplicationController,
   Service,
   StatefulSet,
-} from '../crds/core/index.ts'
-import { EVENT_NAMESPACE, MACHINE_LEASES } from '../crds/group.ts'
-import type { Kind } from '../crds/kind.ts'
-import { Machine } from '../crds/machine.ts'
-import { Unit } from '../crds/unit.ts'
-import { isApiError } from '../lib/api-error.ts'
-import type { ApiClient } from '../lib/client.ts'
-import { aborted, sleep, systemClock } from '../lib/clock.ts'
-import { createRecorder, type EventRecorder } from '../lib/events.ts'
-import { createInformer, type Informer } from '../lib/informer.ts'
-import type { KnownServers } from '../lib/known-servers.ts'
-import { createElection, type Election, leaderTiming } from '../lib/leader.ts'
-import { gatedClient } from '../lib/leader-gate.ts'
-import { createBackoff } from '../lib/queue.ts'
-import { group, type Runnable } from '../lib/runnable.ts'
+} from '../crds/kubernetes/index.ts'
+import { Machine } from '../crds/machine/machine.ts'
+import { Unit } from '../crds/unit/unit.ts'
+import { isApiError } from '../lib/client/api-error.ts'
+import type { ApiClient } from '../lib/client/client.ts'
+import { createInformer, type Informer } from '../lib/client/informer.ts'
+import type { KnownServers } from '../lib/client/known-servers.ts'
+import { createRecorder, type EventRecorder } from '../lib/controller/events.ts'
+import { createElection, type Election, leaderTiming } from '../lib/controller/leader.ts'
+import { gatedClient } from '../lib/controller/leader-gate.ts'
+import { createBackoff } from '../lib/controller/queue.ts'
+import { group, type Runnable } from '../lib/controller/runnable.ts'
+import { aborted, sleep, systemClock } from '../lib/time/clock.ts'
 import { createDisruption } from './disruption/index.ts'
 import { createDrain } from './drain/index.ts'
 import { createEndpointSlices } from './endpoint-slices/index.ts'

@@ -2,10 +2,10 @@
  * An informer's cache, overlaid with the controller's own writes until their watch events arrive. It serves the purpose of
  * Kubernetes' expectations: a controller does not create or delete a second object because its cache lags behind the first.
  */
-import type { ApiObject } from '../crds/kind.ts'
-import type { Clock } from '../lib/clock.ts'
-import { keyOf, versionOf } from '../lib/informer.ts'
-import { scaledTimeout } from '../lib/timeouts.ts'
+import type { ApiObject } from '../crds/kind/kind.ts'
+import { keyOf, versionOf } from '../lib/client/informer.ts'
+import type { Clock } from '../lib/time/clock.ts'
+import { scaledTimeout } from '../lib/time/timeouts.ts'
 
 interface Cache<T> {
   get(key: string): Readonly<T> | undefined

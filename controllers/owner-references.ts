@@ -1,5 +1,5 @@
 /** Reads and builds the owner reference that names an object's controller. */
-import type { ApiObject } from '../crds/kind.ts'
+import type { ApiObject } from '../crds/kind/kind.ts'
 
 /** Returns undefined for an orphan. */
 export function controllerUid({ metadata }: Readonly<ApiObject>): string | undefined {

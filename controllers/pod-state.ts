@@ -1,5 +1,5 @@
 /** Predicates on a pod's phase and readiness. */
-import type { Pod } from '../crds/core/index.ts'
+import type { Pod } from '../crds/kubernetes/index.ts'
 
 /** The pod has succeeded or failed, and its containers will not restart. */
 export function isTerminal({ status }: Readonly<Pod>): boolean {

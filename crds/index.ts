@@ -1,4 +1,6 @@
 /** The list of all kinds, from which discovery, routes, validation, OpenAPI and the CRD files are derived. */
+
+import type { Kind } from './kind/kind.ts'
 import {
   ADMISSION,
   APIService,
@@ -28,13 +30,12 @@ import {
   ServiceAccount,
   STORAGE_CLASSES,
   VOLUMES,
-} from './core/index.ts'
-import type { Kind } from './kind.ts'
-import { METRICS_KINDS } from './load.ts'
-import { Machine } from './machine.ts'
-import { Subnet } from './subnet.ts'
-import { Unit } from './unit.ts'
-import { UpdatePolicy } from './update-policy.ts'
+} from './kubernetes/index.ts'
+import { Machine } from './machine/machine.ts'
+import { METRICS_KINDS } from './machine/resource-metrics.ts'
+import { Subnet } from './subnet/subnet.ts'
+import { Unit } from './unit/unit.ts'
+import { UpdatePolicy } from './update-policy/update-policy.ts'
 
 /** The kinds that are installed as CustomResourceDefinitions on an external kube-apiserver. */
 export const FLOTILLA_KINDS: readonly Kind[] = [Machine, Unit, Subnet, UpdatePolicy]
@@ -71,6 +72,6 @@ export const CORE_KINDS: readonly Kind[] = [
 /** Metrics kinds come last, because kubectl resolves a name such as `units` to the first match. */
 export const KINDS: readonly Kind[] = [...CORE_KINDS, ...FLOTILLA_KINDS, ...METRICS_KINDS]
 
-export * from './core/index.ts'
-export { NodeMetrics, PodMetrics, UnitMetrics } from './load.ts'
+export * from './kubernetes/index.ts'
+export { NodeMetrics, PodMetrics, UnitMetrics } from './machine/resource-metrics.ts'
 export { Machine, Subnet, Unit, UpdatePolicy }

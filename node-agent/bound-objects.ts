@@ -2,9 +2,9 @@
  * The objects scheduled to this machine: the informer's cache, overlaid with the responses to our own writes until
  * their watch events arrive. Without the overlay, the pass after each write would see a stale object.
  */
-import type { ApiObject } from '../crds/kind.ts'
-import { MIRROR } from '../crds/mirror.ts'
-import { versionOf } from '../lib/informer.ts'
+import type { ApiObject } from '../crds/kind/kind.ts'
+import { MIRROR } from '../crds/machine/mirror.ts'
+import { versionOf } from '../lib/client/informer.ts'
 
 export interface BoundObjects<T extends ApiObject> {
   list(): readonly Readonly<T>[]

@@ -1,7 +1,7 @@
 /** Persists the last applied state of fleet-wide objects, for a boot without a server. */
 import { mkdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { writeDurable } from '../lib/durable-file.ts'
+import { writeDurable } from '../lib/os/durable-file.ts'
 
 export interface LastKnown<T> {
   /** Undefined if nothing is stored. */

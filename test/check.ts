@@ -27,7 +27,7 @@ const checks: readonly Check[] = [
   { name: 'types', run: () => commandOutcome([bin('tsc'), '--noEmit', '-p', '.'], 'tsc') },
   { name: 'types of the page', run: () => commandOutcome([bin('tsc'), '--noEmit', '-p', 'bin/console/page'], 'tsc') },
   { name: 'generated CRDs', run: generated('crds/gen.ts') },
-  { name: 'generated reference', run: generated('bin/reference.ts') },
+  { name: 'generated reference', run: generated('bin/scripts/reference.ts') },
   { name: 'imports', run: async () => importRules(await sources) },
   { name: 'text', run: async () => textRules(await sources) },
   { name: 'regular expressions', run: async () => linearRegexes(await sources) },

@@ -1,6 +1,6 @@
 /** The admission plugins, in the order in which they run. */
 import type { Logger } from 'pino'
-import { startMigration } from '../migration.ts'
+import { startMigration } from '../migrations/migration.ts'
 import type { Registry } from '../registry/registry.ts'
 import { MARK_LABELED_NAMESPACES, podSecurity } from './pod-security/index.ts'
 import { runtimeClass } from './runtime-class.ts'

@@ -3,13 +3,20 @@
  * and `enableServiceLinks`. The last one identifies such a template. An update that produces the same pods keeps these
  * defaults, so nothing rolls. An update that changes the pods anyway drops those that the user did not ask for.
  */
-import { isRecord, recordAt, recordsAt } from '../../crds/core/built-in.ts'
-import { toEncodedForm } from '../../crds/core/go-form.ts'
-import { withPodDefaults } from '../../crds/core/pod/pod-defaults.ts'
-import { hasTemplate, PodTemplate, PodTemplateSpec, templateOf, templatePath } from '../../crds/core/pod/template.ts'
-import type { ApiObject, Kind } from '../../crds/kind.ts'
-import { quantityNumber } from '../../crds/quantity.ts'
-import { isSameStored } from '../../lib/json.ts'
+
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { quantityNumber } from '../../crds/kind/quantity.ts'
+import { withPodDefaults } from '../../crds/kubernetes/pod/pod-defaults.ts'
+import {
+  hasTemplate,
+  PodTemplate,
+  PodTemplateSpec,
+  templateOf,
+  templatePath,
+} from '../../crds/kubernetes/pod/template.ts'
+import { isRecord, recordAt, recordsAt } from '../../crds/kubernetes/shared/built-in.ts'
+import { toEncodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'
+import { isSameStored } from '../../lib/encoding/json.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 
 type Json = Record<string, unknown>

@@ -7,7 +7,7 @@ import { createHash, createPublicKey, type KeyObject, randomUUID } from 'node:cr
 import { InvalidTokenError } from './bearer.ts'
 import { AUTHENTICATED_GROUP, type Credential } from './identity.ts'
 import { serviceAccountGroups } from './rbac/policy.ts'
-import { TokenCache } from './token-memory.ts'
+import { TokenCache } from './token-cache.ts'
 
 /** The issuer and the default audience, as in Kubernetes. */
 export const API_AUDIENCE = 'https://kubernetes.default.svc.cluster.local'

@@ -5,8 +5,8 @@
  * The server must be created with `requestCert: true, rejectUnauthorized: false` and the CA as `ca`.
  */
 import type { PeerCertificate, TLSSocket } from 'node:tls'
-import { keyHash } from '../../lib/certificates.ts'
-import { isPeerCertificateExpired } from '../../lib/serve.ts'
+import { isPeerCertificateExpired } from '../../lib/http/serve.ts'
+import { keyHash } from '../../lib/pki/certificates.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, claimsToBeMachine, type Identity, machineOf } from './identity.ts'
 
 export interface AuthenticationDeps {

@@ -21,7 +21,7 @@ import {
   validity,
   writeCertificate,
   writeKey,
-} from '../../lib/certificates.ts'
+} from '../../lib/pki/certificates.ts'
 
 export interface Authority extends Issuer {
   /** PEM. */

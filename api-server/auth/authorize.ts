@@ -6,10 +6,10 @@
  * that its workloads reference (machine-sources.ts). Only users and the API server can use log, exec and action, which
  * would let one machine control another.
  */
-import { BOOTSTRAPPERS_GROUP } from '../../crds/bootstrap-token.ts'
-import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/volume-folders.ts'
+import { BOOTSTRAPPERS_GROUP } from '../../crds/access/bootstrap-token.ts'
+import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/machine/volume-directories.ts'
 import { API_SERVER_USER, CONTROLLERS_USER, type Identity, MASTERS_GROUP, machineOf } from './identity.ts'
-import { isAllowedMirror, isMirrorOn } from './own-mirrors.ts'
+import { isAllowedMirror, isMirrorOn } from './mirror-restrictions.ts'
 
 export interface ResourceAttributes {
   /** get, list, watch, create, update, patch, delete, deletecollection. */

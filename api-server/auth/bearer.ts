@@ -6,9 +6,9 @@ import {
   readTokenSecret,
   TOKEN_NAMESPACE,
   tokenSecretName,
-} from '../../crds/bootstrap-token.ts'
-import type { ApiObject } from '../../crds/kind.ts'
-import { parseUserToken, userOf, userTokenName } from '../../crds/user-token.ts'
+} from '../../crds/access/bootstrap-token.ts'
+import { parseUserToken, userOf, userTokenName } from '../../crds/access/user-token.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
 import { AUTHENTICATED_GROUP, type Credential } from './identity.ts'
 
 export interface BearerDeps {

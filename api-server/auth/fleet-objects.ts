@@ -3,10 +3,11 @@
  * releases use them, so a RoleBinding in `default` would otherwise reach beyond the namespace. Writing one takes a
  * cluster-wide permission.
  */
-import { recordAt } from '../../crds/core/built-in.ts'
+
 import { CONTROLLERS_LEASE, FLOTILLA } from '../../crds/group.ts'
-import type { ApiObject } from '../../crds/kind.ts'
-import { isServerSlice, WRITTEN_BY_SERVERS } from '../../crds/server-slices.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { recordAt } from '../../crds/kubernetes/shared/built-in.ts'
+import { isServerSlice, WRITTEN_BY_SERVERS } from '../../crds/subnet/server-slices.ts'
 import type { ResourceAttributes } from './authorize.ts'
 import type { Identity } from './identity.ts'
 import type { Authorizer } from './rbac/authorizer.ts'

@@ -1,4 +1,4 @@
-import { writeDurable } from '../../lib/durable-file.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
 
 /** Certificates and keys are PEM. `cluster` names both the cluster and the context. */
 export type KubeconfigContent = Context & Trust & (EmbeddedCertificate | CertificateFiles | Bearer)

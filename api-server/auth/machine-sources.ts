@@ -3,8 +3,8 @@
  * while a Unit or Pod that is assigned to it or runs on it references that object, and can request tokens for its pods'
  * ServiceAccounts. Mirrors grant nothing, because machines create them. An authorized watch is not rechecked.
  */
-import { podSources } from '../../crds/core/pod/sources.ts'
-import { isMirror } from '../../crds/mirror.ts'
+import { podSources } from '../../crds/kubernetes/pod/sources.ts'
+import { isMirror } from '../../crds/machine/mirror.ts'
 import { type Attributes, ownsUnit } from './authorize.ts'
 import { type Identity, machineOf } from './identity.ts'
 import { referencedSecrets, SOURCES_NAMESPACE, type UnitWithSources } from './unit-sources.ts'

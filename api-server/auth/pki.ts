@@ -8,6 +8,7 @@ import { mkdir } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { sweepTemporaries } from '../../lib/os/durable-file.ts'
 import {
   type CertificateTemplate,
   generatePrivateKey,
@@ -22,9 +23,8 @@ import {
   validity,
   writeCertificate,
   writeKey,
-} from '../../lib/certificates.ts'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import { sweepTemporaries } from '../../lib/durable-file.ts'
+} from '../../lib/pki/certificates.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { type Authorities, type Authority, addAuthority, dropOldAuthority, openAuthorities } from './authorities.ts'
 import { tokenKeyOf } from './token-key.ts'
 

@@ -3,7 +3,7 @@
  * public key reveals nothing about the CA key.
  */
 import { createECDH, createPrivateKey, type KeyObject } from 'node:crypto'
-import { derivedBytes } from '../../lib/derived-key.ts'
+import { derivedBytes } from '../../lib/pki/derived-key.ts'
 
 const PURPOSE = 'flotilla serviceaccount tokens'
 /** The order of the P-256 group. */

@@ -3,7 +3,7 @@
  * paths and stored versions.
  */
 import { CustomResourceDefinition } from '../../crds/index.ts'
-import type { ApiObject, Kind, Violation } from '../../crds/kind.ts'
+import type { ApiObject, Kind, Violation } from '../../crds/kind/kind.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import { compileJsonPath } from '../registry/json-path.ts'
 import { checkSchema } from './schema/index.ts'

@@ -5,7 +5,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import type { ApiObject, Kind } from '../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { StatusError } from '../registry/errors.ts'
 import { createChangeNotifier, type KindCache } from '../registry/kind-cache.ts'
 import { timestamp } from '../registry/prepare.ts'

@@ -2,7 +2,7 @@
  * Resolves name conflicts between CRDs. Within a group, resource names and kinds must be unique, and built-in names are
  * reserved. A pure function of all CRDs, so every server computes the same result.
  */
-import type { Kind } from '../../crds/kind.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
 import { type Definition, hasCondition, type Names } from './definition.ts'
 
 export interface NameAcceptance {

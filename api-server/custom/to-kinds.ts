@@ -1,6 +1,6 @@
 /** Converts a CRD to one kind per served version. */
-import type { JsonSchema } from '../../crds/json-schema.ts'
-import { ALL_VERBS, type Column, defineCustomKind, type Kind } from '../../crds/kind.ts'
+import type { JsonSchema } from '../../crds/kind/json-schema.ts'
+import { ALL_VERBS, type Column, defineCustomKind, type Kind } from '../../crds/kind/kind.ts'
 import { type Definition, isDeleting, type Names, type Version } from './definition.ts'
 import { compileSchema } from './schema/index.ts'
 

@@ -1,7 +1,7 @@
 /** Decodes JSON, YAML and protobuf request bodies and reports duplicate fields. */
 import type { IncomingMessage } from 'node:http'
-import { parseJson } from '../../lib/json.ts'
-import { decodeText } from '../../lib/text-encoding.ts'
+import { parseJson } from '../../lib/encoding/json.ts'
+import { decodeText } from '../../lib/encoding/text-encoding.ts'
 import { badRequest, type StatusError, tooLarge, unsupportedMediaType } from '../registry/errors.ts'
 import { MANAGED_FIELDS_DEPTH, MAX_DEPTH, scanJson } from '../registry/json-scan.ts'
 import { type BodyLimits, DEFAULT_LIMITS } from './body-limits.ts'
@@ -83,7 +83,7 @@ async function decodeYaml(bytes: Buffer, type: string, limits: BodyLimits): Prom
   const text = reading(type, () => decodeText(bytes))
   if (text.startsWith('{') && isJson(text, limits)) return decodeJson(text, type, limits)
   if (text.length > limits.yamlBytes) throw tooLarge(limits.yamlBytes)
-  const { bodyToJson } = await import('../../lib/yaml.ts')
+  const { bodyToJson } = await import('../../lib/encoding/yaml.ts')
   const json = reading(type, () => bodyToJson(text, limits.yamlTokens))
   return decodeJson(json, type, limits)
 }

@@ -1,16 +1,16 @@
 /** The context that a verb handler receives. */
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import type { Author } from '../../crds/kind.ts'
+import type { Author } from '../../crds/kind/kind.ts'
 import type { AccountTokens } from '../auth/account-tokens.ts'
 import { type Format, JSON_FORMAT } from '../registry/changes.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import { PARTIAL_FORMAT, tableFormat } from '../registry/table.ts'
-import type { Access, Guard } from './access.ts'
-import type { PredictEffects } from './foretelling.ts'
-import type { ResourceMetrics } from './load.ts'
+import type { Access, Guard } from './filters/access.ts'
+import type { PredictEffects } from './handlers/dry-run-effects.ts'
+import type { WatchStreams } from './handlers/watches.ts'
 import { negotiate, parseInclude } from './reply.ts'
 import type { ResourceRequest } from './request.ts'
-import type { WatchStreams } from './watches.ts'
+import type { ResourceMetrics } from './routes/resource-metrics.ts'
 
 export interface ResourceDeps {
   readonly registry: Registry

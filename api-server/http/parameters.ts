@@ -1,7 +1,8 @@
 /** Parses and validates query parameters, DeleteOptions (from the body, the query or both) and the field manager. */
-import { isRecord } from '../../crds/core/built-in.ts'
-import type { Kind } from '../../crds/kind.ts'
-import { isTrue } from '../../lib/query.ts'
+
+import type { Kind } from '../../crds/kind/kind.ts'
+import { isRecord } from '../../crds/kubernetes/shared/built-in.ts'
+import { isTrue } from '../../lib/http/query.ts'
 import type { Propagation } from '../registry/deletion.ts'
 import type { Filter } from '../registry/entry.ts'
 import {

@@ -7,7 +7,7 @@ import type { Writable } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { createGzip } from 'node:zlib'
 import type { FastifyReply } from 'fastify'
-import { parseJson, toJson } from '../../lib/json.ts'
+import { parseJson, toJson } from '../../lib/encoding/json.ts'
 import { badRequest, formatErrorValue, type Status, StatusError } from '../registry/errors.ts'
 import type { IncludeObject } from '../registry/table.ts'
 import { rendersAsYaml } from './body-limits.ts'
@@ -64,7 +64,7 @@ function createGzipStream(response: ServerResponse): Writable {
 
 async function asYaml(json: string): Promise<string> {
   if (!rendersAsYaml(json)) return json
-  const { toYaml } = await import('../../lib/yaml.ts')
+  const { toYaml } = await import('../../lib/encoding/yaml.ts')
   return toYaml(parseJson(json))
 }
 

@@ -17,10 +17,10 @@ import {
   readPair,
   writeCertificate,
   writeKey,
-} from '../../lib/certificates.ts'
+} from '../../lib/pki/certificates.ts'
 import { OLD } from '../auth/authorities.ts'
 import type { ClientRequest, Pki } from '../auth/pki.ts'
-import type { ControlPlaneCredentials } from '../http/control-plane.ts'
+import type { ControlPlaneCredentials } from '../http/routes/control-plane.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
 
 export const CLIENT_NAME = 'client.etcd.flotilla'

@@ -10,21 +10,12 @@ import { join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { openPki, type Pki } from '../auth/pki.ts'
-import type { Servers } from '../authority-replacement.ts'
-import type { ControlPlane, ControlPlaneCredentials } from '../http/control-plane.ts'
+import type { ControlPlane, ControlPlaneCredentials } from '../http/routes/control-plane.ts'
+import type { Servers } from '../pki/ca-rotation.ts'
 import { createClusterClient } from '../store/etcd/cluster.ts'
 import type { OpenOptions } from '../store/open.ts'
 import { createEtcdAdmin, createMemberMonitor } from './administration.ts'
 import { adoptClusterCa, type EtcdCertificates, ensureEtcdCertificates, readClusterCa } from './certificates.ts'
-import {
-  type Bootstrap,
-  checkEtcd,
-  type EtcdChild,
-  etcdArguments,
-  findEtcdBinary,
-  killOrphanedEtcd,
-  superviseEtcd,
-} from './child.ts'
 import { joinCluster } from './join.ts'
 import {
   chooseAddresses,
@@ -35,6 +26,15 @@ import {
   readMemberFile,
   writeMemberFile,
 } from './member.ts'
+import {
+  type Bootstrap,
+  checkEtcd,
+  type EtcdChild,
+  etcdArguments,
+  findEtcdBinary,
+  killOrphanedEtcd,
+  superviseEtcd,
+} from './supervisor.ts'
 import { createMemberCaRotation } from './trust.ts'
 
 export interface ManagedEtcdOptions {

@@ -6,8 +6,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { createClusterClient, type EtcdCluster, type Member } from '../store/etcd/cluster.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
-import type { Bootstrap, EtcdChild } from './child.ts'
 import type { EtcdDataDir, MemberFile } from './member.ts'
+import type { Bootstrap, EtcdChild } from './supervisor.ts'
 
 interface JoinDeps {
   readonly member: MemberFile

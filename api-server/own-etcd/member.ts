@@ -5,8 +5,8 @@ import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import * as z from 'zod'
-import { writeDurable } from '../../lib/durable-file.ts'
-import { findExternalAddress } from '../../lib/own-address.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
+import { findExternalAddress } from '../../lib/os/external-address.ts'
 
 const address = z.string().regex(/^(?:\[[0-9a-fA-F:]+\]|[^:/[\]\s]+):\d{1,5}$/)
 

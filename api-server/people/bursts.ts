@@ -2,7 +2,7 @@
  * Aggregates bursts of similar Events. The first few with the same key are recorded individually, and the rest in
  * summaries at growing intervals. A quiet period resets the key.
  */
-import type { Clock } from '../../lib/clock.ts'
+import type { Clock } from '../../lib/time/clock.ts'
 
 const MAX_INDIVIDUAL_EVENTS = 50
 const FIRST_PERIOD_MS = 15_000

@@ -17,19 +17,19 @@ import {
   Service,
   Unit,
 } from '../../crds/index.ts'
-import type { ApiObject, Author, Change, Kind } from '../../crds/kind.ts'
-import { ApiError } from '../../lib/api-error.ts'
-import type { ApiWriter } from '../../lib/client.ts'
-import { type Clock, systemClock } from '../../lib/clock.ts'
-import { createLimiter, createRecorder, type RecorderOptions } from '../../lib/events.ts'
+import type { ApiObject, Author, Change, Kind } from '../../crds/kind/kind.ts'
+import { ApiError } from '../../lib/client/api-error.ts'
+import type { ApiWriter } from '../../lib/client/client.ts'
+import { createLimiter, createRecorder, type RecorderOptions } from '../../lib/controller/events.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { isSystemName } from '../auth/identity.ts'
 import { objectOf } from '../registry/entry.ts'
 import { StatusError } from '../registry/errors.ts'
 import { requireNamespace } from '../registry/namespaces.ts'
 import type { Registry } from '../registry/registry.ts'
 import { type BurstSummary, Bursts } from './bursts.ts'
-import { classifyChange, diffFields, type UserAction } from './deeds.ts'
-import { buildUserEvent, describeChange } from './sayings.ts'
+import { buildUserEvent, describeChange } from './event-messages.ts'
+import { classifyChange, diffFields, type UserAction } from './user-actions.ts'
 
 /** The built-in kinds whose changes are recorded. */
 const RECORDED_KINDS: ReadonlySet<Kind> = new Set([

@@ -1,5 +1,5 @@
 /** A line diff with bounded cost and output size. */
-import { diffLines } from '../../lib/line-diff.ts'
+import { diffLines } from '../../lib/encoding/line-diff.ts'
 
 const MAX_BYTES = 4_096
 const MAX_LINE_LENGTH = 300

@@ -3,7 +3,7 @@
  * before schema validation; validating plugins run last, on the object that would be stored. Both run for dry runs, and
  * again when a write is retried, so they must not have side effects. Status updates skip admission.
  */
-import { type ApiObject, type Author, type Kind, qualifiedResource } from '../../crds/kind.ts'
+import { type ApiObject, type Author, type Kind, qualifiedResource } from '../../crds/kind/kind.ts'
 import { forbidden, type StatusError } from './errors.ts'
 import type { WriteOptions } from './writes.ts'
 

@@ -1,6 +1,6 @@
 /** Object changes and their watchers. Each watch event is rendered once per format and shared by all watchers. */
 
-import type { Kind } from '../../crds/kind.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
 import type { Entry, Rendered } from './entry.ts'
 import { type FieldSelector, selectablePaths } from './selectors.ts'
 

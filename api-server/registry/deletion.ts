@@ -1,5 +1,5 @@
 /** Deletion rules: preconditions, finalizers, grace periods and deletion timestamps. */
-import type { ApiObject, Kind, Metadata } from '../../crds/kind.ts'
+import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
 import { type Entry, objectOf } from './entry.ts'
 import { conflict } from './errors.ts'
 import { timestamp } from './prepare.ts'

@@ -6,8 +6,8 @@
  * directly: they are large and rarely needed, so they can be cut out before parsing.
  */
 
-import type { ApiObject, Kind } from '../../crds/kind.ts'
-import { parseJson, toJson } from '../../lib/json.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { parseJson, toJson } from '../../lib/encoding/json.ts'
 import { compileJsonPath } from './json-path.ts'
 import { type FieldSelector, type LabelSelector, matchesLabels, selectablePaths } from './selectors.ts'
 

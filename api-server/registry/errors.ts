@@ -1,7 +1,7 @@
 /** API errors, as Kubernetes `Status` objects. */
 
-import { type Kind, qualifiedResource } from '../../crds/kind.ts'
-import { toJson } from '../../lib/json.ts'
+import { type Kind, qualifiedResource } from '../../crds/kind/kind.ts'
+import { toJson } from '../../lib/encoding/json.ts'
 import { InvalidTransactionError, UnavailableError, UnknownOutcomeError } from '../store/store.ts'
 
 export interface Cause {

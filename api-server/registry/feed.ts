@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import type { Kind } from '../../crds/kind.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
 import {
   CompactedError,
   type Event,

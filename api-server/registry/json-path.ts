@@ -2,7 +2,7 @@
  * The subset of kubectl's JSONPath that printer columns use: `.a.b[0].c`, `.a[?(@.type=="Ready")].status`, `.a[*].b`.
  * As in Kubernetes' columns, the first of several matches is used.
  */
-import { numberOf } from '../../lib/json.ts'
+import { numberOf } from '../../lib/encoding/json.ts'
 
 type Step =
   | { readonly field: string }

@@ -3,8 +3,8 @@
  * Everything here is synchronous; the feed applies changes in revision order.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { ApiObject, Kind, Structure, View } from '../../crds/kind.ts'
-import { parseJson, toJson } from '../../lib/json.ts'
+import type { ApiObject, Kind, Structure, View } from '../../crds/kind/kind.ts'
+import { parseJson, toJson } from '../../lib/encoding/json.ts'
 import { Change, WatcherIndex } from './changes.ts'
 import {
   createEncoding,

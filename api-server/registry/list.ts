@@ -1,6 +1,6 @@
 /** Paginated lists. Every page reflects the resourceVersion of the first. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { Kind } from '../../crds/kind.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
 import { CompactedError, prefixRange } from '../store/store.ts'
 import { compileFilter, type Entry, type Filter, kindPrefix } from './entry.ts'
 import { badRequest, expired, tooLargeVersion } from './errors.ts'

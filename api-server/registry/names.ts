@@ -1,8 +1,9 @@
 /**
  * Validation of names, labels, annotations, owner references and finalizers for all kinds, with Kubernetes' messages.
  */
-import { checkLabelValue, checkQualifiedName, checkSubdomain } from '../../crds/core/names.ts'
-import type { Kind, Metadata, OwnerReference } from '../../crds/kind.ts'
+
+import type { Kind, Metadata, OwnerReference } from '../../crds/kind/kind.ts'
+import { checkLabelValue, checkQualifiedName, checkSubdomain } from '../../crds/kubernetes/shared/names.ts'
 import { type Cause, invalidValue } from './errors.ts'
 
 export { checkLabelValue, checkQualifiedName, checkSubdomain }

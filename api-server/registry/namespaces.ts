@@ -5,10 +5,10 @@
  */
 
 import type { Logger } from 'pino'
-import { NODE_LEASES } from '../../crds/core/lease.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Namespace, ServiceAccount } from '../../crds/index.ts'
-import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind.ts'
+import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind/kind.ts'
+import { NODE_LEASES } from '../../crds/kubernetes/lease.ts'
 import { isDeleting } from './deletion.ts'
 import { type Entry, objectOf } from './entry.ts'
 import { forbidden, ignoreStatus, notFound, StatusError } from './errors.ts'

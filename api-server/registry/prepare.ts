@@ -3,11 +3,11 @@
  * a write may not change. Times and UIDs are arguments.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { dropNulls } from '../../crds/core/built-in.ts'
-import { toDecodedForm } from '../../crds/core/go-form.ts'
-import { schemaOf } from '../../crds/json-schema.ts'
-import type { ApiObject, Kind, Metadata } from '../../crds/kind.ts'
-import { ObjectMeta } from '../../crds/metadata.ts'
+import { schemaOf } from '../../crds/kind/json-schema.ts'
+import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
+import { ObjectMeta } from '../../crds/kind/metadata.ts'
+import { dropNulls } from '../../crds/kubernetes/shared/built-in.ts'
+import { toDecodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'
 import { badRequest, type Cause, conflict, DecodeError, invalid } from './errors.ts'
 import { generateObjectName } from './names.ts'
 

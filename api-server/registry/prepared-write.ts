@@ -4,7 +4,7 @@
  * key can hold both.
  */
 import { randomUUID } from 'node:crypto'
-import type { ApiObject } from '../../crds/kind.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Compare, Operation } from '../store/store.ts'
 import { finalizersFor, hasFinalizers, markForDeletion, resolveGracePeriod } from './deletion.ts'
 import { type Entry, managedFieldsOf, objectOf, storeKey, withManagedFieldsFrom } from './entry.ts'

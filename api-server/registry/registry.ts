@@ -9,12 +9,11 @@
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { CustomResourceDefinition } from '../../crds/index.ts'
-import type { ApiObject, Change, Kind } from '../../crds/kind.ts'
+import type { ApiObject, Change, Kind } from '../../crds/kind/kind.ts'
 import { snapshotBytes } from '../store/snapshot/file.ts'
 import { type Compare, MAX_OPERATIONS, type Operation, type Store, type Transaction } from '../store/store.ts'
 import { type AdmissionPlugin, type AdmittedWrite, createAdmission, rejection } from './admission.ts'
-import { allocate, releaseAllocations } from './allotment.ts'
-import { resolveReferences } from './beside.ts'
+import { allocate, releaseAllocations } from './allocation.ts'
 import {
   checkPreconditions,
   finalizersFor,
@@ -39,6 +38,7 @@ import { KeyedQueue } from './keyed-queue.ts'
 import { AS_APPLIED, recordOwnership, takeManagedFields } from './managed-fields/ownership.ts'
 import { checkObjectSize } from './object-size.ts'
 import { isNoOp, prepareCreate, prepareUpdate, type Subresource, updateGeneration } from './prepare.ts'
+import { resolveReferences } from './related-objects.ts'
 import { type Admitted, admit } from './validate.ts'
 import { createThroughView, deleteThroughView, hasView, isView, updateThroughView } from './view-writes.ts'
 import type { DeleteOptions, WriteObserver, WriteOptions, WriteResult } from './writes.ts'

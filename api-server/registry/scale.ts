@@ -1,7 +1,8 @@
 /** The scale subresource: a kind's replica counts in the shape that `kubectl scale` reads and writes. */
-import { isRecord } from '../../crds/core/built-in.ts'
-import { selectorText } from '../../crds/core/columns.ts'
-import type { ApiObject, Kind } from '../../crds/kind.ts'
+
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { isRecord } from '../../crds/kubernetes/shared/built-in.ts'
+import { selectorText } from '../../crds/kubernetes/shared/columns.ts'
 import { badRequest, formatErrorValue, invalid, invalidValue } from './errors.ts'
 import { compileJsonPath } from './json-path.ts'
 

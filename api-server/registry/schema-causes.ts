@@ -1,8 +1,8 @@
 /** Converts zod issues to the messages of Kubernetes' schema validation and JSON decoder. */
 import type { z } from 'zod'
-import { type JsonSchema, schemaOf } from '../../crds/json-schema.ts'
-import type { ApiObject, Kind } from '../../crds/kind.ts'
-import { isInteger } from '../../lib/json.ts'
+import { type JsonSchema, schemaOf } from '../../crds/kind/json-schema.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { isInteger } from '../../lib/encoding/json.ts'
 import { type Cause, formatErrorValue } from './errors.ts'
 
 type Issue = z.core.$ZodIssue

@@ -2,7 +2,7 @@
  * Parses and matches field and label selectors. The label grammar, the order of errors and their messages follow
  * apimachinery's labels.Parse (1.32), which prefixes only the errors within a requirement.
  */
-import type { Kind } from '../../crds/kind.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
 import { badRequest, formatErrorValue } from './errors.ts'
 import { checkLabelValue, checkQualifiedName } from './names.ts'
 

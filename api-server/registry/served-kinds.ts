@@ -1,7 +1,7 @@
 /**
  * The kinds currently served: built-in kinds and those defined by CRDs. Discovery and OpenAPI cache through `derived`.
  */
-import type { Kind } from '../../crds/kind.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
 
 export class ServedKinds {
   readonly #builtIn: readonly Kind[]

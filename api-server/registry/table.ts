@@ -1,7 +1,7 @@
 /** Renders objects as a Table for `kubectl get`. */
-import { age } from '../../crds/age.ts'
-import type { ApiObject, Column, Kind } from '../../crds/kind.ts'
-import { toJson } from '../../lib/json.ts'
+import { age } from '../../crds/kind/age.ts'
+import type { ApiObject, Column, Kind } from '../../crds/kind/kind.ts'
+import { toJson } from '../../lib/encoding/json.ts'
 import type { Format } from './changes.ts'
 import { objectOf, type Rendered } from './entry.ts'
 import { compileJsonPath } from './json-path.ts'

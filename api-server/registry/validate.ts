@@ -4,11 +4,11 @@
  */
 
 import type { z } from 'zod'
-import { isRecord } from '../../crds/core/built-in.ts'
-import { toEncodedForm } from '../../crds/core/go-form.ts'
-import { type JsonSchema, schemaOf } from '../../crds/json-schema.ts'
-import type { ApiObject, Kind, Violation } from '../../crds/kind.ts'
-import { toJson } from '../../lib/json.ts'
+import { type JsonSchema, schemaOf } from '../../crds/kind/json-schema.ts'
+import type { ApiObject, Kind, Violation } from '../../crds/kind/kind.ts'
+import { isRecord } from '../../crds/kubernetes/shared/built-in.ts'
+import { toEncodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'
+import { toJson } from '../../lib/encoding/json.ts'
 import { type Cause, DecodeError, formatErrorValue, invalid, type StatusError } from './errors.ts'
 import { checkMetadata, dropDuplicateOwners, finalizerWarnings } from './names.ts'
 import {

@@ -1,6 +1,6 @@
 /** Writes to a kind that is a view of another kind, such as a Node, which is stored as a Machine. */
 import { randomUUID } from 'node:crypto'
-import type { ApiObject, Kind, View } from '../../crds/kind.ts'
+import type { ApiObject, Kind, View } from '../../crds/kind/kind.ts'
 import type { Entry, ObjectLocation } from './entry.ts'
 import { conflict, methodNotAllowed, StatusError } from './errors.ts'
 import { projectBytes } from './kind-cache.ts'

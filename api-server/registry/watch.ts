@@ -1,5 +1,5 @@
 /** Watches: history first, then live, with no gap and no repeat in between. */
-import type { Kind } from '../../crds/kind.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
 import { CompactedError, type Event, prefixRange } from '../store/store.ts'
 import { Change, eventLine, type Format } from './changes.ts'
 import { compileFilter, type Entry, type Filter, kindPrefix } from './entry.ts'

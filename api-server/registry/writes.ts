@@ -1,5 +1,5 @@
 /** Options and results of registry writes. */
-import type { ApiObject, Author, Change } from '../../crds/kind.ts'
+import type { ApiObject, Author, Change } from '../../crds/kind/kind.ts'
 import type { Preconditions, Propagation } from './deletion.ts'
 import type { Ownership } from './managed-fields/ownership.ts'
 import type { Strictness } from './validate.ts'

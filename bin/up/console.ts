@@ -1,7 +1,7 @@
 /** The loopback console of `up`, which uses the administrator's kubeconfig. */
 import { dirname } from 'node:path'
 import type { ApiServer } from '../../api-server/main.ts'
-import { readKubeconfigs } from '../client/api.ts'
+import { readKubeconfigs } from '../cli/client/api.ts'
 import { serveLinks } from '../console/server/link-socket.ts'
 import { startConsole } from '../console/server/loopback.ts'
 import { versionOfFiles } from '../console/server/upstream.ts'

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
-import { createLog } from '../daemon.ts'
+import { createLog } from '../daemons/daemon.ts'
 import { killOrphanedControllers } from './controllers.ts'
 import { removeLeftovers } from './lab/index.ts'
 import { createProgress } from './progress.ts'

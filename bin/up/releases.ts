@@ -8,8 +8,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import type { Logger } from 'pino'
-import { createPlainServer } from '../../lib/serve.ts'
-import { EXAMPLES, exampleBundle } from '../update/example.ts'
+import { createPlainServer } from '../../lib/http/serve.ts'
+import { EXAMPLES, exampleBundle } from '../cli/update/host/example.ts'
 import { HOST_NAME } from './lab/index.ts'
 
 /** Must match the example manifests. */

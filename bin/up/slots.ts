@@ -1,8 +1,8 @@
 /** RAUC configuration for the A/B slots of an isolated machine. */
-import { run } from '../../lib/command.ts'
-import { bootUnits } from '../update/boot-units.ts'
-import { EXAMPLE_COMPATIBLE } from '../update/example.ts'
-import { KEYRING, systemConf } from '../update/system-conf.ts'
+import { run } from '../../lib/os/command.ts'
+import { bootUnits } from '../cli/update/host/boot-units.ts'
+import { EXAMPLE_COMPATIBLE } from '../cli/update/host/example.ts'
+import { KEYRING, systemConf } from '../cli/update/host/system-conf.ts'
 import { type CreateOptions, findMissingCommands } from './lab/index.ts'
 
 const LOOPS = 64

@@ -5,12 +5,12 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
-import { createLog, openDataDir, stopped, stopSignal } from '../daemon.ts'
-import { foresight } from '../foresight.ts'
-import { explainStartFailure } from '../full-disk.ts'
-import { machineNameOfHost } from '../machine-name.ts'
-import { type OidcFlags, resolveOidcFlags } from '../oidc-flags.ts'
-import { certificateNamesOf, openSharedConsole } from '../served-console.ts'
+import { openSigner } from '../cli/update/host/bundle.ts'
+import { createLog, openDataDir, stopped, stopSignal } from '../daemons/daemon.ts'
+import { foresight } from '../daemons/foresight.ts'
+import { explainStartFailure } from '../daemons/full-disk.ts'
+import { machineNameOfHost } from '../daemons/machine-name.ts'
+import { type OidcFlags, resolveOidcFlags } from '../daemons/oidc-flags.ts'
 import {
   type AuditFlags,
   etcdV2Settings,
@@ -18,8 +18,8 @@ import {
   type ListenFlags,
   legacyListen,
   resolveAuditFlags,
-} from '../server-flags.ts'
-import { openSigner } from '../update/bundle.ts'
+} from '../daemons/server-flags.ts'
+import { certificateNamesOf, openSharedConsole } from '../daemons/shared-console.ts'
 import { startLocalConsole } from './console.ts'
 import { type ControllersFlags, startControllersOfUp } from './controllers.ts'
 import { type Lab, missingForLab, openLab } from './lab/index.ts'

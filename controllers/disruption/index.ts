@@ -4,16 +4,16 @@
  * was computed from.
  */
 import type { Logger } from 'pino'
-import { PodDisruptionBudget } from '../../crds/core/index.ts'
-import { isApiError } from '../../lib/api-error.ts'
-import type { ApiReader, ApiWriter } from '../../lib/client.ts'
-import { aborted, type Clock, systemClock } from '../../lib/clock.ts'
-import { createController, DONE, type Reconcile } from '../../lib/controller.ts'
-import { UNITS_NAMESPACE } from '../../lib/disruption.ts'
-import type { EventRecorder } from '../../lib/events.ts'
-import { createInformer, type Informer, keyOf } from '../../lib/informer.ts'
-import { group, type Runnable } from '../../lib/runnable.ts'
-import { type BudgetSources, getBudgetContext } from './around.ts'
+import { PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
+import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
+import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
+import { type BudgetSources, getBudgetContext } from './context.ts'
 import { plan } from './plan.ts'
 
 type Subscribable = Pick<Informer<unknown>, 'subscribe'>

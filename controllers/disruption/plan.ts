@@ -1,8 +1,13 @@
 /** Computes a budget's status with the same counts that the API server uses for evictions. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import type { PodDisruptionBudget } from '../../crds/core/index.ts'
-import type { ApiObject } from '../../crds/kind.ts'
-import { type BudgetContext, nextDisruptionExpiryMs, observeBudget, withBudgetStatus } from '../../lib/disruption.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import type { PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import {
+  type BudgetContext,
+  nextDisruptionExpiryMs,
+  observeBudget,
+  withBudgetStatus,
+} from '../../lib/fleet/disruption.ts'
 
 export interface Observed {
   readonly budget: Readonly<PodDisruptionBudget>

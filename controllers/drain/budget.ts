@@ -2,15 +2,16 @@
  * Limits concurrent disruptions by each set's fleet-wide `maxUnavailable` and by the PodDisruptionBudgets of namespace
  * default. Pure; reservations last for one reconcile.
  */
-import type { PodDisruptionBudget } from '../../crds/core/index.ts'
-import type { ApiObject } from '../../crds/kind.ts'
-import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { PROGRESSING } from '../../crds/unit-conditions.ts'
-import { parentUid } from '../../crds/unit-set.ts'
-import { findCondition } from '../../lib/conditions.ts'
-import { type BudgetContext, covers, memberName, observeBudget, recordDisruptions } from '../../lib/disruption.ts'
-import { isUnitHealthy } from '../../lib/unit-state.ts'
+
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import type { PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
+import { parentUid } from '../../crds/unit/unit-set.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { type BudgetContext, covers, memberName, observeBudget, recordDisruptions } from '../../lib/fleet/disruption.ts'
+import { isUnitHealthy } from '../../lib/fleet/unit-state.ts'
 
 export interface Budget {
   /** Reserves disruptions for the whole group, or reserves none and returns the limit that blocks it. */

@@ -6,21 +6,27 @@
  * conditional on the version that it was decided on.
  */
 import type { Logger } from 'pino'
-import { Pod, PodDisruptionBudget } from '../../crds/core/index.ts'
-import { DRAINED, drainTaint, EVICT_FROM, MOVED_FROM, withoutDrain } from '../../crds/drain.ts'
-import { Machine } from '../../crds/machine.ts'
-import { Unit } from '../../crds/unit.ts'
-import { isBoundByOwner } from '../../crds/unit-set.ts'
-import { type ApiError, isApiError, writeUnlessChanged } from '../../lib/api-error.ts'
-import type { ApiReader, ApiWriter } from '../../lib/client.ts'
-import { type Clock, systemClock } from '../../lib/clock.ts'
-import { findCondition, setCondition } from '../../lib/conditions.ts'
-import { createController, createTrigger, DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
-import { UNITS_NAMESPACE } from '../../lib/disruption.ts'
-import type { EventRecorder } from '../../lib/events.ts'
-import { createInformer, type Informer, versionOf } from '../../lib/informer.ts'
-import { group, type Runnable } from '../../lib/runnable.ts'
-import { type BudgetSources, getBudgetContext } from '../disruption/around.ts'
+import { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import { DRAINED, drainTaint, EVICT_FROM, MOVED_FROM, withoutDrain } from '../../crds/machine/drain.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
+import { type ApiError, isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import { createInformer, type Informer, versionOf } from '../../lib/client/informer.ts'
+import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
+import {
+  createController,
+  createTrigger,
+  DONE,
+  forEachConcurrently,
+  type Reconcile,
+} from '../../lib/controller/controller.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
+import { type BudgetSources, getBudgetContext } from '../disruption/context.ts'
 import { type Action, plan } from './plan.ts'
 import { podName } from './pods.ts'
 

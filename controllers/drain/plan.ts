@@ -4,7 +4,8 @@
  * elsewhere or reported unschedulable. Pure and stateless.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { Pod, PodDisruptionBudget } from '../../crds/core/index.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import {
   DRAINED,
   type DrainGroup,
@@ -14,15 +15,14 @@ import {
   findDrainGroups,
   isDraining,
   MOVED_FROM,
-} from '../../crds/drain.ts'
-import type { ApiObject } from '../../crds/kind.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { isMirror } from '../../crds/mirror.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { isBoundByOwner } from '../../crds/unit-set.ts'
-import { findCondition, type NewCondition } from '../../lib/conditions.ts'
-import { type BudgetContext, UNITS_NAMESPACE } from '../../lib/disruption.ts'
-import { isMoveOver, isMovingFrom, unschedulableReason } from '../../lib/unit-state.ts'
+} from '../../crds/machine/drain.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { isMirror } from '../../crds/machine/mirror.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
+import { findCondition, type NewCondition } from '../../lib/controller/conditions.ts'
+import { type BudgetContext, UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
+import { isMoveOver, isMovingFrom, unschedulableReason } from '../../lib/fleet/unit-state.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { createFitCheck } from '../scheduler/simulate.ts'
 import { type Budget, createBudget } from './budget.ts'

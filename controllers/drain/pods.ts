@@ -2,8 +2,8 @@
  * Classifies the pods of a draining machine. Pods with a controller are evicted and recreated elsewhere. DaemonSet and
  * static pods stay, as do pods without a controller, which would be lost. Pure.
  */
-import type { Pod } from '../../crds/core/index.ts'
-import { isMirror } from '../../crds/mirror.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { isMirror } from '../../crds/machine/mirror.ts'
 import { controllerKind } from '../owner-references.ts'
 import { isActive, isTerminal } from '../pod-state.ts'
 

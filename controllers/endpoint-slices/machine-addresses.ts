@@ -1,9 +1,9 @@
 /** Tracks each machine's address in the pod network: the first address of its subnet. */
-import type { Subnet } from '../../crds/subnet.ts'
-import { gatewayOf, readSubnets } from '../../crds/subnet-network.ts'
-import { createTrigger } from '../../lib/controller.ts'
-import type { Informer } from '../../lib/informer.ts'
-import type { Runnable } from '../../lib/runnable.ts'
+import type { Subnet } from '../../crds/subnet/subnet.ts'
+import { gatewayOf, readSubnets } from '../../crds/subnet/subnet-network.ts'
+import type { Informer } from '../../lib/client/informer.ts'
+import { createTrigger } from '../../lib/controller/controller.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
 
 export interface MachineAddresses extends Runnable {
   of(machine: string): string | undefined

@@ -2,7 +2,7 @@
  * An incremental index between Services and the pods and units that they select, which avoids a full scan on each
  * change.
  */
-import { selects } from '../../crds/label-selector.ts'
+import { selects } from '../../crds/kind/label-selector.ts'
 
 type Labels = Readonly<Record<string, string>>
 

@@ -3,7 +3,7 @@
  * Pure.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { EndpointSlice } from '../../crds/core/index.ts'
+import type { EndpointSlice } from '../../crds/kubernetes/index.ts'
 import type { Backend, Endpoint, Ports } from './backends.ts'
 
 /** Endpoints with the same ports and address type, which can share a slice. */

@@ -1,11 +1,12 @@
 /** Writes a Service's slices and Endpoints. A conflict leads to another reconcile. */
-import { EndpointSlice, Endpoints } from '../../crds/core/index.ts'
-import type { ApiObject } from '../../crds/kind.ts'
-import { writeUnlessChanged } from '../../lib/api-error.ts'
-import type { ApiWriter } from '../../lib/client.ts'
+
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { EndpointSlice, Endpoints } from '../../crds/kubernetes/index.ts'
+import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import type { ApiWriter } from '../../lib/client/client.ts'
 import type { MutationCache } from '../mutation-cache.ts'
 import { ownerReference } from '../owner-references.ts'
-import type { EndpointsContent } from './classic.ts'
+import type { EndpointsContent } from './legacy-endpoints.ts'
 import type { Action, Content } from './plan.ts'
 
 export interface WriterOptions {

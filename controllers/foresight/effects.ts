@@ -1,11 +1,11 @@
 /** Derives and describes the effects of a write on units and pods. Pure. */
-import type { Unit } from '../../crds/unit.ts'
-import { ONLY_STARTED, restartHash } from '../../lib/unit-hash.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { ONLY_STARTED, restartHash } from '../../lib/fleet/unit-hash.ts'
 import { isWanted } from '../scheduler/cache/index.ts'
 import { buildUnschedulableCondition } from '../scheduler/conditions.ts'
 import { POD_PREFIX } from '../scheduler/rules/rule.ts'
 import type { Diagnosis } from '../scheduler/simulate.ts'
-import type { Place } from './places.ts'
+import type { Place } from './simulator.ts'
 
 /** A unit, or a pod as the scheduler sees it, before and after the write. */
 export interface Pair {

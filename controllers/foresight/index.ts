@@ -3,12 +3,12 @@
  * move or stop. It writes nothing, and caches the cluster state while requests keep arriving.
  */
 import { APPS, BATCH, Deployment, Machine, Pod, Unit } from '../../crds/index.ts'
-import type { Change, Kind } from '../../crds/kind.ts'
-import { type Clock, systemClock } from '../../lib/clock.ts'
-import type { Foresight, StoreView } from '../../lib/foresight.ts'
+import type { Change, Kind } from '../../crds/kind/kind.ts'
+import type { Foresight, StoreView } from '../../lib/fleet/foresight.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { predictMachineWrite } from './machines.ts'
-import { PlacementSimulator } from './places.ts'
 import { predictDeploymentWrite, predictPodWrite, predictWorkloadDeletion } from './pods.ts'
+import { PlacementSimulator } from './simulator.ts'
 import { predictUnitWrite } from './units.ts'
 
 const FORGET_AFTER_MS = 60_000

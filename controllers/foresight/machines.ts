@@ -1,15 +1,16 @@
 /** Predicts the effects of a write to a Machine: a drain, a taint or a label may evict units. */
-import type { Pod } from '../../crds/core/index.ts'
-import { findDrainGroups, isDraining } from '../../crds/drain.ts'
-import type { Change } from '../../crds/kind.ts'
-import type { Machine } from '../../crds/machine.ts'
-import type { Unit } from '../../crds/unit.ts'
-import type { StoreView } from '../../lib/foresight.ts'
+
+import type { Change } from '../../crds/kind/kind.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { findDrainGroups, isDraining } from '../../crds/machine/drain.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import type { StoreView } from '../../lib/fleet/foresight.ts'
 import { podsOn } from '../drain/pods.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { isPod } from '../scheduler/rules/rule.ts'
 import { describeEffects, effectOf } from './effects.ts'
-import type { PlacementSimulator } from './places.ts'
+import type { PlacementSimulator } from './simulator.ts'
 
 export function predictMachineWrite(
   { before, after }: Change,

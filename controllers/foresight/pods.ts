@@ -1,7 +1,8 @@
 /** Predicts the effects of a write to a Pod or a workload. */
-import { type Deployment, type Pod, ReplicaSet } from '../../crds/core/index.ts'
-import type { ApiObject, Change, Kind } from '../../crds/kind.ts'
-import type { StoreView } from '../../lib/foresight.ts'
+
+import type { ApiObject, Change, Kind } from '../../crds/kind/kind.ts'
+import { type Deployment, type Pod, ReplicaSet } from '../../crds/kubernetes/index.ts'
+import type { StoreView } from '../../lib/fleet/foresight.ts'
 import { podName } from '../drain/pods.ts'
 import { controllerUid, ownerReference } from '../owner-references.ts'
 import { isActive } from '../pod-state.ts'
@@ -9,7 +10,7 @@ import { asUnits } from '../scheduler/pods.ts'
 import { findNewReplicaSet } from '../workloads/deployment/plan.ts'
 import { limitsOf } from '../workloads/deployment/sizes.ts'
 import { describeEffects, type Effect, effectOf, explainUnschedulable, listed } from './effects.ts'
-import { type PlacementSimulator, storageIn } from './places.ts'
+import { type PlacementSimulator, storageIn } from './simulator.ts'
 
 /** At most this many new pods are simulated. */
 const MAX_NEW = 50

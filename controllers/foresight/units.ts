@@ -1,17 +1,17 @@
 /** Predicts the effects of a write to a Unit, including its instances. */
 
 import { isDeepStrictEqual } from 'node:util'
-import type { ApiObject } from '../../crds/kind.ts'
-import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { INSTANCE_OF, isBoundByOwner, isGlobal, isParent } from '../../crds/unit-set.ts'
-import type { StoreView } from '../../lib/foresight.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { INSTANCE_OF, isBoundByOwner, isGlobal, isParent } from '../../crds/unit/unit-set.ts'
+import type { StoreView } from '../../lib/fleet/foresight.ts'
 import { ownerReference } from '../owner-references.ts'
 import { isWanted } from '../scheduler/cache/index.ts'
-import { getPlacementRequest } from '../scheduler/rules/ask.ts'
+import { getPlacementRequest } from '../scheduler/rules/placement-request.ts'
 import { type Instance, instancesOf, withBinding } from '../unit-set/instances.ts'
 import { describeEffects, effectOf, type Pair } from './effects.ts'
-import type { PlacementSimulator } from './places.ts'
+import type { PlacementSimulator } from './simulator.ts'
 
 export function predictUnitWrite(
   { before, after }: Pair,

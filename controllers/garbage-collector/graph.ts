@@ -2,8 +2,8 @@
  * The ownership graph. It stores only objects that have owner references or are being deleted with foreground or orphan
  * propagation. Other owners are known only through their dependents and are queried when in doubt. Synchronous.
  */
-import type { ApiObject, Metadata, OwnerReference } from '../../crds/kind.ts'
-import type { Resource } from '../../lib/client.ts'
+import type { ApiObject, Metadata, OwnerReference } from '../../crds/kind/kind.ts'
+import type { Resource } from '../../lib/client/client.ts'
 
 export interface Graph {
   get(id: string): Item | undefined

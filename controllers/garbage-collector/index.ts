@@ -6,13 +6,19 @@
  * All pending work is recorded in owner references and finalizers, so a restart loses nothing.
  */
 import type { Logger } from 'pino'
-import type { OwnerReference } from '../../crds/kind.ts'
-import { isApiError } from '../../lib/api-error.ts'
-import type { MetadataClient, Resource } from '../../lib/client.ts'
-import { type Clock, systemClock } from '../../lib/clock.ts'
-import { type Controller, createController, DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
-import type { EventRecorder, Subject } from '../../lib/events.ts'
-import { group, type Runnable } from '../../lib/runnable.ts'
+import type { OwnerReference } from '../../crds/kind/kind.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
+import type { MetadataClient, Resource } from '../../lib/client/client.ts'
+import {
+  type Controller,
+  createController,
+  DONE,
+  forEachConcurrently,
+  type Reconcile,
+} from '../../lib/controller/controller.ts'
+import type { EventRecorder, Subject } from '../../lib/controller/events.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { createGraph, FOREGROUND, type Graph, groupOf, type Item, isHeld, ORPHAN } from './graph.ts'
 import { createKinds, type Kinds } from './kinds.ts'
 import { type Action, type Observed, type OwnerState, plan } from './plan.ts'

@@ -4,12 +4,12 @@
  */
 import type { Logger } from 'pino'
 import { MACHINE_LEASES } from '../../crds/group.ts'
-import type { ApiObject } from '../../crds/kind.ts'
-import type { MetadataClient, Resource } from '../../lib/client.ts'
-import { type Clock, sleep, systemClock } from '../../lib/clock.ts'
-import { createController, type Reconcile } from '../../lib/controller.ts'
-import { createReflector, type ReflectorParts } from '../../lib/informer.ts'
-import type { Runnable } from '../../lib/runnable.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import type { MetadataClient, Resource } from '../../lib/client/client.ts'
+import { createReflector, type ReflectorParts } from '../../lib/client/informer.ts'
+import { createController, type Reconcile } from '../../lib/controller/controller.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { type Graph, stripMetadata } from './graph.ts'
 
 export interface KindsOptions {

@@ -3,7 +3,7 @@
  * and otherwise loses its dangling references. A foreground deletion waits for blocking dependents, and an orphan
  * deletion until the dependents' references are removed. Pure.
  */
-import type { OwnerReference } from '../../crds/kind.ts'
+import type { OwnerReference } from '../../crds/kind/kind.ts'
 import { FOREGROUND, type Item, ORPHAN } from './graph.ts'
 
 /**

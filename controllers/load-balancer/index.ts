@@ -1,12 +1,18 @@
 /** The load-balancer controller sets `status.loadBalancer` of Services from the Machines. Its writes are idempotent. */
 import type { Logger } from 'pino'
-import { Service } from '../../crds/core/index.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { writeUnlessChanged } from '../../lib/api-error.ts'
-import type { ApiWriter } from '../../lib/client.ts'
-import { createController, createTrigger, DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
-import type { Informer } from '../../lib/informer.ts'
-import { group, type Runnable } from '../../lib/runnable.ts'
+import { Service } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import type { ApiWriter } from '../../lib/client/client.ts'
+import type { Informer } from '../../lib/client/informer.ts'
+import {
+  createController,
+  createTrigger,
+  DONE,
+  forEachConcurrently,
+  type Reconcile,
+} from '../../lib/controller/controller.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { plan } from './plan.ts'
 
 export interface LoadBalancerOptions {

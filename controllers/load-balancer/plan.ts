@@ -1,8 +1,8 @@
 /** Computes the ingress of LoadBalancer Services: the machines' own addresses. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import type { Service } from '../../crds/core/index.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { findCondition } from '../../lib/conditions.ts'
+import type { Service } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 
 type Status = NonNullable<Service['status']>
 

@@ -3,8 +3,8 @@
  * and the remaining machines have no room for them. The thresholds and rates are those of Kubernetes' node controller.
  * Machines without a zone label form one zone. Units are not affected.
  */
-import type { Machine } from '../../crds/machine.ts'
-import type { EventDetails, EventRecorder } from '../../lib/events.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { EventDetails, EventRecorder } from '../../lib/controller/events.ts'
 import { isMarked } from './plan.ts'
 
 export interface Situation {

@@ -8,28 +8,28 @@
  * acts.
  */
 import type { Logger } from 'pino'
-import { Lease, type Pod } from '../../crds/core/index.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
-import { Machine } from '../../crds/machine.ts'
-import { Unit } from '../../crds/unit.ts'
-import { STOPPED } from '../../crds/unit-exclusive.ts'
-import { writeUnlessChanged } from '../../lib/api-error.ts'
-import type { ApiReader, ApiWriter } from '../../lib/client.ts'
-import { type Clock, systemClock } from '../../lib/clock.ts'
-import { findCondition, setCondition } from '../../lib/conditions.ts'
+import { Lease, type Pod } from '../../crds/kubernetes/index.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { STOPPED } from '../../crds/unit/unit-exclusive.ts'
+import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import type { Informer } from '../../lib/client/informer.ts'
+import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import {
   createController,
   createTrigger,
   forEachConcurrently,
   type Reconcile,
   type Source,
-} from '../../lib/controller.ts'
-import type { EventRecorder } from '../../lib/events.ts'
-import type { Informer } from '../../lib/informer.ts'
-import { group, type Runnable } from '../../lib/runnable.ts'
-import { DEFAULT_LEASE_DURATION_MS } from '../../lib/timeouts.ts'
+} from '../../lib/controller/controller.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
+import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { createEvictionLimiter } from './eviction-limiter.ts'
-import { createLeaseMonitor, type LeaseMonitor } from './judge.ts'
+import { createLeaseMonitor, type LeaseMonitor } from './lease-monitor.ts'
 import { type Action, guard, LEASE_EXPIRED, placesOf, plan, READY, UNIQUE } from './plan.ts'
 import { applyToPod, type PodAction, planPods } from './pods.ts'
 import { type SchedulableMachines, schedulableMachines } from './schedulable.ts'

@@ -1,10 +1,10 @@
 /** Plans the response to lost and deleted machines, sorted by machine, then unit. Pure. */
-import type { Machine } from '../../crds/machine.ts'
-import { isMirror } from '../../crds/mirror.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { finalizersForBinding, hasStoppedFinalizer } from '../../crds/unit-exclusive.ts'
-import { isBoundByOwner } from '../../crds/unit-set.ts'
-import { findCondition } from '../../lib/conditions.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { isMirror } from '../../crds/machine/mirror.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { finalizersForBinding, hasStoppedFinalizer } from '../../crds/unit/unit-exclusive.ts'
+import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 
 export interface Observed {
   readonly machines: readonly Readonly<Machine>[]

@@ -3,13 +3,13 @@
  * its object remains until the machine returns and stops it. A pod without a controller stays. So does a StatefulSet's
  * pod, because it may still be running and no second pod may have its name.
  */
-import { Pod } from '../../crds/core/index.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { isMirror } from '../../crds/mirror.ts'
-import { writeUnlessChanged } from '../../lib/api-error.ts'
-import type { ApiWriter } from '../../lib/client.ts'
-import { findCondition } from '../../lib/conditions.ts'
-import type { EventRecorder } from '../../lib/events.ts'
+import { Pod } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { isMirror } from '../../crds/machine/mirror.ts'
+import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import type { ApiWriter } from '../../lib/client/client.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
 import { controllerKind } from '../owner-references.ts'
 import { isActive, isReady } from '../pod-state.ts'
 import { type Tolerations, toleratedSeconds } from '../scheduler/rules/taints.ts'

@@ -2,13 +2,13 @@
  * The machines as the scheduler sees them: one whose lease has expired is not Ready, whatever its status says. The status
  * lags when writes are slow, for a whole lease after the controllers start, and while an agent reports without renewing.
  */
-import type { Lease } from '../../crds/core/index.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
-import { findCondition, setCondition } from '../../lib/conditions.ts'
-import type { Informer } from '../../lib/informer.ts'
-import type { Runnable } from '../../lib/runnable.ts'
-import type { LeaseMonitor } from './judge.ts'
+import type { Lease } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { Informer } from '../../lib/client/informer.ts'
+import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { type Clock, sleep } from '../../lib/time/clock.ts'
+import type { LeaseMonitor } from './lease-monitor.ts'
 import { LEASE_EXPIRED, READY } from './plan.ts'
 
 type Machines = Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>

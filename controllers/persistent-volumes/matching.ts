@@ -1,8 +1,9 @@
 /** Which existing volumes can serve a claim. The scheduler and the binder share this, so that they agree. Pure. */
-import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/core/index.ts'
-import { selects } from '../../crds/label-selector.ts'
-import { quantityNumber } from '../../crds/quantity.ts'
-import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../crds/volume-folders.ts'
+
+import { selects } from '../../crds/kind/label-selector.ts'
+import { quantityNumber } from '../../crds/kind/quantity.ts'
+import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
+import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../crds/machine/volume-directories.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
 type Volume = Readonly<PersistentVolume>

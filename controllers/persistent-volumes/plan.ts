@@ -1,7 +1,7 @@
 /** Decides how a PersistentVolumeClaim gets its volume, and what happens to a volume without a claim. Pure. */
-import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/core/index.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { isReachableFrom } from '../../crds/volume-affinity.ts'
+import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import {
   DIRECTORY_MACHINE,
   DIRECTORY_PROVISIONER,
@@ -11,10 +11,10 @@ import {
   hasHeldData,
   isToBeRemoved,
   PROVISIONER,
-} from '../../crds/volume-folders.ts'
-import type { Draft } from '../../lib/client.ts'
-import type { EventDetails } from '../../lib/events.ts'
-import { keyOf } from '../../lib/informer.ts'
+} from '../../crds/machine/volume-directories.ts'
+import type { Draft } from '../../lib/client/client.ts'
+import { keyOf } from '../../lib/client/informer.ts'
+import type { EventDetails } from '../../lib/controller/events.ts'
 import { isTerminal } from '../pod-state.ts'
 import {
   assignVolumes,

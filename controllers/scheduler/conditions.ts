@@ -1,7 +1,7 @@
 /** The conditions that the scheduler sets on a unit. */
-import type { Unit } from '../../crds/unit.ts'
-import { SCHEDULED, type ScheduledReason } from '../../crds/unit-conditions.ts'
-import { findCondition, hasSameCondition, type NewCondition } from '../../lib/conditions.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { SCHEDULED, type ScheduledReason } from '../../crds/unit/unit-conditions.ts'
+import { findCondition, hasSameCondition, type NewCondition } from '../../lib/controller/conditions.ts'
 import { FILTERS } from './rules/index.ts'
 
 /** False if the unit sets fields that are ignored. The message lists them. */

@@ -3,24 +3,24 @@
  * visible to the next in the same round. A placed unit stays until it violates a rule that also applies during
  * execution.
  */
-import type { Machine } from '../../crds/machine.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { isParent } from '../../crds/unit-set.ts'
-import type { NewCondition } from '../../lib/conditions.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { isParent } from '../../crds/unit/unit-set.ts'
+import type { NewCondition } from '../../lib/controller/conditions.ts'
 import type { ClusterCache } from './cache/cluster.ts'
 import { type Cache, createCache } from './cache/index.ts'
-import type { PendingRequest, RejectionCheck } from './cache/refusals.ts'
+import type { PendingRequest, RejectionCheck } from './cache/rejections.ts'
 import { findEvictionReason, findReturnRejection, prepareFilters, refusal, selectBestHost } from './choose.ts'
-import { findConditionUpdate } from './conditions.ts'
-import { getPlacementRequest } from './rules/ask.ts'
-import type { Host, Placement, PlacementRequest, Refusal } from './rules/rule.ts'
 import {
   createRequestLookup,
   findGroupRejection,
   groupByDependency,
   type PreviousHosts,
   placeTogether,
-} from './together.ts'
+} from './co-scheduling.ts'
+import { findConditionUpdate } from './conditions.ts'
+import { getPlacementRequest } from './rules/placement-request.ts'
+import type { Host, Placement, PlacementRequest, Refusal } from './rules/rule.ts'
 
 export interface Observed {
   readonly machines: readonly Readonly<Machine>[]

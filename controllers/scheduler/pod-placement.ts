@@ -1,7 +1,8 @@
 /** Translates a Pod's spec into placement constraints. Pure. */
-import type { Pod } from '../../crds/core/index.ts'
-import type { Selector } from '../../crds/label-selector.ts'
-import { PRESSURES, toleratesPressure } from '../../crds/machine-pressure.ts'
+
+import type { Selector } from '../../crds/kind/label-selector.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { PRESSURES, toleratesPressure } from '../../crds/machine/machine-pressure.ts'
 import { matchesPodSelector } from './rules/placed-pods.ts'
 import type {
   HostPort,
@@ -12,7 +13,7 @@ import type {
   PodConstraints,
   PodSelector,
   SpreadTerm,
-} from './rules/pod-wishes.ts'
+} from './rules/pod-constraints.ts'
 import { type Tolerations, toleratedSeconds } from './rules/taints.ts'
 
 type Spec = Pod['spec']

@@ -3,21 +3,21 @@
  * capacity and can refer to each other.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/core/index.ts'
-import { requestsOf } from '../../crds/core/pod/requests.ts'
-import type { Machine } from '../../crds/machine.ts'
-import type { Condition } from '../../crds/metadata.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { SCHEDULED, type ScheduledReason } from '../../crds/unit-conditions.ts'
-import { type Informer, keyOf } from '../../lib/informer.ts'
+import type { Condition } from '../../crds/kind/metadata.ts'
+import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import { requestsOf } from '../../crds/kubernetes/pod/requests.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { SCHEDULED, type ScheduledReason } from '../../crds/unit/unit-conditions.ts'
+import { type Informer, keyOf } from '../../lib/client/informer.ts'
 import { claimKeyOf, isUnclaimed } from '../persistent-volumes/matching.ts'
 import { isActive } from '../pod-state.ts'
-import { buildClaimConstraints, claimNames, type Storage } from './claimed.ts'
 import { buildPodConstraints } from './pod-placement.ts'
-import type { ClaimConstraint } from './rules/pod-wishes.ts'
+import type { ClaimConstraint } from './rules/pod-constraints.ts'
 import { type Placement, POD_PREFIX } from './rules/rule.ts'
 import type { Tolerations } from './rules/taints.ts'
 import { findDaemonMachines } from './simulate.ts'
+import { buildClaimConstraints, claimNames, type Storage } from './volume-claims.ts'
 
 type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 

@@ -3,19 +3,19 @@
  * and whether a drained unit fits elsewhere. Pure.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { Machine } from '../../crds/machine.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { isBoundByOwner, isParent, parentUid } from '../../crds/unit-set.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { isBoundByOwner, isParent, parentUid } from '../../crds/unit/unit-set.ts'
 import { type ClusterCache, createCluster } from './cache/cluster.ts'
 import { isWanted } from './cache/index.ts'
 import { prepareFilters, refusal, refusals, selectBestHost } from './choose.ts'
-import { getPlacementRequest } from './rules/ask.ts'
+import { createRequestLookup, findGroupRejection, groupByDependency, placeTogether } from './co-scheduling.ts'
 import { FILTERS } from './rules/index.ts'
 import { nodeAffinity } from './rules/node-affinity.ts'
+import { getPlacementRequest } from './rules/placement-request.ts'
 import { ready } from './rules/ready.ts'
 import type { Host, PlacementRequest, Refusal, Rule } from './rules/rule.ts'
 import { noExecute } from './rules/taints.ts'
-import { createRequestLookup, findGroupRejection, groupByDependency, placeTogether } from './together.ts'
 
 interface Observed {
   readonly machines: readonly Readonly<Machine>[]

@@ -4,15 +4,20 @@
  * because every write is conditional on the version that it was decided on.
  */
 import type { Logger } from 'pino'
-import type { Pod, Service } from '../../crds/core/index.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { Subnet } from '../../crds/subnet.ts'
-import { writeUnlessChanged } from '../../lib/api-error.ts'
-import type { ApiReader, ApiWriter } from '../../lib/client.ts'
-import { type Clock, systemClock } from '../../lib/clock.ts'
-import { createController, createTrigger, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
-import { createInformer, type Informer } from '../../lib/informer.ts'
-import { group, type Runnable } from '../../lib/runnable.ts'
+import type { Pod, Service } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { Subnet } from '../../crds/subnet/subnet.ts'
+import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import {
+  createController,
+  createTrigger,
+  forEachConcurrently,
+  type Reconcile,
+} from '../../lib/controller/controller.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { type Action, plan } from './plan.ts'
 
 export interface SubnetOptions {

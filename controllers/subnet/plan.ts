@@ -1,8 +1,8 @@
 /** Plans the changes to the pod network's Subnets, sorted by name. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import { contains, type Ipv4Range, overlap, parseRange, rangeText } from '../../crds/ipv4-range.ts'
-import type { Machine } from '../../crds/machine.ts'
-import type { Subnet } from '../../crds/subnet.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { contains, type Ipv4Range, overlap, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
+import type { Subnet } from '../../crds/subnet/subnet.ts'
 import {
   type Fault,
   freeRuns,
@@ -10,8 +10,8 @@ import {
   type Network,
   readSubnets,
   type SubnetAnalysis,
-} from '../../crds/subnet-network.ts'
-import { findCondition, type NewCondition, setCondition } from '../../lib/conditions.ts'
+} from '../../crds/subnet/subnet-network.ts'
+import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 
 export interface Observed {
   readonly subnets: readonly Readonly<Subnet>[]

@@ -6,15 +6,15 @@
 
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
-import type { Pod } from '../../crds/core/index.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { Unit } from '../../crds/unit.ts'
-import { PROGRESSING } from '../../crds/unit-conditions.ts'
-import { isBoundByOwner, isGlobal, isParent, parentUid } from '../../crds/unit-set.ts'
-import { writeUnlessChanged } from '../../lib/api-error.ts'
-import type { ApiWriter } from '../../lib/client.ts'
-import { aborted, type Clock, systemClock } from '../../lib/clock.ts'
-import { findCondition, setCondition } from '../../lib/conditions.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
+import { isBoundByOwner, isGlobal, isParent, parentUid } from '../../crds/unit/unit-set.ts'
+import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import type { ApiWriter } from '../../lib/client/client.ts'
+import type { Informer } from '../../lib/client/informer.ts'
+import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import {
   type Controller,
   createController,
@@ -22,14 +22,14 @@ import {
   forEachConcurrently,
   type Reconcile,
   type Result,
-} from '../../lib/controller.ts'
-import type { EventRecorder } from '../../lib/events.ts'
-import type { Informer } from '../../lib/informer.ts'
-import { group, type Runnable } from '../../lib/runnable.ts'
+} from '../../lib/controller/controller.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
 import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../mutation-cache.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { type GlobalPlacement, machinesForGlobal, restrictsOtherUnits } from '../scheduler/simulate.ts'
-import { createHealthTracker, type HealthTracker } from './memory.ts'
+import { createHealthTracker, type HealthTracker } from './health-tracker.ts'
 import { type Action, type Observed, plan, type Report, untilSteadyMs } from './plan.ts'
 
 export interface UnitSetOptions extends Omit<ApplyDeps, 'clock' | 'learn'> {

@@ -1,9 +1,9 @@
 /** Derives the desired instances from a parent. They inherit its spec, except the fields that describe the set. */
 import { isDeepStrictEqual } from 'node:util'
-import type { Unit } from '../../crds/unit.ts'
-import { instanceName } from '../../crds/unit-name.ts'
-import { sanitizeResources } from '../../crds/unit-resources.ts'
-import { isGlobal } from '../../crds/unit-set.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { instanceName } from '../../crds/unit/unit-name.ts'
+import { sanitizeResources } from '../../crds/unit/unit-resources.ts'
+import { isGlobal } from '../../crds/unit/unit-set.ts'
 
 export type Spec = Unit['spec']
 

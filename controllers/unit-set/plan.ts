@@ -1,12 +1,12 @@
 /** Plans the changes to a parent's instances and its status. Pure and deterministic. */
 import { isDeepStrictEqual } from 'node:util'
-import { MOVED_FROM } from '../../crds/drain.ts'
-import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { PROGRESSING } from '../../crds/unit-conditions.ts'
-import { checkUnitName } from '../../crds/unit-name.ts'
-import { INSTANCE_OF, isGlobal, isParent } from '../../crds/unit-set.ts'
-import { findCondition, hasSameCondition, type NewCondition } from '../../lib/conditions.ts'
+import { MOVED_FROM } from '../../crds/machine/drain.ts'
+import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
+import { checkUnitName } from '../../crds/unit/unit-name.ts'
+import { INSTANCE_OF, isGlobal, isParent } from '../../crds/unit/unit-set.ts'
+import { findCondition, hasSameCondition, type NewCondition } from '../../lib/controller/conditions.ts'
 import {
   failure,
   isActive,
@@ -15,7 +15,7 @@ import {
   isUp,
   RESTED_BEFORE,
   unschedulableReason,
-} from '../../lib/unit-state.ts'
+} from '../../lib/fleet/unit-state.ts'
 import { byKey, hasNewest, type Instance, instancesOf, type Spec, withBinding, withoutRoll } from './instances.ts'
 
 export interface Observed {

@@ -1,9 +1,8 @@
 /** Plans the writes to a policy's Machines, with and without a reboot slot. Pure. */
-import type { Machine } from '../../crds/machine.ts'
-import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { type Candidate, getSlotUpdate } from './aim.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import type { PolicyLimits } from './limits.ts'
 import { type Change, changeOf } from './machine-change.ts'
-import type { PolicyLimits } from './terms.ts'
 import {
   beginSlot,
   type Desired,
@@ -14,7 +13,8 @@ import {
   restoreMachine,
   revokeSlot,
   TURN,
-} from './turn.ts'
+} from './reboot-slot.ts'
+import { type Candidate, getSlotUpdate } from './target.ts'
 
 type Policy = Readonly<UpdatePolicy>
 

@@ -5,20 +5,26 @@
  * granted by a conditional write, and all other state is stored in the objects.
  */
 import type { Logger } from 'pino'
-import { EndpointSlice } from '../../crds/core/index.ts'
-import { Machine } from '../../crds/machine.ts'
-import { SERVERS_SELECTOR } from '../../crds/server-slices.ts'
-import { UpdatePolicy } from '../../crds/update-policy.ts'
-import { rebootLocksOf } from '../../crds/update-turns.ts'
-import { isApiError, writeUnlessChanged } from '../../lib/api-error.ts'
-import type { ApiReader, ApiWriter } from '../../lib/client.ts'
-import { type Clock, systemClock } from '../../lib/clock.ts'
-import { createController, createTrigger, DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
-import type { EventRecorder } from '../../lib/events.ts'
-import { createInformer, type Informer } from '../../lib/informer.ts'
-import { addressesOf } from '../../lib/known-servers.ts'
-import { group, type Runnable } from '../../lib/runnable.ts'
-import { shiftTimes, watchClock } from './clock-set.ts'
+import { EndpointSlice } from '../../crds/kubernetes/index.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { SERVERS_SELECTOR } from '../../crds/subnet/server-slices.ts'
+import { rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
+import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import { addressesOf } from '../../lib/client/known-servers.ts'
+import {
+  createController,
+  createTrigger,
+  DONE,
+  forEachConcurrently,
+  type Reconcile,
+} from '../../lib/controller/controller.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
+import { shiftTimes, watchClock } from './clock-step.ts'
 import { type Change, isTouched } from './machine-change.ts'
 import { type Judged, plan, type Report } from './plan.ts'
 

@@ -1,8 +1,8 @@
 /** Builds the minimal merge patch for a Machine's update. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import type { Machine } from '../../crds/machine.ts'
-import type { EventDetails } from '../../lib/events.ts'
-import { type Desired, type Marks, MOVING, restoreMachine, TURN } from './turn.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { EventDetails } from '../../lib/controller/events.ts'
+import { type Desired, type Marks, MOVING, restoreMachine, TURN } from './reboot-slot.ts'
 
 export interface Change {
   readonly machine: Readonly<Machine>

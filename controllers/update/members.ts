@@ -1,9 +1,9 @@
 /** Assigns machines to policies and determines each machine's update state. Pure. */
-import { selects } from '../../crds/label-selector.ts'
-import type { Machine, UPDATE_PHASES } from '../../crds/machine.ts'
-import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { rebootLocksOf } from '../../crds/update-turns.ts'
-import { findCondition } from '../../lib/conditions.ts'
+import { selects } from '../../crds/kind/label-selector.ts'
+import type { Machine, UPDATE_PHASES } from '../../crds/machine/machine.ts'
+import { rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
+import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 
 export type Release = NonNullable<UpdatePolicy['spec']['release']>
 export type Phase = (typeof UPDATE_PHASES)[number]

@@ -2,15 +2,15 @@
  * Plans the reboot slots and the status of all policies. Pure and stateless, so any controller can continue a rollout.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { Machine } from '../../crds/machine.ts'
-import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { rebootLocksOf } from '../../crds/update-turns.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
+import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import type { Servers } from './disruption-limiter.ts'
 import { type Change, changeOfLeftOver } from './machine-change.ts'
 import { assignMachines } from './members.ts'
+import { POSTPONED, SKEW_MS, TURN } from './reboot-slot.ts'
 import { buildEvents, type RolloutEvent, type Status, statusOf } from './report.ts'
 import { planRollout, type Rollout } from './rollout.ts'
-import type { Servers } from './room.ts'
-import { POSTPONED, SKEW_MS, TURN } from './turn.ts'
 
 export interface Observed {
   readonly policies: readonly Readonly<UpdatePolicy>[]

@@ -1,9 +1,9 @@
 /** Builds the status and the Events of a policy. Pure. */
-import type { Condition } from '../../crds/metadata.ts'
-import type { WindowState } from '../../crds/reboot-windows.ts'
-import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { findCondition, type NewCondition, setCondition } from '../../lib/conditions.ts'
-import type { EventDetails } from '../../lib/events.ts'
+import type { Condition } from '../../crds/kind/metadata.ts'
+import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
+import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
+import type { EventDetails } from '../../lib/controller/events.ts'
 import { isReady, releaseName } from './members.ts'
 import type { Rollout } from './rollout.ts'
 

@@ -1,18 +1,24 @@
 /** Plans one policy: which machines keep, lose or get a reboot slot, and the writes to each. Pure. */
-import type { Machine } from '../../crds/machine.ts'
-import type { WindowState } from '../../crds/reboot-windows.ts'
-import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { type Grant, holderOf, type RebootLocks, rebootLocksOf, strategyOf } from '../../crds/update-turns.ts'
-import { type Candidate, getSlotUpdate, resolveTarget, type UpdateTarget } from './aim.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import {
+  type Grant,
+  holderOf,
+  type RebootLocks,
+  rebootLocksOf,
+  strategyOf,
+} from '../../crds/update-policy/reboot-locks.ts'
+import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
+import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { planIdleChanges, planSlotHolderChanges } from './changes.ts'
-import { decideDirection, type Failure, type RolloutDirection } from './course.ts'
+import { decideDirection, type Failure, type RolloutDirection } from './direction.ts'
+import { createDisruptionLimiter, type Servers, type Unavailable } from './disruption-limiter.ts'
+import { type PolicyLimits, resolveLimits } from './limits.ts'
 import type { Change } from './machine-change.ts'
 import { isReady, isSame, type Membership, type Release, releaseName } from './members.ts'
 import { sortForUpdate } from './order.ts'
-import { createDisruptionLimiter, type Servers, type Unavailable } from './room.ts'
+import { type Desired, evaluateSlot, isEnded, isPostponed, type RebootSlot, TURN } from './reboot-slot.ts'
 import { type Member, type Progress, progressOf } from './stages.ts'
-import { type PolicyLimits, resolveLimits } from './terms.ts'
-import { type Desired, evaluateSlot, isEnded, isPostponed, type RebootSlot, TURN } from './turn.ts'
+import { type Candidate, getSlotUpdate, resolveTarget, type UpdateTarget } from './target.ts'
 
 export interface Rollout {
   readonly policy: Readonly<UpdatePolicy>

@@ -2,11 +2,11 @@
  * Rollout stages. A stage opens when the machines of the previous one have run the release healthily for its pause.
  * Pure.
  */
-import { parseDurationMs } from '../../crds/duration.ts'
-import { selects } from '../../crds/label-selector.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { stageApproval } from '../../crds/update-approvals.ts'
-import type { UpdatePolicy } from '../../crds/update-policy.ts'
+import { parseDurationMs } from '../../crds/kind/duration.ts'
+import { selects } from '../../crds/kind/label-selector.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { stageApproval } from '../../crds/update-policy/update-approvals.ts'
+import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { isReady, type Release, type UpdateState } from './members.ts'
 
 type Stage = NonNullable<UpdatePolicy['spec']['stages']>[number]

@@ -1,7 +1,7 @@
 /** Manages a marked block in a user's authorized_keys, preserving all other lines. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { runOrThrow } from '../../lib/command.ts'
+import { runOrThrow } from '../../lib/os/command.ts'
 import { inspectHost } from './host.ts'
 
 const BEGIN = '# from cloud-config'

@@ -1,8 +1,8 @@
 /** Checks a cloud-config across fields and against its target machine. */
-import { ignoredSettings } from '../../crds/ignored-settings.ts'
+import { ignoredSettings } from '../../crds/unit/ignored-settings.ts'
 import { decodeContent } from './content.ts'
+import { BUILT_IN_UNITS, ineffectiveSettings, isLabel, readMetadata, settingOf } from './daemon-settings.ts'
 import type { Findings } from './findings.ts'
-import { BUILT_IN_UNITS, ineffectiveSettings, isLabel, readMetadata, settingOf } from './parts.ts'
 import { permissionsWarning } from './permissions.ts'
 import type { Addresses } from './placeholders.ts'
 import { type CloudConfig, isNetworkFile } from './schema.ts'

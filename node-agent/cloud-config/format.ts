@@ -1,6 +1,6 @@
 /** Detects the format of user data from its first line. */
 import { gunzipSync } from 'node:zlib'
-import { decodeText } from '../../lib/text-encoding.ts'
+import { decodeText } from '../../lib/encoding/text-encoding.ts'
 
 const HEADER = '#cloud-config'
 /** Limit after decompression. Metadata services provide at most 64 KiB. */

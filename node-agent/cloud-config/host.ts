@@ -1,7 +1,7 @@
 /** Inspects the users, groups, units and addresses of the target machine or root filesystem. */
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { findExternalAddress } from '../../lib/own-address.ts'
+import { findExternalAddress } from '../../lib/os/external-address.ts'
 import type { Host } from './check.ts'
 import { type Addresses, PLACEHOLDERS } from './placeholders.ts'
 import { type HostState, SUDOERS, variableOf } from './plan.ts'

@@ -1,6 +1,6 @@
 /** Plans the steps that apply a cloud-config, in the order that CoreOS uses. Pure. */
 import { decodeContent } from './content.ts'
-import { BUILT_IN_UNITS } from './parts.ts'
+import { BUILT_IN_UNITS } from './daemon-settings.ts'
 import { parseMode } from './permissions.ts'
 import { type Addresses, PLACEHOLDERS } from './placeholders.ts'
 import { type CloudConfig, isNetworkFile } from './schema.ts'

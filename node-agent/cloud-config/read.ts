@@ -2,7 +2,7 @@
 
 import { LineCounter } from 'yaml'
 import type * as z from 'zod'
-import { CONTROL, type Composed, composeDocuments } from '../../lib/yaml-documents.ts'
+import { CONTROL, type Composed, composeDocuments } from '../../lib/encoding/yaml-documents.ts'
 import { type CheckContext, checkConfig } from './check.ts'
 import { type Finding, Findings, hasErrors } from './findings.ts'
 import { detectFormat, MAX_BYTES } from './format.ts'

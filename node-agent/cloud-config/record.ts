@@ -4,7 +4,7 @@ import { lstat, mkdir, readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import * as z from 'zod'
-import { writeDurable } from '../../lib/durable-file.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
 
 const CloudConfigRecord = z.object({
   source: z.string(),

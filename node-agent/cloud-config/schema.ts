@@ -1,7 +1,7 @@
 /** The schema of CoreOS cloud-config. */
 import type * as z from 'zod'
-import { validateWindow } from '../../crds/reboot-windows.ts'
-import { checkUnitName } from '../../crds/unit-name.ts'
+import { checkUnitName } from '../../crds/unit/unit-name.ts'
+import { validateWindow } from '../../crds/update-policy/reboot-windows.ts'
 import { permissionsError } from './permissions.ts'
 import { checked, flag, listOf, mappingOf, oneOf, settings, text, written } from './values.ts'
 

@@ -1,7 +1,7 @@
 /** Finds the cloud-config at boot: on the kernel command line, on a config drive, or in a local file. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { withDeadline } from '../../lib/deadline.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
 import { MAX_BYTES } from './format.ts'
 
 export interface Source {

@@ -1,6 +1,6 @@
 /** Translates the YAML parser's grammar errors into their likely cause. */
 import { visit } from 'yaml'
-import type { Composed } from '../../lib/yaml-documents.ts'
+import type { Composed } from '../../lib/encoding/yaml-documents.ts'
 
 interface SyntaxProblem {
   readonly at: number

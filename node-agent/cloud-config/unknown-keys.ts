@@ -1,5 +1,5 @@
 /** Suggests alternatives for unknown keys, most of which are cloud-init keys, misplaced or misspelled. */
-import { suggestSpelling } from '../../crds/ignored-settings.ts'
+import { suggestSpelling } from '../../crds/unit/ignored-settings.ts'
 
 /** cloud-init keys and their equivalents here. */
 const CLOUD_INIT: Readonly<Record<string, string>> = {

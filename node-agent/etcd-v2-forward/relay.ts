@@ -2,7 +2,7 @@ import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http'
 import { type Agent, request as open } from 'node:https'
 import { isIP } from 'node:net'
 import type { TLSSocket } from 'node:tls'
-import type { ServerAddress, ServerList } from '../../lib/server-list.ts'
+import type { ServerAddress, ServerList } from '../../lib/client/server-list.ts'
 
 /**
  * Relays one request to an API server and its response to the client.

@@ -4,15 +4,15 @@
  */
 import { availableParallelism, totalmem } from 'node:os'
 import { setTimeout as delay } from 'node:timers/promises'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import type { LoadSeries } from '../../lib/load-history.ts'
-import type { Runnable } from '../../lib/runnable.ts'
-import type { StatsSummary } from '../../lib/stats-summary.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import type { LoadSeries } from '../../lib/fleet/load-history.ts'
+import type { StatsSummary } from '../../lib/fleet/stats-summary.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { openCgroups } from './cgroups.ts'
 import { LoadHistory, STEP_MS, type Subject } from './history.ts'
-import { takeSample, type UsageSample } from './look.ts'
+import { takeSample, type UsageSample } from './sample.ts'
 import { summarize } from './summarize.ts'
 
 interface LoadOptions {

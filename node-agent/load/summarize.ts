@@ -8,8 +8,8 @@ import type {
   PodStats,
   Stats,
   StatsSummary,
-} from '../../lib/stats-summary.ts'
-import type { PodSample, UsageSample } from './look.ts'
+} from '../../lib/fleet/stats-summary.ts'
+import type { PodSample, UsageSample } from './sample.ts'
 import type { MemoryUsage, Usage } from './usage.ts'
 
 export function summarize(nodeName: string, before: UsageSample, now: UsageSample): StatsSummary {

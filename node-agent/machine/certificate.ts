@@ -4,14 +4,14 @@
  */
 import { randomBytes, X509Certificate } from 'node:crypto'
 import type { Logger } from 'pino'
-import { MACHINE_SIGNER } from '../../crds/bootstrap-token.ts'
+import { MACHINE_SIGNER } from '../../crds/access/bootstrap-token.ts'
 import { CertificateSigningRequest } from '../../crds/index.ts'
-import { createCsr, keyHash, renewalDueMs, type Subject, splitPemCertificates } from '../../lib/certificates.ts'
-import type { ApiReader, ApiWriter } from '../../lib/client.ts'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import { writeDurable } from '../../lib/durable-file.ts'
-import { createBackoff } from '../../lib/queue.ts'
-import type { Runnable } from '../../lib/runnable.ts'
+import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import { createBackoff } from '../../lib/controller/queue.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
+import { createCsr, keyHash, renewalDueMs, type Subject, splitPemCertificates } from '../../lib/pki/certificates.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createWaker } from '../waker.ts'
 
 export interface CertificateOptions {

@@ -11,9 +11,9 @@ import {
   totalmem,
 } from 'node:os'
 import { promisify } from 'node:util'
-import { parseEnclosingRange, rangeText } from '../../crds/ipv4-range.ts'
-import type { Machine } from '../../crds/machine.ts'
-import { findExternalAddress } from '../../lib/own-address.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { parseEnclosingRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
+import { findExternalAddress } from '../../lib/os/external-address.ts'
 import { isPodNetworkLink } from '../network/names.ts'
 
 type Status = NonNullable<Machine['status']>

@@ -3,13 +3,13 @@
  * it change, so its timestamps are informational.
  */
 import type { Logger } from 'pino'
-import { Lease } from '../../crds/core/index.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
-import { isApiError } from '../../lib/api-error.ts'
-import type { ApiClient } from '../../lib/client.ts'
-import { monotonicUs, sleep, systemClock } from '../../lib/clock.ts'
-import type { Runnable } from '../../lib/runnable.ts'
-import { scaledTimeout } from '../../lib/timeouts.ts'
+import { Lease } from '../../crds/kubernetes/index.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { monotonicUs, sleep, systemClock } from '../../lib/time/clock.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 
 interface HeartbeatOptions {
   readonly client: Pick<ApiClient, 'create' | 'get' | 'patch'>

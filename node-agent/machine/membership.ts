@@ -5,10 +5,10 @@
  */
 import type { Logger } from 'pino'
 import { Pod, Unit } from '../../crds/index.ts'
-import type { Kind } from '../../crds/kind.ts'
-import { MACHINE_DELETED } from '../../crds/machine-removal.ts'
-import { ApiError, isApiError } from '../../lib/api-error.ts'
-import type { ApiClient } from '../../lib/client.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
+import { MACHINE_DELETED } from '../../crds/machine/machine-removal.ts'
+import { ApiError, isApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
 
 export interface Membership {
   /** Takes the outcome of each heartbeat: its error, or undefined if it succeeded. */

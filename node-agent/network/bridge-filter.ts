@@ -1,8 +1,8 @@
 /** br_netfilter: without it, traffic between pods of one machine bypasses Services and NetworkPolicies. */
 import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
-import { systemClock } from '../../lib/clock.ts'
-import { run } from '../../lib/command.ts'
+import { run } from '../../lib/os/command.ts'
+import { systemClock } from '../../lib/time/clock.ts'
 
 const SETTING = '/proc/sys/net/bridge/bridge-nf-call-iptables'
 const LOAD_EVERY_MS = 60_000

@@ -3,7 +3,7 @@
  * because an accept in one table does not override a drop in another.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { run, runOrThrow } from '../../lib/command.ts'
+import { run, runOrThrow } from '../../lib/os/command.ts'
 import type { Mesh } from './mesh.ts'
 import { BRIDGE, PROBE_LINK, reservedAddresses } from './names.ts'
 import { MASQUERADE_MARK, type Ranges } from './rules.ts'

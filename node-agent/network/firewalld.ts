@@ -3,7 +3,7 @@
  * Docker binds the bridge to its own zone, and fails if another zone has it.
  */
 import { readFile, rm, writeFile } from 'node:fs/promises'
-import { runOrThrow } from '../../lib/command.ts'
+import { runOrThrow } from '../../lib/os/command.ts'
 import { readIptables } from './firewall.ts'
 
 /** The sources that we added, so that those of the administrator are never removed. Like them, it ends with the boot. */

@@ -2,12 +2,19 @@
  * This machine's subnet lease, compatible with flannel's. A lease is a Subnet named after its range, so creating it
  * acquires the range. It is renewed while the machine runs, and reacquired after an absence if still free.
  */
-import { type Ipv4Range, parseRange, rangeText } from '../../crds/ipv4-range.ts'
-import { Machine } from '../../crds/machine.ts'
-import { Subnet } from '../../crds/subnet.ts'
-import { freeRuns, type Lease, type Network, readSubnets, type SubnetAnalysis } from '../../crds/subnet-network.ts'
-import { isApiError } from '../../lib/api-error.ts'
-import type { ApiClient } from '../../lib/client.ts'
+
+import { Machine } from '../../crds/machine/machine.ts'
+import { type Ipv4Range, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
+import { Subnet } from '../../crds/subnet/subnet.ts'
+import {
+  freeRuns,
+  type Lease,
+  type Network,
+  readSubnets,
+  type SubnetAnalysis,
+} from '../../crds/subnet/subnet-network.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
 
 export interface LeaseDeps {
   readonly client: Pick<ApiClient, 'create' | 'delete' | 'get' | 'list' | 'patch'>

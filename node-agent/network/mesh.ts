@@ -1,7 +1,14 @@
 /** Computes the kernel state that this machine needs to reach all other pod ranges. Pure. */
 import { createHash } from 'node:crypto'
-import { addressText, contains, type Ipv4Range, overlap, parseAddress, rangeText } from '../../crds/ipv4-range.ts'
-import { DEFAULT_PORT, DEFAULT_VNI, type Lease, type Network } from '../../crds/subnet-network.ts'
+import {
+  addressText,
+  contains,
+  type Ipv4Range,
+  overlap,
+  parseAddress,
+  rangeText,
+} from '../../crds/subnet/ipv4-range.ts'
+import { DEFAULT_PORT, DEFAULT_VNI, type Lease, type Network } from '../../crds/subnet/subnet-network.ts'
 import { deviceName } from './names.ts'
 import type { Ranges } from './rules.ts'
 

@@ -1,6 +1,6 @@
 /** The names and addresses of the pod network's kernel objects. */
-import { addressText, parseRange, sizeOf } from '../../crds/ipv4-range.ts'
-import { gatewayOf } from '../../crds/subnet-network.ts'
+import { addressText, parseRange, sizeOf } from '../../crds/subnet/ipv4-range.ts'
+import { gatewayOf } from '../../crds/subnet/subnet-network.ts'
 
 /** The nftables table of NetworkPolicies; that of the network itself is in rules.ts. */
 export const POLICIES_TABLE = 'ip flotilla-policies'

@@ -1,12 +1,18 @@
 /** One round of the machine's network: observe the kernel, plan, apply. Running it twice changes nothing. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { type Ipv4Range, rangeText } from '../../crds/ipv4-range.ts'
-import { Subnet } from '../../crds/subnet.ts'
-import { gatewayOf, type Lease, type Network, readSubnets, type SubnetAnalysis } from '../../crds/subnet-network.ts'
-import { type Lock, tryLock } from '../../lib/socket-lock.ts'
-import type { WarnOnce } from '../complaints.ts'
+import { type Ipv4Range, rangeText } from '../../crds/subnet/ipv4-range.ts'
+import { Subnet } from '../../crds/subnet/subnet.ts'
+import {
+  gatewayOf,
+  type Lease,
+  type Network,
+  readSubnets,
+  type SubnetAnalysis,
+} from '../../crds/subnet/subnet-network.ts'
+import { type Lock, tryLock } from '../../lib/os/socket-lock.ts'
 import type { LastKnown } from '../last-known.ts'
+import type { WarnOnce } from '../warn-once.ts'
 import { syncAcceptRules } from './firewall.ts'
 import { syncTrustedZone } from './firewalld.ts'
 import { allowForwarding, apply, followKernel, type Kernel, observe } from './kernel.ts'
@@ -17,7 +23,7 @@ import { findDeviceConflict, plan } from './plan.ts'
 import type { ProbeTarget } from './probe/peers.ts'
 import { parseSubnetEnvRange, readSubnetEnv, subnetEnvText, writeSubnetEnv } from './subnet-env.ts'
 import type { Table } from './table.ts'
-import { tearDownNetwork } from './take-down.ts'
+import { tearDownNetwork } from './teardown.ts'
 
 /** This machine's pod range. */
 export interface OwnRange {

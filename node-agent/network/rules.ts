@@ -5,8 +5,8 @@
  * chain by the number of endpoints, and `eps` holds the endpoints by slot. Changing an endpoint thus changes two
  * elements, however many Services exist. The elements come from `node-agent/services`.
  */
-import { rangeText } from '../../crds/ipv4-range.ts'
-import { DNS_ADDRESS, SERVICE_RANGE } from '../../crds/service-range.ts'
+import { rangeText } from '../../crds/subnet/ipv4-range.ts'
+import { DNS_ADDRESS, SERVICE_RANGE } from '../../crds/subnet/service-range.ts'
 import { BRIDGE, PROBE_LINK, PROBE_PORT, reservedAddresses } from './names.ts'
 
 /** The pod network settings that the rules depend on. */

@@ -1,8 +1,8 @@
 /** Writes flannel's subnet.env, for scripts that start containers. */
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { type Ipv4Range, parseEnclosingRange, rangeText } from '../../crds/ipv4-range.ts'
-import { gatewayOf } from '../../crds/subnet-network.ts'
+import { type Ipv4Range, parseEnclosingRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
+import { gatewayOf } from '../../crds/subnet/subnet-network.ts'
 
 const FILE = '/run/flannel/subnet.env'
 

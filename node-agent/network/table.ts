@@ -8,7 +8,7 @@
  */
 import { randomInt } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
-import { createSerializer, run, runOrThrow } from '../../lib/command.ts'
+import { createSerializer, run, runOrThrow } from '../../lib/os/command.ts'
 import {
   type Changes,
   diffElements,

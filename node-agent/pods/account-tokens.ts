@@ -1,6 +1,6 @@
 /** Requests ServiceAccount tokens for pods on demand, and renews them after 80% of their lifetime. */
-import type { Pod } from '../../crds/core/index.ts'
-import type { ApiClient, IssuedToken } from '../../lib/client.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { ApiClient, IssuedToken } from '../../lib/client/client.ts'
 import type { TokenProjection } from './volumes/files.ts'
 
 export interface AccountTokens {

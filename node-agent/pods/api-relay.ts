@@ -7,10 +7,10 @@ import { connect, createServer, type Socket } from 'node:net'
 import { pipeline } from 'node:stream'
 import type { Logger } from 'pino'
 import type { buildConnector } from 'undici'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import { CLUSTER_ADDRESS, CLUSTER_PORT } from '../../lib/cluster-address.ts'
-import { run, runOrThrow } from '../../lib/command.ts'
-import { failOver, type ServerList } from '../../lib/server-list.ts'
+import { failOver, type ServerList } from '../../lib/client/server-list.ts'
+import { CLUSTER_ADDRESS, CLUSTER_PORT } from '../../lib/fleet/cluster-address.ts'
+import { run, runOrThrow } from '../../lib/os/command.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 
 interface RelayOptions {
   readonly servers: ServerList

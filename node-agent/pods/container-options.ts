@@ -1,8 +1,8 @@
 /** The Docker create options of a pod's sandbox and containers. Pure. */
 import { posix } from 'node:path'
 import type { ContainerCreateOptions, HostConfig, MountSettings } from 'dockerode'
-import type { Pod } from '../../crds/core/index.ts'
-import { DNS_ADDRESS } from '../../crds/service-range.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { DNS_ADDRESS } from '../../crds/subnet/service-range.ts'
 import { LABEL } from './engine.ts'
 import { hashOf, type PodContainer } from './plan.ts'
 import { kernelHostname } from './sandbox/dns-config.ts'
@@ -10,7 +10,7 @@ import { cgroupSettings, containerOomScoreAdj, type MachineMemory, sandboxOomSco
 import { securityOptions } from './sandbox/security.ts'
 import { sysctlsOf } from './sandbox/sysctls.ts'
 import { SANDBOX_IMAGE } from './sandbox-image.ts'
-import { ContainerError } from './trouble.ts'
+import { ContainerError } from './start-failure.ts'
 import { sandboxMemoryMounts } from './volumes/in-memory.ts'
 
 /** The Docker network that the agent creates for pods. */

@@ -7,9 +7,9 @@
 import { existsSync } from 'node:fs'
 import { type Readable, Writable } from 'node:stream'
 import type Dockerode from 'dockerode'
-import { createSerializer, type Serializer } from '../../lib/command.ts'
-import { withDeadline } from '../../lib/deadline.ts'
-import { scaledTimeout } from '../../lib/timeouts.ts'
+import { createSerializer, type Serializer } from '../../lib/os/command.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import {
   type EngineContainer,
   inspectContainer,

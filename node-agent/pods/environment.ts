@@ -1,12 +1,12 @@
 /** Builds a container's environment by the kubelet's rules. Pure. */
-import type { ConfigMap, PersistentVolumeClaim, Secret, Service } from '../../crds/core/index.ts'
-import { environmentName } from '../../crds/core/names.ts'
-import { valueAt } from '../following.ts'
+import type { ConfigMap, PersistentVolumeClaim, Secret, Service } from '../../crds/kubernetes/index.ts'
+import { environmentName } from '../../crds/kubernetes/shared/names.ts'
+import { valueAt } from '../object-watcher.ts'
 import { execSizeLimit, expandVariables } from './container-options.ts'
-import { type DownwardApiContext, resolveFieldRef, resolveResourceRef } from './own-facts.ts'
+import { type DownwardApiContext, resolveFieldRef, resolveResourceRef } from './downward-api.ts'
 import { containersOf, type PodContainer } from './plan.ts'
 import { serviceLinks } from './service-links.ts'
-import { ContainerError } from './trouble.ts'
+import { ContainerError } from './start-failure.ts'
 
 /** Looks up objects in the pod's namespace; undefined if not found. */
 export interface NamedObjects {

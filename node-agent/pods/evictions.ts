@@ -1,10 +1,10 @@
 /** Evicts pods that exceed their storage limits, and relieves a machine that is short of memory or disk. */
 import type { Logger } from 'pino'
-import type { Pod } from '../../crds/core/index.ts'
-import { toleratesPressure } from '../../crds/machine-pressure.ts'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import { DeadlineError, withDeadline } from '../../lib/deadline.ts'
-import { scaledTimeout } from '../../lib/timeouts.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { toleratesPressure } from '../../crds/machine/machine-pressure.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { Engine } from './engine.ts'
 import type { ImageCleaner } from './image-cleaner.ts'
@@ -21,7 +21,7 @@ import {
 } from './pressure/policy.ts'
 import { type Shortage, SIGNALS } from './pressure/thresholds.ts'
 import { containerUsage, emptyDirUsage, memoryUsage } from './pressure/usage.ts'
-import { ContainerError } from './trouble.ts'
+import { ContainerError } from './start-failure.ts'
 
 export interface Eviction {
   readonly pod: Readonly<Pod>

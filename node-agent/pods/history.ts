@@ -4,8 +4,8 @@
  * Docker forgets a container when it is removed. One that is in the record and no longer in Docker is still part of the
  * pod: with the exit that was observed, or else with an unknown one.
  */
-import type { Pod } from '../../crds/core/index.ts'
-import type { PodStatus } from '../../crds/core/pod/status.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type EngineContainer, LABEL } from './engine.ts'
 import { attemptOf, hasExited, hasStarted, isRunning } from './observed-pod.ts'

@@ -1,10 +1,10 @@
 /** Runs the postStart and preStop lifecycle hooks. */
-import type { Pod } from '../../crds/core/index.ts'
-import { sleep, systemClock } from '../../lib/clock.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { Engine } from './engine.ts'
 import type { PodContainer } from './plan.ts'
 import { runHandler, type Target } from './probes/handler.ts'
-import { ContainerError } from './trouble.ts'
+import { ContainerError } from './start-failure.ts'
 
 type Hook = NonNullable<NonNullable<PodContainer['lifecycle']>['postStart']>
 

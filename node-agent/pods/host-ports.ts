@@ -1,6 +1,6 @@
 /** Rejects a pod that bypassed the scheduler and asks for a host port that another pod holds, as the kubelet does. Pure. */
-import type { Pod } from '../../crds/core/index.ts'
-import type { PodStatus } from '../../crds/core/pod/status.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 
 /** These controllers would replace a rejected pod at once, without end. Their pods wait for the port instead. */

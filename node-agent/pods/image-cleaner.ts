@@ -5,10 +5,10 @@
 import { mkdir, readFile, statfs } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import { createSerializer } from '../../lib/command.ts'
-import { withDeadline } from '../../lib/deadline.ts'
-import { replaceSynced } from '../../lib/durable-file.ts'
+import { createSerializer } from '../../lib/os/command.ts'
+import { replaceSynced } from '../../lib/os/durable-file.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
 import type { Engine } from './engine.ts'
 
 export interface ImageCleaner {

@@ -1,8 +1,8 @@
 /** Makes a container's image available according to its pull policy. */
-import { withDeadline } from '../../lib/deadline.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
 import type { Engine, ImageInfo, RegistryLogin } from './engine.ts'
 import type { PodContainer } from './plan.ts'
-import { ContainerError } from './trouble.ts'
+import { ContainerError } from './start-failure.ts'
 
 /** A pull that takes longer is canceled and retried later. */
 const PULL_MS = 20 * 60_000

@@ -5,14 +5,14 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import type { Pod } from '../../crds/core/index.ts'
-import type { PodStatus } from '../../crds/core/pod/status.ts'
-import { isMirror } from '../../crds/mirror.ts'
-import { keyOf } from '../../lib/informer.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { isMirror } from '../../crds/machine/mirror.ts'
+import { keyOf } from '../../lib/client/informer.ts'
 import { type BoundObjects, isStaticUid, uidOf } from '../bound-objects.ts'
-import type { ObjectCache } from '../copies.ts'
+import type { ObjectCache } from '../object-cache.ts'
 import type { StaticObjectSource } from '../static/index.ts'
-import { ContainerError } from './trouble.ts'
+import { ContainerError } from './start-failure.ts'
 
 export interface KnownPods {
   list(): readonly Readonly<Pod>[]

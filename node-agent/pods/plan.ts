@@ -5,12 +5,12 @@
  * The order is the kubelet's: the sandbox, init containers one at a time (sidecars keep running), then all app containers.
  * Stopping goes in reverse.
  */
-import type { Pod } from '../../crds/core/index.ts'
-import type { PodStatus } from '../../crds/core/pod/status.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import type { EngineContainer } from './engine.ts'
 import { LABEL } from './engine.ts'
 import { attemptOf, hasExited, hasStarted, hasSucceeded, isRunning, type ObservedPod } from './observed-pod.ts'
-import { nextRequeueAt, type StartFailure } from './trouble.ts'
+import { nextRequeueAt, type StartFailure } from './start-failure.ts'
 
 /** Only ephemeral containers have a `targetContainerName`. */
 export type PodContainer = NonNullable<Pod['spec']['ephemeralContainers']>[number]

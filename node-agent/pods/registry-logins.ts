@@ -1,6 +1,6 @@
 /** Selects registry credentials from a pod's imagePullSecrets. Pure. */
-import type { Secret } from '../../crds/core/index.ts'
-import { trimEnd } from '../../lib/trim.ts'
+import type { Secret } from '../../crds/kubernetes/index.ts'
+import { trimEnd } from '../../lib/encoding/trim.ts'
 import type { RegistryLogin } from './engine.ts'
 
 interface Entry {

@@ -3,10 +3,10 @@
  * stops them: systemd would wait 90 s for processes that ignore SIGTERM, as every sandbox does.
  */
 import type { Logger } from 'pino'
-import type { Pod } from '../../crds/core/index.ts'
-import { run, runOrThrow } from '../../lib/command.ts'
-import { withDeadline } from '../../lib/deadline.ts'
-import { scaledTimeout } from '../../lib/timeouts.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { run, runOrThrow } from '../../lib/os/command.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { uidOf } from '../bound-objects.ts'
 import { readText } from '../load/cgroups.ts'
 import { LABEL } from './engine.ts'

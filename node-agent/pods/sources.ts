@@ -1,14 +1,14 @@
 /** Watches each ConfigMap, Secret and PersistentVolumeClaim by name while a pod on this machine references it. */
 import { EventEmitter, once } from 'node:events'
 import type { Logger } from 'pino'
-import { ConfigMap, PersistentVolumeClaim, type Pod, Secret } from '../../crds/core/index.ts'
-import { podSources } from '../../crds/core/pod/sources.ts'
-import type { ApiReader } from '../../lib/client.ts'
-import { withDeadline } from '../../lib/deadline.ts'
-import { scaledTimeout } from '../../lib/timeouts.ts'
-import { type ObjectWatcher, type WatchedState, watchObjectsByName } from '../following.ts'
+import { ConfigMap, PersistentVolumeClaim, type Pod, Secret } from '../../crds/kubernetes/index.ts'
+import { podSources } from '../../crds/kubernetes/pod/sources.ts'
+import type { ApiReader } from '../../lib/client/client.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { type ObjectWatcher, type WatchedState, watchObjectsByName } from '../object-watcher.ts'
 import type { NamedObjects } from './environment.ts'
-import { ContainerError } from './trouble.ts'
+import { ContainerError } from './start-failure.ts'
 
 interface SourcesOptions {
   readonly client: ApiReader

@@ -1,11 +1,11 @@
 /** Writes pod statuses to the API: one write at a time per pod, and only on change. */
 import type { Logger } from 'pino'
-import { Pod } from '../../crds/core/index.ts'
-import type { PodStatus } from '../../crds/core/pod/status.ts'
-import { isApiError } from '../../lib/api-error.ts'
-import type { ApiClient } from '../../lib/client.ts'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import { isSameStored } from '../../lib/json.ts'
+import { Pod } from '../../crds/kubernetes/index.ts'
+import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { isSameStored } from '../../lib/encoding/json.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { type BoundObjects, isStaticUid, uidOf } from '../bound-objects.ts'
 
 interface StatusWriterOptions {

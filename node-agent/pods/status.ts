@@ -1,9 +1,9 @@
 /** Computes a pod's status from its observed containers. Pure. */
-import type { PodStatus } from '../../crds/core/pod/status.ts'
+import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import type { EngineContainer } from './engine.ts'
 import { attemptOf, hasExited, hasStarted, hasSucceeded, isExitUnknown, isRunning } from './observed-pod.ts'
 import { earlyTermination, hasFinished, isOver, isSidecar, type PodContainer, type PodView, startAt } from './plan.ts'
-import { waitingState } from './trouble.ts'
+import { waitingState } from './start-failure.ts'
 
 type ContainerStatus = NonNullable<PodStatus['containerStatuses']>[number]
 type ContainerState = NonNullable<ContainerStatus['state']>

@@ -1,8 +1,8 @@
 /** Executes the steps from plan.ts in the background, one at a time per container. No pod blocks another. */
 import type { Logger } from 'pino'
-import type { Pod } from '../../crds/core/index.ts'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import { scaledTimeout } from '../../lib/timeouts.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { Contents } from './container-options.ts'
 import {
@@ -15,12 +15,12 @@ import {
 import { requestedRun } from './history.ts'
 import type { Hooks } from './hooks.ts'
 import { ensureImage } from './images.ts'
-import type { TerminationMessages } from './last-words.ts'
 import { hasExited, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
 import { BACKOFF_RESET_MS, containersOf, MIN_GRACE_SECONDS, type PodContainer, type Start, type Step } from './plan.ts'
 import type { Records } from './records.ts'
 import type { Sandboxes } from './sandbox/index.ts'
-import { ContainerError, nextBackoffMs, type StartFailure, toStartFailure } from './trouble.ts'
+import { ContainerError, nextBackoffMs, type StartFailure, toStartFailure } from './start-failure.ts'
+import type { TerminationMessages } from './termination-message.ts'
 
 /** In-memory state of a pod. An agent restart loses it, so failed steps are then retried immediately. */
 export interface PodWorkerState {

@@ -4,7 +4,7 @@
  */
 import type { ServerResponse } from 'node:http'
 import { constants } from 'node:os'
-import { sleep, systemClock } from '../../lib/clock.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { KILL_TARGETS, type KillTarget, type UnitDriver } from '../units/driver.ts'
 import type { ObservedUnit } from '../units/observed-unit.ts'
 

@@ -1,7 +1,7 @@
 /** Serves the journal of a unit, or of the whole machine, over HTTP. */
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
-import { isTrue } from '../../lib/query.ts'
+import { isTrue } from '../../lib/http/query.ts'
 import type { JournalOptions, UnitDriver } from '../units/driver.ts'
 import { renderLine } from './log-text.ts'
 

@@ -1,5 +1,5 @@
 /** Configures the pod bridge so that local pods reach each other, and themselves, through Services. */
-import { run, runOrThrow } from '../../lib/command.ts'
+import { run, runOrThrow } from '../../lib/os/command.ts'
 import { ensureBridgeFilter } from '../network/bridge-filter.ts'
 import { type Elements, SELF } from '../network/listing.ts'
 import { BRIDGE } from '../network/names.ts'

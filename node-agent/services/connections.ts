@@ -3,7 +3,7 @@
  * A TCP connection closes with its endpoint unless the whole machine is lost, but a UDP flow never does.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { createSerializer, run } from '../../lib/command.ts'
+import { createSerializer, run } from '../../lib/os/command.ts'
 import type { Elements, Group } from '../network/listing.ts'
 import type { Protocol } from './endpoints.ts'
 

@@ -2,7 +2,7 @@
 import { type Elements, type Group, SELF } from '../network/listing.ts'
 import { chainOf, INTERNAL_SLOT, slotMark } from '../network/rules.ts'
 import { type Endpoint, isLoopback } from './endpoints.ts'
-import type { Frontend } from './fronts.ts'
+import type { Frontend } from './frontends.ts'
 
 /** Memoization only: a group is determined by its frontend and the previous elements. */
 const groupCache = new WeakMap<Frontend, Group>()

@@ -1,7 +1,7 @@
 /** Derives the backends of a Service from its EndpointSlices, as reached from this machine. Pure. */
-import type { EndpointSlice } from '../../crds/core/index.ts'
-import { contains, type Ipv4Range, parseAddress } from '../../crds/ipv4-range.ts'
-import { SERVICE_RANGE } from '../../crds/service-range.ts'
+import type { EndpointSlice } from '../../crds/kubernetes/index.ts'
+import { contains, type Ipv4Range, parseAddress } from '../../crds/subnet/ipv4-range.ts'
+import { SERVICE_RANGE } from '../../crds/subnet/service-range.ts'
 
 export type Protocol = 'tcp' | 'udp'
 

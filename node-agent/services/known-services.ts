@@ -1,12 +1,12 @@
 /** All Services and EndpointSlices, from informers or, until those sync, from a checkpoint. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { EndpointSlice, Service } from '../../crds/core/index.ts'
-import { Unit } from '../../crds/unit.ts'
-import type { ApiReader } from '../../lib/client.ts'
-import { sleep, systemClock } from '../../lib/clock.ts'
-import { createInformer, type Informer } from '../../lib/informer.ts'
-import { fieldEquals } from '../../lib/query.ts'
+import { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import type { ApiReader } from '../../lib/client/client.ts'
+import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import { fieldEquals } from '../../lib/http/query.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { lastKnown } from '../last-known.ts'
 import { type Port, portKey, portOf } from './endpoints.ts'
 

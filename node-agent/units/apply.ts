@@ -3,9 +3,9 @@
  * fails is excluded from later batches and retried with backoff, without affecting the others.
  */
 import type { Logger } from 'pino'
-import type { Unit } from '../../crds/unit.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
 import { uidOf } from '../bound-objects.ts'
-import type { ObjectCache } from '../copies.ts'
+import type { ObjectCache } from '../object-cache.ts'
 import type { AgentState, RecordFile, UnitRecord } from './agent-state.ts'
 import type { Outcome, UnitControl, UnitDriver } from './driver.ts'
 import type { Exclusive } from './exclusive.ts'

@@ -1,6 +1,6 @@
 /** The Units of this machine: those scheduled to it and its static Units. */
-import { isMirror } from '../../crds/mirror.ts'
-import type { Unit } from '../../crds/unit.ts'
+import { isMirror } from '../../crds/machine/mirror.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
 import { type BoundObjects, boundObjects, uidOf } from '../bound-objects.ts'
 import type { StaticObjectSource } from '../static/index.ts'
 

@@ -7,7 +7,7 @@
  * two writes fails.
  */
 import type { Logger } from 'pino'
-import type { Unit } from '../../crds/unit.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
 import { uidOf } from '../bound-objects.ts'
 import { unitNameOf } from './bound-units.ts'
 import {

@@ -1,9 +1,9 @@
 /** Collects the desired and actual state into the observation that `plan` takes. */
 import { isDeepStrictEqual } from 'node:util'
-import type { Unit } from '../../crds/unit.ts'
-import { hasStoppedFinalizer } from '../../crds/unit-exclusive.ts'
-import { isTemplate } from '../../crds/unit-name.ts'
-import { contentHash, restartHash } from '../../lib/unit-hash.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { hasStoppedFinalizer } from '../../crds/unit/unit-exclusive.ts'
+import { isTemplate } from '../../crds/unit/unit-name.ts'
+import { contentHash, restartHash } from '../../lib/fleet/unit-hash.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { AgentState } from './agent-state.ts'
 import { unitNameOf } from './bound-units.ts'

@@ -7,7 +7,7 @@ import {
   type SystemdProperty,
   type SystemdStates,
   type SystemdStatus,
-} from '../../crds/unit-systemd.ts'
+} from '../../crds/unit/unit-systemd.ts'
 
 export interface UnitState extends SystemdStates {
   readonly name: string

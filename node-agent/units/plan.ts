@@ -4,7 +4,7 @@
  * Removal is planned one step per pass (stop, remove, release), because a service may take minutes to stop and must not
  * block other units. Its next state change triggers the next pass.
  */
-import { isEssentialHostUnit } from '../../crds/unit-name.ts'
+import { isEssentialHostUnit } from '../../crds/unit/unit-name.ts'
 import { isStaticUid } from '../bound-objects.ts'
 import type { Installed, UnitRecord } from './agent-state.ts'
 import type { UnitFile } from './driver.ts'

@@ -2,9 +2,9 @@
  * Runs the readiness probes of units on their machine and computes the Ready condition. Units without a probe cost
  * nothing.
  */
-import type { Unit } from '../../crds/unit.ts'
-import { READY } from '../../crds/unit-conditions.ts'
-import { findCondition, type NewCondition } from '../../lib/conditions.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { READY } from '../../crds/unit/unit-conditions.ts'
+import { findCondition, type NewCondition } from '../../lib/controller/conditions.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type HandlerTarget, runHandler } from '../pods/probes/handler.ts'
 import { type Probe, startProbe } from '../pods/probes/probe.ts'

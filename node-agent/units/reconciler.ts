@@ -5,7 +5,7 @@
  * Owns everything that the driver has installed. Reads the Units scheduled here and writes their holder through
  * `claims`. The status writer reports the rest of the status.
  */
-import { sleep, systemClock } from '../../lib/clock.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { Waker } from '../waker.ts'
 import { type AgentState, START_VISIBLE_WITHIN_MS } from './agent-state.ts'
 import { type ApplyDeps, apply } from './apply.ts'

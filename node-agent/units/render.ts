@@ -2,11 +2,11 @@
  * Renders a Unit into its unit file, user drop-ins and generated drop-ins, and detects missing sources. Pure: equal
  * units and sources yield equal files.
  */
-import { quantityNumber } from '../../crds/quantity.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { CREDENTIAL_NAME, GENERATED } from '../../crds/unit-files.ts'
-import { checkSupportsLimits, type Limits } from '../../crds/unit-resources.ts'
-import { hashTogether } from '../../lib/unit-hash.ts'
+import { quantityNumber } from '../../crds/kind/quantity.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { CREDENTIAL_NAME, GENERATED } from '../../crds/unit/unit-files.ts'
+import { checkSupportsLimits, type Limits } from '../../crds/unit/unit-resources.ts'
+import { hashTogether } from '../../lib/fleet/unit-hash.ts'
 import { unitNameOf } from './bound-units.ts'
 import type { DropIn, UnitDriver, UnitFile } from './driver.ts'
 import { withSortedDropIns } from './unit-directory.ts'

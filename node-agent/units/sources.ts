@@ -1,11 +1,11 @@
 /** Watches the ConfigMaps and Secrets that the units of this machine reference. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { type ConfigMap, ConfigMap as ConfigMapKind } from '../../crds/core/index.ts'
-import type { Unit } from '../../crds/unit.ts'
-import type { ApiReader } from '../../lib/client.ts'
-import { type ObjectCache, openObjectCache } from '../copies.ts'
-import { type ObjectWatcherOptions, valueAt, watchObjectsByName } from '../following.ts'
+import { type ConfigMap, ConfigMap as ConfigMapKind } from '../../crds/kubernetes/index.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import type { ApiReader } from '../../lib/client/client.ts'
+import { type ObjectCache, openObjectCache } from '../object-cache.ts'
+import { type ObjectWatcherOptions, valueAt, watchObjectsByName } from '../object-watcher.ts'
 import type { Sources } from './render.ts'
 import {
   type Encrypt,

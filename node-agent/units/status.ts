@@ -2,9 +2,9 @@
  * Derives a Unit's status from its observed state. Pure, so that an unchanged state never causes a second write. The
  * reasons of the Active condition are a stable interface: scripts wait on them.
  */
-import type { UnitListens } from '../../crds/listens.ts'
-import type { ActiveReason } from '../../crds/unit-conditions.ts'
-import type { SystemdStatus } from '../../crds/unit-systemd.ts'
+import type { UnitListens } from '../../crds/machine/listening-sockets.ts'
+import type { ActiveReason } from '../../crds/unit/unit-conditions.ts'
+import type { SystemdStatus } from '../../crds/unit/unit-systemd.ts'
 import type { AgentState, UnitRecord } from './agent-state.ts'
 import type { ObservedUnit, Rest } from './observed-unit.ts'
 import { describeJobResult, describeRest, isRunning, isStopping, toSystemdStatus } from './observed-unit.ts'

@@ -3,14 +3,14 @@
  * connection, failure or timer), so they are installed with the referencing unit instead of being scheduled.
  */
 import type { Logger } from 'pino'
-import { Unit } from '../../crds/unit.ts'
-import { isEssentialHostUnit, isTemplate } from '../../crds/unit-name.ts'
-import { parseUnit, UnitFileError, type UnitSections } from '../../crds/unit-syntax.ts'
-import { checkOnDemandTemplate } from '../../crds/unit-template.ts'
-import type { ApiReader } from '../../lib/client.ts'
-import { sleep, systemClock } from '../../lib/clock.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { isEssentialHostUnit, isTemplate } from '../../crds/unit/unit-name.ts'
+import { parseUnit, UnitFileError, type UnitSections } from '../../crds/unit/unit-syntax.ts'
+import { checkOnDemandTemplate } from '../../crds/unit/unit-template.ts'
+import type { ApiReader } from '../../lib/client/client.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { uidOf } from '../bound-objects.ts'
-import { watchObjectsByName } from '../following.ts'
+import { watchObjectsByName } from '../object-watcher.ts'
 import { unitNameOf } from './bound-units.ts'
 import { isUnitName, splitUnitName } from './unit-name.ts'
 

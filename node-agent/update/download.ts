@@ -8,8 +8,8 @@ import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { type Dispatcher, request } from 'undici'
-import { withDeadline } from '../../lib/deadline.ts'
-import { syncDirectory } from '../../lib/durable-file.ts'
+import { syncDirectory } from '../../lib/os/durable-file.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
 import type { Release } from './journal.ts'
 import { createThrottle, type Throttle } from './throttle.ts'
 

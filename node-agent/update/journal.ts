@@ -6,8 +6,8 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import type { HealthGate } from '../../crds/update-policy.ts'
-import { writeDurable } from '../../lib/durable-file.ts'
+import type { HealthGate } from '../../crds/update-policy/update-policy.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
 
 const Release = z.object({
   version: z.string(),

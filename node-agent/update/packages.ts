@@ -7,7 +7,7 @@ import { access, readFile } from 'node:fs/promises'
 import { release } from 'node:os'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { sleep, systemClock } from '../../lib/clock.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { type UpdateEngine, UpdateRefusedError } from './engine.ts'
 
 const RUN_DIR = '/run'

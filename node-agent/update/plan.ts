@@ -1,5 +1,5 @@
 /** Plans the next step of a machine's update. Pure. */
-import type { Machine, UPDATE_PHASES } from '../../crds/machine.ts'
+import type { Machine, UPDATE_PHASES } from '../../crds/machine/machine.ts'
 import type { EngineFacts, Slot } from './engine.ts'
 import { isSameRelease, type Journal, type ProgressAt, type Release, type UpdateAttempt } from './journal.ts'
 

@@ -3,8 +3,8 @@
  * warning and a grace period. Without logind there are no sessions or inhibitors, and systemd is called directly.
  */
 import type { Logger } from 'pino'
-import { type Clock, sleep, systemClock } from '../../lib/clock.ts'
-import { run } from '../../lib/command.ts'
+import { run } from '../../lib/os/command.ts'
+import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { BusRefusedError } from '../units/systemd/dbus-connection.ts'
 import { type SystemBusCall, startUnit } from './system-bus.ts'
 

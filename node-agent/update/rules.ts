@@ -1,8 +1,8 @@
 /** Evaluates an UpdatePolicy for one machine at a given time. Pure. */
-import { durationOr } from '../../crds/duration.ts'
-import { quantityNumber } from '../../crds/quantity.ts'
-import { evaluateWindows } from '../../crds/reboot-windows.ts'
-import { UPDATE_DEFAULTS, type UpdatePolicy } from '../../crds/update-policy.ts'
+import { durationOr } from '../../crds/kind/duration.ts'
+import { quantityNumber } from '../../crds/kind/quantity.ts'
+import { evaluateWindows } from '../../crds/update-policy/reboot-windows.ts'
+import { UPDATE_DEFAULTS, type UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import type { TrialSettings } from './journal.ts'
 
 export interface Rules {

@@ -1,6 +1,6 @@
 /** Builds the update status of a Machine. Pure. */
-import type { Machine } from '../../crds/machine.ts'
-import { type NewCondition, setCondition } from '../../lib/conditions.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import type { Slot, UpdateEngine } from './engine.ts'
 import type { Phase } from './plan.ts'
 import type { UpdateReport } from './updater.ts'

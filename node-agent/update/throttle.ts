@@ -1,5 +1,5 @@
 /** Limits the byte rate of a stream with a token bucket that allows a one-second burst. */
-import { type Clock, sleep, systemClock } from '../../lib/clock.ts'
+import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 
 export interface Throttle {
   /** Resolves when the bytes are within the limit or `signal` aborts. */

@@ -3,11 +3,11 @@
  * interrupted at any point and the next one, possibly in another boot, resumes.
  */
 import type { Logger } from 'pino'
-import { STEP_HANDLERS, type UpdateDependencies } from './deeds.ts'
 import type { EngineFacts } from './engine.ts'
 import { isSameRelease, type Journal, type JournalFile } from './journal.ts'
 import { type Phase, plan, type Step, type UpdateObservation } from './plan.ts'
 import { evaluatePolicy, type Rules } from './rules.ts'
+import { STEP_HANDLERS, type UpdateDependencies } from './steps.ts'
 
 /** The input for the update status. */
 export interface UpdateReport {

@@ -1,8 +1,8 @@
 /** Lists the expected workloads from the disk cache, which is available before any server responds. */
-import type { Pod } from '../../crds/core/index.ts'
-import type { Unit } from '../../crds/unit.ts'
-import { isTemplate } from '../../crds/unit-name.ts'
-import { openObjectCache } from '../copies.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { isTemplate } from '../../crds/unit/unit-name.ts'
+import { openObjectCache } from '../object-cache.ts'
 import { isRunning, type ObservedPod } from '../pods/observed-pod.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import type { UnitDriver } from '../units/driver.ts'

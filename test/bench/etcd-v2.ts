@@ -3,10 +3,10 @@ import { startFlotilla } from './flotilla/running.ts'
 import { hostOf } from './flotilla/units.ts'
 import { atLeast, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
+import { burst, type Contender, takeTurns } from './load/compare.ts'
 import type { Target } from './load/connection.ts'
 import { runLoad } from './load/run.ts'
 import { requestText } from './load/template.ts'
-import { burst, type Contender, takeTurns } from './load/turns.ts'
 import { getV2, putV2, startEtcd } from './peers/etcd.ts'
 
 const CONNECTIONS = [1, 64, 256]

@@ -3,12 +3,12 @@
  * pods are Ready.
  */
 import { join } from 'node:path'
-import { type ApiClient, connect } from '../../lib/client.ts'
-import { BUSYBOX } from '../support/dockerd.ts'
+import { type ApiClient, connect } from '../../lib/client/client.ts'
+import { findInitPid } from '../support/lab/traces.ts'
+import { BUSYBOX } from '../support/pods/dockerd.ts'
+import { startWeb } from '../support/pods/web-deployment.ts'
 import { requirement } from '../support/requirements.ts'
-import { findInitPid } from '../support/traces.ts'
 import { until } from '../support/until.ts'
-import { startWeb } from '../support/web-deployment.ts'
 import { activeSince, agentPid } from './flotilla/machines.ts'
 import { dockerOf } from './flotilla/pods.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'

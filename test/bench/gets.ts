@@ -1,8 +1,8 @@
 /** Measures reads of single objects, compared with kube-apiserver and with etcd's linearizable reads. */
 import { atLeast, type Benchmark } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
+import { burst, type Contender, takeTurns } from './load/compare.ts'
 import { createConfigMap, getConfigMap } from './load/config-maps.ts'
-import { burst, type Contender, takeTurns } from './load/turns.ts'
 import { startApis } from './peers/apis.ts'
 import { getV3, putV3, startEtcd } from './peers/etcd.ts'
 import { withoutKubeApiserver } from './peers/kube-apiserver.ts'

@@ -4,11 +4,12 @@
  *
  * FLOTILLA_BENCH_QUICK=1 runs a short smoke test.
  */
+
+import { BENCHMARKS } from './benchmarks.ts'
 import { stopAll } from './flotilla/running.ts'
-import { describeBenchHost, loadAverage } from './harness/box.ts'
 import type { Benchmark, Settings } from './harness/figure.ts'
+import { describeBenchHost, loadAverage } from './harness/host.ts'
 import { formatHostLine, type Result, resultJson, resultText } from './harness/report.ts'
-import { BENCHMARKS } from './questions.ts'
 
 interface Arguments {
   readonly names: readonly string[]

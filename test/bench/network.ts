@@ -1,8 +1,8 @@
 /** Measures overlay throughput against a manually configured VXLAN tunnel, and the time to configure many peers. */
 import { join, resolve } from 'node:path'
-import { Subnet } from '../../crds/subnet.ts'
-import { connect } from '../../lib/client.ts'
-import { NAMESPACE_REQUIREMENTS, runInOwnNamespaces } from '../support/own-namespaces.ts'
+import { Subnet } from '../../crds/subnet/subnet.ts'
+import { connect } from '../../lib/client/client.ts'
+import { NAMESPACE_REQUIREMENTS, runInOwnNamespaces } from '../support/lab/own-namespaces.ts'
 import { runProcess, startProcess } from '../support/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'

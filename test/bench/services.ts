@@ -1,6 +1,6 @@
 /** Measures the CPU cost and propagation delay of an endpoint change among many Services, and connection overhead. */
 import { resolve } from 'node:path'
-import { NAMESPACE_REQUIREMENTS, runInOwnNamespaces } from '../support/own-namespaces.ts'
+import { NAMESPACE_REQUIREMENTS, runInOwnNamespaces } from '../support/lab/own-namespaces.ts'
 import { requirement } from '../support/requirements.ts'
 import { atLeast, atMost, type Benchmark } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'

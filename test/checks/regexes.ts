@@ -134,7 +134,7 @@ export function linearRegexes(sources: readonly Source[]): Outcome {
     const input = slowInput(source, flags)
     if (input === undefined) return []
     const shown = JSON.stringify(`${input.slice(0, 30)}…${input.slice(-5)}`)
-    return `${place}: /${source}/${flags} takes super-linear time on ${shown}: anchor it, use lib/trim.ts, or put "${EXEMPTION}REASON" on the line before`
+    return `${place}: /${source}/${flags} takes super-linear time on ${shown}: anchor it, use lib/encoding/trim.ts, or put "${EXEMPTION}REASON" on the line before`
   })
   return { problems, looked: `${literals.length} literals` }
 }

@@ -33,9 +33,9 @@ const RULES: readonly TextRule[] = [
     why: 'no loops of setTimeout: node:timers/promises with a signal can be stopped',
   },
   {
-    applies: (path) => isScript(path) && !path.startsWith('test/') && path !== 'lib/serve.ts',
+    applies: (path) => isScript(path) && !path.startsWith('test/') && path !== 'lib/http/serve.ts',
     forbidden: /^import \{[^}]*\bcreateServer\b[^}]*\} from 'node:http'/,
-    why: 'web pages reach what has no TLS: serve it with createPlainServer of lib/serve.ts',
+    why: 'web pages reach what has no TLS: serve it with createPlainServer of lib/http/serve.ts',
   },
   { applies: (path) => !isProse(path), forbidden: /(?:^|[^a-z])\/(?:work|root)\/[\w.]/, why: 'a path of one machine' },
   {

@@ -1,7 +1,7 @@
 // deadline: 900 s
-/** The long form of test/integration/linearizable.test.ts. */
+/** The long form of test/integration/store/linearizable.test.ts. */
 import { embeddedRun, etcdRun } from '../suites/linearizable.ts'
-import { NAMESPACE_REQUIREMENTS } from '../support/own-namespaces.ts'
+import { NAMESPACE_REQUIREMENTS } from '../support/lab/own-namespaces.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 const OPERATIONS = 20_000

@@ -2,7 +2,7 @@
 /** The pod and network suites, unchanged, with the newest Docker that Debian has. */
 import { resolve } from 'node:path'
 import * as assert from 'uvu/assert'
-import { NEWEST_DOCKER, overlayPackages } from '../support/debian-packages.ts'
+import { NEWEST_DOCKER, overlayPackages } from '../support/lab/debian-packages.ts'
 import { runProcess } from '../support/process.ts'
 import { suiteOf } from '../support/requirements.ts'
 

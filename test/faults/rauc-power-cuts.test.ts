@@ -4,8 +4,8 @@
  * eventually succeed.
  */
 import * as assert from 'uvu/assert'
+import { RAUC_HOST_REQUIREMENTS, type RaucHost, releases, startRaucHost } from '../support/lab/rauc-host.ts'
 import { seeded } from '../support/random.ts'
-import { RAUC_HOST_REQUIREMENTS, type RaucHost, releases, startRaucHost } from '../support/rauc-host.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 const CUTS = 40

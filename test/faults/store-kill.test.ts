@@ -1,5 +1,5 @@
 // deadline: 1200 s
-/** The long form of test/integration/store-kill.test.ts. */
+/** The long form of test/integration/store/kill.test.ts. */
 import { suite } from 'uvu'
 import { killRounds } from '../suites/store-kills/rounds.ts'
 import { startEtcd } from '../support/etcd.ts'

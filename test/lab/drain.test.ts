@@ -1,12 +1,12 @@
 // deadline: 120 s
 /** Drains of real machines, verified against their systemd instances and journals. */
 import * as assert from 'uvu/assert'
-import { Unit } from '../../crds/unit.ts'
+import { Unit } from '../../crds/unit/unit.ts'
 import { bindKubectl } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
+import { findLabResources } from '../support/lab/traces.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { requirement, suiteOf } from '../support/requirements.ts'
-import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const MACHINES = ['m1', 'm2', 'm3']

@@ -5,13 +5,13 @@
  * control plane that stands still. Units are not to notice any of it.
  */
 import * as assert from 'uvu/assert'
-import { Machine } from '../../crds/machine.ts'
-import { Unit } from '../../crds/unit.ts'
-import { FAULT_REQUIREMENTS, holdFault, type LabFaults, labFaults } from '../support/lab-faults.ts'
-import { activeOf, createLabInspector, type LabInspector, type Run, SLEEPER } from '../support/lab-sight.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { FAULT_REQUIREMENTS, holdFault, type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
+import { activeOf, createLabInspector, type LabInspector, type Run, SLEEPER } from '../support/lab/lab-inspector.ts'
+import { findLabResources } from '../support/lab/traces.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const MACHINES = ['m1', 'm2', 'm3']

@@ -5,14 +5,14 @@
  * asked of those systemds themselves and not only of the objects.
  */
 import * as assert from 'uvu/assert'
-import { Event } from '../../crds/core/index.ts'
-import { Machine } from '../../crds/machine.ts'
-import { Unit } from '../../crds/unit.ts'
-import { FAULT_REQUIREMENTS, holdFault, type LabFaults, labFaults } from '../support/lab-faults.ts'
-import { activeOf, createLabInspector, type LabInspector, type Run, SLEEPER } from '../support/lab-sight.ts'
+import { Event } from '../../crds/kubernetes/index.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { FAULT_REQUIREMENTS, holdFault, type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
+import { activeOf, createLabInspector, type LabInspector, type Run, SLEEPER } from '../support/lab/lab-inspector.ts'
+import { findLabResources } from '../support/lab/traces.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const MACHINES = ['m1', 'm2', 'm3', 'm4', 'm5']

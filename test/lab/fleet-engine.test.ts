@@ -3,8 +3,8 @@
  * What fleet's engine did with units, and where it went wrong, on three real machines.
  */
 import * as assert from 'uvu/assert'
-import { Unit } from '../../crds/unit.ts'
-import { isActive, type LabFleet, startLabFleet } from '../support/lab-fleet.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { isActive, type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

@@ -2,8 +2,8 @@
  * Placement as a table: what is asked for, in [X-Fleet] or in spec.placement, and where systemd is to run it (specifiers
  * included). Longer than other files, for it is a table. Each row is a promise of fleet-placement.test.ts.
  */
-import type { Unit } from '../../crds/unit.ts'
-import type { TestUnitSpec } from '../support/lab-fleet.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import type { TestUnitSpec } from '../support/lab/lab-fleet.ts'
 
 type Expression = NonNullable<
   NonNullable<NonNullable<Unit['spec']['placement']>['machineSelector']>['matchExpressions']

@@ -4,7 +4,7 @@
  * asked for at once: each row is then one promise about where systemd runs it.
  */
 import * as assert from 'uvu/assert'
-import { isActive, type LabFleet, startLabFleet, type TestUnitSpecs } from '../support/lab-fleet.ts'
+import { isActive, type LabFleet, startLabFleet, type TestUnitSpecs } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { FIRST, LABELS, ROWS } from './fleet-placement-rows.ts'
 

@@ -3,10 +3,10 @@
  * What fleet's users missed, on five real machines: sets that scale and roll, spreading, taints, cordon, room.
  */
 import * as assert from 'uvu/assert'
-import { Machine } from '../../crds/machine.ts'
-import { Unit } from '../../crds/unit.ts'
-import { findCondition } from '../../lib/conditions.ts'
-import { contentOf, isActive, type LabFleet, startLabFleet, type TestUnitSpec } from '../support/lab-fleet.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { contentOf, isActive, type LabFleet, startLabFleet, type TestUnitSpec } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

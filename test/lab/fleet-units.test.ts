@@ -5,9 +5,9 @@
  */
 import { createHash } from 'node:crypto'
 import * as assert from 'uvu/assert'
-import { Unit } from '../../crds/unit.ts'
-import type { FleetUnit, Option } from '../support/fleetctl-moves.ts'
-import { becauseOf, contentOf, isActive, type LabFleet, startLabFleet } from '../support/lab-fleet.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import type { FleetUnit, Option } from '../support/fleetctl-requests.ts'
+import { becauseOf, contentOf, isActive, type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

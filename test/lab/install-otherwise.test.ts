@@ -1,6 +1,6 @@
 /** Nonstandard installations: error cases, the tar archive and old service files. */
 import * as assert from 'uvu/assert'
-import { type DebianHosts, openDebianHosts } from '../support/debian-hosts.ts'
+import { type DebianHosts, openDebianHosts } from '../support/lab/debian-hosts.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

@@ -1,7 +1,7 @@
 /** The quickstart with only the flotilla CLI, on three machines with their own systemd. */
 import type { Test } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Unit } from '../../crds/unit.ts'
+import { Unit } from '../../crds/unit/unit.ts'
 import { parseTableRows } from '../support/expect-kubectl.ts'
 import { flotilla, type Product, QUICKSTART, startFlotilla } from '../support/product.ts'
 import { until } from '../support/until.ts'

@@ -1,12 +1,12 @@
 // deadline: 120 s
 /** The quickstart on three machines with their own systemd, run with each kubectl and with the flotilla CLI. */
 import * as assert from 'uvu/assert'
-import { Unit } from '../../crds/unit.ts'
+import { Unit } from '../../crds/unit/unit.ts'
 import { createKubectlScenario } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
+import { findLabResources } from '../support/lab/traces.ts'
 import { flotilla, type Product, QUICKSTART, startProduct } from '../support/product.ts'
 import { requirement, suiteOf } from '../support/requirements.ts'
-import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 import { registerCliTests } from './main-job-flotilla.ts'
 

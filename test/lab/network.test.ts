@@ -1,10 +1,10 @@
 // deadline: 120 s
 /** The pod network between real machines: reachability, repair of outside changes, and reported status. */
 import * as assert from 'uvu/assert'
-import { Subnet } from '../../crds/subnet.ts'
-import { findCondition } from '../../lib/conditions.ts'
+import { Subnet } from '../../crds/subnet/subnet.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 import { etcdV2Client } from '../support/etcd-v2/json-client.ts'
-import { type LabFleet, startLabFleet } from '../support/lab-fleet.ts'
+import { type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

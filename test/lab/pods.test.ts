@@ -6,13 +6,13 @@
 import * as assert from 'uvu/assert'
 import { NetworkPolicy, Pod, RoleBinding, Service } from '../../crds/index.ts'
 import { stayConnected } from '../suites/open-connections.ts'
-import { buildHostMountedPod, findNodeBinary, withHostDirectory } from '../support/borrowed-pod.ts'
 import { etcdV2Client } from '../support/etcd-v2/json-client.ts'
-import { type LabFaults, labFaults } from '../support/lab-faults.ts'
-import { type LabFleet, startLabFleet } from '../support/lab-fleet.ts'
+import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
+import { type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
+import { buildHostMountedPod, findNodeBinary, withHostDirectory } from '../support/pods/host-mounted-pod.ts'
+import { startWeb } from '../support/pods/web-deployment.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
-import { startWeb } from '../support/web-deployment.ts'
 
 const test = suiteOf('a machine with pods', { needs: ['lab', 'nftables', 'docker', 'kubectl'] })
 const IN_DEFAULT = { namespace: 'default' }

@@ -2,16 +2,16 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { openSigner } from '../../bin/cli/update/host/bundle.ts'
+import { exampleBundle } from '../../bin/cli/update/host/example.ts'
 import { type Lab, type Machine, openLab } from '../../bin/up/lab/index.ts'
 import { withSlots } from '../../bin/up/slots.ts'
-import { openSigner } from '../../bin/update/bundle.ts'
-import { exampleBundle } from '../../bin/update/example.ts'
 import type { UpdateEngine } from '../../node-agent/update/engine.ts'
 import { openRaucEngine } from '../../node-agent/update/rauc/index.ts'
-import { copyRelease } from '../support/rauc-host.ts'
+import { copyRelease } from '../support/lab/rauc-host.ts'
+import { findLabResources } from '../support/lab/traces.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
-import { findLabResources } from '../support/traces.ts'
 
 const BOOT_TIMEOUT_MS = 30_000
 const LOGIND = ['org.freedesktop.login1', '/org/freedesktop/login1', 'org.freedesktop.login1.Manager']

@@ -2,7 +2,7 @@
 /** Runs the commands of docs/tutorial.md on real machines and compares their output with the page. */
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { startLabFleet } from '../support/lab-fleet.ts'
+import { startLabFleet } from '../support/lab/lab-fleet.ts'
 import { parseManual, readerOf, type Shell } from '../support/manual.ts'
 import { runProcess } from '../support/process.ts'
 import { BUNDLE } from '../support/product.ts'

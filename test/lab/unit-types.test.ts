@@ -2,12 +2,12 @@
 // Longer than other files because it is one story on one machine: a second file would cost another start of it.
 /** Every type of systemd unit on a real machine: what its status says, what new content does to it, limits and [Install]. */
 import * as assert from 'uvu/assert'
-import { Machine } from '../../crds/machine.ts'
-import { Unit } from '../../crds/unit.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { findInitPid, findLabResources } from '../support/lab/traces.ts'
 import { runProcess } from '../support/process.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { findInitPid, findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 type Spec = Partial<Unit['spec']> & { readonly content: string }

@@ -1,11 +1,11 @@
 // deadline: 120 s
 /** Updates of machines with a real systemd: an unhealthy release, and a reboot for packages. */
 import * as assert from 'uvu/assert'
-import { Machine } from '../../crds/machine.ts'
-import { UpdatePolicy } from '../../crds/update-policy.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { findLabResources } from '../support/lab/traces.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const NAMES = ['m1', 'm2']

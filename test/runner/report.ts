@@ -1,7 +1,7 @@
 import { styleText } from 'node:util'
 import type { Group } from './groups.ts'
-import type { Verdict } from './judge.ts'
 import type { GroupResult } from './run-group.ts'
+import type { Verdict } from './verdict.ts'
 
 export interface Report {
   /** `left` is the number of CI-only files that are not run. */

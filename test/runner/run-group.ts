@@ -1,8 +1,8 @@
 import type { Bundle } from '../support/bundle.ts'
 import type { Group, TestFile } from './groups.ts'
-import { evaluateRun, type Rules, type Verdict } from './judge.ts'
 import { runInLanes } from './lanes.ts'
 import { runFile } from './run-file.ts'
+import { evaluateRun, type Rules, type Verdict } from './verdict.ts'
 
 export interface GroupResult {
   readonly group: Group

@@ -4,11 +4,11 @@
  * decrease.
  */
 import * as assert from 'uvu/assert'
-import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../support/lab-faults.ts'
+import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
+import { findLabResources } from '../support/lab/traces.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { type Random, seeded } from '../support/random.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { findLabResources } from '../support/traces.ts'
 import { createTicker, FAULTS, freeze, settled } from './exclusive/faults.ts'
 import { findTokenRegressions, guardedResource, overlaps, type Run } from './exclusive/runs.ts'
 import { forgetTicks, journaled, placeTicker, runsOf, writesOf } from './exclusive/ticker.ts'

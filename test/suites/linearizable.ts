@@ -4,12 +4,12 @@
  */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { runInOwnNamespaces } from '../support/lab/own-namespaces.ts'
 import { createCaller } from '../support/linearizability/caller.ts'
 import { findViolation } from '../support/linearizability/check.ts'
 import { PATH, type Recording, startRecording } from '../support/linearizability/recorder.ts'
 import { loadTarget, type Target } from '../support/linearizability/target.ts'
 import { startWatcher, verifyEvents, type Watcher } from '../support/linearizability/watcher.ts'
-import { runInOwnNamespaces } from '../support/own-namespaces.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { until } from '../support/until.ts'
 

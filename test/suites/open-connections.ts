@@ -1,8 +1,8 @@
 /** Connections through a Service survive restarts of all agents and an API server outage. */
-import { Machine } from '../../crds/machine.ts'
-import { findCondition } from '../../lib/conditions.ts'
-import { holdFault, type LabFaults } from '../support/lab-faults.ts'
-import type { LabFleet } from '../support/lab-fleet.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { holdFault, type LabFaults } from '../support/lab/lab-faults.ts'
+import type { LabFleet } from '../support/lab/lab-fleet.ts'
 import { openConnections } from '../support/services/open-connections.ts'
 import { until } from '../support/until.ts'
 

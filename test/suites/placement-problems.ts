@@ -6,8 +6,8 @@ import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, plan } from '../../controllers/scheduler/plan.ts'
-import { compileGlob } from '../../crds/glob.ts'
-import type { Unit } from '../../crds/unit.ts'
+import { compileGlob } from '../../crds/kind/glob.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
 import { keeping, type Placement, refuses, refusesAll } from '../unit/controllers/scheduler/oracle.ts'
 import {
   machineObject,

@@ -1,9 +1,9 @@
 /** Containers keep running while agents, API servers and Docker restart. */
 import * as assert from 'uvu/assert'
-import { Pod } from '../../crds/core/index.ts'
-import { BUSYBOX } from '../support/dockerd.ts'
-import { moveToOwnNetwork } from '../support/own-namespaces.ts'
-import { isReady, type PodsMachine, shell, startPodsMachine } from '../support/pods-machine.ts'
+import { Pod } from '../../crds/kubernetes/index.ts'
+import { moveToOwnNetwork } from '../support/lab/own-namespaces.ts'
+import { BUSYBOX } from '../support/pods/dockerd.ts'
+import { isReady, type PodsMachine, shell, startPodsMachine } from '../support/pods/pods-machine.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

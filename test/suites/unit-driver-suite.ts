@@ -9,7 +9,7 @@ import type { LogLine, UnitDriver, UnitFile } from '../../node-agent/units/drive
 import type { ObservedUnit } from '../../node-agent/units/observed-unit.ts'
 import { type Requirement, suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
-import { registerSignalAndLogTests, reloadTests } from './unit-driver-reach.ts'
+import { registerSignalAndLogTests, reloadTests } from './unit-driver-signals.ts'
 
 export interface UnitDriverRig {
   readonly driver: UnitDriver

@@ -3,8 +3,8 @@
  * for tests to assert on.
  */
 import { type Browser, chromium, type Page } from 'playwright-core'
-import { TIMEOUT_FACTOR } from './patience.ts'
 import { commandPath } from './requirements.ts'
+import { TIMEOUT_FACTOR } from './timeouts.ts'
 
 export interface Visit extends AsyncDisposable {
   readonly page: Page

@@ -2,8 +2,8 @@
 import pino from 'pino'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
 import { runControllers } from '../../controllers/main.ts'
-import { type ApiClient, connect } from '../../lib/client.ts'
-import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from '../../lib/timeouts.ts'
+import { type ApiClient, connect } from '../../lib/client/client.ts'
+import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from '../../lib/time/timeouts.ts'
 import { tempDir } from './temp-dir.ts'
 
 export interface ControlPlane extends AsyncDisposable {

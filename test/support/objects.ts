@@ -1,5 +1,5 @@
-import type { Machine } from '../../crds/machine.ts'
-import type { Unit } from '../../crds/unit.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
 
 /** Minimal API objects for tests. */
 

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { type ApiClient, connect } from '../../lib/client.ts'
+import { type ApiClient, connect } from '../../lib/client/client.ts'
 import { type Exit, type Finished, type RunningProcess, runProcess, startProcess } from './process.ts'
 import { tempDir } from './temp-dir.ts'
 

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
-import { TIMEOUT_FACTOR } from './patience.ts'
+import { TIMEOUT_FACTOR } from './timeouts.ts'
 import { within } from './within.ts'
 
 export interface UntilOptions {

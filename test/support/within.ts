@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { TIMEOUT_FACTOR } from './patience.ts'
+import { TIMEOUT_FACTOR } from './timeouts.ts'
 
 /**
  * Settles like `promise`, or rejects after `timeoutMs` (times `patience`) with an error that names `what`. The

@@ -1,6 +1,6 @@
 /** The checks of the baseline Pod Security Standard, which prevents known privilege escalations. */
-import { APPARMOR_ANNOTATION } from '../../../crds/core/pod/apparmor.ts'
-import { SAFE_SYSCTLS } from '../../../crds/core/pod/sysctls.ts'
+import { APPARMOR_ANNOTATION } from '../../../crds/kubernetes/pod/apparmor.ts'
+import { SAFE_SYSCTLS } from '../../../crds/kubernetes/pod/sysctls.ts'
 import {
   addedCapabilities,
   type Check,

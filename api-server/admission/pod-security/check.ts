@@ -1,5 +1,5 @@
 /** Helpers for the Pod Security Standards checks. Messages match kube-apiserver's, which users search for. */
-import type { PodSpec } from '../../../crds/core/pod/spec.ts'
+import type { PodSpec } from '../../../crds/kubernetes/pod/spec.ts'
 
 export type Container = PodSpec['containers'][number]
 /** The fields that the security contexts of pods and containers share. */

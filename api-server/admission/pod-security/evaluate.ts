@@ -1,6 +1,7 @@
 /** Evaluates a pod or pod template against a Pod Security Standard. Pure. */
-import type { PodSpec } from '../../../crds/core/pod/spec.ts'
-import type { Metadata } from '../../../crds/kind.ts'
+
+import type { Metadata } from '../../../crds/kind/kind.ts'
+import type { PodSpec } from '../../../crds/kubernetes/pod/spec.ts'
 import { BASELINE } from './baseline.ts'
 import type { Container, Failure } from './check.ts'
 import type { Standard } from './policy.ts'

@@ -1,7 +1,7 @@
 /** Warnings about the pods that already exist when a namespace's enforced level changes. The pods keep running. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { Pod } from '../../../crds/core/pod/index.ts'
-import type { Kind } from '../../../crds/kind.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
+import { Pod } from '../../../crds/kubernetes/pod/index.ts'
 import { objectOf } from '../../registry/entry.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { plural } from './check.ts'

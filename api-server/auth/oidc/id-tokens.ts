@@ -5,7 +5,7 @@
 import type { JWTPayload } from 'jose'
 import { InvalidTokenError } from '../bearer.ts'
 import { AUTHENTICATED_GROUP, type Credential, type Identity, isSystemName } from '../identity.ts'
-import { TokenCache } from '../token-memory.ts'
+import { TokenCache } from '../token-cache.ts'
 import { KEYS_TTL_MS, Provider, type ProviderOptions, ProviderUnavailableError } from './provider.ts'
 
 export interface OidcOptions extends Pick<ProviderOptions, 'issuerUrl' | 'ca'> {

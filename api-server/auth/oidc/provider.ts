@@ -4,7 +4,7 @@
  */
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose'
 import type { Logger } from 'pino'
-import { discover, endpointIn, fetchProviderJson, type ProviderLocation } from './ask-provider.ts'
+import { discover, endpointIn, fetchProviderJson, type ProviderLocation } from './provider-client.ts'
 
 const RETRY_MS = 10_000
 /** Cache lifetime of the keys, which bounds how long a revoked key is accepted. */

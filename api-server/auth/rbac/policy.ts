@@ -3,9 +3,9 @@
  * empty.
  */
 
-import type { Metadata } from '../../../crds/kind.ts'
-import { type Selector, selects } from '../../../crds/label-selector.ts'
-import { trimEnd } from '../../../lib/trim.ts'
+import type { Metadata } from '../../../crds/kind/kind.ts'
+import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
+import { trimEnd } from '../../../lib/encoding/trim.ts'
 
 export interface PolicyRule {
   readonly verbs: readonly string[]

@@ -1,6 +1,6 @@
 /** Pruning, defaulting, validation and CEL rules for one version of a CRD. */
-import type { JsonSchema } from '../../../crds/json-schema.ts'
-import type { ApiObject } from '../../../crds/kind.ts'
+import type { JsonSchema } from '../../../crds/kind/json-schema.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { type Cause, invalidValue } from '../../registry/errors.ts'
 import { compileRules } from './cel/compile-rules.ts'
 import { runRules } from './cel/run-rules.ts'

@@ -2,7 +2,7 @@
  * A structural schema as a tree. Property names are Map keys, so `__proto__` and `constructor` need no special
  * handling.
  */
-import type { JsonSchema } from '../../../crds/json-schema.ts'
+import type { JsonSchema } from '../../../crds/kind/json-schema.ts'
 
 /** Bounds recursion, which always follows the schema and never the object alone. */
 export const MAX_DEPTH = 64

@@ -4,7 +4,7 @@
  * compared only as a whole.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { canonicalJson } from '../../../lib/json.ts'
+import { canonicalJson } from '../../../lib/encoding/json.ts'
 import { childOf, type SchemaNode } from './node.ts'
 
 /** Undefined if there was no previous value. */

@@ -3,8 +3,8 @@
  * allOf every branch and `not` none, followed by the junctor's own message without a field.
  */
 import type { ErrorObject } from 'ajv'
-import type { JsonSchema } from '../../../crds/json-schema.ts'
-import { isInteger, toJson } from '../../../lib/json.ts'
+import type { JsonSchema } from '../../../crds/kind/json-schema.ts'
+import { isInteger, toJson } from '../../../lib/encoding/json.ts'
 import { type Cause, formatErrorValue, invalidValue, unsupportedValue } from '../../registry/errors.ts'
 
 /** How apimachinery prints a nil path. */

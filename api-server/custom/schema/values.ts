@@ -7,8 +7,8 @@
  * on re2js.
  */
 import { Ajv } from 'ajv'
-import type { JsonSchema } from '../../../crds/json-schema.ts'
-import { canonicalJson, isInteger, toJson } from '../../../lib/json.ts'
+import type { JsonSchema } from '../../../crds/kind/json-schema.ts'
+import { canonicalJson, isInteger, toJson } from '../../../lib/encoding/json.ts'
 import { type Cause, formatErrorValue, invalidValue } from '../../registry/errors.ts'
 import { formatFor } from './formats.ts'
 import type { Meter } from './meter.ts'

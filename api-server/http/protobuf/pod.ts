@@ -1,5 +1,5 @@
 /**
- * The Pod messages of k8s.io.api.core.v1 that crds/core/pod supports. Unsupported fields are rejected, never dropped.
+ * The Pod messages of k8s.io.api.core.v1 that crds/kubernetes/pod supports. Unsupported fields are rejected, never dropped.
  */
 import {
   bool,

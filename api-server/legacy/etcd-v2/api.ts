@@ -6,7 +6,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { hostname } from 'node:os'
 import type { Logger } from 'pino'
-import { withoutQuery } from '../../../lib/query.ts'
+import { withoutQuery } from '../../../lib/http/query.ts'
 import type { Store } from '../../store/store.ts'
 import { createAccess } from './auth/access.ts'
 import { createAccounts } from './auth/accounts.ts'

@@ -4,9 +4,8 @@
  * `/fleetlock/v1/steady-state` releases it. Only status 200 means success. Error kinds match airlock's.
  */
 import * as z from 'zod'
-import type { ApiObject, Kind } from '../../../crds/kind.ts'
-import { Machine } from '../../../crds/machine.ts'
-import { UpdatePolicy } from '../../../crds/update-policy.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
 import {
   acquireRebootLock,
   explainLocksSuspended,
@@ -15,7 +14,8 @@ import {
   type RebootLocks,
   rebootLocksOf,
   releaseRebootLock,
-} from '../../../crds/update-turns.ts'
+} from '../../../crds/update-policy/reboot-locks.ts'
+import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { machineOf } from '../../auth/identity.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { StatusError } from '../../registry/errors.ts'
@@ -24,7 +24,7 @@ import type { Registry } from '../../registry/registry.ts'
 import type { Access } from './auth/access.ts'
 import { bytesOfText } from './bytes.ts'
 import type { KeysExchange } from './keys.ts'
-import { semaphoresOf } from './reboot-turns.ts'
+import { semaphoresOf } from './locksmith-semaphore.ts'
 import { allow, send } from './reply.ts'
 import type { BodyReader } from './request.ts'
 

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders, IncomingMessage, RequestListener, ServerRespo
 import { createServer as createTlsServer, type ServerOptions, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
-import { LENIENT, manageConnections, serializeRequests } from '../../../lib/serve/lenient/connections.ts'
+import { LENIENT, manageConnections, serializeRequests } from '../../../lib/http/lenient/connections.ts'
 import {
   type BrowserGuard,
   closeOnCertificateExpiry,
@@ -10,7 +10,7 @@ import {
   createPlainServer,
   guarded,
   isPeerCertificateExpired,
-} from '../../../lib/serve.ts'
+} from '../../../lib/http/serve.ts'
 import { ETCD_V2_USER, type Identity, MASTERS_GROUP, machineOf } from '../../auth/identity.ts'
 import type { EtcdV2Api } from './api.ts'
 import { isDiscoveryPath } from './discovery.ts'

@@ -1,7 +1,7 @@
 /** Loads everything under /v2/ at one revision, and finds nodes orphaned by deleted directories. */
 import type { KeyValue, Range, Revision, Store } from '../../store/store.ts'
 import { type Entry, MAX_KEPT } from './events.ts'
-import { resolveEventFromLog } from './former-values.ts'
+import { resolveEventFromLog } from './previous-values.ts'
 import {
   CHECKPOINT_KEY,
   type Checkpoint,

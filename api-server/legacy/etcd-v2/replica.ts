@@ -1,8 +1,8 @@
 import type { Logger } from 'pino'
 import { CompactedError, type Event, type Revision, SlowWatcherError, type Store } from '../../store/store.ts'
 import { type Entry, isRemoval, Ring, WatcherHub } from './events.ts'
-import { resolveEvent } from './former-values.ts'
 import { loadReplica } from './load.ts'
+import { resolveEvent } from './previous-values.ts'
 import {
   CHECKPOINT_KEY,
   type Checkpoint,

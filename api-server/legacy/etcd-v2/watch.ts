@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http'
 import type { Store } from '../../store/store.ts'
 import { bodyOf, type Entry, matchesPast, type Watcher } from './events.ts'
 import { type Failure, failure, isFailure } from './failure.ts'
-import { resolveEventFromLog } from './former-values.ts'
+import { resolveEventFromLog } from './previous-values.ts'
 import { decodeLog, FIRST_INDEX, LOG, logKey } from './records.ts'
 import type { Replica } from './replica.ts'
 

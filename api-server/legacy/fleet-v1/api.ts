@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Logger } from 'pino'
-import { withoutQuery } from '../../../lib/query.ts'
+import { withoutQuery } from '../../../lib/http/query.ts'
 import { FLEET_V1_USER, type Identity } from '../../auth/identity.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import type { Registry } from '../../registry/registry.ts'

@@ -1,6 +1,6 @@
 import type { Machine, Unit } from '../../../crds/index.ts'
-import { isMirror } from '../../../crds/mirror.ts'
-import { isBoundByOwner, isGlobal, isParent } from '../../../crds/unit-set.ts'
+import { isMirror } from '../../../crds/machine/mirror.ts'
+import { isBoundByOwner, isGlobal, isParent } from '../../../crds/unit/unit-set.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import { hashOf, optionsOf, textOf, type UnitOption } from './unit-options.ts'
 

@@ -1,5 +1,5 @@
 /** Serves `/machines`. A machine's fleet metadata is its labels without a domain prefix. */
-import type { ApiObject } from '../../../crds/kind.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
 import { checkLabelValue } from '../../registry/names.ts'
 import { type Answer, type Call, entriesOf, MACHINE, PatchBody, Refusal } from './call.ts'

@@ -1,8 +1,8 @@
 /** Serves `/units` and `/units/NAME`. */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { ApiObject } from '../../../crds/kind.ts'
-import { checkUnitName, isTemplate } from '../../../crds/unit-name.ts'
-import { checkPlacement } from '../../../crds/unit-placement.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { checkUnitName, isTemplate } from '../../../crds/unit/unit-name.ts'
+import { checkPlacement } from '../../../crds/unit/unit-placement.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
 import type { ObjectLocation } from '../../registry/registry.ts'
 import { type Answer, type Call, loadUnitViews, machineFinder, Refusal, UNIT, UnitBody } from './call.ts'

@@ -3,8 +3,8 @@
  * other managers. Fields that it no longer lists are removed unless another manager also owns them. Pure functions.
  */
 
-import type { ApiObject, Kind } from '../../../crds/kind.ts'
-import { canonicalJson, parseJson } from '../../../lib/json.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { canonicalJson, parseJson } from '../../../lib/encoding/json.ts'
 import { badRequest, type Cause, StatusError } from '../errors.ts'
 import { define } from '../patch/merge.ts'
 import { allFields, type Comparison, compare, fieldsOf, isEmptyComparison } from './compare.ts'

@@ -5,7 +5,7 @@
  *
  * Elements: `f:<name>` a field, `k:{…}` a list element by key, `v:<json>` a set element, `i:<n>` an index.
  */
-import { parseJson, toJson } from '../../../lib/json.ts'
+import { parseJson, toJson } from '../../../lib/encoding/json.ts'
 
 export interface FieldSet {
   readonly [element: string]: FieldSet

@@ -2,7 +2,7 @@
  * Tracks field ownership in `metadata.managedFields`. The list is removed from the object during validation and
  * comparison, because the server maintains it and it is often larger than the rest. Pure functions.
  */
-import type { ApiObject, Kind, Metadata } from '../../../crds/kind.ts'
+import type { ApiObject, Kind, Metadata } from '../../../crds/kind/kind.ts'
 import { badRequest, invalidRequest, type StatusError } from '../errors.ts'
 import { countValues } from '../json-scan.ts'
 import { timestamp } from '../prepare.ts'

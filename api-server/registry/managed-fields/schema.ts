@@ -4,10 +4,10 @@
  * lists are atomic, as in Kubernetes.
  */
 
-import { fieldSchemas, type JsonSchema, structuralSchema } from '../../../crds/json-schema.ts'
-import type { Kind } from '../../../crds/kind.ts'
-import { ObjectMeta } from '../../../crds/metadata.ts'
-import { toJson } from '../../../lib/json.ts'
+import { fieldSchemas, type JsonSchema, structuralSchema } from '../../../crds/kind/json-schema.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
+import { ObjectMeta } from '../../../crds/kind/metadata.ts'
+import { toJson } from '../../../lib/encoding/json.ts'
 
 /** A scalar, or a map or list that is owned as a whole. */
 interface Leaf {

@@ -1,4 +1,4 @@
-import { isRecord } from '../../../crds/core/built-in.ts'
+import { isRecord } from '../../../crds/kubernetes/shared/built-in.ts'
 import { badRequest, type StatusError } from '../errors.ts'
 
 /** JSON merge patch (RFC 7386). Neither argument is changed; the result shares with `target` what is untouched. */

@@ -2,11 +2,12 @@
  * Strategic merge patch, for core kinds: lists that the schema keys merge by that key, the rest is replaced.
  * Directives: `$patch: delete|replace|merge`, `$setElementOrder/<list>`, `$deleteFromPrimitiveList/<list>`, `$retainKeys`.
  */
-import { isRecord } from '../../../crds/core/built-in.ts'
-import { fieldSchemas, type JsonSchema, structuralSchema } from '../../../crds/json-schema.ts'
-import type { Kind } from '../../../crds/kind.ts'
-import { ObjectMeta } from '../../../crds/metadata.ts'
-import { toJson } from '../../../lib/json.ts'
+
+import { fieldSchemas, type JsonSchema, structuralSchema } from '../../../crds/kind/json-schema.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
+import { ObjectMeta } from '../../../crds/kind/metadata.ts'
+import { isRecord } from '../../../crds/kubernetes/shared/built-in.ts'
+import { toJson } from '../../../lib/encoding/json.ts'
 import { badRequest } from '../errors.ts'
 import { define, patchDecodeError } from './merge.ts'
 

@@ -10,7 +10,7 @@
 import { existsSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { syncDirectory } from '../../../lib/durable-file.ts'
+import { syncDirectory } from '../../../lib/os/durable-file.ts'
 import { watchFromHistory } from '../follow.ts'
 import { historyPolicy } from '../history-policy.ts'
 import { writeSnapshot } from '../snapshot/file.ts'

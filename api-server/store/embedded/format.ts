@@ -11,7 +11,7 @@
 import { randomBytes, randomUUID } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
 import type { Logger } from 'pino'
-import { syncDirectory } from '../../../lib/durable-file.ts'
+import { syncDirectory } from '../../../lib/os/durable-file.ts'
 import type { LmdbWriter, Put } from './lmdb-writer.ts'
 import { MARKER_BYTES } from './log-batch.ts'
 import type { LmdbReader } from './reader.ts'

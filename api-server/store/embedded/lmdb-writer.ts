@@ -1,8 +1,8 @@
 /** Serializes atomic, synced commits to lmdb. After a failure, repairs the files before the next commit. */
 import { UnavailableError } from '../store.ts'
 import type { LmdbReader } from './reader.ts'
-import { toWriteError } from './refusal.ts'
 import type { Tables } from './tables.ts'
+import { toWriteError } from './write-error.ts'
 
 /** Adds to the open lmdb transaction. Must not throw, or a partial transaction would be committed. */
 export type Put = () => void

@@ -10,7 +10,7 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import type { Logger } from 'pino'
-import { writeDurable } from '../../../lib/durable-file.ts'
+import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { RESTORE_GAP } from '../snapshot/file.ts'
 import { putChanges } from './checkpoint.ts'
 import { removePage } from './compaction.ts'

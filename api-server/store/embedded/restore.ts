@@ -8,7 +8,7 @@
 import { existsSync, mkdirSync, renameSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { syncDirectory } from '../../../lib/durable-file.ts'
+import { syncDirectory } from '../../../lib/os/durable-file.ts'
 import {
   type RestoreOptions,
   readSnapshot,

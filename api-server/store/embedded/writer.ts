@@ -9,9 +9,9 @@ import type { Checkpoint } from './checkpoint.ts'
 import type { LmdbWriter } from './lmdb-writer.ts'
 import type { Pending, PendingChange } from './pending.ts'
 import type { LmdbReader } from './reader.ts'
-import { toWriteError } from './refusal.ts'
 import { encodeRecord, keyValueOf, type Pointer, type Tables } from './tables.ts'
 import { AppendError, type LogExtent, type WriteAheadLog } from './write-ahead-log.ts'
+import { toWriteError } from './write-error.ts'
 
 export interface WriterDeps {
   readonly tables: Tables

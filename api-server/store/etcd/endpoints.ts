@@ -7,7 +7,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ServiceError } from '@grpc/grpc-js'
 import type { Logger } from 'pino'
-import { scaledTimeout } from '../../../lib/timeouts.ts'
+import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { UnavailableError, UnknownOutcomeError } from '../store.ts'
 import { createEndpoint, type Endpoint, type EtcdTls } from './endpoint.ts'
 import { classifyError, type ErrorOutcome, isCompacted, isFuture, toStoreError } from './errors.ts'

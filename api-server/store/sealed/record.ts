@@ -7,8 +7,8 @@
  */
 import { createSecretKey, type KeyObject, randomBytes } from 'node:crypto'
 import * as z from 'zod'
-import { keyHash, publicKeyOf } from '../../../lib/certificates.ts'
-import { derivedBytes } from '../../../lib/derived-key.ts'
+import { keyHash, publicKeyOf } from '../../../lib/pki/certificates.ts'
+import { derivedBytes } from '../../../lib/pki/derived-key.ts'
 import { prefixRange, type Range } from '../store.ts'
 import { decrypt, encrypt, KEY_BYTES } from './value.ts'
 

@@ -4,7 +4,7 @@
  * old keys. All state is in the store, so any server can resume an interrupted rotation.
  */
 import type { Logger } from 'pino'
-import { sleep, systemClock } from '../../../lib/clock.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import type { KeyValue, Store } from '../store.ts'
 import type { Keyring } from './keys.ts'
 import { caFingerprint, encodeWrappedRecord, KEY_RECORD, SECRETS, type SecretKeys, withNewKey } from './record.ts'

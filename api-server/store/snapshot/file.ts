@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { syncDirectory } from '../../../lib/durable-file.ts'
+import { syncDirectory } from '../../../lib/os/durable-file.ts'
 import type { KeyValue, Revision, SnapshotContent, StoredFile } from '../store.ts'
 import { Cursor, checkDigest, decodeBlocks, encodeBlocks, type Header, SnapshotError } from './blocks.ts'
 

@@ -1,10 +1,10 @@
 /** Entry point: opens the session and renders the view for the URL. */
 import { render } from 'preact'
-import { LazyView } from './components/later.tsx'
-import { Empty } from './components/marks.tsx'
+import { Empty } from './components/indicators.tsx'
+import { LazyView } from './components/lazy-view.tsx'
 import { Shell, Title } from './components/shell.tsx'
+import { openSession, session } from './data/session.ts'
 import { currentRoute, followLinks } from './router.ts'
-import { openSession, session } from './session.ts'
 import './style.css'
 import './editor/style.css'
 import './views/keyboard.css'

@@ -1,5 +1,5 @@
 /** Parses a search query into names, a label, a port or a command. */
-import { parsePortQuery } from './ports.ts'
+import { parsePortQuery } from './workloads/ports.ts'
 
 export interface SearchQuery {
   /** Words that a name must contain. */

@@ -2,15 +2,15 @@
 import { type IncomingMessage, type RequestListener, type Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
-import { HttpError, SECURITY_HEADERS } from './answers.ts'
 import { addAssetRoutes } from './assets.ts'
-import type { Guard } from './guard.ts'
 import { requestedSubprotocols } from './link-sessions.ts'
+import type { Guard } from './origin-guard.ts'
 import { proxyRequest, proxyUpgrade } from './proxy.ts'
+import { HttpError, SECURITY_HEADERS } from './responses.ts'
 import type { Sessions, UserSession } from './sessions.ts'
 import type { Upstream } from './upstream.ts'
+import { currentUserName } from './user-name.ts'
 import { PROTOCOL, type WatchSockets } from './watches.ts'
-import { currentUserName } from './who-is.ts'
 
 declare module 'fastify' {
   interface FastifyContextConfig {

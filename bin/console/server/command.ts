@@ -1,8 +1,8 @@
 /** `flotilla console`: serves the web console on loopback, using the credentials of a kubeconfig. */
-import { readKubeconfigs } from '../../client/api.ts'
-import { type KubeconfigChoice, kubeconfigPaths } from '../../client/kubeconfig.ts'
-import type { CommandContext } from '../../client/session.ts'
-import { stopped } from '../../daemon.ts'
+import { readKubeconfigs } from '../../cli/client/api.ts'
+import { type KubeconfigChoice, kubeconfigPaths } from '../../cli/client/kubeconfig.ts'
+import type { CommandContext } from '../../cli/client/session.ts'
+import { stopped } from '../../daemons/daemon.ts'
 import { requestLink } from './link-socket.ts'
 import { startConsole } from './loopback.ts'
 import { versionOfFiles } from './upstream.ts'

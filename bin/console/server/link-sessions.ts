@@ -5,7 +5,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import type { FastifyRequest } from 'fastify'
-import { HttpError } from './answers.ts'
+import { HttpError } from './responses.ts'
 import type { Sessions, UserSession } from './sessions.ts'
 
 /** Limit on unused links, and on sessions. The oldest is evicted. */

@@ -7,8 +7,8 @@ import { rm } from 'node:fs/promises'
 import { connect, createServer } from 'node:net'
 import { basename, dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { withDeadline } from '../../../lib/deadline.ts'
-import { scaledTimeout } from '../../../lib/timeouts.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 
 const NAME = 'console.sock'
 /** The kernel's limit for socket paths. Node.js would silently truncate a longer one. */

@@ -1,11 +1,11 @@
 /** The loopback console. Any user with a printed link acts with the permissions of one kubeconfig. */
 import type { RequestListener } from 'node:http'
-import { cannotListen, createPlainServer } from '../../../lib/serve.ts'
-import { SECURITY_HEADERS } from './answers.ts'
+import { cannotListen, createPlainServer } from '../../../lib/http/serve.ts'
 import { PAGE_DIR } from './assets.ts'
-import { createGuard } from './guard.ts'
 import { createLinkSessions } from './link-sessions.ts'
 import { LIMITS, listen } from './listener.ts'
+import { createGuard } from './origin-guard.ts'
+import { SECURITY_HEADERS } from './responses.ts'
 import { createUpstream, type UpstreamSource } from './upstream.ts'
 
 const HOST = '127.0.0.1'

@@ -1,6 +1,6 @@
 /** The interface shared by all sign-in methods. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
-import type { Guard } from './guard.ts'
+import type { Guard } from './origin-guard.ts'
 
 /** Returns the user's authentication headers, which are added to those of the console's kubeconfig. */
 export type AuthHeaderSource = () => Promise<Readonly<Record<string, string>>>

@@ -2,7 +2,7 @@
 import { statSync } from 'node:fs'
 import type { RequestOptions } from 'node:https'
 import type { KubeConfig } from '@kubernetes/client-node'
-import { type Access, type Credentials, createCredentials } from '../../../lib/credentials.ts'
+import { type Access, type Credentials, createCredentials } from '../../../lib/client/credentials.ts'
 
 export interface Upstream {
   /** Scheme, host, port and path prefix, without a trailing slash. */

@@ -5,10 +5,10 @@
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { type WebSocket, WebSocketServer } from 'ws'
-import { isTrue } from '../../../lib/query.ts'
-import { lineBatches } from '../../client/api.ts'
-import { HttpError } from './answers.ts'
+import { isTrue } from '../../../lib/http/query.ts'
+import { lineBatches } from '../../cli/client/api.ts'
 import { requestUpstream } from './proxy.ts'
+import { HttpError } from './responses.ts'
 import type { UserSession } from './sessions.ts'
 import type { Upstream } from './upstream.ts'
 

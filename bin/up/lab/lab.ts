@@ -5,11 +5,12 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createSerializer } from '../../../lib/command.ts'
-import { type Lock, tryLock } from '../../../lib/socket-lock.ts'
-import { bootChoice } from '../../update/boot-choice.ts'
+import { createSerializer } from '../../../lib/os/command.ts'
+import { type Lock, tryLock } from '../../../lib/os/socket-lock.ts'
+import { bootChoice } from '../../cli/update/host/boot-choice.ts'
 import type { BootSpec } from './boot.ts'
 import { findHierarchies, type Hierarchy, removeCgroups } from './cgroups.ts'
+import { removeMachines, removeRunDir, sweep } from './cleanup.ts'
 import { hostInit } from './host-init.ts'
 import { type Machine, machine as machineOf } from './machine.ts'
 import { buildDisk, buildLayer } from './machine-disk.ts'
@@ -17,7 +18,6 @@ import { type Bind, bindLines, checkSources, type MachineFile, type MachineUnit 
 import { checkMachineName, type LabNames, labNames } from './names.ts'
 import { address, type Cable, type Cables, cables, createUnderlay, freeHostNumber, plugIn, unplug } from './network.ts'
 import { type LabLog, type Power, power } from './power.ts'
-import { removeMachines, removeRunDir, sweep } from './residue.ts'
 import { prepareSlots } from './slots.ts'
 
 export interface LabOptions {

@@ -1,9 +1,9 @@
 /**
  * Machines and the units placed on them, updated incrementally between rounds.
- * `test/unit/controllers/scheduler/kept-cluster.test.ts` checks it against a cache built from scratch.
+ * `test/unit/controllers/scheduler/cache.test.ts` checks it against a cache built from scratch.
  */
-import { nodeLabels } from '../../../crds/core/node-labels.ts'
-import type { Machine } from '../../../crds/machine.ts'
+import { nodeLabels } from '../../../crds/kubernetes/node-labels.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
 import { RULES } from '../rules/index.ts'
 import type { Cluster, Host, Index, IndexContext, IndexFactory, PlacementRequest, Time } from '../rules/rule.ts'
 import { createEligibility, type Eligible, type Journals } from './eligible.ts'

@@ -3,18 +3,18 @@
  * to succeed, and its unit is skipped, until the informer reports a different version of the unit. The write is
  * conditional on the version that was decided on, so any later version is authoritative.
  */
-import type { Machine } from '../../../crds/machine.ts'
-import type { Unit } from '../../../crds/unit.ts'
-import { SCHEDULED } from '../../../crds/unit-conditions.ts'
-import { isTemplate } from '../../../crds/unit-name.ts'
-import { isBoundByOwner, isParent } from '../../../crds/unit-set.ts'
-import { findCondition, hasSameCondition, type NewCondition } from '../../../lib/conditions.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { SCHEDULED } from '../../../crds/unit/unit-conditions.ts'
+import { isTemplate } from '../../../crds/unit/unit-name.ts'
+import { isBoundByOwner, isParent } from '../../../crds/unit/unit-set.ts'
+import { findCondition, hasSameCondition, type NewCondition } from '../../../lib/controller/conditions.ts'
 import { findEvictionReason } from '../choose.ts'
 import { isSupportConditionStale } from '../conditions.ts'
-import { getPlacementRequest, reusePlacementRequest } from '../rules/ask.ts'
+import { getPlacementRequest, reusePlacementRequest } from '../rules/placement-request.ts'
 import type { Host, PlacementRequest } from '../rules/rule.ts'
 import { type ClusterCache, createCluster } from './cluster.ts'
-import { createRejectionCache, type RejectionCache } from './refusals.ts'
+import { createRejectionCache, type RejectionCache } from './rejections.ts'
 
 export interface Cache {
   putMachine(machine: Readonly<Machine>): void

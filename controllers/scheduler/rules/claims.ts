@@ -1,6 +1,6 @@
 import { assignVolumes } from '../../persistent-volumes/matching.ts'
 import { matchesTerm } from './node-affinity.ts'
-import type { ClaimConstraint, NodeAffinityConstraints } from './pod-wishes.ts'
+import type { ClaimConstraint, NodeAffinityConstraints } from './pod-constraints.ts'
 import { createRule, type Filter, type Host, type Index, type PlacementRequest, type Rule } from './rule.ts'
 
 type Refusal = ReturnType<Filter['tell']>

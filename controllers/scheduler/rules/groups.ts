@@ -2,8 +2,8 @@
  * Counts group members per machine and topology domain for spread and maxPerMachine. Only groups that use these rules
  * are counted.
  */
-import type { Unit } from '../../../crds/unit.ts'
-import { parseUnitName } from '../../../crds/unit-name.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { parseUnitName } from '../../../crds/unit/unit-name.ts'
 import type { Host, Index, IndexContext, IndexFactory, PlacementRequest } from './rule.ts'
 
 /**

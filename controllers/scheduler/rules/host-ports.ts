@@ -1,4 +1,4 @@
-import type { HostPort } from './pod-wishes.ts'
+import type { HostPort } from './pod-constraints.ts'
 import { createRule, type Host, type Rule } from './rule.ts'
 
 /** A host port can be used by only one Pod. */

@@ -1,4 +1,4 @@
-import { keyValue, readXFleet } from '../../../crds/x-fleet.ts'
+import { keyValue, readXFleet } from '../../../crds/unit/x-fleet.ts'
 import { createRule, type Host } from './rule.ts'
 
 interface Metadata {

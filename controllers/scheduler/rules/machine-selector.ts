@@ -1,4 +1,4 @@
-import { findUnmetRequirement, type Selector, selects } from '../../../crds/label-selector.ts'
+import { findUnmetRequirement, type Selector, selects } from '../../../crds/kind/label-selector.ts'
 import { createRule, type Filter, type Host } from './rule.ts'
 
 /** spec.placement.machineSelector: all labels and expressions must match. */

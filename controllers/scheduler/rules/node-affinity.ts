@@ -1,6 +1,6 @@
-import { findUnmetRequirement, selects } from '../../../crds/label-selector.ts'
+import { findUnmetRequirement, selects } from '../../../crds/kind/label-selector.ts'
 import { explainMissingLabel } from './machine-selector.ts'
-import type { MachineTerm, NodeAffinityConstraints } from './pod-wishes.ts'
+import type { MachineTerm, NodeAffinityConstraints } from './pod-constraints.ts'
 import { createRule, type Filter, type Host } from './rule.ts'
 
 /** nodeSelector and nodeAffinity of a Pod. */

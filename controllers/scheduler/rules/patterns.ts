@@ -1,5 +1,5 @@
 /** Indexes which globs match which units, for Conflicts and Replaces. */
-import { compileGlob, type Glob, literalPrefix } from '../../../crds/glob.ts'
+import { compileGlob, type Glob, literalPrefix } from '../../../crds/kind/glob.ts'
 import type { Host, Index, IndexContext, PlacementRequest } from './rule.ts'
 
 export interface Patterns extends Index {

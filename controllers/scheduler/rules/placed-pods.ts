@@ -1,6 +1,6 @@
 /** Indexes placed pods for the inter-pod affinity and topology spread rules. */
-import { selects } from '../../../crds/label-selector.ts'
-import type { PodSelector } from './pod-wishes.ts'
+import { selects } from '../../../crds/kind/label-selector.ts'
+import type { PodSelector } from './pod-constraints.ts'
 import type { Host, Index, IndexContext, PlacementRequest } from './rule.ts'
 
 export interface PlacedPods extends Index {

@@ -1,5 +1,5 @@
 import { matchesPodSelector, placedPods } from './placed-pods.ts'
-import type { InterPodConstraints, InterPodTerm } from './pod-wishes.ts'
+import type { InterPodConstraints, InterPodTerm } from './pod-constraints.ts'
 import { type Cluster, createRule, type Host, type Index, type IndexContext, type PlacementRequest } from './rule.ts'
 
 /**

@@ -1,5 +1,5 @@
 import { placedPods } from './placed-pods.ts'
-import type { SpreadTerm } from './pod-wishes.ts'
+import type { SpreadTerm } from './pod-constraints.ts'
 import { type Cluster, createRule, type Host, type PlacementRequest } from './rule.ts'
 import { explainSkew, MISSING_LABEL_SCORE } from './spread.ts'
 

@@ -1,4 +1,4 @@
-import { selects } from '../../../crds/label-selector.ts'
+import { selects } from '../../../crds/kind/label-selector.ts'
 import { createRule, mergeUnique } from './rule.ts'
 
 /** Scores a machine by the total weight of the preferred terms that it matches. */

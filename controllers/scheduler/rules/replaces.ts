@@ -1,4 +1,4 @@
-import { compileGlob } from '../../../crds/glob.ts'
+import { compileGlob } from '../../../crds/kind/glob.ts'
 import { machineOf } from './machine-of.ts'
 import { createPatterns, type Patterns } from './patterns.ts'
 import { type Cluster, createRule, type Host, type IndexContext, mergeUnique, type PlacementRequest } from './rule.ts'

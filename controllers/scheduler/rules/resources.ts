@@ -1,4 +1,4 @@
-import { quantityNumber } from '../../../crds/quantity.ts'
+import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import { createRule, type Host, type Index, type IndexContext, type PlacementRequest } from './rule.ts'
 
 /** By resource name. CPU is in millicores and everything else in whole units, so that sums are exact. */

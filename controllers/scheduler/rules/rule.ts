@@ -2,10 +2,10 @@
  * The interface of a placement rule. Each rule is one file that declares its inputs, its filter and score, what
  * invalidates its cached results, and its messages. Filters and scores are pure; only indexes hold state.
  */
-import type { Machine } from '../../../crds/machine.ts'
-import type { Unit } from '../../../crds/unit.ts'
-import type { XFleet } from '../../../crds/x-fleet.ts'
-import type { PodConstraints } from './pod-wishes.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import type { XFleet } from '../../../crds/unit/x-fleet.ts'
+import type { PodConstraints } from './pod-constraints.ts'
 
 type Spec = Readonly<Unit['spec']>
 /** `pod` holds the constraints that only Pods have. */

@@ -1,5 +1,5 @@
-import type { Machine } from '../../../crds/machine.ts'
-import { findCondition } from '../../../lib/conditions.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
 import { createRule } from './rule.ts'
 
 /** Pods need Docker. A machine that has it reports `allocatable.pods`. */

@@ -1,5 +1,5 @@
-import type { Machine } from '../../../crds/machine.ts'
-import { isGlobal } from '../../../crds/unit-set.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { isGlobal } from '../../../crds/unit/unit-set.ts'
 import {
   type Cluster,
   createRule,

@@ -2,10 +2,10 @@
  * The CronJob controller: creates Jobs on a schedule and prunes their history. A Job is named after its scheduled minute,
  * so a controller that crashes cannot start the same run twice.
  */
-import { CronJob, Job } from '../../../crds/core/index.ts'
-import type { Draft } from '../../../lib/client.ts'
-import type { EventDetails } from '../../../lib/events.ts'
-import type { Runnable } from '../../../lib/runnable.ts'
+import { CronJob, Job } from '../../../crds/kubernetes/index.ts'
+import type { Draft } from '../../../lib/client/client.ts'
+import type { EventDetails } from '../../../lib/controller/events.ts'
+import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { ownerReference } from '../../owner-references.ts'
 import { finalCondition } from '../job/observed.ts'
 import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'

@@ -1,7 +1,7 @@
 /** Decides which Jobs a CronJob creates and deletes, and its status. Pure. */
-import { parseSchedule } from '../../../crds/core/cron-schedule.ts'
-import type { CronJob, Job } from '../../../crds/core/index.ts'
-import type { EventDetails } from '../../../lib/events.ts'
+import { parseSchedule } from '../../../crds/kubernetes/cron-schedule.ts'
+import type { CronJob, Job } from '../../../crds/kubernetes/index.ts'
+import type { EventDetails } from '../../../lib/controller/events.ts'
 import { finalCondition } from '../job/observed.ts'
 import { timestamp } from '../shared/values.ts'
 import { dueStart } from './schedule.ts'

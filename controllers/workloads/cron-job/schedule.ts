@@ -1,7 +1,7 @@
 /** Finds the scheduled time that is due. Pure. */
 
-import type { Schedule } from '../../../crds/core/cron-schedule.ts'
-import type { CronJob } from '../../../crds/core/index.ts'
+import type { Schedule } from '../../../crds/kubernetes/cron-schedule.ts'
+import type { CronJob } from '../../../crds/kubernetes/index.ts'
 
 export interface Due {
   /** The latest scheduled time within the starting deadline. Earlier ones are skipped. */

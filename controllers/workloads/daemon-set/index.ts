@@ -1,8 +1,8 @@
 /** The DaemonSet controller: keeps one pod for each eligible machine. The scheduler binds each pod to its machine. */
-import { type ControllerRevision, DaemonSet, type Pod } from '../../../crds/core/index.ts'
-import type { Machine } from '../../../crds/machine.ts'
-import { keyOf } from '../../../lib/informer.ts'
-import type { Runnable } from '../../../lib/runnable.ts'
+import { type ControllerRevision, DaemonSet, type Pod } from '../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { keyOf } from '../../../lib/client/informer.ts'
+import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import type { Source } from '../shared/dependents.ts'
 import { ownPods } from '../shared/pods.ts'

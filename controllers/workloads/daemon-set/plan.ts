@@ -1,5 +1,5 @@
 /** Decides on which machines a DaemonSet creates and deletes pods, and its status. Pure. */
-import type { DaemonSet, Pod } from '../../../crds/core/index.ts'
+import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
 import { isActive, isReady, isTerminal } from '../../pod-state.ts'
 import { finishedAt, isAvailable as isPodAvailable, untilNextAvailableMs } from '../shared/pods.ts'
 import { REVISION_HASH } from '../shared/revisions.ts'

@@ -1,7 +1,7 @@
 /** Builds a DaemonSet's pod, pinned to one machine by node affinity, and finds the machines that need one. Pure. */
-import type { DaemonSet, Pod } from '../../../crds/core/index.ts'
-import type { Machine } from '../../../crds/machine.ts'
-import type { Draft } from '../../../lib/client.ts'
+import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import type { Draft } from '../../../lib/client/client.ts'
 import { machinesForDaemon } from '../../scheduler/pods.ts'
 import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
 import { REVISION_HASH } from '../shared/revisions.ts'

@@ -1,8 +1,9 @@
 /** The Deployment controller: keeps one ReplicaSet per template and scales them to carry out a rollout. */
-import { Deployment, type Pod, ReplicaSet } from '../../../crds/core/index.ts'
-import type { Selector } from '../../../crds/label-selector.ts'
-import { type Informer, keyOf } from '../../../lib/informer.ts'
-import type { Runnable } from '../../../lib/runnable.ts'
+
+import type { Selector } from '../../../crds/kind/label-selector.ts'
+import { Deployment, type Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
+import { type Informer, keyOf } from '../../../lib/client/informer.ts'
+import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { controllerUid } from '../../owner-references.ts'
 import { isTerminal } from '../../pod-state.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'

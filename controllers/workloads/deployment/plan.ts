@@ -1,5 +1,5 @@
 /** Decides which ReplicaSets a Deployment creates, updates and deletes. Pure. */
-import type { Deployment, ReplicaSet } from '../../../crds/core/index.ts'
+import type { Deployment, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { ownerReference } from '../../owner-references.ts'
 import { computeHash, isSameTemplate, normalizeTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
 import { byAge } from '../shared/values.ts'

@@ -1,5 +1,5 @@
 /** The rollout arithmetic: the next size of each ReplicaSet, within `maxSurge` and `maxUnavailable`. Pure. */
-import type { ReplicaSet } from '../../../crds/core/index.ts'
+import type { ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { byAge } from '../shared/values.ts'
 import { limitsOf, type Observed, replicasOf } from './sizes.ts'
 

@@ -1,5 +1,5 @@
 /** The inputs of a Deployment's plan, and its replica limits. Pure. */
-import type { Deployment, ReplicaSet } from '../../../crds/core/index.ts'
+import type { Deployment, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { scaleIntOrPercent } from '../shared/values.ts'
 
 export interface Observed {

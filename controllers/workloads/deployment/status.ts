@@ -1,5 +1,5 @@
 /** Computes a Deployment's status, which is all that `kubectl rollout status` reads. Pure. */
-import type { Deployment, ReplicaSet } from '../../../crds/core/index.ts'
+import type { Deployment, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { REPLICA_FAILURE } from '../replica-set/plan.ts'
 import { timestamp } from '../shared/values.ts'
 import { limitsOf, type Observed, replicasOf } from './sizes.ts'

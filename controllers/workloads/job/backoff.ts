@@ -1,5 +1,5 @@
 /** The delay before a failed pod is replaced: 10 s, doubling with each consecutive failure up to 10 minutes. Pure. */
-import type { Pod } from '../../../crds/core/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isTerminal } from '../../pod-state.ts'
 import { finishedAt } from '../shared/pods.ts'
 

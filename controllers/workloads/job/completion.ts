@@ -1,5 +1,5 @@
 /** Decides whether a Job has succeeded or failed. Pure. */
-import type { Job, Pod } from '../../../crds/core/index.ts'
+import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { isActive } from '../../pod-state.ts'
 import type { Tally } from './counts.ts'
 import { parseIndexes } from './indexes.ts'

@@ -2,7 +2,7 @@
  * Counts each finished pod of a Job exactly once, in three crash-safe steps: its uid is stored in
  * `uncountedTerminatedPods`, its tracking finalizer is removed, and the uid is replaced by an increment. Pure.
  */
-import type { Job, Pod } from '../../../crds/core/index.ts'
+import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { matchFailurePolicy } from './failure-policy.ts'
 import { formatIndexes, indexOf, parseIndexes } from './indexes.ts'
 import { isTracked } from './tracking-finalizer.ts'

@@ -1,5 +1,5 @@
 /** Matches a failed pod against `spec.podFailurePolicy`. Pure. */
-import type { Job, Pod } from '../../../crds/core/index.ts'
+import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 
 type Policy = NonNullable<Job['spec']['podFailurePolicy']>
 type Rule = Policy['rules'][number]

@@ -2,11 +2,12 @@
  * The Job controller: runs a Job's pods, counts their results, and deletes the Job when its TTL expires. Each status is
  * written conditionally on the version that it was computed from, so no pod is counted twice.
  */
-import { Job, type Pod } from '../../../crds/core/index.ts'
-import { type Selector, selects } from '../../../crds/label-selector.ts'
-import type { EventDetails } from '../../../lib/events.ts'
-import type { Informer } from '../../../lib/informer.ts'
-import { group, type Runnable } from '../../../lib/runnable.ts'
+
+import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
+import { Job, type Pod } from '../../../crds/kubernetes/index.ts'
+import type { Informer } from '../../../lib/client/informer.ts'
+import type { EventDetails } from '../../../lib/controller/events.ts'
+import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import type { Source } from '../shared/dependents.ts'
 import { ownPods } from '../shared/pods.ts'

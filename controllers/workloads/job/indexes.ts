@@ -1,5 +1,5 @@
 /** Completion indexes of an Indexed Job, and their compact form in its status: `0-4,7`. */
-import type { Pod } from '../../../crds/core/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 
 export const INDEX = 'batch.kubernetes.io/job-completion-index'
 

@@ -1,5 +1,5 @@
 /** The inputs of a Job's plan. */
-import type { Job, Pod } from '../../../crds/core/index.ts'
+import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 
 export type Condition = NonNullable<NonNullable<Job['status']>['conditions']>[number]
 

@@ -1,6 +1,6 @@
 /** Decides which pods a Job creates and deletes, and its status. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import type { Job, Pod } from '../../../crds/core/index.ts'
+import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { isActive, isReady, isTerminal } from '../../pod-state.ts'
 import { sortForDeletion } from '../shared/pods.ts'
 import { soonest, timestamp } from '../shared/values.ts'

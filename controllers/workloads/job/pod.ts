@@ -1,6 +1,6 @@
 /** Builds a Job's pod. An Indexed Job's pod gets its index as a label, annotation, environment variable and hostname. */
-import type { Job, Pod } from '../../../crds/core/index.ts'
-import type { Draft } from '../../../lib/client.ts'
+import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
+import type { Draft } from '../../../lib/client/client.ts'
 import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
 import { INDEX } from './indexes.ts'
 import { TRACKING_FINALIZER } from './tracking-finalizer.ts'

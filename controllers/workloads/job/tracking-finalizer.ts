@@ -1,5 +1,5 @@
 /** The finalizer that keeps a pod until its Job has counted it. Pure. */
-import type { Job, Pod } from '../../../crds/core/index.ts'
+import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { isTerminal } from '../../pod-state.ts'
 
 export const TRACKING_FINALIZER = 'batch.kubernetes.io/job-tracking'

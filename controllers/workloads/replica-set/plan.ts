@@ -1,6 +1,7 @@
 /** Decides how many pods a ReplicaSet or ReplicationController creates, which it deletes, and its status. Pure. */
-import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/core/index.ts'
-import type { Selector } from '../../../crds/label-selector.ts'
+
+import type { Selector } from '../../../crds/kind/label-selector.ts'
+import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import { isActive, isReady } from '../../pod-state.ts'
 import { isAvailable, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
 import { timestamp } from '../shared/values.ts'

@@ -3,9 +3,9 @@
  * asks the workload for a plan, performs the plan's writes in batches, updates the status and requeues.
  */
 import type { Logger } from 'pino'
-import type { ApiObject, Kind } from '../../../crds/kind.ts'
-import { ApiError } from '../../../lib/api-error.ts'
-import { aborted, type Clock, systemClock } from '../../../lib/clock.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { ApiError } from '../../../lib/client/api-error.ts'
+import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import {
   type Controller,
   createController,
@@ -13,11 +13,11 @@ import {
   forEachConcurrently,
   isStaleWrite,
   type Reconcile,
-} from '../../../lib/controller.ts'
-import type { EventDetails, EventRecorder } from '../../../lib/events.ts'
-import { type Informer, keyOf } from '../../../lib/informer.ts'
-import { isSameStored } from '../../../lib/json.ts'
-import { group, type Runnable } from '../../../lib/runnable.ts'
+} from '../../../lib/controller/controller.ts'
+import type { EventDetails, EventRecorder } from '../../../lib/controller/events.ts'
+import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { isSameStored } from '../../../lib/encoding/json.ts'
+import { aborted, type Clock, systemClock } from '../../../lib/time/clock.ts'
 import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../../mutation-cache.ts'
 import {
   type Dependents,

@@ -1,11 +1,11 @@
 /** The objects of one kind that a workload controls: how they are found, adopted, released and written. */
-import type { ApiObject, Kind, Metadata } from '../../../crds/kind.ts'
-import { type Selector, selects } from '../../../crds/label-selector.ts'
-import { isApiError } from '../../../lib/api-error.ts'
-import type { ApiReader, ApiWriter } from '../../../lib/client.ts'
-import type { Clock } from '../../../lib/clock.ts'
-import type { EventDetails } from '../../../lib/events.ts'
-import { type Informer, keyOf, namespaceOf } from '../../../lib/informer.ts'
+import type { ApiObject, Kind, Metadata } from '../../../crds/kind/kind.ts'
+import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../../lib/client/client.ts'
+import { type Informer, keyOf, namespaceOf } from '../../../lib/client/informer.ts'
+import type { EventDetails } from '../../../lib/controller/events.ts'
+import type { Clock } from '../../../lib/time/clock.ts'
 import { createMutationCache, type MutationCache } from '../../mutation-cache.ts'
 import { controllerUid, ownerReference } from '../../owner-references.ts'
 

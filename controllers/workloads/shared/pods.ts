@@ -1,8 +1,9 @@
 /** Pod helpers for workload controllers: ownership, creation from a template, availability and deletion order. Pure. */
-import { Pod, type ReplicaSet } from '../../../crds/core/index.ts'
-import type { ApiObject } from '../../../crds/kind.ts'
-import type { Selector } from '../../../crds/label-selector.ts'
-import type { Draft } from '../../../lib/client.ts'
+
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Selector } from '../../../crds/kind/label-selector.ts'
+import { Pod, type ReplicaSet } from '../../../crds/kubernetes/index.ts'
+import type { Draft } from '../../../lib/client/client.ts'
 import { ownerReference } from '../../owner-references.ts'
 import { isActive, isReady, readyForMs } from '../../pod-state.ts'
 import { bySelector, type Ownership, type Source } from './dependents.ts'

@@ -1,6 +1,6 @@
 /** The template history of a DaemonSet or StatefulSet: the ControllerRevisions that `kubectl rollout history` and `undo` read. */
-import { ControllerRevision, type DaemonSet, type StatefulSet } from '../../../crds/core/index.ts'
-import type { Draft } from '../../../lib/client.ts'
+import { ControllerRevision, type DaemonSet, type StatefulSet } from '../../../crds/kubernetes/index.ts'
+import type { Draft } from '../../../lib/client/client.ts'
 import { ownerReference } from '../../owner-references.ts'
 import type { Context } from './controller.ts'
 import { bySelector, type Ownership, type Source, type Write } from './dependents.ts'

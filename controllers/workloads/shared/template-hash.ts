@@ -3,8 +3,8 @@
  * template may or may not contain them, and both forms produce the same pods.
  */
 import { createHash } from 'node:crypto'
-import { withPodDefaults } from '../../../crds/core/pod/pod-defaults.ts'
-import { canonicalJson, isSameStored } from '../../../lib/json.ts'
+import { withPodDefaults } from '../../../crds/kubernetes/pod/pod-defaults.ts'
+import { canonicalJson, isSameStored } from '../../../lib/encoding/json.ts'
 import type { PodTemplate } from './pods.ts'
 
 /** No vowels, so that a hash spells no words. */

@@ -1,5 +1,5 @@
 /** Helpers for timestamps, percentages and delays. */
-import type { ApiObject } from '../../../crds/kind.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
 
 /** Formats a time as RFC 3339 with whole seconds. */
 export function timestamp(ms: number): string {

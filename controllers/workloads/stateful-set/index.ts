@@ -2,9 +2,14 @@
  * The StatefulSet controller: keeps one pod per ordinal, with its PersistentVolumeClaims. A pod is created only after the
  * previous pod of that name is gone, so two never run at once.
  */
-import { type ControllerRevision, PersistentVolumeClaim, type Pod, StatefulSet } from '../../../crds/core/index.ts'
-import { keyOf, namespaceOf } from '../../../lib/informer.ts'
-import type { Runnable } from '../../../lib/runnable.ts'
+import {
+  type ControllerRevision,
+  PersistentVolumeClaim,
+  type Pod,
+  StatefulSet,
+} from '../../../crds/kubernetes/index.ts'
+import { keyOf, namespaceOf } from '../../../lib/client/informer.ts'
+import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import type { Source, Write } from '../shared/dependents.ts'
 import { ownPods } from '../shared/pods.ts'

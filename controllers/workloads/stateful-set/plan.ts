@@ -1,5 +1,5 @@
 /** Decides which pods a StatefulSet creates and deletes next, and its status. Pure. */
-import type { Pod, StatefulSet } from '../../../crds/core/index.ts'
+import type { Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { isActive, isReady, isTerminal } from '../../pod-state.ts'
 import { isAvailable as isPodAvailable, untilNextAvailableMs } from '../shared/pods.ts'
 import { REVISION_HASH } from '../shared/revisions.ts'

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import type { RemoteInfo } from 'node:dgram'
 import { encode } from 'dns-packet'
-import { DNS_ADDRESS } from '../../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../../crds/subnet/service-range.ts'
 import { PROBE_PORT } from '../names.ts'
 import { openNamespace, type Wiring } from './namespace.ts'
 

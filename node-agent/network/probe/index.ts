@@ -4,9 +4,9 @@
  */
 import { Resolver } from 'node:dns/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { DNS_ADDRESS } from '../../../crds/service-range.ts'
-import type { ApiReader } from '../../../lib/client.ts'
-import { systemClock } from '../../../lib/clock.ts'
+import { DNS_ADDRESS } from '../../../crds/subnet/service-range.ts'
+import type { ApiReader } from '../../../lib/client/client.ts'
+import { systemClock } from '../../../lib/time/clock.ts'
 import { createWaker } from '../../waker.ts'
 import { ensureBridgeFilter } from '../bridge-filter.ts'
 import { reservedAddresses } from '../names.ts'

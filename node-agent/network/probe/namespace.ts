@@ -5,8 +5,8 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import type { Socket } from 'node:dgram'
 import { existsSync } from 'node:fs'
-import { run, runOrThrow, toolEnv } from '../../../lib/command.ts'
-import { withDeadline } from '../../../lib/deadline.ts'
+import { run, runOrThrow, toolEnv } from '../../../lib/os/command.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
 import { BRIDGE, PROBE_LINK } from '../names.ts'
 
 export interface Wiring {

@@ -1,10 +1,11 @@
 /** Chooses the machines to probe, and tells a blocked path from a peer that is down or does not answer probes. */
-import { Lease } from '../../../crds/core/index.ts'
+
 import { MACHINE_LEASES } from '../../../crds/group.ts'
-import { Machine } from '../../../crds/machine.ts'
-import type { ApiReader } from '../../../lib/client.ts'
-import { systemClock } from '../../../lib/clock.ts'
-import { findCondition } from '../../../lib/conditions.ts'
+import { Lease } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import type { ApiReader } from '../../../lib/client/client.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { systemClock } from '../../../lib/time/clock.ts'
 import type { Answer } from './exchange.ts'
 import { FAILURE_THRESHOLD, PEERS_UNREACHABLE, type PeerRecord } from './verdict.ts'
 

@@ -1,5 +1,5 @@
 /** What the results of consecutive probes mean for the condition NetworkReady. Pure. */
-import { DNS_ADDRESS } from '../../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../../crds/subnet/service-range.ts'
 import { BRIDGE } from '../names.ts'
 import type { NetworkState } from '../reconciler.ts'
 

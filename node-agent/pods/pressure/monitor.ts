@@ -1,11 +1,11 @@
 /** Measures the machine's free memory and disk, and derives the MemoryPressure and DiskPressure conditions. */
 import { statfs } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { PRESSURES, type Pressure } from '../../../crds/machine-pressure.ts'
-import { type Clock, sleep, systemClock } from '../../../lib/clock.ts'
-import type { NewCondition } from '../../../lib/conditions.ts'
-import { withDeadline } from '../../../lib/deadline.ts'
-import type { Runnable } from '../../../lib/runnable.ts'
+import { PRESSURES, type Pressure } from '../../../crds/machine/machine-pressure.ts'
+import type { NewCondition } from '../../../lib/controller/conditions.ts'
+import type { Runnable } from '../../../lib/controller/runnable.ts'
+import { type Clock, sleep, systemClock } from '../../../lib/time/clock.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
 import { openCgroups, readText } from '../../load/cgroups.ts'
 import { formatAmount, parseThresholds, type Readings, type Shortage, SIGNALS, shortagesOf } from './thresholds.ts'
 

@@ -1,6 +1,7 @@
 /** Which pods are evicted, and in which order, by the kubelet's rules. Pure. */
-import type { Pod } from '../../../crds/core/index.ts'
-import { quantityNumber } from '../../../crds/quantity.ts'
+
+import { quantityNumber } from '../../../crds/kind/quantity.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isStaticUid, uidOf } from '../../bound-objects.ts'
 import { isSidecar, type PodContainer } from '../plan.ts'
 import { formatAmount, type Shortage, SIGNALS } from './thresholds.ts'

@@ -1,6 +1,7 @@
 /** Hard eviction thresholds, in the syntax of the kubelet's `--eviction-hard`. Pure. */
-import type { Pressure } from '../../../crds/machine-pressure.ts'
-import { quantityNumber } from '../../../crds/quantity.ts'
+
+import { quantityNumber } from '../../../crds/kind/quantity.ts'
+import type { Pressure } from '../../../crds/machine/machine-pressure.ts'
 
 /** `nodefs` holds the agent's data directory, `imagefs` Docker's. */
 export const SIGNALS = {

@@ -2,7 +2,7 @@
  * Runs the probes of one container and combines their results. Until a probe has a result, the pod's status applies, so
  * an agent restart does not change readiness.
  */
-import type { Pod } from '../../../crds/core/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Health } from '../plan.ts'
 import type { Target } from './handler.ts'
 import { type Outcome, type Probe, startProbe } from './probe.ts'

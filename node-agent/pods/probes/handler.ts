@@ -1,6 +1,6 @@
 /** The exec, httpGet, tcpSocket and grpc handlers of probes and lifecycle hooks, evaluated by the kubelet's rules. */
 import { connect, isIPv6 } from 'node:net'
-import { DeadlineError, withDeadline } from '../../../lib/deadline.ts'
+import { DeadlineError, withDeadline } from '../../../lib/time/deadline.ts'
 import { type Engine, EngineUnavailableError } from '../engine.ts'
 import type { PodContainer } from '../plan.ts'
 import { get } from './http.ts'

@@ -1,5 +1,5 @@
 /** Manages the probes of all running containers. */
-import type { Pod } from '../../../crds/core/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { type Engine, type EngineContainer, LABEL } from '../engine.ts'
 import { isRunning, type ObservedPod } from '../observed-pod.ts'

@@ -1,11 +1,11 @@
 /** The host name, /etc/hosts and /etc/resolv.conf of a pod, following the kubelet's rules. Pure. */
 import { isIPv4 } from 'node:net'
-import type { Pod } from '../../../crds/core/index.ts'
-import { DNS_ADDRESS } from '../../../crds/service-range.ts'
-import { trimEnd } from '../../../lib/trim.ts'
-import { CLUSTER_DOMAIN } from '../../names/records.ts'
-import type { ResolvConf } from '../../names/resolv-conf.ts'
-import { ContainerError } from '../trouble.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { DNS_ADDRESS } from '../../../crds/subnet/service-range.ts'
+import { trimEnd } from '../../../lib/encoding/trim.ts'
+import { CLUSTER_DOMAIN } from '../../dns/records.ts'
+import type { ResolvConf } from '../../dns/resolv-conf.ts'
+import { ContainerError } from '../start-failure.ts'
 
 export interface MachineDns {
   readonly resolvConf: ResolvConf

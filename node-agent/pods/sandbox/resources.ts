@@ -2,9 +2,9 @@
 import { readFileSync } from 'node:fs'
 import { totalmem } from 'node:os'
 import type { HostConfig } from 'dockerode'
-import type { Pod } from '../../../crds/core/index.ts'
-import { qosClass } from '../../../crds/core/pod/status.ts'
-import { quantityNumber } from '../../../crds/quantity.ts'
+import { quantityNumber } from '../../../crds/kind/quantity.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { qosClass } from '../../../crds/kubernetes/pod/status.ts'
 import type { PodContainer } from '../plan.ts'
 
 export interface MachineMemory {

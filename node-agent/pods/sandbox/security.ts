@@ -1,5 +1,5 @@
 /** Maps the security fields of a pod to Docker options, and finds those that this machine cannot enforce. Pure. */
-import type { Pod } from '../../../crds/core/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { PodContainer } from '../plan.ts'
 import { forbiddenSysctl } from './sysctls.ts'
 

@@ -1,6 +1,6 @@
 /** Which sysctls a pod may set. Pure. */
-import type { Pod } from '../../../crds/core/index.ts'
-import { SAFE_SYSCTLS } from '../../../crds/core/pod/sysctls.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { SAFE_SYSCTLS } from '../../../crds/kubernetes/pod/sysctls.ts'
 
 const IPC_PATTERNS = ['kernel.shm*', 'kernel.msg*', 'kernel.sem', 'fs.mqueue.*']
 

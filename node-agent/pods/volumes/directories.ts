@@ -7,8 +7,8 @@ import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, realpath, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { PersistentVolume } from '../../../crds/core/index.ts'
-import { Machine } from '../../../crds/machine.ts'
+import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
 import {
   DIRECTORY_STATE,
   type DirectoryState,
@@ -16,18 +16,18 @@ import {
   directoryState,
   hasHeldData,
   isToBeRemoved,
-} from '../../../crds/volume-folders.ts'
-import { isApiError, writeUnlessChanged } from '../../../lib/api-error.ts'
-import type { ApiClient } from '../../../lib/client.ts'
-import { aborted } from '../../../lib/clock.ts'
-import { createSerializer } from '../../../lib/command.ts'
-import { createController, DONE, type Reconcile } from '../../../lib/controller.ts'
-import { withDeadline } from '../../../lib/deadline.ts'
-import { syncDirectory } from '../../../lib/durable-file.ts'
-import type { EventDetails, EventRecorder } from '../../../lib/events.ts'
-import type { Informer } from '../../../lib/informer.ts'
-import { group, type Runnable } from '../../../lib/runnable.ts'
-import { ContainerError } from '../trouble.ts'
+} from '../../../crds/machine/volume-directories.ts'
+import { isApiError, writeUnlessChanged } from '../../../lib/client/api-error.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
+import type { Informer } from '../../../lib/client/informer.ts'
+import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
+import type { EventDetails, EventRecorder } from '../../../lib/controller/events.ts'
+import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { createSerializer } from '../../../lib/os/command.ts'
+import { syncDirectory } from '../../../lib/os/durable-file.ts'
+import { aborted } from '../../../lib/time/clock.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import { ContainerError } from '../start-failure.ts'
 import { ensureHostPath, statIfExists } from './host-path.ts'
 
 type Volume = Readonly<PersistentVolume>

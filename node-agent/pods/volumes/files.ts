@@ -1,8 +1,9 @@
 /** The files of a volume that is built from API objects: configMap, secret, downwardAPI, projected. */
+
+import { type DownwardApiContext, resolveFieldRef, resolveResourceRef } from '../downward-api.ts'
 import type { NamedObjects } from '../environment.ts'
-import { type DownwardApiContext, resolveFieldRef, resolveResourceRef } from '../own-facts.ts'
 import { containersOf, type PodVolume } from '../plan.ts'
-import type { ProjectedFile, ProjectedFiles } from './projected-folder.ts'
+import type { ProjectedFile, ProjectedFiles } from './projected-directory.ts'
 
 type Projected = NonNullable<PodVolume['projected']>
 type Projection = NonNullable<Projected['sources']>[number]

@@ -3,9 +3,9 @@
  * mounts it too.
  */
 import type { MountSettings } from 'dockerode'
-import type { Pod } from '../../../crds/core/index.ts'
-import { quantityNumber } from '../../../crds/quantity.ts'
-import { withDeadline } from '../../../lib/deadline.ts'
+import { quantityNumber } from '../../../crds/kind/quantity.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
 import { type Engine, LABEL } from '../engine.ts'
 import { isInMemory, type PodVolume } from '../plan.ts'
 

@@ -1,9 +1,9 @@
 /** The paths of a container's volume mounts. Pure. */
 import { join } from 'node:path'
-import type { Pod } from '../../../crds/core/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { expandVariables } from '../container-options.ts'
 import { containersOf, type PodContainer } from '../plan.ts'
-import { ContainerError } from '../trouble.ts'
+import { ContainerError } from '../start-failure.ts'
 import { componentsOf } from './sub-path.ts'
 
 export type Mount = NonNullable<PodContainer['volumeMounts']>[number]

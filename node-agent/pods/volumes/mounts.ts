@@ -1,11 +1,11 @@
 /** Prepares the volumes of one container and describes its mounts to Docker. */
 import { stat } from 'node:fs/promises'
 import type { MountSettings } from 'dockerode'
-import { withDeadline } from '../../../lib/deadline.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { Engine, Sandbox } from '../engine.ts'
 import type { PodContainer, PodVolume } from '../plan.ts'
-import { ContainerError } from '../trouble.ts'
+import { ContainerError } from '../start-failure.ts'
 import type { FileSources } from './files.ts'
 import { type Mount, nestedIn, subPathOf, targetOf } from './mount-paths.ts'
 import { stageSubPath } from './sub-path.ts'

@@ -16,7 +16,7 @@ import {
   writeFile,
 } from 'node:fs/promises'
 import { join, relative } from 'node:path'
-import { runOrThrow } from '../../../lib/command.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
 import { openEntry, openRoot, pathOf } from './handles.ts'
 import { runtimeDirectory } from './runtime-directory.ts'
 

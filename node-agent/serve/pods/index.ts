@@ -2,15 +2,15 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type Dockerode from 'dockerode'
-import { isTrue } from '../../../lib/query.ts'
+import { isTrue } from '../../../lib/http/query.ts'
 import { isRefusal, LABEL, openEngine } from '../../pods/engine.ts'
 import { failureStatus } from '../channels.ts'
 import { refuseUpgrade, sendStatus } from '../reply.ts'
 import { acceptClient, type RequestedStreams } from './client.ts'
 import { attachTo, type ContainerConfig, execIn } from './command.ts'
-import { createPodDialer } from './connect-inside.ts'
 import { loadImages } from './images.ts'
 import { parseLog, sendLog } from './log.ts'
+import { createPodDialer } from './pod-dialer.ts'
 import { forwardPorts } from './port-forward.ts'
 
 const PATH = /^\/containers\/([0-9a-f]{64})\/(log|exec|attach|portforward)$/

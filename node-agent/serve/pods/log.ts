@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import type { Readable } from 'node:stream'
 import type Dockerode from 'dockerode'
-import { isTrue } from '../../../lib/query.ts'
+import { isTrue } from '../../../lib/http/query.ts'
 import { createDemultiplexer } from './output-frames.ts'
 
 export interface LogRequest {

@@ -1,6 +1,6 @@
 /** Parses a .service file and applies systemd's defaults. Every error names the option. */
 import { constants } from 'node:os'
-import { parseUnit, type UnitSections, type UnitTexts } from '../../../crds/unit-syntax.ts'
+import { parseUnit, type UnitSections, type UnitTexts } from '../../../crds/unit/unit-syntax.ts'
 import { type Command, type Expand, parseCommands, splitWords } from './command-line.ts'
 import { type ExitSet, parseExitSet } from './service-state.ts'
 

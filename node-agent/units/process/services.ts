@@ -1,7 +1,7 @@
 /** A unit driver for services, on top of a real or simulated process launcher. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { parseUnit, type UnitEntry, UnitFileError } from '../../../crds/unit-syntax.ts'
+import { parseUnit, type UnitEntry, UnitFileError } from '../../../crds/unit/unit-syntax.ts'
 import type { Usage } from '../../load/usage.ts'
 import { coalesce } from '../changes.ts'
 import {

@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { scaledTimeout } from '../../../lib/timeouts.ts'
+import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { DriverUnavailableError } from '../driver.ts'
 import {
   type BusCall,

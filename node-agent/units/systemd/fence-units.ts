@@ -2,7 +2,7 @@
  * The systemd units that implement the fence, and the drop-in for exclusive units. They are in /run, so nothing starts
  * them at boot.
  */
-import { parseUnit, UnitFileError } from '../../../crds/unit-syntax.ts'
+import { parseUnit, UnitFileError } from '../../../crds/unit/unit-syntax.ts'
 import type { DropIn, FencedClaim, FenceTimes, UnitFile } from '../driver.ts'
 import { splitUnitName } from '../unit-name.ts'
 

@@ -9,7 +9,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import type { SystemdProperty } from '../../../crds/unit-systemd.ts'
+import type { SystemdProperty } from '../../../crds/unit/unit-systemd.ts'
 import {
   describeJobResult,
   describeResult,

@@ -5,8 +5,8 @@
  */
 import { lstat, mkdir, readdir, readFile, readlink, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isEssentialHostUnit } from '../../../crds/unit-name.ts'
-import { replaceSynced } from '../../../lib/durable-file.ts'
+import { isEssentialHostUnit } from '../../../crds/unit/unit-name.ts'
+import { replaceSynced } from '../../../lib/os/durable-file.ts'
 import type { UnitDirectory } from '../unit-directory.ts'
 import { isConcreteUnitName, isUnitName, splitUnitName } from '../unit-name.ts'
 import { catchRefusal, pathOfUnit, type SystemdBus } from './bus.ts'

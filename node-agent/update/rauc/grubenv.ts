@@ -4,7 +4,7 @@
  * X_VERSION (RAUC knows only the versions that it installed).
  */
 import { readFile } from 'node:fs/promises'
-import { runOrThrow } from '../../../lib/command.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
 
 export type Variables = Readonly<Record<string, string>>
 

@@ -5,7 +5,7 @@
 import { constants } from 'node:fs'
 import { access, chmod, copyFile, mkdir, readFile, rm, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { DeadlineError, withDeadline } from '../../../lib/deadline.ts'
+import { DeadlineError, withDeadline } from '../../../lib/time/deadline.ts'
 import { BusRefusedError } from '../../units/systemd/dbus-connection.ts'
 import { type EngineFacts, type ReleaseFile, type UpdateEngine, UpdateRefusedError } from '../engine.ts'
 import { openRaucBus, type RaucBus } from './bus.ts'

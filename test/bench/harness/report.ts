@@ -1,6 +1,7 @@
 /** Formats results as a table or as JSON. */
-import type { BenchHost } from './box.ts'
+
 import { type BenchmarkOutput, type Figure, type Unit, verdict } from './figure.ts'
+import type { BenchHost } from './host.ts'
 import { median } from './statistics.ts'
 
 export interface Result extends BenchmarkOutput {

@@ -3,7 +3,7 @@
  * with the same requests as the real agent. It is cheap enough that a thousand of them measure the server.
  */
 import { MACHINE_LEASES } from '../../../crds/group.ts'
-import type { Unit } from '../../../crds/unit.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
 import { claimPatch } from '../../../node-agent/units/claims.ts'
 import type { UnitReport } from '../../../node-agent/units/status.ts'
 import { statusPatch } from '../../../node-agent/units/status-writer.ts'

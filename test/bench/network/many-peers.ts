@@ -1,8 +1,8 @@
 /** Measures the time to check and to configure a mesh of many peers. Runs in a private network namespace. */
-import { parseRange } from '../../../crds/ipv4-range.ts'
-import type { Subnet } from '../../../crds/subnet.ts'
-import { readSubnets } from '../../../crds/subnet-network.ts'
-import { runOrThrow } from '../../../lib/command.ts'
+import { parseRange } from '../../../crds/subnet/ipv4-range.ts'
+import type { Subnet } from '../../../crds/subnet/subnet.ts'
+import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
 import { apply, observe } from '../../../node-agent/network/kernel.ts'
 import { buildMesh, type Mesh } from '../../../node-agent/network/mesh.ts'
 import { plan } from '../../../node-agent/network/plan.ts'

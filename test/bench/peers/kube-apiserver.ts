@@ -11,7 +11,7 @@ import {
   signAuthority,
   signLeaf,
   validity,
-} from '../../../lib/certificates.ts'
+} from '../../../lib/pki/certificates.ts'
 import { freePorts } from '../../support/etcd.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'

@@ -1,8 +1,8 @@
 /** Measures endpoint changes and connections on two machines with many Services. Runs in private namespaces. */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { EndpointSlice, Service } from '../../../crds/core/index.ts'
-import { runOrThrow } from '../../../lib/command.ts'
+import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
 import { runProcess } from '../../support/process.ts'
 import { type NetworkNamespace, type SimulatedFleet, startSimulatedFleet } from '../../support/services/fleet.ts'
 import { until } from '../../support/until.ts'

@@ -2,10 +2,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CONTROLLERS_USER } from '../../../api-server/auth/identity.ts'
-import { Deployment } from '../../../crds/core/apps.ts'
-import { requestsOf } from '../../../crds/core/pod/requests.ts'
-import type { Kind } from '../../../crds/kind.ts'
-import { type Answer, type Api, EVENTS, type Json, LEASES, MERGE, startApi, UNITS, unitBody } from '../api-raw.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
+import { Deployment } from '../../../crds/kubernetes/apps.ts'
+import { requestsOf } from '../../../crds/kubernetes/pod/requests.ts'
+import { type Answer, type Api, EVENTS, type Json, LEASES, MERGE, startApi, UNITS, unitBody } from '../api/raw.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('validation of pods and selectors')

@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Deployment, StatefulSet } from '../../../crds/core/apps.ts'
-import { Job } from '../../../crds/core/batch.ts'
-import { applyPodDefaults } from '../../../crds/core/pod/pod-defaults.ts'
-import type { Kind } from '../../../crds/kind.ts'
-import { type Answer, type Api, type Json, MERGE, STRATEGIC, startApi } from '../api-raw.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
+import { Deployment, StatefulSet } from '../../../crds/kubernetes/apps.ts'
+import { Job } from '../../../crds/kubernetes/batch.ts'
+import { applyPodDefaults } from '../../../crds/kubernetes/pod/pod-defaults.ts'
+import { type Answer, type Api, type Json, MERGE, STRATEGIC, startApi } from '../api/raw.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('pod-only defaults in templates')

@@ -1,6 +1,6 @@
 /** Server-side apply: conflicts and mistakes. */
-import { UNITS, unitBody } from '../api-raw.ts'
-import { APPLY, CONFIG_MAPS } from './places.ts'
+import { UNITS, unitBody } from '../api/raw.ts'
+import { APPLY, CONFIG_MAPS } from './fixtures.ts'
 import {
   bad,
   conflict,

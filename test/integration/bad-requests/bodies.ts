@@ -1,6 +1,6 @@
 /** Bodies that cannot be decoded or do not match the request. */
-import { UNITS, unitBody } from '../api-raw.ts'
-import { CONFIG_MAPS, PROTOBUF } from './places.ts'
+import { UNITS, unitBody } from '../api/raw.ts'
+import { CONFIG_MAPS, PROTOBUF } from './fixtures.ts'
 import {
   bad,
   type ExpectedStatus,

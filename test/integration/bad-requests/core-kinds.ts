@@ -1,6 +1,6 @@
 /** Validation and immutable fields of the Kubernetes kinds other than Pod. */
-import { EVENTS, MERGE } from '../api-raw.ts'
-import { CONFIG_MAPS, SECRETS, SERVICES } from './places.ts'
+import { EVENTS, MERGE } from '../api/raw.ts'
+import { CONFIG_MAPS, SECRETS, SERVICES } from './fixtures.ts'
 import {
   duplicate,
   type ExpectedStatus,

@@ -1,6 +1,6 @@
 /** Deletions, their options and conditions. */
-import { NAMESPACES, UNITS } from '../api-raw.ts'
-import { CONFIG_MAPS, THERE } from './places.ts'
+import { NAMESPACES, UNITS } from '../api/raw.ts'
+import { CONFIG_MAPS, THERE } from './fixtures.ts'
 import {
   bad,
   conflict,

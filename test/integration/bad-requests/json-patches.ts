@@ -1,6 +1,6 @@
 /** JSON patches that cannot be parsed or applied. */
-import { JSON_PATCH } from '../api-raw.ts'
-import { THERE } from './places.ts'
+import { JSON_PATCH } from '../api/raw.ts'
+import { THERE } from './fixtures.ts'
 import {
   conflict,
   type ExpectedStatus,

@@ -1,6 +1,6 @@
 /** Selectors, pages, versions, watches. */
-import { UNITS } from '../api-raw.ts'
-import { PODS } from './places.ts'
+import { UNITS } from '../api/raw.ts'
+import { PODS } from './fixtures.ts'
 import { bad, type ExpectedStatus, forbidden, invalidPart, type Row, row, unsupported } from './row.ts'
 
 const list = (query: string, refused: ExpectedStatus, title = query): Row =>

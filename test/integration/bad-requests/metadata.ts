@@ -1,6 +1,6 @@
 /** Invalid names, labels, owners and other metadata, and creates that conflict or are not allowed. */
-import { LEASES, NAMESPACES, UNITS, unitBody } from '../api-raw.ts'
-import { CONFIG_MAPS } from './places.ts'
+import { LEASES, NAMESPACES, UNITS, unitBody } from '../api/raw.ts'
+import { CONFIG_MAPS } from './fixtures.ts'
 import {
   bad,
   duplicate,

@@ -1,6 +1,6 @@
 /** Unknown paths, unsupported methods and unsupported response formats. */
-import { LEASES, NAMESPACES, UNITS, unitBody } from '../api-raw.ts'
-import { LEASE, POD, THERE, WEB } from './places.ts'
+import { LEASES, NAMESPACES, UNITS, unitBody } from '../api/raw.ts'
+import { LEASE, POD, THERE, WEB } from './fixtures.ts'
 import { bad, NO_PATH, NOT_ALLOWED, notFound, type Row, row, rows } from './row.ts'
 
 const segment = (text: string, why: string) => bad(`invalid path segment ${JSON.stringify(text)}: ${why}`)

@@ -1,6 +1,6 @@
 /** Validation and immutable fields of Pods. */
-import { MERGE, STRATEGIC } from '../api-raw.ts'
-import { container, POD, PODS, podBody } from './places.ts'
+import { MERGE, STRATEGIC } from '../api/raw.ts'
+import { container, POD, PODS, podBody } from './fixtures.ts'
 import {
   duplicate,
   type ExpectedStatus,

@@ -1,6 +1,6 @@
 /** Status, scale, eviction, log and exec. */
-import { JSON_PATCH, MACHINES, MERGE, UNITS, unitBody } from '../api-raw.ts'
-import { POD, PODS, THERE, WEB } from './places.ts'
+import { JSON_PATCH, MACHINES, MERGE, UNITS, unitBody } from '../api/raw.ts'
+import { POD, PODS, THERE, WEB } from './fixtures.ts'
 import {
   bad,
   conflict,

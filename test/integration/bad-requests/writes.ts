@@ -1,6 +1,6 @@
 /** Updates; merge patches and strategic ones. */
-import { JSON_PATCH, MERGE, NAMESPACES, STRATEGIC, UNITS, unitBody } from '../api-raw.ts'
-import { APPLY, CONFIG_MAPS, GOING, POD, THERE } from './places.ts'
+import { JSON_PATCH, MERGE, NAMESPACES, STRATEGIC, UNITS, unitBody } from '../api/raw.ts'
+import { APPLY, CONFIG_MAPS, GOING, POD, THERE } from './fixtures.ts'
 import {
   bad,
   conflict,

@@ -1,10 +1,10 @@
 // ci, deadline: 240 s
 /** The NetworkReady condition on two machines with real firewall rules: what the probe detects, and on which machine. */
 import * as assert from 'uvu/assert'
-import { Lease, NetworkPolicy } from '../../../crds/core/index.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
-import { Machine } from '../../../crds/machine.ts'
-import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/own-namespaces.ts'
+import { Lease, NetworkPolicy } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { call, type SimulatedFleet, type SimulatedMachine, startSimulatedFleet } from '../../support/services/fleet.ts'
 import { until } from '../../support/until.ts'

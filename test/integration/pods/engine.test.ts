@@ -1,9 +1,9 @@
 import { Readable } from 'node:stream'
 import * as assert from 'uvu/assert'
-import { DeadlineError } from '../../../lib/deadline.ts'
+import { DeadlineError } from '../../../lib/time/deadline.ts'
 import { EngineUnavailableError, LABEL, openEngine } from '../../../node-agent/pods/engine.ts'
 import { SANDBOX_IMAGE } from '../../../node-agent/pods/sandbox-image.ts'
-import { BUSYBOX, type Dockerd, startDockerd } from '../../support/dockerd.ts'
+import { BUSYBOX, type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 

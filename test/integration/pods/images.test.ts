@@ -1,12 +1,12 @@
 /** Image pulls, and image garbage collection on a full disk. */
 import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { Pod } from '../../../crds/core/index.ts'
+import { Pod } from '../../../crds/kubernetes/index.ts'
 import { createImageCleaner } from '../../../node-agent/pods/image-cleaner.ts'
-import { BUSYBOX } from '../../support/dockerd.ts'
-import { type ImageRegistry, startImageRegistry } from '../../support/image-registry.ts'
-import { moveToOwnNetwork } from '../../support/own-namespaces.ts'
-import { isReady, type PodsMachine, shell, startPodsMachine } from '../../support/pods-machine.ts'
+import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
+import { BUSYBOX } from '../../support/pods/dockerd.ts'
+import { type ImageRegistry, startImageRegistry } from '../../support/pods/image-registry.ts'
+import { isReady, type PodsMachine, shell, startPodsMachine } from '../../support/pods/pods-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 

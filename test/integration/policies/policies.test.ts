@@ -1,10 +1,10 @@
 // deadline: 120 s
 /** NetworkPolicy enforcement between two machines, with real nftables. */
 import * as assert from 'uvu/assert'
-import { EndpointSlice, Namespace, NetworkPolicy, Pod, Service } from '../../../crds/core/index.ts'
-import { Unit } from '../../../crds/unit.ts'
-import type { Draft } from '../../../lib/client.ts'
-import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/own-namespaces.ts'
+import { EndpointSlice, Namespace, NetworkPolicy, Pod, Service } from '../../../crds/kubernetes/index.ts'
+import { Unit } from '../../../crds/unit/unit.ts'
+import type { Draft } from '../../../lib/client/client.ts'
+import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import {
   call,

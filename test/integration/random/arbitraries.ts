@@ -3,8 +3,8 @@
  */
 import * as fc from 'fast-check'
 import recorded from '../../fixtures/protobuf/kubectl-1.32.json' with { type: 'json' }
-import { EVENTS, JSON_PATCH, LEASES, MERGE, NAMESPACES, STRATEGIC, UNITS } from '../api-raw.ts'
-import { APPLY, THERE, WEB } from '../bad-requests/places.ts'
+import { EVENTS, JSON_PATCH, LEASES, MERGE, NAMESPACES, STRATEGIC, UNITS } from '../api/raw.ts'
+import { APPLY, THERE, WEB } from '../bad-requests/fixtures.ts'
 
 const FIELDS = ['metadata', 'spec', 'status', 'name', 'labels', 'content', 'replicas', 'finalizers', 'resourceVersion']
 const PATCHES = ['op', 'path', 'value', 'from', 'add', 'test', 'copy', '/spec/content', '/metadata/labels', '$patch']

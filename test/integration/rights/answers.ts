@@ -1,11 +1,11 @@
 /** Creates the objects in an API server, sends every query, and formats each result as one line. */
 import { join } from 'node:path'
 import { type KubeconfigContent, writeKubeconfig } from '../../../api-server/auth/kubeconfig.ts'
-import type { KeyPair } from '../../../lib/certificates.ts'
+import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import type { Kubectl } from '../../support/kubectl.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import type { Answer, Api } from '../api-raw.ts'
+import type { Answer, Api } from '../api/raw.ts'
 import { OBJECTS } from './objects.ts'
 import { ASKING_THEMSELVES, KUBECTL, QUESTIONS, RULES_OF } from './questions.ts'
 import { ATTEMPTS, IMPERSONATIONS } from './writes.ts'

@@ -5,13 +5,13 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { writeKubeconfig } from '../../../api-server/auth/kubeconfig.ts'
 import { openPki, type Pki } from '../../../api-server/auth/pki.ts'
-import type { KeyPair } from '../../../lib/certificates.ts'
+import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import { startEtcd } from '../../support/etcd.ts'
 import { type RunningProcess, runProcess, startProcess } from '../../support/process.ts'
 import { commandPath } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { type Api, clientOf } from '../api-raw.ts'
+import { type Api, clientOf } from '../api/raw.ts'
 
 export interface KubeApiServer extends AsyncDisposable {
   /** `v1.34.3` */

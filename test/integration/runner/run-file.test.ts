@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { evaluateRun, type Verdict } from '../../runner/judge.ts'
 import { runFile } from '../../runner/run-file.ts'
 import { findSurvivors } from '../../runner/survivors.ts'
+import { evaluateRun, type Verdict } from '../../runner/verdict.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 
 const HEAD = `import { suite } from 'uvu'\nimport * as assert from 'uvu/assert'\nconst test = suite('s')\n`

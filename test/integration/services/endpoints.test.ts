@@ -1,14 +1,14 @@
 /** The endpoints that the controllers write for Services, with simulated machines. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Deployment, EndpointSlice, Endpoints, Pod, Service } from '../../../crds/core/index.ts'
-import { Machine } from '../../../crds/machine.ts'
-import { Subnet } from '../../../crds/subnet.ts'
-import { Unit } from '../../../crds/unit.ts'
-import type { ApiClient } from '../../../lib/client.ts'
+import { Deployment, EndpointSlice, Endpoints, Pod, Service } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { Subnet } from '../../../crds/subnet/subnet.ts'
+import { Unit } from '../../../crds/unit/unit.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { registerSimulatedMachine } from '../../support/played-machine.ts'
-import { type SimulatedPods, simulatePods } from '../../support/played-pods.ts'
+import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
+import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('endpoints of Services')

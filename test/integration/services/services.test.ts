@@ -1,11 +1,11 @@
 // deadline: 120 s
 /** Connections to Services between two machines, with real nftables. */
 import * as assert from 'uvu/assert'
-import { EndpointSlice, Service } from '../../../crds/core/index.ts'
-import { Subnet } from '../../../crds/subnet.ts'
-import { Unit } from '../../../crds/unit.ts'
-import type { Draft } from '../../../lib/client.ts'
-import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/own-namespaces.ts'
+import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
+import { Subnet } from '../../../crds/subnet/subnet.ts'
+import { Unit } from '../../../crds/unit/unit.ts'
+import type { Draft } from '../../../lib/client/client.ts'
+import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
 import type { RunningProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import {

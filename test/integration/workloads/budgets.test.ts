@@ -1,12 +1,12 @@
 /** One disruption budget over pods and units, under concurrent drains and evictions. Machines are simulated. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Pod, PodDisruptionBudget, ReplicaSet } from '../../../crds/core/index.ts'
-import type { ApiObject, Kind } from '../../../crds/kind.ts'
-import { Machine } from '../../../crds/machine.ts'
-import { Unit } from '../../../crds/unit.ts'
-import { isApiError } from '../../../lib/api-error.ts'
-import { isUnitHealthy } from '../../../lib/unit-state.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { Pod, PodDisruptionBudget, ReplicaSet } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { Unit } from '../../../crds/unit/unit.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { isUnitHealthy } from '../../../lib/fleet/unit-state.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 

@@ -1,9 +1,9 @@
 /** DaemonSets with the real kubectl: rollout, rollback and drain. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { DaemonSet, Pod, ReplicaSet } from '../../../crds/core/index.ts'
+import { DaemonSet, Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
+import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { kubectls } from '../../support/kubectl.ts'
-import { registerSimulatedMachine } from '../../support/played-machine.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 

@@ -1,7 +1,7 @@
 /** Deployments against the real API server: what `kubectl rollout` shows, with machines that run every pod at once. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Deployment, Pod, ReplicaSet, ReplicationController } from '../../../crds/core/index.ts'
+import { Deployment, Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 

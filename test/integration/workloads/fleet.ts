@@ -1,9 +1,9 @@
 /** The setup shared by the workload suites: an in-process control plane with simulated machines and pods. */
 import type { Test } from 'uvu'
-import type { ApiClient } from '../../../lib/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { startControlPlane } from '../../support/control-plane.ts'
-import { type Heartbeats, registerSimulatedMachine, renewLeases } from '../../support/played-machine.ts'
-import { type SimulatedPods, simulatePods } from '../../support/played-pods.ts'
+import { type Heartbeats, registerSimulatedMachine, renewLeases } from '../../support/fakes/simulated-machine.ts'
+import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 
 export const NAMESPACE = { namespace: 'default' }
 

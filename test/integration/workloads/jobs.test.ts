@@ -1,8 +1,8 @@
 /** Jobs against the real API server, with machines that run every pod at once: `kubectl wait` sees them end. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CronJob, Event, Job, Pod } from '../../../crds/core/index.ts'
-import { isApiError } from '../../../lib/api-error.ts'
+import { CronJob, Event, Job, Pod } from '../../../crds/kubernetes/index.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'

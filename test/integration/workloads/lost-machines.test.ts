@@ -1,8 +1,8 @@
 /** Controllers replace the pods of a lost machine on other machines. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Pod, ReplicaSet } from '../../../crds/core/index.ts'
-import { Machine } from '../../../crds/machine.ts'
+import { Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 

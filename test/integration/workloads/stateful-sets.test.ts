@@ -2,8 +2,8 @@
 /** StatefulSets with the real kubectl: ordering, rollout, rollback and unique pod names. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/core/index.ts'
-import { Machine } from '../../../crds/machine.ts'
+import { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'

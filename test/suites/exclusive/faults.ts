@@ -1,9 +1,9 @@
 /** Faults for an exclusive unit, by name. Each resolves when the fault is over, with the unit on any machine. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { Machine } from '../../../crds/machine.ts'
-import { Unit } from '../../../crds/unit.ts'
-import { isApiError } from '../../../lib/api-error.ts'
-import type { Cut, LabFaults } from '../../support/lab-faults.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { Unit } from '../../../crds/unit/unit.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import type { Cut, LabFaults } from '../../support/lab/lab-faults.ts'
 import type { Product } from '../../support/product.ts'
 import type { Random } from '../../support/random.ts'
 import { until } from '../../support/until.ts'

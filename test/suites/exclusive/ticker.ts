@@ -2,7 +2,7 @@
  * A unit that records a tick 100 times per second in a file that survives reboots, and logs START and STOP to the
  * journal. It ignores SIGTERM, so systemd has to kill it.
  */
-import type { LabFaults } from '../../support/lab-faults.ts'
+import type { LabFaults } from '../../support/lab/lab-faults.ts'
 import type { Run, Write } from './runs.ts'
 
 export const UNIT = 'single.service'

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import * as assert from 'uvu/assert'
-import { openStoreAt } from './place.ts'
+import { openStoreAt } from './open-store.ts'
 
 const KEYS_A_TRANSACTION = 100
 const VALUE = Buffer.alloc(1_000, 'x')

@@ -7,7 +7,7 @@ import type { Event, Store } from '../../../api-server/store/store.ts'
 import { buildTestProgram } from '../../support/built-program.ts'
 import { within } from '../../support/within.ts'
 import { isPointer, MARKS, markOf, markRange, orderOf, WRITERS } from './marks.ts'
-import { openStoreAt } from './place.ts'
+import { openStoreAt } from './open-store.ts'
 
 /** Number of recent revisions that must be intact. The victim compacts all but the last 50. */
 const HISTORY = 10n

@@ -4,7 +4,7 @@
  */
 import { writeSync } from 'node:fs'
 import { operationsOf, WRITERS } from './marks.ts'
-import { openStoreAt } from './place.ts'
+import { openStoreAt } from './open-store.ts'
 
 const [place = '', round = '0'] = process.argv.slice(2)
 const store = await openStoreAt(place)

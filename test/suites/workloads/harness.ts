@@ -7,6 +7,7 @@ import { createJobs } from '../../../controllers/workloads/job/index.ts'
 import { createReplicaSets } from '../../../controllers/workloads/replica-set/index.ts'
 import type { WorkloadOptions } from '../../../controllers/workloads/shared/controller.ts'
 import { createStatefulSets } from '../../../controllers/workloads/stateful-set/index.ts'
+import type { ApiObject, Kind, ObjectOf } from '../../../crds/kind/kind.ts'
 import {
   ControllerRevision,
   CronJob,
@@ -20,15 +21,14 @@ import {
   ReplicaSet,
   ReplicationController,
   StatefulSet,
-} from '../../../crds/core/index.ts'
-import type { ApiObject, Kind, ObjectOf } from '../../../crds/kind.ts'
-import { Machine } from '../../../crds/machine.ts'
-import { ApiError } from '../../../lib/api-error.ts'
-import type { ApiClient, Removal } from '../../../lib/client.ts'
-import { systemClock } from '../../../lib/clock.ts'
-import { createRecorder } from '../../../lib/events.ts'
-import { createInformer, type Informer } from '../../../lib/informer.ts'
-import { group, type Runnable } from '../../../lib/runnable.ts'
+} from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { ApiError } from '../../../lib/client/api-error.ts'
+import type { ApiClient, Removal } from '../../../lib/client/client.ts'
+import { createInformer, type Informer } from '../../../lib/client/informer.ts'
+import { createRecorder } from '../../../lib/controller/events.ts'
+import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { systemClock } from '../../../lib/time/clock.ts'
 import { until } from '../../support/until.ts'
 
 type Observe = <K extends Kind>(kind: K) => Informer<ObjectOf<K>>

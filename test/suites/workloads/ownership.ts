@@ -1,7 +1,7 @@
 /** The behavior that every workload controller gets from `createWorkloadController`. */
 import * as assert from 'uvu/assert'
-import { ConfigMap, CronJob, Pod, StatefulSet } from '../../../crds/core/index.ts'
-import type { ApiObject, Kind } from '../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { ConfigMap, CronJob, Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { until } from '../../support/until.ts'
 import type { Harness, Subject } from './harness.ts'
 

@@ -1,9 +1,9 @@
 /** Pods that keep connections open through a Service and resolve its name continuously, recording every failure. */
 import { readFileSync } from 'node:fs'
-import { EndpointSlice, Pod, Service } from '../../../crds/core/index.ts'
-import { buildHostMountedPod, findNodeBinary, withHostDirectory } from '../borrowed-pod.ts'
-import type { LabFleet } from '../lab-fleet.ts'
-import { findInitPid } from '../traces.ts'
+import { EndpointSlice, Pod, Service } from '../../../crds/kubernetes/index.ts'
+import type { LabFleet } from '../lab/lab-fleet.ts'
+import { findInitPid } from '../lab/traces.ts'
+import { buildHostMountedPod, findNodeBinary, withHostDirectory } from '../pods/host-mounted-pod.ts'
 import { until } from '../until.ts'
 
 export interface OpenConnections extends AsyncDisposable {

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { runProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'
 import { until } from '../until.ts'
-import { type BackgroundCommand, startInBackground } from './behind.ts'
+import { type BackgroundCommand, startInBackground } from './background.ts'
 import { linesOf, matches } from './match.ts'
 import type { Scene, Step } from './parse.ts'
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { chartsOf, type History, timesOf, valuesText } from '../../../bin/console/page/history.ts'
+import { chartsOf, type History, timesOf, valuesText } from '../../../bin/console/page/data/history.ts'
 
 const test = suite('usage history')
 

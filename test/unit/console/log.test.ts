@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { literalMatcher } from '../../../bin/console/page/data/selection.ts'
 import {
   excessLineCount,
   filterLines,
@@ -12,7 +13,6 @@ import {
 } from '../../../bin/console/page/log/lines.ts'
 import { linesOf, pathOf } from '../../../bin/console/page/log/source.ts'
 import { MAX_SHOWN, plainText, spansOf, widthsOf } from '../../../bin/console/page/log/text.ts'
-import { literalMatcher } from '../../../bin/console/page/selection.ts'
 
 const ESC = '\u001b'
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { readManifest } from '../../../bin/console/page/editor/manifest.ts'
-import { marksForServerError } from '../../../bin/console/page/editor/refusal.ts'
+import { marksForServerError } from '../../../bin/console/page/editor/server-errors.ts'
 
 const test = suite('editor manifest parsing')
 

@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { machineOn, parsePortQuery, podOn, serviceOn, unitOn } from '../../../bin/console/page/ports.ts'
 import { parseSearchQuery } from '../../../bin/console/page/search.ts'
-import type { Pod, Service } from '../../../crds/core/index.ts'
-import type { Machine } from '../../../crds/machine.ts'
-import type { Unit } from '../../../crds/unit.ts'
+import { machineOn, parsePortQuery, podOn, serviceOn, unitOn } from '../../../bin/console/page/workloads/ports.ts'
+import type { Pod, Service } from '../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
 
 const test = suite('search queries')
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Rows } from '../../../bin/console/page/rows.ts'
-import { filterRows, sortRows } from '../../../bin/console/page/selection.ts'
+import { Rows } from '../../../bin/console/page/data/rows.ts'
+import { filterRows, sortRows } from '../../../bin/console/page/data/selection.ts'
 
 const test = suite('long lists')
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { sanitizeLine } from '../../../bin/console/page/text.ts'
+import { sanitizeLine } from '../../../bin/console/page/format/text.ts'
 
 const test = suite('untrusted text')
 

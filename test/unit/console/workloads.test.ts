@@ -1,7 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ContainerStatus, containerState } from '../../../bin/console/page/containers.ts'
-import { problemConditions, selectorText, type Workload, workloadState } from '../../../bin/console/page/workloads.ts'
+import { type ContainerStatus, containerState } from '../../../bin/console/page/workloads/containers.ts'
+import {
+  problemConditions,
+  selectorText,
+  type Workload,
+  workloadState,
+} from '../../../bin/console/page/workloads/workloads.ts'
 
 const test = suite('workloads')
 

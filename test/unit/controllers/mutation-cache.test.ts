@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createMutationCache, MUTATION_TTL_MS } from '../../../controllers/mutation-cache.ts'
-import type { Unit } from '../../../crds/unit.ts'
-import { parentUid } from '../../../crds/unit-set.ts'
-import { createFakeClock } from '../../support/fake-clock.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { parentUid } from '../../../crds/unit/unit-set.ts'
+import { createFakeClock } from '../../support/fakes/fake-clock.ts'
 import { unit } from '../../support/objects.ts'
 
 const test = suite('mutation cache')

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FLOTILLA_KINDS } from '../../../crds/index.ts'
-import { fieldSchemas, type JsonSchema } from '../../../crds/json-schema.ts'
+import { fieldSchemas, type JsonSchema } from '../../../crds/kind/json-schema.ts'
 
 const test = suite('field descriptions')
 

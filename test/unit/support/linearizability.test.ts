@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { findViolation } from '../../support/linearizability/check.ts'
 import type { Action, Operation, Outcome, State } from '../../support/linearizability/history.ts'
-import { WORK_LIMIT_MS } from '../../support/patience.ts'
 import { seeded } from '../../support/random.ts'
+import { WORK_LIMIT_MS } from '../../support/timeouts.ts'
 
 const test = suite('the linearizability checker')
 

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type Environment, Optional } from '@marcbachmann/cel-js'
 import { Duration } from '@marcbachmann/cel-js/evaluator'
-import { canonicalJson, isInteger } from '../../../../lib/json.ts'
+import { canonicalJson, isInteger } from '../../../../lib/encoding/json.ts'
 import { durationNanos } from '../formats.ts'
 import type { SchemaNode } from '../node.ts'
 

@@ -1,7 +1,7 @@
 /** Validates a CRD schema: it must be structural, within the size limits, and compile. */
 import { isDeepStrictEqual } from 'node:util'
-import type { JsonSchema } from '../../../../crds/json-schema.ts'
-import type { Violation } from '../../../../crds/kind.ts'
+import type { JsonSchema } from '../../../../crds/kind/json-schema.ts'
+import type { Violation } from '../../../../crds/kind/kind.ts'
 import type { Cause } from '../../../registry/errors.ts'
 import { toDottedPath } from '../../../registry/schema-causes.ts'
 import {

@@ -2,7 +2,7 @@
  * The invariants of a structural schema, as in apiextensions: every node has a type, and junctors (allOf, anyOf, oneOf,
  * not) only constrain fields that are specified outside of them.
  */
-import type { JsonSchema } from '../../../../crds/json-schema.ts'
+import type { JsonSchema } from '../../../../crds/kind/json-schema.ts'
 import { toDottedPath } from '../../../registry/schema-causes.ts'
 import { createMeter } from '../meter.ts'
 import { isSchema } from '../node.ts'

@@ -2,7 +2,7 @@
  * Validates a schema's keywords and their combinations, like ValidateCustomResourceDefinitionOpenAPISchema in
  * apiextensions.
  */
-import type { JsonSchema } from '../../../../crds/json-schema.ts'
+import type { JsonSchema } from '../../../../crds/kind/json-schema.ts'
 import { isSchema, MAX_DEPTH, MAX_NODES } from '../node.ts'
 import { keyed, type Path, type Report } from './report.ts'
 

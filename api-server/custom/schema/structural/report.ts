@@ -1,5 +1,5 @@
 /** Collects schema violations in the format of apimachinery's `field` package. */
-import type { Violation, ViolationReason } from '../../../../crds/kind.ts'
+import type { Violation, ViolationReason } from '../../../../crds/kind/kind.ts'
 
 export type Path = readonly (string | number)[]
 

@@ -4,19 +4,19 @@
  * existed before or was overwritten since belongs to a client and is left alone.
  */
 
-import { Namespace, Pod } from '../../../../crds/core/index.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
-import { Machine } from '../../../../crds/machine.ts'
-import { Unit } from '../../../../crds/unit.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
+import { Namespace, Pod } from '../../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../../crds/machine/machine.ts'
+import { Unit } from '../../../../crds/unit/unit.ts'
 import { type Entry, objectOf } from '../../../registry/entry.ts'
 import type { Registry } from '../../../registry/registry.ts'
 import { bytesOfText } from '../bytes.ts'
 import { type Failure, isFailure } from '../failure.ts'
 import { type Draft, decide, type Write } from '../operations.ts'
-import type { ReportFault } from '../projection/shown.ts'
+import type { ReportFault } from '../projection/projected-keys.ts'
 import type { Node, NodeLookup, Tree } from '../tree.ts'
+import { ANNOUNCE, type Announcement, toAnnouncement } from './announcement.ts'
 import { AnnounceNames } from './names.ts'
-import { ANNOUNCE, type Announcement, toAnnouncement } from './said.ts'
 
 export interface Announced {
   /** All keys that are or were announced. */

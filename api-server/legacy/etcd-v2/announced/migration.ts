@@ -1,5 +1,6 @@
 /** Release 0.1.0 let every pod announce any name. The upgrade grants each namespace the names that it uses. */
-import { recordAt } from '../../../../crds/core/built-in.ts'
+
+import type { Kind } from '../../../../crds/kind/kind.ts'
 import {
   CronJob,
   DaemonSet,
@@ -9,14 +10,14 @@ import {
   ReplicaSet,
   ReplicationController,
   StatefulSet,
-} from '../../../../crds/core/index.ts'
-import { templateOf } from '../../../../crds/core/pod/template.ts'
-import type { Kind } from '../../../../crds/kind.ts'
-import type { Migration } from '../../../migration.ts'
+} from '../../../../crds/kubernetes/index.ts'
+import { templateOf } from '../../../../crds/kubernetes/pod/template.ts'
+import { recordAt } from '../../../../crds/kubernetes/shared/built-in.ts'
+import type { Migration } from '../../../migrations/migration.ts'
 import { objectOf } from '../../../registry/entry.ts'
 import type { Registry } from '../../../registry/registry.ts'
+import { ANNOUNCE, SERVICE_NAME } from './announcement.ts'
 import { ANNOUNCE_NAMES, ANY, DEFAULT_NAMESPACE, listedNames } from './names.ts'
-import { ANNOUNCE, SERVICE_NAME } from './said.ts'
 
 /** Templates count too, because a workload may have no pod at the time of the upgrade. */
 const ANNOUNCERS = [Pod, Deployment, ReplicaSet, ReplicationController, StatefulSet, DaemonSet, CronJob] as Kind[]

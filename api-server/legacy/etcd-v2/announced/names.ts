@@ -1,5 +1,5 @@
 /** Which namespaces may announce pods under which service names. The keys themselves do not contain a namespace. */
-import type { ApiObject } from '../../../../crds/kind.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 
 /** On a Namespace: the comma-separated service names that its pods may announce, or `*` for all. */
 export const ANNOUNCE_NAMES = 'flotilla.dev/announce-names'

@@ -1,6 +1,6 @@
 import { type Subnet, Subnet as SubnetKind } from '../../../../crds/index.ts'
-import { parseAddress, parseEnclosingRange, parseRange, rangeText } from '../../../../crds/ipv4-range.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
+import { parseAddress, parseEnclosingRange, parseRange, rangeText } from '../../../../crds/subnet/ipv4-range.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
 import type { Fault, KeyClass, ProjectedNode, Projection } from './projection.ts'
 

@@ -6,9 +6,9 @@ import type { Logger } from 'pino'
 import type { Entry } from '../events.ts'
 import type { Replica } from '../replica.ts'
 import type { Answer, Writer } from '../writer.ts'
+import type { ProjectedKeys } from './projected-keys.ts'
 import { locate, mayAffectProjection } from './projection.ts'
 import { isAligned } from './projector.ts'
-import type { ProjectedKeys } from './shown.ts'
 
 export interface Following {
   close(): void

@@ -9,10 +9,10 @@ import { isBelow } from '../tree.ts'
 import type { Writer } from '../writer.ts'
 import { FLANNEL } from './flannel.ts'
 import { type Following, follow } from './follower.ts'
+import { createFaultReporter, createProjectedKeys } from './projected-keys.ts'
 import { locate, type Projection } from './projection.ts'
 import { type ObjectVerb, Projector, refusalOf } from './projector.ts'
 import { Semaphores } from './semaphores.ts'
-import { createFaultReporter, createProjectedKeys } from './shown.ts'
 
 /** Sets up the projections of the etcd v2 API. */
 

@@ -1,4 +1,4 @@
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import type { Failure } from '../failure.ts'
 import { isBelow } from '../tree.ts'
 

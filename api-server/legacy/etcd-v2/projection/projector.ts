@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import {
   type ConditionSubject,
   forbiddenMessage,
@@ -15,8 +15,8 @@ import type { ObjectLocation, Registry } from '../../../registry/registry.ts'
 import type { Announced } from '../announced/index.ts'
 import { bytesOfText } from '../bytes.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
+import { mayAffectSemaphore } from '../locksmith-semaphore.ts'
 import { type Draft, decide, type Expiry, type Write } from '../operations.ts'
-import { mayAffectSemaphore } from '../reboot-turns.ts'
 import type { Replica } from '../replica.ts'
 import { isBelow, type Node } from '../tree.ts'
 import {
@@ -29,9 +29,9 @@ import {
   type Verdict,
   WRITE,
 } from './decision.ts'
+import type { Claim, ProjectedKeys } from './projected-keys.ts'
 import { locate, mayAffectProjection, type Projection } from './projection.ts'
 import type { Semaphores } from './semaphores.ts'
-import type { Claim, ProjectedKeys } from './shown.ts'
 
 /**
  * Decides writes of projected keys. Each decision syncs the key with its object, applies etcd's semantics, and adds the

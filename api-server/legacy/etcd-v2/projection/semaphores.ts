@@ -5,10 +5,10 @@
  * A new policy adopts the holders of the existing semaphore. A hidden record, written in the same transaction,
  * identifies the policy that has done so.
  */
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
-import { Machine } from '../../../../crds/machine.ts'
-import { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { explainLocksSuspended } from '../../../../crds/update-turns.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
+import { Machine } from '../../../../crds/machine/machine.ts'
+import { explainLocksSuspended } from '../../../../crds/update-policy/reboot-locks.ts'
+import { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { type Identity, machineOf } from '../../../auth/identity.ts'
 import type { Authorizer } from '../../../auth/rbac/authorizer.ts'
 import { isDeleting } from '../../../registry/deletion.ts'
@@ -18,7 +18,6 @@ import { type PreparedWrite, prepareWrite } from '../../../registry/prepared-wri
 import type { ObjectLocation, Registry } from '../../../registry/registry.ts'
 import { bytesOfText } from '../bytes.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
-import { type Draft, decide, type Write } from '../operations.ts'
 import {
   addsHolder,
   adoptHolders,
@@ -31,7 +30,8 @@ import {
   policyAt,
   semaphoresOf,
   semaphoreText,
-} from '../reboot-turns.ts'
+} from '../locksmith-semaphore.ts'
+import { type Draft, decide, type Write } from '../operations.ts'
 import type { NodeLookup, Tree } from '../tree.ts'
 import { type DecisionContext, inBytes, prepared, type Task, textOf, type Verdict, WRITE } from './decision.ts'
 

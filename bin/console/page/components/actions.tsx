@@ -1,7 +1,7 @@
 /** Buttons for the actions that the user is authorized to perform. Each asks for confirmation. */
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
-import { isPermitted, type Permission } from '../rights.ts'
+import { isPermitted, type Permission } from '../data/permissions.ts'
 import { Confirm } from './confirm.tsx'
 
 export interface Action {

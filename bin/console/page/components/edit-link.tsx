@@ -1,5 +1,5 @@
+import { isPermitted } from '../data/permissions.ts'
 import { kindWord } from '../hrefs.ts'
-import { isPermitted } from '../rights.ts'
 import { hrefOf } from '../router.ts'
 
 interface EditLinkProps {

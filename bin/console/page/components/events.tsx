@@ -1,7 +1,7 @@
 /** The Events of one object, newest first. */
-import type { Event } from '../../../../crds/core/index.ts'
-import { useObjects } from '../objects.ts'
-import { Ago } from '../times.tsx'
+import type { Event } from '../../../../crds/kubernetes/index.ts'
+import { useObjects } from '../data/objects.ts'
+import { Ago } from '../format/times.tsx'
 
 interface EventsProps {
   readonly kind: string

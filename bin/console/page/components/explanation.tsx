@@ -1,8 +1,8 @@
 /** Renders the diagnosis that `flotilla why` prints. */
 import type { ComponentChildren } from 'preact'
-import type { Explanation as Told } from '../../../client/why-unit.ts'
-import type { Tone } from '../states.ts'
-import { Shape } from './marks.tsx'
+import type { Explanation as Told } from '../../../cli/why/why-unit.ts'
+import type { Tone } from '../format/states.ts'
+import { Shape } from './indicators.tsx'
 
 const TONES: Readonly<Record<Told['tone'], Tone>> = { good: 'well', warn: 'warning', bad: 'broken' }
 

@@ -1,9 +1,9 @@
 /** Recent resource usage of a machine, unit or pod. The graphs share a time axis and a cursor. */
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { call, RequestError } from '../api.ts'
-import { type Chart, chartsOf, type History, type Mark, timesOf, valuesText } from '../history.ts'
-import { clockText } from '../times.tsx'
-import { Empty } from './marks.tsx'
+import { call, RequestError } from '../data/api.ts'
+import { type Chart, chartsOf, type History, type Mark, timesOf, valuesText } from '../data/history.ts'
+import { clockText } from '../format/times.tsx'
+import { Empty } from './indicators.tsx'
 import type { Plot, Plotted } from './plot.ts'
 
 interface GraphsProps {

@@ -1,7 +1,7 @@
 /** Virtualized log viewer. When the user has scrolled up, the top line stays in place as lines are added or removed. */
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
+import type { Clock } from '../log/format.ts'
 import { type LogLine, lineAt, rowsOf } from '../log/lines.ts'
-import type { Clock } from '../log/words.ts'
 import { LogRow } from './log-row.tsx'
 
 export interface LogBoxProps {

@@ -1,9 +1,9 @@
 /** One log line, with search matches highlighted. A truncated message opens in a dialog. */
 import { useEffect, useRef, useState } from 'preact/hooks'
+import type { Clock } from '../log/format.ts'
 import type { LogLine } from '../log/lines.ts'
 import { MAX_SHOWN, plainText, spansOf } from '../log/text.ts'
-import type { Clock } from '../log/words.ts'
-import { formatCount } from './marks.tsx'
+import { formatCount } from './indicators.tsx'
 
 interface LogRowProps {
   readonly line: LogLine

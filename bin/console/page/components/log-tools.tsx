@@ -2,8 +2,8 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import type { LogFollower } from '../log/follower.ts'
+import { fieldText, timeOfField } from '../log/format.ts'
 import type { LogLine } from '../log/lines.ts'
-import { fieldText, timeOfField } from '../log/words.ts'
 import { setQueryParams } from '../router.ts'
 
 interface LogToolsProps {

@@ -1,16 +1,16 @@
 /** The merged log of a unit, set, pod or machine. The search text and start time are kept in the URL. */
 import { useCallback, useEffect, useMemo, useState } from 'preact/hooks'
-import { onTabHidden } from '../away.ts'
+import { literalMatcher } from '../data/selection.ts'
+import { onTabHidden } from '../data/visibility.ts'
 import { LogFollower } from '../log/follower.ts'
+import { clockOf, createLabeler } from '../log/format.ts'
 import { filterLines, type LogLine } from '../log/lines.ts'
 import { keyOf, type LogSource } from '../log/source.ts'
-import { clockOf, createLabeler } from '../log/words.ts'
 import { currentRoute, setQueryParams } from '../router.ts'
-import { literalMatcher } from '../selection.ts'
 import './log.css'
+import { Empty, pluralize } from './indicators.tsx'
 import { LogBox, type ScrollPosition } from './log-box.tsx'
 import { LogTools } from './log-tools.tsx'
-import { Empty, pluralize } from './marks.tsx'
 
 export interface LogProps {
   /** `web@.service` */

@@ -1,10 +1,10 @@
 /** Scheduling diagnosis for an unscheduled unit or pod, with buttons for the suggested fix. */
 import { useEffect, useState } from 'preact/hooks'
 import type { Diagnosis } from '../../../../controllers/scheduler/simulate.ts'
-import type { Pod } from '../../../../crds/core/index.ts'
-import type { Unit } from '../../../../crds/unit.ts'
-import { RequestError } from '../api.ts'
-import { actionForFix } from '../cures.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { RequestError } from '../data/api.ts'
+import { actionForFix } from '../units/scheduling-fixes.ts'
 import { Actions } from './actions.tsx'
 
 export interface Placement {
@@ -21,7 +21,7 @@ export function usePlacement(waiting: Unit | Pod | undefined): Placement {
   useEffect(() => {
     if (waiting === undefined) return setKnown(undefined)
     let isOver = false
-    import('../placing.ts')
+    import('../units/scheduling-diagnosis.ts')
       .then(({ diagnosisOf }) => diagnosisOf(waiting, isAsked))
       .then(
         (diagnosis) => !isOver && setKnown({ diagnosis }),

@@ -1,7 +1,7 @@
 /** Draws one graph with uPlot. Loaded lazily. */
 import UPlot from 'uplot'
-import type { Mark } from '../history.ts'
-import { clockText } from '../times.tsx'
+import type { Mark } from '../data/history.ts'
+import { clockText } from '../format/times.tsx'
 
 export interface Plotted {
   /** Unix times in seconds, followed by the values of each series. */

@@ -1,10 +1,10 @@
 /** The frame around every view: navigation, search, current user and connection status. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
+import { session, signOut } from '../data/session.ts'
+import { disconnectedSince } from '../data/watches.ts'
+import { clockText } from '../format/times.tsx'
 import { currentRoute, hrefOf, navigate } from '../router.ts'
-import { session, signOut } from '../session.ts'
-import { clockText } from '../times.tsx'
-import { disconnectedSince } from '../watches.ts'
 
 /** `key` is the shortcut that follows `g`. */
 export const VIEWS = [

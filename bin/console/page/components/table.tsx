@@ -6,7 +6,7 @@
  */
 import type { ComponentChildren } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { SortKey } from '../selection.ts'
+import type { SortKey } from '../data/selection.ts'
 
 export interface Column {
   readonly title: string

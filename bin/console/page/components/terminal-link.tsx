@@ -1,5 +1,5 @@
 /** Link to a terminal, shown only to authorized users. */
-import { isPermitted } from '../rights.ts'
+import { isPermitted } from '../data/permissions.ts'
 import { hrefOf } from '../router.ts'
 
 type TerminalLinkProps =

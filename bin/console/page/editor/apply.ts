@@ -1,12 +1,12 @@
 /** Applies manifests one object at a time, like `flotilla apply`. */
-import type { ApiObject } from '../../../../crds/kind.ts'
-import { isApiError } from '../../../../lib/api-error.ts'
-import { applyObject, withDefaultNamespace } from '../../../client/apply-object.ts'
-import { discover, objectPath, qualifiedName, type ResourceType, typeOfObject } from '../../../client/resources.ts'
-import { RequestError, requests } from '../api.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { isApiError } from '../../../../lib/client/api-error.ts'
+import { discover, objectPath, qualifiedName, type ResourceType, typeOfObject } from '../../../cli/client/resources.ts'
+import { applyObject, withDefaultNamespace } from '../../../cli/objects/apply-object.ts'
+import { RequestError, requests } from '../data/api.ts'
 import { hrefOfObject } from '../hrefs.ts'
 import type { Mark, ParsedManifest } from './manifest.ts'
-import { marksForServerError } from './refusal.ts'
+import { marksForServerError } from './server-errors.ts'
 
 export interface Step {
   /** `unit.flotilla.dev/web.service` */

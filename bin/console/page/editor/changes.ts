@@ -1,8 +1,8 @@
 /** Computes the patch for an edit and detects conflicting concurrent changes. */
 
-import type { ApiObject } from '../../../../crds/kind.ts'
-import { isSameStored } from '../../../../lib/json.ts'
-import { type Json, LAST_APPLIED, threeWayPatch } from '../../../client/apply-object.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { isSameStored } from '../../../../lib/encoding/json.ts'
+import { type Json, LAST_APPLIED, threeWayPatch } from '../../../cli/objects/apply-object.ts'
 
 /** Strips the fields that the server manages. */
 export function editableFields(object: ApiObject): ApiObject {

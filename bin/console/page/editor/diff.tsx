@@ -1,7 +1,7 @@
 /** Line diff with context. */
 import { useMemo } from 'preact/hooks'
-import type { ApiObject } from '../../../../crds/kind.ts'
-import { toYaml } from '../../../../lib/yaml.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { toYaml } from '../../../../lib/encoding/yaml.ts'
 import { editableFields, inOrderOf } from './changes.ts'
 import { diffParts } from './line-diff.ts'
 

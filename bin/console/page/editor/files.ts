@@ -1,8 +1,8 @@
 /** Reads dropped or selected files into the editor. */
 
-import { decodeText } from '../../../../lib/text-encoding.ts'
-import { toYaml } from '../../../../lib/yaml.ts'
-import { isUnitFile, unitOfFile } from '../../../client/unit-file.ts'
+import { decodeText } from '../../../../lib/encoding/text-encoding.ts'
+import { toYaml } from '../../../../lib/encoding/yaml.ts'
+import { isUnitFile, unitOfFile } from '../../../cli/units/unit-file.ts'
 
 export interface Dropped {
   /** Supplies the name of a single unit file. */

@@ -1,5 +1,5 @@
 /** Groups a line diff into hunks with context. */
-import { type DiffLine, diffLines } from '../../../../lib/line-diff.ts'
+import { type DiffLine, diffLines } from '../../../../lib/encoding/line-diff.ts'
 
 const MAX_CELLS = 4_000_000
 const AROUND = 3

@@ -1,9 +1,9 @@
 /** Parses the editor's text into objects and maps errors to line numbers. */
 import { type Document, isMap, isScalar, isSeq, type LineCounter } from 'yaml'
-import { documentToJson } from '../../../../lib/yaml.ts'
-import { type Budget, composeDocuments } from '../../../../lib/yaml-documents.ts'
-import { type Manifest, type ManifestError, parseDocumentObjects } from '../../../client/manifest-text.ts'
-import { isUnitFile, unitOfFile } from '../../../client/unit-file.ts'
+import { documentToJson } from '../../../../lib/encoding/yaml.ts'
+import { type Budget, composeDocuments } from '../../../../lib/encoding/yaml-documents.ts'
+import { type Manifest, type ManifestError, parseDocumentObjects } from '../../../cli/objects/manifest-text.ts'
+import { isUnitFile, unitOfFile } from '../../../cli/units/unit-file.ts'
 
 export interface Mark {
   /** 1-based. */

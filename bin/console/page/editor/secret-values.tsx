@@ -1,7 +1,7 @@
 /** Shows the decoded values of a Secret on request. */
 import { useState } from 'preact/hooks'
-import type { ApiObject } from '../../../../crds/kind.ts'
-import { decodeText } from '../../../../lib/text-encoding.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { decodeText } from '../../../../lib/encoding/text-encoding.ts'
 
 export function SecretValues({ secret }: { readonly secret: ApiObject }) {
   const [isShown, setShown] = useState(false)

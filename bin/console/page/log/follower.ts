@@ -3,9 +3,9 @@
  * log resumes at its cursor, so no line is lost or duplicated.
  */
 import { signal } from '@preact/signals'
-import { sleep, systemClock } from '../../../../lib/clock.ts'
-import { createBackoff } from '../../../../lib/queue.ts'
-import { watch } from '../watches.ts'
+import { createBackoff } from '../../../../lib/controller/queue.ts'
+import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import { watch } from '../data/watches.ts'
 import { excessLineCount, type LogLine, MAX_LINES, mergeLines } from './lines.ts'
 import { olderLines } from './older.ts'
 import { keyOf, type LogSource, linesOf, pathOf, restartMarker, type StartPosition } from './source.ts'

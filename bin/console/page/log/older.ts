@@ -1,5 +1,5 @@
 /** Loads older log lines, searching increasingly long time spans until some are found. */
-import { lines as streamed } from '../api.ts'
+import { lines as streamed } from '../data/api.ts'
 import type { LogLine } from './lines.ts'
 import { isOf, type LogSource, linesOf, pathOf } from './source.ts'
 

@@ -1,5 +1,5 @@
 /** Client for the exec subresource, using the v5.channel.k8s.io protocol like kubectl and `flotilla exec`. */
-import { authorization, authSubprotocols } from '../session.ts'
+import { authorization, authSubprotocols } from '../data/session.ts'
 
 const PROTOCOL = 'v5.channel.k8s.io'
 const [STDIN, STDOUT, STATUS, RESIZE] = [0, 1, 3, 4]

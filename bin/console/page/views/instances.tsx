@@ -1,9 +1,9 @@
 /** The instances of a set, most urgent first. */
-import { formatCount, StateMark } from '../components/marks.tsx'
-import type { Feed } from '../feed.ts'
+import { formatCount, StateMark } from '../components/indicators.tsx'
+import type { Feed } from '../data/feed.ts'
+import { compareNames } from '../data/rows.ts'
+import { unitState, urgencyOf } from '../format/states.ts'
 import { hrefOf } from '../router.ts'
-import { compareNames } from '../rows.ts'
-import { unitState, urgencyOf } from '../states.ts'
 
 const MAX_SHOWN = 24
 

@@ -1,11 +1,11 @@
 /** Progress of a drain: the remaining workloads, and those that stay. */
-import type { Pod } from '../../../../crds/core/index.ts'
-import { DRAINED } from '../../../../crds/drain.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import type { Unit } from '../../../../crds/unit.ts'
-import { findCondition } from '../../../../lib/conditions.ts'
-import { formatCount } from '../components/marks.tsx'
-import { type Drain, drainOf } from '../machine-drain.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import { DRAINED } from '../../../../crds/machine/drain.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { findCondition } from '../../../../lib/controller/conditions.ts'
+import { formatCount } from '../components/indicators.tsx'
+import { type Drain, drainOf } from '../machines/machine-drain.ts'
 import { hrefOf } from '../router.ts'
 
 interface DrainPanelProps {

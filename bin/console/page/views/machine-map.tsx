@@ -5,13 +5,13 @@
 import { type Signal, signal } from '@preact/signals'
 import type { VNode } from 'preact'
 import { useMemo, useRef } from 'preact/hooks'
-import { formatCount, pluralize, SHAPES } from '../components/marks.tsx'
-import type { Feed } from '../feed.ts'
-import type { ListName } from '../lists.ts'
-import { useMachineMetrics } from '../loads.ts'
-import { describeMachine, type MachineSummary, summarizeMachine } from '../machine-sight.ts'
+import { formatCount, pluralize, SHAPES } from '../components/indicators.tsx'
+import type { Feed } from '../data/feed.ts'
+import type { ListName } from '../data/lists.ts'
+import { useMachineMetrics } from '../data/machine-metrics.ts'
+import { compareNames } from '../data/rows.ts'
+import { describeMachine, type MachineSummary, summarizeMachine } from '../machines/machine-summary.ts'
 import { hrefOf } from '../router.ts'
-import { compareNames } from '../rows.ts'
 
 type Lists = Readonly<Record<ListName, Feed>>
 

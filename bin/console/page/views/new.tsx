@@ -1,8 +1,8 @@
 /** Applies pasted or dropped multi-document YAML, or a systemd unit file. */
 import { useState } from 'preact/hooks'
-import { isUnitFile } from '../../../client/unit-file.ts'
+import { isUnitFile } from '../../../cli/units/unit-file.ts'
 import { Confirm } from '../components/confirm.tsx'
-import { pluralize } from '../components/marks.tsx'
+import { pluralize } from '../components/indicators.tsx'
 import { Title } from '../components/shell.tsx'
 import { applyAll, type Step } from '../editor/apply.ts'
 import { Diff } from '../editor/diff.tsx'

@@ -1,9 +1,9 @@
 /** Counts by state, each linking to the filtered list. */
-import { formatCount, Shape } from '../components/marks.tsx'
-import type { Feed } from '../feed.ts'
-import { BY_STATE, type ListName } from '../lists.ts'
+import { formatCount, Shape } from '../components/indicators.tsx'
+import type { Feed } from '../data/feed.ts'
+import { BY_STATE, type ListName } from '../data/lists.ts'
+import { podState, type Tone } from '../format/states.ts'
 import { hrefOf } from '../router.ts'
-import { podState, type Tone } from '../states.ts'
 
 const SHOWN = 8
 

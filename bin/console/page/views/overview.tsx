@@ -1,18 +1,18 @@
 /** Start page: the fleet's health, current problems and suggested fixes. */
-import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { Empty, formatCount } from '../components/marks.tsx'
+import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
+import { Empty, formatCount } from '../components/indicators.tsx'
 import { Title } from '../components/shell.tsx'
-import type { Feed } from '../feed.ts'
-import { useFeed } from '../feeds.ts'
-import { useObjects } from '../objects.ts'
-import { useThrottledVersion } from '../pace.ts'
-import { findProblems } from '../troubles.ts'
-import { POLICIES } from '../update-actions.ts'
-import { RecentChanges } from './lately.tsx'
+import type { Feed } from '../data/feed.ts'
+import { useFeed } from '../data/feeds.ts'
+import { useObjects } from '../data/objects.ts'
+import { useThrottledVersion } from '../data/throttle.ts'
+import { findProblems } from '../overview/problems.ts'
+import { POLICIES } from '../updates/update-actions.ts'
 import { MachineMap } from './machine-map.tsx'
 import { Counts } from './overview-counts.tsx'
+import { ProblemList } from './problem-list.tsx'
+import { RecentChanges } from './recent-changes.tsx'
 import { isStuck, Rollouts } from './rollouts.tsx'
-import { ProblemList } from './trouble-list.tsx'
 
 const SHOWN = 20
 

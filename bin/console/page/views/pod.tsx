@@ -1,22 +1,29 @@
 /** Detail view of a pod. */
-import type { Pod as PodObject } from '../../../../crds/core/index.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import { explainPod } from '../../../client/why-pod.ts'
-import { call } from '../api.ts'
+import type { Pod as PodObject } from '../../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import { explainPod } from '../../../cli/why/why-pod.ts'
 import { type Action, Actions } from '../components/actions.tsx'
 import { EditLink } from '../components/edit-link.tsx'
 import { Events } from '../components/events.tsx'
 import { Explanation } from '../components/explanation.tsx'
 import { Graphs } from '../components/graph.tsx'
+import { Empty, pluralize, StateMark } from '../components/indicators.tsx'
 import { Log } from '../components/log.tsx'
-import { Empty, pluralize, StateMark } from '../components/marks.tsx'
 import { PlacementFixes, usePlacement } from '../components/placement.tsx'
 import { Title } from '../components/shell.tsx'
 import { TerminalLink } from '../components/terminal-link.tsx'
-import { type ContainerStatus, containerState, containersOf, describeLastExit, logsOf, podPath } from '../containers.ts'
-import { useObject } from '../objects.ts'
+import { call } from '../data/api.ts'
+import { useObject } from '../data/objects.ts'
 import { currentRoute, hrefOf, navigate } from '../router.ts'
-import { collectionOf, type Workload, workloadKind } from '../workloads.ts'
+import {
+  type ContainerStatus,
+  containerState,
+  containersOf,
+  describeLastExit,
+  logsOf,
+  podPath,
+} from '../workloads/containers.ts'
+import { collectionOf, type Workload, workloadKind } from '../workloads/workloads.ts'
 import './one.css'
 
 export function Pod() {

@@ -1,11 +1,11 @@
+import { StateMark } from '../components/indicators.tsx'
 import { Listing } from '../components/listing.tsx'
-import { StateMark } from '../components/marks.tsx'
 import type { Column } from '../components/table.tsx'
-import type { Feed } from '../feed.ts'
-import { BY_MACHINE, BY_NAMESPACE, BY_STATE, useFeed } from '../feeds.ts'
+import type { Feed } from '../data/feed.ts'
+import { BY_MACHINE, BY_NAMESPACE, BY_STATE, useFeed } from '../data/feeds.ts'
+import { podState, urgencyOf } from '../format/states.ts'
+import { Ago, timeOfAge } from '../format/times.tsx'
 import { hrefOf } from '../router.ts'
-import { podState, urgencyOf } from '../states.ts'
-import { Ago, timeOfAge } from '../times.tsx'
 
 const FILTERS = [
   { name: 'state', by: BY_STATE, isOffered: true },

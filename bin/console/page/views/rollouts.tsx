@@ -1,13 +1,13 @@
 /** Overview panel for rollouts that are in progress or need attention. */
-import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { findCondition } from '../../../../lib/conditions.ts'
+import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
+import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { Actions } from '../components/actions.tsx'
-import { StateMark } from '../components/marks.tsx'
+import { StateMark } from '../components/indicators.tsx'
+import { sanitizeLine } from '../format/text.ts'
+import { inLocalTimes } from '../format/times.tsx'
 import { hrefOf } from '../router.ts'
-import { sanitizeLine } from '../text.ts'
-import { inLocalTimes } from '../times.tsx'
-import { haltOrResume } from '../update-actions.ts'
-import { policyState, rebootSlotsIn } from '../update-sight.ts'
+import { policyState, rebootSlotsIn } from '../updates/rollout-summary.ts'
+import { haltOrResume } from '../updates/update-actions.ts'
 
 const AT_REST: ReadonlySet<string> = new Set(['Unknown', 'Complete', 'Off', 'NoMachines', 'RolledBack'])
 const MOST_NAMED = 3

@@ -1,17 +1,17 @@
 /** For a query such as `restart web`, offers the action on each match. Nothing runs without confirmation. */
-import type { Machine } from '../../../../crds/machine.ts'
-import type { Unit } from '../../../../crds/unit.ts'
-import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { policyOf } from '../../../client/why-update.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
+import { policyOf } from '../../../cli/why/why-update.ts'
 import { type Action, Actions } from '../components/actions.tsx'
-import { BY_MACHINE, BY_SET, useFeed } from '../feeds.ts'
-import { MACHINES, machineActions } from '../machine-actions.ts'
-import { useObject, useObjects } from '../objects.ts'
-import { useThrottledVersion } from '../pace.ts'
+import { BY_MACHINE, BY_SET, useFeed } from '../data/feeds.ts'
+import { useObject, useObjects } from '../data/objects.ts'
+import { filterRows } from '../data/selection.ts'
+import { useThrottledVersion } from '../data/throttle.ts'
+import { MACHINES, machineActions } from '../machines/machine-actions.ts'
 import { hrefOf } from '../router.ts'
 import type { Command } from '../search.ts'
-import { filterRows } from '../selection.ts'
-import { actionsOf, UNITS } from '../unit-actions.tsx'
+import { actionsOf, UNITS } from '../units/unit-actions.tsx'
 
 /** Each match holds a watch. */
 const MAX_SHOWN = 8

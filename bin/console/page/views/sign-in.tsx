@@ -1,6 +1,6 @@
 /** Sign-in page: asks for a new link on loopback, and for a token or OIDC login on the shared console. */
 import { useState } from 'preact/hooks'
-import { readSession, session, signIn } from '../session.ts'
+import { readSession, session, signIn } from '../data/session.ts'
 
 export function SignIn() {
   const { mode, oidc, server } = session.value ?? {}

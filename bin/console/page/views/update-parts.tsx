@@ -1,12 +1,12 @@
 /** Panels of the rollout view. */
-import type { Event } from '../../../../crds/core/event.ts'
-import { formatCount, pluralize } from '../components/marks.tsx'
-import { useObjects } from '../objects.ts'
+import type { Event } from '../../../../crds/kubernetes/event.ts'
+import { formatCount, pluralize } from '../components/indicators.tsx'
+import { useObjects } from '../data/objects.ts'
+import { session } from '../data/session.ts'
+import { sanitizeLine } from '../format/text.ts'
+import { Ago, inLocalTimes, whenText } from '../format/times.tsx'
 import { hrefOf } from '../router.ts'
-import { session } from '../session.ts'
-import { sanitizeLine } from '../text.ts'
-import { Ago, inLocalTimes, whenText } from '../times.tsx'
-import type { FailureSummary, RebootSlotSummary, StageSummary, Waiting } from '../update-sight.ts'
+import type { FailureSummary, RebootSlotSummary, StageSummary, Waiting } from '../updates/rollout-summary.ts'
 
 /** Shows the user who last paused the rollout, according to its Events. */
 export function HaltedBy({ name }: { readonly name: string }) {

@@ -1,17 +1,17 @@
 /** Detail view of a workload, with its pods and their merged logs. */
-import type { Pod } from '../../../../crds/core/index.ts'
-import { call, patch } from '../api.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { type Action, Actions } from '../components/actions.tsx'
 import { EditLink } from '../components/edit-link.tsx'
 import { Events } from '../components/events.tsx'
-import { ReplicaInput } from '../components/how-many.tsx'
+import { Empty, StateMark } from '../components/indicators.tsx'
 import { Log } from '../components/log.tsx'
-import { Empty, StateMark } from '../components/marks.tsx'
+import { ReplicaInput } from '../components/replica-input.tsx'
 import { Title } from '../components/shell.tsx'
-import { containerState, containersOf, logsOf } from '../containers.ts'
-import { useObject, useObjects } from '../objects.ts'
+import { call, patch } from '../data/api.ts'
+import { useObject, useObjects } from '../data/objects.ts'
+import { type State, urgencyOf } from '../format/states.ts'
 import { currentRoute, hrefOf, navigate } from '../router.ts'
-import { type State, urgencyOf } from '../states.ts'
+import { containerState, containersOf, logsOf } from '../workloads/containers.ts'
 import {
   collectionOf,
   problemConditions,
@@ -20,7 +20,7 @@ import {
   type Workload as WorkloadObject,
   workloadKind,
   workloadState,
-} from '../workloads.ts'
+} from '../workloads/workloads.ts'
 import './one.css'
 
 export function Workload() {

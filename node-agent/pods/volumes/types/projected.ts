@@ -6,7 +6,7 @@ import { buildVolumeFiles } from '../files.ts'
 import { statIfExists } from '../host-path.ts'
 import { mountPointsIn } from '../mount-paths.ts'
 import { secretsDirectory, volumesDirectory } from '../pod-directories.ts'
-import { copySubPath, createMountPoint, syncProjectedDirectory } from '../projected-folder.ts'
+import { copySubPath, createMountPoint, syncProjectedDirectory } from '../projected-directory.ts'
 import type { VolumeContext, VolumeType } from './volume-type.ts'
 
 export const projectedVolume: VolumeType = {

@@ -1,6 +1,6 @@
 /** The interface of a volume type. To add a type, implement it in this directory and list it in index.ts. */
 import type { MountSettings } from 'dockerode'
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Engine } from '../../engine.ts'
 import type { PodVolume } from '../../plan.ts'
 import type { ClaimedVolumes } from '../claimed.ts'

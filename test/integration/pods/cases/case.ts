@@ -1,6 +1,6 @@
 /** A test case that a container verifies from the inside. */
 import { join } from 'node:path'
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { TEMP_ROOT } from '../../../support/temp-dir.ts'
 
 export type Container = Pod['spec']['containers'][number]

@@ -1,7 +1,7 @@
 /** A container's user, privileges, limits and namespaces. */
 import { readFileSync, readlinkSync } from 'node:fs'
 import { hostname } from 'node:os'
-import { BUSYBOX } from '../../../support/dockerd.ts'
+import { BUSYBOX } from '../../../support/pods/dockerd.ts'
 import { type Case, COMPANION, type Container, ENTRY_IMAGE } from './case.ts'
 
 const may = (securityContext: Container['securityContext'], more: Partial<Container> = {}) => ({

@@ -1,5 +1,5 @@
 /** A container's environment variables, command and working directory. */
-import { BUSYBOX } from '../../../support/dockerd.ts'
+import { BUSYBOX } from '../../../support/pods/dockerd.ts'
 import { type Case, ENTRY_IMAGE } from './case.ts'
 
 const configMap = (name: string, key: string, optional = false) => ({ configMapKeyRef: { name, key, optional } })

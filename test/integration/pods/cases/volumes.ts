@@ -1,5 +1,5 @@
 /** The contents of volumes, as seen from inside a container. */
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { type Case, type Container, HOST_DIR } from './case.ts'
 
 type Volume = NonNullable<Pod['spec']['volumes']>[number]

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { evaluate } from '../../../../api-server/admission/pod-security/evaluate.ts'
 import { policyOf, standardText } from '../../../../api-server/admission/pod-security/policy.ts'
-import { PodSpec } from '../../../../crds/core/pod/spec.ts'
+import { PodSpec } from '../../../../crds/kubernetes/pod/spec.ts'
 
 const test = suite('Pod Security Standards')
 

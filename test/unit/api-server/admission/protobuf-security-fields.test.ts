@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { decodeProtobuf } from '../../../../api-server/http/protobuf/index.ts'
-import type { Pod } from '../../../../crds/core/pod/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/pod/index.ts'
 import recorded from '../../../fixtures/protobuf/pod-security.json' with { type: 'json' }
 
 const test = suite('security fields in protobuf')

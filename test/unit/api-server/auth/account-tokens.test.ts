@@ -12,7 +12,7 @@ import {
 } from '../../../../api-server/auth/account-tokens.ts'
 import { InvalidTokenError } from '../../../../api-server/auth/bearer.ts'
 import { tokenKeyOf } from '../../../../api-server/auth/token-key.ts'
-import { generatePrivateKey } from '../../../../lib/certificates.ts'
+import { generatePrivateKey } from '../../../../lib/pki/certificates.ts'
 
 const test = suite('ServiceAccount tokens')
 

@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema } from '../../../../api-server/custom/schema/index.ts'
 import { toKinds } from '../../../../api-server/custom/to-kinds.ts'
-import { encodeOpenApiV2 } from '../../../../api-server/http/openapi.ts'
-import { openApiV2, openApiV3 } from '../../../../crds/openapi.ts'
+import { encodeOpenApiV2 } from '../../../../api-server/http/routes/openapi.ts'
+import { openApiV2, openApiV3 } from '../../../../crds/kind/openapi.ts'
 import { definition, VERSION } from './support.ts'
 
 const test = suite('publishing CRD schemas')

@@ -11,7 +11,7 @@ import { Registry } from '../../../../api-server/registry/registry.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
 import type { Store } from '../../../../api-server/store/store.ts'
 import { KINDS } from '../../../../crds/index.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { until } from '../../../support/until.ts'
 import { definition } from './support.ts'
 

@@ -1,8 +1,8 @@
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createController, DONE } from '../../../../lib/controller.ts'
-import { serveMetrics } from '../../../../lib/metrics.ts'
+import { createController, DONE } from '../../../../lib/controller/controller.ts'
+import { serveMetrics } from '../../../../lib/controller/metrics.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('controller metrics')

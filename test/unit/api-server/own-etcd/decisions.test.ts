@@ -1,7 +1,7 @@
 /** The pure logic of managed etcd: join steps, member removal and messages. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { buildEndpointSlices } from '../../../../api-server/announce.ts'
+import { buildEndpointSlices } from '../../../../api-server/controllers/announce.ts'
 import {
   checkMemberRemoval,
   conditionsOf,
@@ -9,13 +9,13 @@ import {
   voterClientUrls,
 } from '../../../../api-server/own-etcd/administration.ts'
 import { CLIENT_NAME, PEER_USER } from '../../../../api-server/own-etcd/certificates.ts'
+import { type ListedMember, planJoinStep } from '../../../../api-server/own-etcd/join.ts'
 import {
   checkEtcdVersion,
   type EtcdCommand,
   etcdArguments,
   parseEtcdLogLine,
-} from '../../../../api-server/own-etcd/child.ts'
-import { type ListedMember, planJoinStep } from '../../../../api-server/own-etcd/join.ts'
+} from '../../../../api-server/own-etcd/supervisor.ts'
 
 const test = suite('managed etcd: decisions')
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Bursts } from '../../../../api-server/people/bursts.ts'
-import { createFakeClock } from '../../../support/fake-clock.ts'
+import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
 
 const test = suite('Event bursts')
 

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { finalizersFor, type Propagation } from '../../../../api-server/registry/deletion.ts'
 import { ConfigMap, Event } from '../../../../crds/index.ts'
-import type { Kind } from '../../../../crds/kind.ts'
+import type { Kind } from '../../../../crds/kind/kind.ts'
 
 const test = suite('finalizers of a deletion')
 

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createEncoding, storeKey } from '../../../../api-server/registry/entry.ts'
 import { Lease } from '../../../../crds/index.ts'
-import type { Kind } from '../../../../crds/kind.ts'
+import type { Kind } from '../../../../crds/kind/kind.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('stored form')

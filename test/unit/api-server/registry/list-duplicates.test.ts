@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import * as z from 'zod'
 import { findDuplicateListKeys } from '../../../../api-server/registry/validate.ts'
-import { type ApiObject, defineKind } from '../../../../crds/kind.ts'
+import { type ApiObject, defineKind } from '../../../../crds/kind/kind.ts'
 
 const test = suite('duplicates in lists')
 

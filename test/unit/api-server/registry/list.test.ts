@@ -6,7 +6,7 @@ import { StatusError } from '../../../../api-server/registry/errors.ts'
 import { type ListOptions, list } from '../../../../api-server/registry/list.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { Lease } from '../../../../crds/index.ts'
-import type { Kind } from '../../../../crds/kind.ts'
+import type { Kind } from '../../../../crds/kind/kind.ts'
 import { at, createUnit, label, UNIT, withRegistry } from './with-registry.ts'
 
 const test = suite('lists')

@@ -7,7 +7,7 @@ import {
   generateObjectName,
 } from '../../../../api-server/registry/names.ts'
 import { Namespace } from '../../../../crds/index.ts'
-import type { Kind, Metadata } from '../../../../crds/kind.ts'
+import type { Kind, Metadata } from '../../../../crds/kind/kind.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('names and metadata')

@@ -10,7 +10,7 @@ import {
   updateGeneration,
 } from '../../../../api-server/registry/prepare.ts'
 import { Lease } from '../../../../crds/index.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { UNIT, unitObject } from './with-registry.ts'
 
 const test = suite('server-managed fields')

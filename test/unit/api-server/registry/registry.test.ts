@@ -1,7 +1,7 @@
 /** The registry's own rules, without HTTP. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { expireEvents } from '../../../../api-server/event-expiry.ts'
+import { expireEvents } from '../../../../api-server/controllers/event-expiry.ts'
 import { objectOf } from '../../../../api-server/registry/entry.ts'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
 import {
@@ -12,7 +12,7 @@ import {
 import { fromScale, toScale } from '../../../../api-server/registry/scale.ts'
 import { UnavailableError } from '../../../../api-server/store/store.ts'
 import { Event, Lease, Namespace, ServiceAccount } from '../../../../crds/index.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { within } from '../../../support/within.ts'
 import { at, createUnit, label, UNIT, unitObject, withRegistry } from './with-registry.ts'
 

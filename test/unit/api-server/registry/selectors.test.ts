@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
 import { matchesLabels, parseFieldSelector, parseLabelSelector } from '../../../../api-server/registry/selectors.ts'
-import { WORK_LIMIT_MS } from '../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('selectors')

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ServedKinds } from '../../../../api-server/registry/served-kinds.ts'
-import { ALL_VERBS, defineCustomKind, type Kind } from '../../../../crds/kind.ts'
+import { ALL_VERBS, defineCustomKind, type Kind } from '../../../../crds/kind/kind.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('the table of served kinds')

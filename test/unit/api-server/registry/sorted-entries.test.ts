@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../../../api-server/registry/entry.ts'
 import { SortedEntries } from '../../../../api-server/registry/kind-cache.ts'
-import { WORK_LIMIT_MS } from '../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 
 const test = suite('sorted entries')
 

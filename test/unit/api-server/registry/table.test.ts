@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { createEncoding, createEntryFactory, type Entry } from '../../../../api-server/registry/entry.ts'
 import { PARTIAL_FORMAT, tableFormat, tableHead, tableWriter } from '../../../../api-server/registry/table.ts'
 import { Event } from '../../../../crds/index.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { UNIT, unitObject } from './with-registry.ts'
 
 const test = suite('tables')

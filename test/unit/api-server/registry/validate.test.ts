@@ -4,9 +4,9 @@ import * as z from 'zod'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
 import { prepareCreate } from '../../../../api-server/registry/prepare.ts'
 import { admit } from '../../../../api-server/registry/validate.ts'
-import { Pod } from '../../../../crds/core/index.ts'
-import { type ApiObject, defineKind, type Kind } from '../../../../crds/kind.ts'
-import { WORK_LIMIT_MS } from '../../../support/patience.ts'
+import { type ApiObject, defineKind, type Kind } from '../../../../crds/kind/kind.ts'
+import { Pod } from '../../../../crds/kubernetes/index.ts'
+import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 import { UNIT, unitObject } from './with-registry.ts'
 
 const test = suite('validation')

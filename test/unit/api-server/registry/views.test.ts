@@ -7,7 +7,7 @@ import { list } from '../../../../api-server/registry/list.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { watch } from '../../../../api-server/registry/watch.ts'
 import { Machine, Node } from '../../../../crds/index.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { withRegistry } from './with-registry.ts'
 
 const MACHINE = Machine as unknown as Kind

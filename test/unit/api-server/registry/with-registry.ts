@@ -6,7 +6,7 @@ import { Registry } from '../../../../api-server/registry/registry.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
 import type { Store } from '../../../../api-server/store/store.ts'
 import { KINDS, Unit } from '../../../../crds/index.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 
 export interface Running {
   readonly registry: Registry

@@ -10,7 +10,7 @@ import { KEY_RECORD, readRecord, SECRETS } from '../../../../api-server/store/se
 import { needsRewrap } from '../../../../api-server/store/sealed/rotation.ts'
 import { type EncryptedStore, openSealedStore } from '../../../../api-server/store/sealed/sealed.ts'
 import type { Store } from '../../../../api-server/store/store.ts'
-import { generatePrivateKey } from '../../../../lib/certificates.ts'
+import { generatePrivateKey } from '../../../../lib/pki/certificates.ts'
 import { ALL, collectEvents, failure, put, remove, text, write } from '../../../suites/store-backend.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'

@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/disruption/plan.ts'
 import type { PodDisruptionBudget } from '../../../../crds/index.ts'
-import type { ApiObject } from '../../../../crds/kind.ts'
-import type { Unit } from '../../../../crds/unit.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 import { unit } from '../../../support/objects.ts'
 
 const test = suite('disruption budget status')

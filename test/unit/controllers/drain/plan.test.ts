@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, type Observed, plan } from '../../../../controllers/drain/plan.ts'
-import type { Pod, PodDisruptionBudget } from '../../../../crds/core/index.ts'
-import { EVICT_FROM, MOVED_FROM } from '../../../../crds/drain.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import type { Unit } from '../../../../crds/unit.ts'
+import type { Pod, PodDisruptionBudget } from '../../../../crds/kubernetes/index.ts'
+import { EVICT_FROM, MOVED_FROM } from '../../../../crds/machine/drain.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
 const test = suite('drain plan')

@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { backendOfPod, backendOfUnit } from '../../../../controllers/endpoint-slices/backends.ts'
-import { buildEndpoints } from '../../../../controllers/endpoint-slices/classic.ts'
+import { buildEndpoints } from '../../../../controllers/endpoint-slices/legacy-endpoints.ts'
 import { createMembers } from '../../../../controllers/endpoint-slices/members.ts'
-import type { Pod, Service } from '../../../../crds/core/index.ts'
-import type { Unit } from '../../../../crds/unit.ts'
+import type { Pod, Service } from '../../../../crds/kubernetes/index.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 
 const test = suite('Service backends')
 

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Endpoint } from '../../../../controllers/endpoint-slices/backends.ts'
 import { type Action, type Group, plan } from '../../../../controllers/endpoint-slices/plan.ts'
-import type { EndpointSlice } from '../../../../crds/core/index.ts'
+import type { EndpointSlice } from '../../../../crds/kubernetes/index.ts'
 
 const test = suite('slices of a Service')
 

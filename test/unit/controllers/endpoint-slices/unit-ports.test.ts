@@ -2,8 +2,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { backendOfUnit } from '../../../../controllers/endpoint-slices/backends.ts'
-import type { Service } from '../../../../crds/core/index.ts'
-import type { Unit } from '../../../../crds/unit.ts'
+import type { Service } from '../../../../crds/kubernetes/index.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 
 const test = suite('the ports of a unit behind a Service')
 

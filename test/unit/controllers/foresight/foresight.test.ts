@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createPredictor } from '../../../../controllers/foresight/index.ts'
 import { Deployment, Machine, Pod, ReplicaSet, Unit } from '../../../../crds/index.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind.ts'
-import type { StoreView } from '../../../../lib/foresight.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
+import type { StoreView } from '../../../../lib/fleet/foresight.ts'
 import { machine, type UnitFacts, unit } from '../../../support/objects.ts'
 
 const test = suite('dry-run predictions')

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createGraph, stripMetadata } from '../../../../controllers/garbage-collector/graph.ts'
-import type { ApiObject, Metadata } from '../../../../crds/kind.ts'
+import type { ApiObject, Metadata } from '../../../../crds/kind/kind.ts'
 
 const test = suite('graph of owners')
 

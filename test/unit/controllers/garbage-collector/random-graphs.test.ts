@@ -5,7 +5,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ClusterRole, ConfigMap, Namespace } from '../../../../crds/index.ts'
-import type { Metadata, OwnerReference } from '../../../../crds/kind.ts'
+import type { Metadata, OwnerReference } from '../../../../crds/kind/kind.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 import { until } from '../../../support/until.ts'
 import {

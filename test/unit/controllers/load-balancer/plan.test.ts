@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/load-balancer/plan.ts'
-import type { Service } from '../../../../crds/core/index.ts'
-import type { Machine } from '../../../../crds/machine.ts'
+import type { Service } from '../../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('load balancer ingress')

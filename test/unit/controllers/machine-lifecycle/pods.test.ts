@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ObservedPods, planPods } from '../../../../controllers/machine-lifecycle/pods.ts'
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('pods of a lost machine')

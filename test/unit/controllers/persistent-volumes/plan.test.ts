@@ -8,13 +8,13 @@ import {
   planVolume,
   VOLUME_PROTECTION,
 } from '../../../../controllers/persistent-volumes/plan.ts'
-import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../../../crds/core/index.ts'
+import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../../../crds/kubernetes/index.ts'
 import {
   DIRECTORY_MACHINE,
   DIRECTORY_PROVISIONER,
   DIRECTORY_STATE,
   PROVISIONER,
-} from '../../../../crds/volume-folders.ts'
+} from '../../../../crds/machine/volume-directories.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('how a claim comes to its volume')

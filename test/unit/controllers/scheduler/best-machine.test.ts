@@ -3,8 +3,8 @@ import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/scheduler/plan.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import type { Unit } from '../../../../crds/unit.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
 const test = suite('the best machine')

@@ -2,11 +2,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { BINDING_MODE, DELAYED } from '../../../../controllers/persistent-volumes/matching.ts'
-import type { Storage } from '../../../../controllers/scheduler/claimed.ts'
 import { plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
-import type { Pod } from '../../../../crds/core/index.ts'
-import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../../../crds/volume-folders.ts'
+import type { Storage } from '../../../../controllers/scheduler/volume-claims.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../../../crds/machine/volume-directories.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('scheduler: claims')

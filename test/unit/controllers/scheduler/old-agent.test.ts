@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { explainPod } from '../../../../bin/client/why-pod.ts'
+import { explainPod } from '../../../../bin/cli/why/why-pod.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { diagnose } from '../../../../controllers/scheduler/simulate.ts'
-import type { Pod } from '../../../../crds/core/index.ts'
-import { setCondition } from '../../../../lib/conditions.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import { setCondition } from '../../../../lib/controller/conditions.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('why a machine runs no pods')

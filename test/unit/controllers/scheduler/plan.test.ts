@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, type Observed, plan } from '../../../../controllers/scheduler/plan.ts'
-import type { Unit } from '../../../../crds/unit.ts'
-import { setCondition } from '../../../../lib/conditions.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { setCondition } from '../../../../lib/controller/conditions.ts'
 import { machine, unit } from '../../../support/objects.ts'
-import { WORK_LIMIT_MS } from '../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 
 const test = suite('scheduler plan')
 const none: ReadonlyMap<string, string> = new Map()

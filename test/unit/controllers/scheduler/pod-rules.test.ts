@@ -1,12 +1,12 @@
 /** Placement rules for Pods. The rules for Units are tested in rules.test.ts. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Storage } from '../../../../controllers/scheduler/claimed.ts'
 import { type Action, plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
-import type { Pod } from '../../../../crds/core/index.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../../../crds/volume-folders.ts'
+import type { Storage } from '../../../../controllers/scheduler/volume-claims.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../../../crds/machine/volume-directories.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('placement of pods')

@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
-import type { Pod } from '../../../../crds/core/index.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import type { Unit } from '../../../../crds/unit.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
 const test = suite('scheduling under memory and disk pressure')

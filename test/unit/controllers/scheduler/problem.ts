@@ -1,8 +1,8 @@
 /** Small random placement problems: few machines and units, and most rules at once. */
 import fc from 'fast-check'
-import { compileGlob } from '../../../../crds/glob.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import type { Unit } from '../../../../crds/unit.ts'
+import { compileGlob } from '../../../../crds/kind/glob.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
 export interface ProblemMachine {

@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { type Action, plan } from '../../../../controllers/scheduler/plan.ts'
 import { PREFERENCES, RULES } from '../../../../controllers/scheduler/rules/index.ts'
 import { diagnose } from '../../../../controllers/scheduler/simulate.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import type { Unit } from '../../../../crds/unit.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
 const test = suite('placement rules')

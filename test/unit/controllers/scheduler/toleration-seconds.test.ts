@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { type Cache, createCache } from '../../../../controllers/scheduler/cache/index.ts'
 import { type Action, planRound } from '../../../../controllers/scheduler/plan.ts'
 import { diagnose, findDaemonMachines, machinesForGlobal } from '../../../../controllers/scheduler/simulate.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import type { Unit } from '../../../../crds/unit.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
 const test = suite('tolerationSeconds')

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, plan } from '../../../../controllers/subnet/plan.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import type { Subnet } from '../../../../crds/subnet.ts'
-import { findCondition } from '../../../../lib/conditions.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Subnet } from '../../../../crds/subnet/subnet.ts'
+import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('subnet plan')

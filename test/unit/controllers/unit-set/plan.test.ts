@@ -2,12 +2,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, type Observed, plan } from '../../../../controllers/unit-set/plan.ts'
-import { MOVED_FROM } from '../../../../crds/drain.ts'
-import { maxUnavailableOf } from '../../../../crds/max-unavailable.ts'
-import type { Unit } from '../../../../crds/unit.ts'
-import { checkUnitName, instanceName } from '../../../../crds/unit-name.ts'
-import { INSTANCE_OF, isParent } from '../../../../crds/unit-set.ts'
-import { RESTED_BEFORE } from '../../../../lib/unit-state.ts'
+import { MOVED_FROM } from '../../../../crds/machine/drain.ts'
+import { maxUnavailableOf } from '../../../../crds/unit/max-unavailable.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { checkUnitName, instanceName } from '../../../../crds/unit/unit-name.ts'
+import { INSTANCE_OF, isParent } from '../../../../crds/unit/unit-set.ts'
+import { RESTED_BEFORE } from '../../../../lib/fleet/unit-state.ts'
 import { unit } from '../../../support/objects.ts'
 
 const test = suite('unit set plan')

@@ -1,10 +1,15 @@
 /** A fleet in memory that takes what the plan says, as the API would. */
 import { plan } from '../../../../controllers/update/plan.ts'
-import { isDraining } from '../../../../crds/drain.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { setCondition } from '../../../../lib/conditions.ts'
-import { firstStatus, isDown, type SimulatedUpdates, simulateUpdateStep } from '../../../support/played-update.ts'
+import { isDraining } from '../../../../crds/machine/drain.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
+import { setCondition } from '../../../../lib/controller/conditions.ts'
+import {
+  firstStatus,
+  isDown,
+  type SimulatedUpdates,
+  simulateUpdateStep,
+} from '../../../support/fakes/simulated-update.ts'
 
 type Spec = Partial<UpdatePolicy['spec']>
 type Patch = Readonly<Record<string, unknown>>

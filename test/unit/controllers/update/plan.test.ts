@@ -1,11 +1,11 @@
 /** What the update controller decides, rule by rule, on fleets in memory. Longer than 400 lines: it is one list of rules. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { POSTPONED } from '../../../../controllers/update/turn.ts'
-import type { Machine } from '../../../../crds/machine.ts'
-import { failuresApproval, rollbackApproval, stageApproval } from '../../../../crds/update-approvals.ts'
-import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { REBOOT_REQUEST } from '../../../../crds/update-turns.ts'
+import { POSTPONED } from '../../../../controllers/update/reboot-slot.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import { REBOOT_REQUEST } from '../../../../crds/update-policy/reboot-locks.ts'
+import { failuresApproval, rollbackApproval, stageApproval } from '../../../../crds/update-policy/update-approvals.ts'
+import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { Fleet, machineOf, policyOf, START } from './fleet.ts'
 
 const test = suite('update plan')

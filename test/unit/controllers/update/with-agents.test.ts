@@ -2,13 +2,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { wantsReboot } from '../../../../crds/update-turns.ts'
+import { wantsReboot } from '../../../../crds/update-policy/reboot-locks.ts'
+import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { EMPTY_JOURNAL, type Journal } from '../../../../node-agent/update/journal.ts'
 import { evaluatePolicy } from '../../../../node-agent/update/rules.ts'
 import { updateState, updateStatus } from '../../../../node-agent/update/status.ts'
 import { createUpdater, type UpdateReport, type Updater } from '../../../../node-agent/update/updater.ts'
-import { FakeTwoSlots } from '../../../support/fake-update-engine.ts'
+import { FakeTwoSlots } from '../../../support/fakes/fake-update-engine.ts'
 import { Fleet, machineOf, policyOf } from './fleet.ts'
 
 const test = suite('a release that fails on the second machine')

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LoadHistory } from '../../../../node-agent/load/history.ts'
-import type { UsageSample } from '../../../../node-agent/load/look.ts'
+import type { UsageSample } from '../../../../node-agent/load/sample.ts'
 import type { Usage } from '../../../../node-agent/load/usage.ts'
 
 const test = suite('load: history')

@@ -1,7 +1,6 @@
 /** Parsing /proc, and computing rates from two samples. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { UsageSample } from '../../../../node-agent/load/look.ts'
 import {
   busyNs,
   defaultInterface,
@@ -10,6 +9,7 @@ import {
   parseNetDev,
   processUsage,
 } from '../../../../node-agent/load/proc.ts'
+import type { UsageSample } from '../../../../node-agent/load/sample.ts'
 import { summarize } from '../../../../node-agent/load/summarize.ts'
 
 const test = suite('load: /proc')

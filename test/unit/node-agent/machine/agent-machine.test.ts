@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Machine } from '../../../../crds/machine.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
 import { type Facts, parseOsRelease, readEpoch, readFacts, resources } from '../../../../node-agent/machine/facts.ts'
 import { type MachineFacts, statusChange } from '../../../../node-agent/machine/status.ts'
 import type { EngineState } from '../../../../node-agent/pods/engine.ts'

@@ -1,8 +1,8 @@
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ApiError } from '../../../../lib/api-error.ts'
-import type { ApiClient } from '../../../../lib/client.ts'
+import { ApiError } from '../../../../lib/client/api-error.ts'
+import type { ApiClient } from '../../../../lib/client/client.ts'
 import { heartbeat } from '../../../../node-agent/machine/heartbeat.ts'
 import { until } from '../../../support/until.ts'
 

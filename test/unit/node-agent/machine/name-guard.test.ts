@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Lease } from '../../../../crds/core/index.ts'
-import { ApiError } from '../../../../lib/api-error.ts'
-import type { ApiClient } from '../../../../lib/client.ts'
+import { Lease } from '../../../../crds/kubernetes/index.ts'
+import { ApiError } from '../../../../lib/client/api-error.ts'
+import type { ApiClient } from '../../../../lib/client/client.ts'
 import { waitUntilNameIsFree } from '../../../../node-agent/machine/registration.ts'
-import { createFakeClock } from '../../../support/fake-clock.ts'
+import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('unique machine names')

@@ -1,8 +1,8 @@
 /** How the network probe attributes a silent peer. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Lease } from '../../../../crds/core/index.ts'
-import type { ApiReader } from '../../../../lib/client.ts'
+import { Lease } from '../../../../crds/kubernetes/index.ts'
+import type { ApiReader } from '../../../../lib/client/client.ts'
 import { createPeers } from '../../../../node-agent/network/probe/peers.ts'
 import { FAILURE_THRESHOLD, verdictOf } from '../../../../node-agent/network/probe/verdict.ts'
 

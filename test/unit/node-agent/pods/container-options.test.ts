@@ -1,7 +1,7 @@
 /** The Docker create options of sandboxes and containers. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { containerOptions, expandVariables, sandboxOptions } from '../../../../node-agent/pods/container-options.ts'
 import type { PodContainer } from '../../../../node-agent/pods/plan.ts'
 

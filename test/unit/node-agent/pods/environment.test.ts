@@ -1,9 +1,9 @@
 /** A container's environment variables, and the errors that keep it waiting. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { ConfigMap, Pod, Secret, Service } from '../../../../crds/core/index.ts'
+import type { ConfigMap, Pod, Secret, Service } from '../../../../crds/kubernetes/index.ts'
+import type { DownwardApiContext } from '../../../../node-agent/pods/downward-api.ts'
 import { buildEnvironment } from '../../../../node-agent/pods/environment.ts'
-import type { DownwardApiContext } from '../../../../node-agent/pods/own-facts.ts'
 import type { PodContainer } from '../../../../node-agent/pods/plan.ts'
 
 const test = suite('pods: the environment of a container')

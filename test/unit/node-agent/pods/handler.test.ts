@@ -5,10 +5,10 @@ import { type AddressInfo, createServer as createPlainServer, type Server } from
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { newAuthority } from '../../../../api-server/auth/authorities.ts'
-import { DeadlineError } from '../../../../lib/deadline.ts'
+import { DeadlineError } from '../../../../lib/time/deadline.ts'
 import { EngineUnavailableError } from '../../../../node-agent/pods/engine.ts'
 import { type Handler, runHandler } from '../../../../node-agent/pods/probes/handler.ts'
-import { type GrpcHealth, startGrpcHealth } from '../../../support/grpc-health.ts'
+import { type GrpcHealth, startGrpcHealth } from '../../../support/pods/grpc-health.ts'
 
 const test = suite('pods: probe handlers')
 const servers: Server[] = []

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { createHooks } from '../../../../node-agent/pods/hooks.ts'
 
 const test = suite('hooks of containers')

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { hostPortRejection } from '../../../../node-agent/pods/host-ports.ts'
 
 const test = suite('host port conflicts on a machine')

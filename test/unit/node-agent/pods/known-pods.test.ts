@@ -2,9 +2,9 @@
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { BoundObjects } from '../../../../node-agent/bound-objects.ts'
-import { type ObjectCache, openObjectCache } from '../../../../node-agent/copies.ts'
+import { type ObjectCache, openObjectCache } from '../../../../node-agent/object-cache.ts'
 import { openKnownPods } from '../../../../node-agent/pods/known-pods.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 

@@ -1,7 +1,7 @@
 /** The pod planner as a table: observed containers → next steps. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { type EngineContainer, LABEL } from '../../../../node-agent/pods/engine.ts'
 import { emptyObservedPod, observedPods } from '../../../../node-agent/pods/observed-pod.ts'
 import { type Health, type PodView, planPod, type Step } from '../../../../node-agent/pods/plan.ts'

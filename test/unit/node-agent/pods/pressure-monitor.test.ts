@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPressureMonitor } from '../../../../node-agent/pods/pressure/monitor.ts'
 import { parseThresholds, type Readings, shortagesOf } from '../../../../node-agent/pods/pressure/thresholds.ts'
-import { createFakeClock } from '../../../support/fake-clock.ts'
+import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('pressure thresholds and conditions')

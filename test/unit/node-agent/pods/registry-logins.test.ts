@@ -1,7 +1,7 @@
 /** Selecting the credentials for an image from pull secrets. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Secret } from '../../../../crds/core/index.ts'
+import type { Secret } from '../../../../crds/kubernetes/index.ts'
 import { findRegistryLogin } from '../../../../node-agent/pods/registry-logins.ts'
 
 const test = suite('pods: registry credentials')

@@ -1,7 +1,7 @@
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Pod } from '../../../../crds/core/index.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { createPodStatusWriter } from '../../../../node-agent/pods/status-writer.ts'
 
 const test = suite('pods: status writes')

@@ -12,7 +12,7 @@ import {
   framesIn,
   numbers,
   streamOpener,
-} from '../../../support/spdy-client.ts'
+} from '../../../support/pods/spdy-client.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('SPDY, the server side')

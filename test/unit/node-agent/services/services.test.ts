@@ -1,14 +1,14 @@
 /** The frontends, nftables elements and stale connections of Services on one machine. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EndpointSlice, Service } from '../../../../crds/core/index.ts'
-import { parseRange } from '../../../../crds/ipv4-range.ts'
+import type { EndpointSlice, Service } from '../../../../crds/kubernetes/index.ts'
+import { parseRange } from '../../../../crds/subnet/ipv4-range.ts'
 import { diffElements, type Elements, formatChanges, readListing } from '../../../../node-agent/network/listing.ts'
 import { TABLE } from '../../../../node-agent/network/rules.ts'
 import { changedEndpoints, parseConntrack, staleFlows } from '../../../../node-agent/services/connections.ts'
 import { buildElements } from '../../../../node-agent/services/elements.ts'
 import { type ListensAt, unitsOf } from '../../../../node-agent/services/endpoints.ts'
-import { buildFrontends, type Frontend } from '../../../../node-agent/services/fronts.ts'
+import { buildFrontends, type Frontend } from '../../../../node-agent/services/frontends.ts'
 
 const test = suite('Services on a machine')
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { isMirror } from '../../../../crds/mirror.ts'
+import { isMirror } from '../../../../crds/machine/mirror.ts'
 import { readManifest } from '../../../../node-agent/static/manifest.ts'
 import { planMirrors } from '../../../../node-agent/static/mirrors.ts'
 

@@ -1,5 +1,5 @@
 import { unitDriverSuite } from '../../../suites/unit-driver-suite.ts'
-import { type FakeUnitDriver, openFakeDriver } from '../../../support/fake-driver.ts'
+import { type FakeUnitDriver, openFakeDriver } from '../../../support/fakes/fake-driver.ts'
 
 unitDriverSuite('fake', {
   async open() {

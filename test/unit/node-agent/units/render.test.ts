@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Unit } from '../../../../crds/unit.ts'
-import { contentHash, restartHash } from '../../../../lib/unit-hash.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { contentHash, restartHash } from '../../../../lib/fleet/unit-hash.ts'
 import { specifierExpander } from '../../../../node-agent/units/process/command-line.ts'
 import { parseService } from '../../../../node-agent/units/process/service-spec.ts'
 import {
@@ -12,7 +12,7 @@ import {
   unsupportedFields,
   validateEnvironmentValue,
 } from '../../../../node-agent/units/render.ts'
-import { noSources } from '../../../support/no-sources.ts'
+import { noSources } from '../../../support/fakes/no-sources.ts'
 import { seeded } from '../../../support/random.ts'
 
 const test = suite('agent: files of a unit')

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Unit } from '../../../../crds/unit.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 import { collectSourceReferences } from '../../../../node-agent/units/sources.ts'
 
 const test = suite('agent: ConfigMap and Secret references')

@@ -1,6 +1,6 @@
 import type { ReleaseFile } from '../../../../node-agent/update/engine.ts'
 import { updateEngineSuite } from '../../../suites/update-engine-suite.ts'
-import { FakeTwoSlots } from '../../../support/fake-update-engine.ts'
+import { FakeTwoSlots } from '../../../support/fakes/fake-update-engine.ts'
 
 updateEngineSuite('fake', {
   open: async () => {

@@ -2,7 +2,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { HealthGate } from '../../../../crds/update-policy.ts'
+import type { HealthGate } from '../../../../crds/update-policy/update-policy.ts'
 import { NO_FACTS } from '../../../../node-agent/units/observed-unit.ts'
 import { machineHealth } from '../../../../node-agent/update/health.ts'
 

@@ -4,7 +4,7 @@ import { EMPTY_JOURNAL, type Journal } from '../../../../node-agent/update/journ
 import type { Desired } from '../../../../node-agent/update/plan.ts'
 import { evaluatePolicy } from '../../../../node-agent/update/rules.ts'
 import { createUpdater, type UpdateReport, type Updater } from '../../../../node-agent/update/updater.ts'
-import { FakeTwoSlots } from '../../../support/fake-update-engine.ts'
+import { FakeTwoSlots } from '../../../support/fakes/fake-update-engine.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 
 const test = suite('a power cut in the middle of an update')

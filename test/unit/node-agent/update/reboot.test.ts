@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { BusRefusedError } from '../../../../node-agent/units/systemd/dbus-connection.ts'
 import { createLogindRebooter } from '../../../../node-agent/update/reboot.ts'
 import type { SystemBusCall } from '../../../../node-agent/update/system-bus.ts'
-import { createFakeClock } from '../../../support/fake-clock.ts'
+import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
 
 const test = suite('a reboot through logind')
 const { signal } = new AbortController()

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Machine } from '../../../../crds/machine.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
 import { statusChange } from '../../../../node-agent/machine/status.ts'
 import type { Journal } from '../../../../node-agent/update/journal.ts'
 import { stalledState, type UpdateState, unableState, updateState } from '../../../../node-agent/update/status.ts'

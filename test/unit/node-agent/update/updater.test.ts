@@ -5,7 +5,7 @@ import { EMPTY_JOURNAL, type Journal } from '../../../../node-agent/update/journ
 import type { Desired } from '../../../../node-agent/update/plan.ts'
 import { blockingRules, evaluatePolicy } from '../../../../node-agent/update/rules.ts'
 import { createUpdater, type UpdateReport } from '../../../../node-agent/update/updater.ts'
-import { FakeTwoSlots } from '../../../support/fake-update-engine.ts'
+import { FakeTwoSlots } from '../../../support/fakes/fake-update-engine.ts'
 
 const test = suite('the update loop')
 

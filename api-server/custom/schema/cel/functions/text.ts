@@ -1,7 +1,7 @@
 /** CEL's strings extension with `format`, and Kubernetes' regex and format libraries. Indexes count code points. */
 import { type Environment, Optional } from '@marcbachmann/cel-js'
 import { Duration } from '@marcbachmann/cel-js/evaluator'
-import { dnsLabel, serviceName } from '../../../../../crds/core/names.ts'
+import { dnsLabel, serviceName } from '../../../../../crds/kubernetes/shared/names.ts'
 import { checkLabelValue, checkQualifiedName, checkSubdomain } from '../../../../registry/names.ts'
 import { goDuration } from '../../formats.ts'
 import type { Meter } from '../../meter.ts'

@@ -1,5 +1,5 @@
-import type { JsonSchema } from '../../../../../crds/json-schema.ts'
-import type { ApiObject } from '../../../../../crds/kind.ts'
+import type { JsonSchema } from '../../../../../crds/kind/json-schema.ts'
+import type { ApiObject } from '../../../../../crds/kind/kind.ts'
 
 /** A kind whose `spec` is an object with these keywords. */
 export const kindOf = (spec: object): JsonSchema => ({

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema, compileSchema } from '../../../../../api-server/custom/schema/index.ts'
-import type { JsonSchema } from '../../../../../crds/json-schema.ts'
-import { WORK_LIMIT_MS } from '../../../../support/patience.ts'
+import type { JsonSchema } from '../../../../../crds/kind/json-schema.ts'
+import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
 const test = suite('hostile schemas and objects')

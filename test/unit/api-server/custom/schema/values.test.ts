@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { compileSchema } from '../../../../../api-server/custom/schema/index.ts'
-import { toJson } from '../../../../../lib/json.ts'
+import { toJson } from '../../../../../lib/encoding/json.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
 const test = suite('values against a schema')

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { decodeProtobuf } from '../../../../../api-server/http/protobuf/index.ts'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import recorded from '../../../../fixtures/protobuf/kubectl-1.32.json' with { type: 'json' }
-import { WORK_LIMIT_MS } from '../../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 
 const RUNS = 5_000
 

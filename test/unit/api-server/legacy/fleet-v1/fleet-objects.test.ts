@@ -10,7 +10,7 @@ import {
 import { hashOf } from '../../../../../api-server/legacy/fleet-v1/unit-options.ts'
 import { createEntryFactory } from '../../../../../api-server/registry/entry.ts'
 import { Machine, Unit } from '../../../../../crds/index.ts'
-import type { Kind } from '../../../../../crds/kind.ts'
+import type { Kind } from '../../../../../crds/kind/kind.ts'
 import { machine, unit } from '../../../../support/objects.ts'
 
 const test = suite('conversion to fleet objects')

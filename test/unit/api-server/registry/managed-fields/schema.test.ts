@@ -4,7 +4,7 @@ import { allFields, fieldsOf } from '../../../../../api-server/registry/managed-
 import { formatFieldPath, pathsOf } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 import { objectType } from '../../../../../api-server/registry/managed-fields/schema.ts'
 import { KINDS } from '../../../../../crds/index.ts'
-import type { Kind } from '../../../../../crds/kind.ts'
+import type { Kind } from '../../../../../crds/kind/kind.ts'
 
 const test = suite('merge topology')
 

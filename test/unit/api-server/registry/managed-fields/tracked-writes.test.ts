@@ -2,7 +2,7 @@
 import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { patchOf } from '../../../../../api-server/http/patch.ts'
+import { patchOf } from '../../../../../api-server/http/handlers/patch.ts'
 import {
   createEncoding,
   managedFieldsIn,
@@ -14,7 +14,7 @@ import { applyTo, configurationOf, LAST_APPLIED } from '../../../../../api-serve
 import { formatFieldPath, pathsOf } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 import { AS_APPLIED, type Entry, updatedBy } from '../../../../../api-server/registry/managed-fields/ownership.ts'
 import type { Registry } from '../../../../../api-server/registry/registry.ts'
-import type { ApiObject } from '../../../../../crds/kind.ts'
+import type { ApiObject } from '../../../../../crds/kind/kind.ts'
 import { at, UNIT, unitObject, withRegistry } from '../with-registry.ts'
 
 const test = suite('stored managedFields')

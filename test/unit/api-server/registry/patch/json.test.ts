@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import { jsonPatch } from '../../../../../api-server/registry/patch/json.ts'
-import { WORK_LIMIT_MS } from '../../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 
 const test = suite('JSON patch')
 

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import { mergeType, mergeTypeOf, strategicPatch } from '../../../../../api-server/registry/patch/strategic.ts'
 import { Node, Pod, PodDisruptionBudget, Service } from '../../../../../crds/index.ts'
-import type { Kind } from '../../../../../crds/kind.ts'
+import type { Kind } from '../../../../../crds/kind/kind.ts'
 
 const test = suite('strategic merge patch')
 

@@ -2,11 +2,11 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type CronJobOptions, createCronJobs } from '../../../../../controllers/workloads/cron-job/index.ts'
-import type { CronJob, Job } from '../../../../../crds/core/index.ts'
-import type { ApiObject } from '../../../../../crds/kind.ts'
-import { ApiError } from '../../../../../lib/api-error.ts'
-import { keyOf } from '../../../../../lib/informer.ts'
-import { createFakeClock } from '../../../../support/fake-clock.ts'
+import type { ApiObject } from '../../../../../crds/kind/kind.ts'
+import type { CronJob, Job } from '../../../../../crds/kubernetes/index.ts'
+import { ApiError } from '../../../../../lib/client/api-error.ts'
+import { keyOf } from '../../../../../lib/client/informer.ts'
+import { createFakeClock } from '../../../../support/fakes/fake-clock.ts'
 
 const test = suite('CronJobs by the clock')
 const MINUTE_MS = 60_000

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan, SCHEDULED } from '../../../../../controllers/workloads/cron-job/plan.ts'
-import type { CronJob, Job } from '../../../../../crds/core/index.ts'
+import type { CronJob, Job } from '../../../../../crds/kubernetes/index.ts'
 
 const test = suite('what a CronJob does next')
 const DAY = '2026-01-01'

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { plan } from '../../../../../controllers/workloads/daemon-set/plan.ts'
 import { eligibleMachines, newPod } from '../../../../../controllers/workloads/daemon-set/pod.ts'
 import { planHistory, REVISION_HASH } from '../../../../../controllers/workloads/shared/revisions.ts'
-import type { ControllerRevision, DaemonSet, Pod } from '../../../../../crds/core/index.ts'
+import type { ControllerRevision, DaemonSet, Pod } from '../../../../../crds/kubernetes/index.ts'
 import { machine } from '../../../../support/objects.ts'
 
 const test = suite('what a DaemonSet does next')

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { type Action, plan, REVISION } from '../../../../../controllers/workloads/deployment/plan.ts'
 import { DESIRED_REPLICAS } from '../../../../../controllers/workloads/deployment/rollout.ts'
 import { limitsOf } from '../../../../../controllers/workloads/deployment/sizes.ts'
-import type { Deployment, ReplicaSet } from '../../../../../crds/core/index.ts'
+import type { Deployment, ReplicaSet } from '../../../../../crds/kubernetes/index.ts'
 
 const test = suite('Deployment plan')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')

@@ -5,7 +5,7 @@ import { INDEX } from '../../../../../controllers/workloads/job/indexes.ts'
 import { conditionOf } from '../../../../../controllers/workloads/job/observed.ts'
 import { type Action, plan } from '../../../../../controllers/workloads/job/plan.ts'
 import { isTracked, TRACKING_FINALIZER } from '../../../../../controllers/workloads/job/tracking-finalizer.ts'
-import type { Job, Pod } from '../../../../../crds/core/index.ts'
+import type { Job, Pod } from '../../../../../crds/kubernetes/index.ts'
 import { seeded } from '../../../../support/random.ts'
 
 const test = suite('pods of a Job that are counted')

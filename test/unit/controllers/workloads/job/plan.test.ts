@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { formatIndexes, INDEX, parseIndexes } from '../../../../../controllers/workloads/job/indexes.ts'
 import { type Plan, plan } from '../../../../../controllers/workloads/job/plan.ts'
 import { TRACKING_FINALIZER } from '../../../../../controllers/workloads/job/tracking-finalizer.ts'
-import type { Job, Pod } from '../../../../../crds/core/index.ts'
+import type { Job, Pod } from '../../../../../crds/kubernetes/index.ts'
 
 const test = suite('what a Job does next')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')

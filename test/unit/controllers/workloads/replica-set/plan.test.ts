@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../../controllers/workloads/replica-set/plan.ts'
-import type { Pod, ReplicaSet } from '../../../../../crds/core/index.ts'
+import type { Pod, ReplicaSet } from '../../../../../crds/kubernetes/index.ts'
 
 const test = suite('ReplicaSet plan')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { REVISION_HASH } from '../../../../../controllers/workloads/shared/revisions.ts'
 import { plan } from '../../../../../controllers/workloads/stateful-set/plan.ts'
 import { claimOwners, newClaims, newPod } from '../../../../../controllers/workloads/stateful-set/pod.ts'
-import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../../crds/core/index.ts'
+import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../../crds/kubernetes/index.ts'
 
 const test = suite('what a StatefulSet does next')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')

@@ -1,8 +1,8 @@
 /** The resolv.conf, hosts file and host name of a pod. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Pod } from '../../../../../crds/core/index.ts'
-import { formatResolvConf, parseResolvConf } from '../../../../../node-agent/names/resolv-conf.ts'
+import type { Pod } from '../../../../../crds/kubernetes/index.ts'
+import { formatResolvConf, parseResolvConf } from '../../../../../node-agent/dns/resolv-conf.ts'
 import {
   hostNetworkHosts,
   kernelHostname,

@@ -1,7 +1,7 @@
 /** Which security fields a machine enforces, and which keep a pod from starting. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Pod } from '../../../../../crds/core/index.ts'
+import type { Pod } from '../../../../../crds/kubernetes/index.ts'
 import {
   containerRefusal,
   type DockerInfo,

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { parseUnit } from '../../../../../crds/unit-syntax.ts'
+import { parseUnit } from '../../../../../crds/unit/unit-syntax.ts'
 import { fenceTimes } from '../../../../../node-agent/units/driver.ts'
 import { fenceDropIn, fenceFiles, fenceUnsupportedReason } from '../../../../../node-agent/units/systemd/fence-units.ts'
 

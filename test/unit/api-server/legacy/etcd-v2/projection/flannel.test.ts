@@ -5,7 +5,7 @@ import { isFailure } from '../../../../../../api-server/legacy/etcd-v2/failure.t
 import { FLANNEL } from '../../../../../../api-server/legacy/etcd-v2/projection/flannel.ts'
 import { isFault } from '../../../../../../api-server/legacy/etcd-v2/projection/projection.ts'
 import { Subnet } from '../../../../../../crds/index.ts'
-import type { ApiObject } from '../../../../../../crds/kind.ts'
+import type { ApiObject } from '../../../../../../crds/kind/kind.ts'
 
 const test = suite("flannel's keys as Subnets")
 

@@ -1,0 +1,73 @@
+/** Deletes Events after an hour, or after a week if they record user actions. */
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Logger } from 'pino'
+import { USER_ACTION_SOURCE } from '../../crds/group.ts'
+import { Event } from '../../crds/index.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
+import { type Entry, objectOf } from '../registry/entry.ts'
+import { ignoreStatus } from '../registry/errors.ts'
+import type { Registry } from '../registry/registry.ts'
+
+const HOUR_MS = 3_600_000
+const WEEK_MS = 7 * 24 * HOUR_MS
+/** Maximum number of user action Events. The oldest are deleted first. */
+const MAX_USER_EVENTS = 10_000
+const EXPIRE_EVERY_MS = 2_000
+
+export async function runEventExpiry(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
+  while (!signal.aborted) {
+    await expireEvents(registry, new Date()).catch((error: unknown) =>
+      log.warn({ err: error }, 'failed to delete expired Events, will retry'),
+    )
+    await delay(EXPIRE_EVERY_MS, undefined, { signal }).catch(() => undefined)
+  }
+}
+
+interface Seen {
+  /** Start of the retention period. */
+  readonly atMs: number
+  readonly isDeed: boolean
+}
+
+/** Cached because every pass visits all Events. */
+const seen = new WeakMap<Entry, Seen>()
+
+/** Retention starts at the later of creation and last occurrence, so an imported Event is kept for the full period. */
+function getRetention(entry: Entry, nowMs: number): Seen {
+  let known = seen.get(entry)
+  if (known === undefined) {
+    const event = objectOf(entry) as unknown as Event
+    const made = Date.parse(String(event.metadata.creationTimestamp))
+    const told = Date.parse(String(event.lastTimestamp ?? event.eventTime))
+    // An invalid or future timestamp must not keep the Event forever.
+    const atMs = Number.isNaN(told) ? made : Math.max(made, Math.min(told, nowMs))
+    known = { atMs, isDeed: event.source?.component === USER_ACTION_SOURCE }
+    seen.set(entry, known)
+  }
+  return known
+}
+
+/** The resourceVersion precondition keeps an Event that recurred in the meantime. */
+export async function expireEvents(registry: Registry, now: Date, maxDeeds = MAX_USER_EVENTS): Promise<number> {
+  let expired = 0
+  for (const entry of findExpired(registry, now.getTime(), maxDeeds)) {
+    const preconditions = { resourceVersion: String(entry.version) }
+    await registry
+      .delete({ kind: Event as Kind, namespace: entry.namespace, name: entry.name }, { preconditions })
+      .then(() => expired++, ignoreStatus(404, 409))
+  }
+  return expired
+}
+
+function findExpired(registry: Registry, nowMs: number, maxDeeds: number): Entry[] {
+  const over: Entry[] = []
+  const deeds: Entry[] = []
+  for (const entry of registry.feed.cache(Event).entries.from('')) {
+    const { atMs, isDeed } = getRetention(entry, nowMs)
+    if (nowMs - atMs >= (isDeed ? WEEK_MS : HOUR_MS)) over.push(entry)
+    else if (isDeed) deeds.push(entry)
+  }
+  if (deeds.length <= maxDeeds) return over
+  const oldestFirst = deeds.toSorted((a, b) => getRetention(a, nowMs).atMs - getRetention(b, nowMs).atMs)
+  return [...over, ...oldestFirst.slice(0, deeds.length - maxDeeds)]
+}

@@ -1,0 +1,154 @@
+/**
+ * Says on a Machine when this server cannot reach its agent, through which logs and commands go: its address may lie behind
+ * NAT, or its port be closed. Asked once for each address that a machine names and for each of its boots, and once a minute
+ * while it is in vain.
+ */
+import { setTimeout as delay } from 'node:timers/promises'
+import { connect } from 'node:tls'
+import type { Logger } from 'pino'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { findCondition, hasSameCondition, setCondition } from '../../lib/controller/conditions.ts'
+import { forEachConcurrently } from '../../lib/controller/controller.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { addressText } from '../address.ts'
+import type { Pki } from '../auth/pki.ts'
+import { objectOf } from '../registry/entry.ts'
+import { ignoreStatus } from '../registry/errors.ts'
+import { createChangeNotifier } from '../registry/kind-cache.ts'
+import type { Registry } from '../registry/registry.ts'
+
+const REACHABLE = 'Reachable'
+const TIMEOUT_MS = 5_000
+const AGAIN_AFTER_MS = 60_000
+const PAUSE_MS = 500
+const RETRY_AFTER_MS = 1_000
+const AT_ONCE = 8
+
+/** Read anew for each attempt: an authority can be replaced. */
+type Trust = Pick<Pki, 'caCertificate'>
+
+/** What came of the last attempt, by the machine's name. */
+type Attempts = Map<string, Attempt>
+
+interface Attempt {
+  readonly where: string
+  /** The boot that the machine was in, as far as it had said so. */
+  readonly bootID: string | undefined
+  readonly why: string | undefined
+  readonly atMs: number
+}
+
+/** What it returns ends it. */
+export function startReaching(registry: Registry, pki: Trust, log: Logger): () => Promise<void> {
+  const stop = new AbortController()
+  const reaching = reachForever(registry, pki, log, stop.signal)
+  return () => {
+    stop.abort()
+    return reaching
+  }
+}
+
+async function reachForever(registry: Registry, pki: Trust, log: Logger, signal: AbortSignal): Promise<void> {
+  const cache = registry.feed.cache(Machine as Kind)
+  const changes = createChangeNotifier(cache, signal)
+  const attempts: Attempts = new Map()
+  while (!signal.aborted) {
+    changes.seen()
+    const machines = [...cache.entries.from('')].map((entry) => objectOf(entry) as Machine)
+    const names = new Set(machines.map(({ metadata }) => metadata.name))
+    for (const name of attempts.keys()) if (!names.has(name)) attempts.delete(name)
+    try {
+      await forEachConcurrently(due(machines, attempts, performance.now()), AT_ONCE, (machine) =>
+        attempt({ registry, pki, attempts, signal }, machine),
+      )
+      const isInVain = [...attempts.values()].some(({ why }) => why !== undefined)
+      await changes.next(isInVain ? AGAIN_AFTER_MS : undefined)
+      await delay(PAUSE_MS, undefined, { signal }) // many machines change at once, and each look is at all of them
+    } catch (error) {
+      if (signal.aborted) return
+      log.warn({ err: error }, 'not said which machines can be reached, will retry')
+      await delay(RETRY_AFTER_MS, undefined, { signal }).catch(() => undefined)
+    }
+  }
+}
+
+/** Those that live and name an address that has not been tried, or not for long. */
+export function due(machines: readonly Machine[], attempts: Attempts, nowMs: number): Machine[] {
+  return machines.filter(({ metadata, status }) => {
+    if (status?.agent === undefined || findCondition(status.conditions, 'Ready')?.status !== 'True') return false
+    const last = attempts.get(metadata.name)
+    if (last?.where !== whereIs(status.agent) || last.bootID !== status.bootID) return true
+    return last.why !== undefined && nowMs - last.atMs >= AGAIN_AFTER_MS
+  })
+}
+
+const whereIs = ({ address, port }: { readonly address: string; readonly port: number }) =>
+  addressText({ host: address, port })
+
+interface Reaching {
+  readonly registry: Registry
+  readonly pki: Trust
+  readonly attempts: Attempts
+  readonly signal: AbortSignal
+}
+
+async function attempt({ registry, pki, attempts, signal }: Reaching, { metadata, status }: Machine): Promise<void> {
+  const { name } = metadata
+  if (status?.agent === undefined || signal.aborted) return
+  const where = whereIs(status.agent)
+  const why = await whyUnreachable(name, status.agent, pki.caCertificate, signal)
+  if (signal.aborted) return
+  const isSaid = findCondition(status.conditions, REACHABLE)?.status === 'False'
+  if (why !== undefined || isSaid) {
+    const condition = why === undefined ? answers(where) : isSilent(where, why)
+    const change = (current: ApiObject): ApiObject => {
+      const { status: now } = current as Machine
+      if (hasSameCondition(now?.conditions, condition)) return current
+      return { ...current, status: { ...now, conditions: setCondition(now?.conditions, condition, new Date()) } }
+    }
+    await registry
+      .update({ kind: Machine as Kind, namespace: undefined, name }, change, 'status')
+      .catch(ignoreStatus(404))
+  }
+  attempts.set(name, { where, bootID: status.bootID, why, atMs: performance.now() })
+}
+
+const answers = (where: string) =>
+  ({ type: REACHABLE, status: 'True', reason: 'AgentAnswers', message: `the server reaches ${where}` }) as const
+
+const isSilent = (where: string, why: string) =>
+  ({
+    type: REACHABLE,
+    status: 'False',
+    reason: 'AgentSilent',
+    message: `the server cannot reach ${where} (${why}), so logs and exec fail: open the port to servers, or name another address there with flotilla install agent --address HOST`,
+  }) as const
+
+/** Undefined where the machine itself answers, by its certificate. */
+function whyUnreachable(
+  name: string,
+  { address, port }: { readonly address: string; readonly port: number },
+  ca: string,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const socket = connect({
+      host: address,
+      port,
+      ca,
+      servername: `machine-${name}`,
+      timeout: scaledTimeout(TIMEOUT_MS),
+    })
+    const end = (why: string | undefined) => {
+      signal.removeEventListener('abort', stop)
+      socket.destroy()
+      resolve(why)
+    }
+    const stop = () => end('stopped')
+    signal.addEventListener('abort', stop, { once: true })
+    socket.once('secureConnect', () => end(undefined))
+    socket.once('timeout', () => end(`no answer within ${scaledTimeout(TIMEOUT_MS)} ms`))
+    socket.on('error', ({ message }) => end(message))
+  })
+}

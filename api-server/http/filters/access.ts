@@ -1,0 +1,291 @@
+/** Authentication, impersonation (`kubectl --as`) and authorization of HTTP requests. */
+import type { IncomingMessage } from 'node:http'
+import { TLSSocket } from 'node:tls'
+import { Machine, Unit } from '../../../crds/index.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { isPeerCertificateExpired } from '../../../lib/http/serve.ts'
+import { identify } from '../../auth/authenticate.ts'
+import {
+  type Allowed,
+  type Attributes,
+  forbiddenMessage,
+  isTransitionAllowed,
+  meetsCondition,
+  type ResourceAttributes,
+} from '../../auth/authorize.ts'
+import { fleetObjectGuard } from '../../auth/fleet-objects.ts'
+import { ANONYMOUS, AUTHENTICATED_GROUP, type Credential, type Identity } from '../../auth/identity.ts'
+import type { Authorizer } from '../../auth/rbac/authorizer.ts'
+import { serviceAccountGroups, serviceAccountOf } from '../../auth/rbac/policy.ts'
+import { checkSecretAccess } from '../../auth/unit-sources.ts'
+import { machineRejection } from '../../pki/rejected-machines.ts'
+import { type Entry, objectOf } from '../../registry/entry.ts'
+import { badRequest, forbidden, unauthorized } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+import type { Caller, ResourceRequest, Verb } from '../request.ts'
+import { escalationGuard } from './escalation.ts'
+import { RevocationWatcher } from './revocation.ts'
+import { createTokenAuthenticator, type TokenAuthenticator, type TokenIssuers } from './token-authenticator.ts'
+
+/**
+ * An authorization check that depends on the object; throws to deny. It is called with the current object and again
+ * with the result (`next`). For a create, both are the submitted object.
+ */
+export type Guard = (object: ApiObject, next?: ApiObject) => void
+
+export interface Access {
+  readonly authorizer: Authorizer
+  /** Must be called first for each request, and awaited if it returns a promise. */
+  readonly prepare: TokenAuthenticator['prepare']
+  /** Throws 401, or 403 if impersonation is not allowed. */
+  caller(request: IncomingMessage): Caller
+  /** Calls `end` once when the request's credential is revoked or expires. Returns a cancel function. */
+  whenGone(request: IncomingMessage, end: (why: unknown) => void): () => void
+  /** Authenticates a bearer token. Rejects with 401. */
+  readonly ownerOfToken: TokenAuthenticator['ownerOf']
+  /** Throws 401 or 403. A returned guard must be called before any write. */
+  authorize(request: IncomingMessage, verb: Verb, target: ResourceRequest, query?: URLSearchParams): Guard | undefined
+  /** Authorizes a non-resource URL. Throws 401 or 403. */
+  authorizePath(request: IncomingMessage, method: string, path: string): Identity
+  /** Authorizes a resource that has no stored kind, such as a review. Throws 401 or 403. */
+  authorizeVirtual(request: IncomingMessage, attributes: ResourceAttributes): Caller
+}
+
+/** For a valid certificate whose key is not listed in any Machine. */
+const MACHINE_REMOVED = 'Unauthorized: this machine was removed from the fleet, join it again: flotilla token create'
+const CERTIFICATE_EXPIRED = 'Unauthorized: the client certificate has expired; use a new kubeconfig'
+
+const ONE_CHECK = /^\/(?:livez|readyz)\/[^/]+$/
+
+export function createAccess(registry: Registry, authorizer: Authorizer, issuers: TokenIssuers): Access {
+  const grounds = new RevocationWatcher(registry)
+  const bearers = createTokenAuthenticator(grounds, issuers)
+  const senderOf = createAuthenticator(registry, grounds, bearers)
+  const caller = (request: IncomingMessage): Caller =>
+    applyImpersonation(authorizer, senderOf(request).identity, request)
+  return {
+    authorizer,
+    prepare: bearers.prepare,
+    caller,
+    whenGone: (request, end) => grounds.follow(() => senderOf(request), end),
+    ownerOfToken: bearers.ownerOf,
+    authorize: (request, verb, target, query) => {
+      const { identity } = caller(request)
+      const attributes = attributesOf(verb, target, query)
+      const decision = authorizer.decide(identity, attributes)
+      const refuse = (message: string) => accessDenied(identity, message, target.kind, attributes.name)
+      if (!decision.allowed) throw refuse(decision.reason)
+      const guards = [
+        conditionGuard(identity, decision, () => refuse(forbiddenMessage(identity, attributes))),
+        fleetObjectGuard(authorizer, identity, attributes, refuse),
+        escalationGuard(authorizer, identity, target),
+        unitSecretGuard(authorizer, identity, target, refuse),
+      ].filter((guard) => guard !== undefined)
+      if (guards.length === 0) return undefined
+      return (object, next) => {
+        for (const guard of guards) guard(object, next)
+      }
+    },
+    authorizePath: (request, method, path) => {
+      const verb = method === 'HEAD' ? 'get' : method.toLowerCase()
+      // Probes are anonymous, and Kubernetes' built-in roles cover only the aggregate health paths.
+      if (verb === 'get' && ONE_CHECK.test(path)) return caller(request).identity
+      return requireAllowed(authorizer, caller(request), { verb, path }).identity
+    },
+    authorizeVirtual: (request, attributes) => requireAllowed(authorizer, caller(request), attributes),
+  }
+}
+
+function conditionGuard(identity: Identity, { condition }: Allowed, refuse: () => Error): Guard | undefined {
+  if (condition === undefined) return undefined
+  return (object, next) => {
+    if (!meetsCondition(identity, condition, object)) throw refuse()
+    if (next !== undefined && !isTransitionAllowed(identity, condition, object, next)) throw refuse()
+  }
+}
+
+function unitSecretGuard(
+  authorizer: Authorizer,
+  identity: Identity,
+  { kind, subresource }: ResourceRequest,
+  refuse: (message: string) => Error,
+): Guard | undefined {
+  if (kind !== Unit || subresource !== undefined) return undefined
+  return (object, next) => {
+    if (next === undefined) return
+    const reason = checkSecretAccess(authorizer, identity, next, next === object ? undefined : object)
+    if (reason !== undefined)
+      throw refuse(`units.flotilla.dev ${JSON.stringify(next.metadata.name)} is forbidden: ${reason}`)
+  }
+}
+
+/** Returns a function that authenticates a request, ignoring impersonation, or throws 401. */
+function createAuthenticator(
+  registry: Registry,
+  grounds: RevocationWatcher,
+  bearers: TokenAuthenticator,
+): (request: IncomingMessage) => Credential {
+  const keyHashes = machineKeyHashes(grounds)
+  return (request) => {
+    const { socket } = request
+    if (!(socket instanceof TLSSocket)) return nonExpiring(ANONYMOUS)
+    const shown = identify(socket, { machineKeyHashes: keyHashes })
+    if (shown === undefined)
+      throw (
+        machineRejection(registry, socket) ??
+        unauthorized(
+          isPeerCertificateExpired(socket) ? CERTIFICATE_EXPIRED : socket.authorized ? MACHINE_REMOVED : undefined,
+        )
+      )
+    // A client certificate takes precedence over a token.
+    return (shown === ANONYMOUS ? bearers.ownerIn(request) : undefined) ?? nonExpiring(shown)
+  }
+}
+
+/** Certificates need no expiry here: the connection is closed when its certificate expires. */
+const nonExpiring = (identity: Identity): Credential => ({ identity, endMs: Number.POSITIVE_INFINITY })
+
+/** Applies the impersonation headers, if any. Throws 403 if they are not allowed. */
+function applyImpersonation(authorizer: Authorizer, identity: Identity, request: IncomingMessage): Caller {
+  const impersonation = impersonationOf(request)
+  if (impersonation === undefined) return { identity }
+  for (const need of impersonation.needs) requireAllowed(authorizer, { identity }, need)
+  return { identity: impersonation.identity, impersonatedBy: identity }
+}
+
+function requireAllowed(authorizer: Authorizer, caller: Caller, attributes: Attributes): Caller {
+  const { identity } = caller
+  const decision = authorizer.decide(identity, attributes)
+  if (decision.allowed) return caller
+  const kind = attributes.path === undefined ? { group: attributes.group, plural: attributes.resource } : undefined
+  throw accessDenied(identity, decision.reason, kind, attributes.path === undefined ? attributes.name : undefined)
+}
+
+/** Anonymous requests get 401 instead of 403. */
+function accessDenied(
+  identity: Identity,
+  message: string,
+  kind: Pick<Kind, 'group' | 'plural'> | undefined,
+  name: string | undefined,
+): Error {
+  return identity === ANONYMOUS ? unauthorized() : forbidden(message, kind, name)
+}
+
+function attributesOf(
+  verb: Verb,
+  { kind, namespace, name, subresource }: ResourceRequest,
+  query: URLSearchParams | undefined,
+): ResourceAttributes {
+  const selected = name ?? (query && selectedName(query))
+  // As in Kubernetes, a Namespace is in its own namespace, so a RoleBinding there can grant access to it.
+  const within = kind.group === '' && kind.plural === 'namespaces' ? name : namespace
+  // The path below a proxy subresource is not part of the permission.
+  const part = subresource?.split('/', 1)[0]
+  return { verb, group: kind.group, resource: kind.plural, subresource: part, namespace: within, name: selected }
+}
+
+/**
+ * A request that selects one name is authorized as that object, so that a rule with resourceNames allows watching it.
+ */
+function selectedName(query: URLSearchParams): string | undefined {
+  const selector = query.size === 0 ? null : query.get('fieldSelector')
+  return selector ? /(?:^|,)metadata\.name==?([^,=!]+)(?:,|$)/.exec(selector)?.[1] : undefined
+}
+
+/** Cached per Machine entry, because every request of a machine needs it. */
+function machineKeyHashes(registry: Pick<Registry, 'find'>): (name: string) => readonly string[] | undefined {
+  const remembered = new WeakMap<Entry, readonly string[]>()
+  return (name) => {
+    const entry = registry.find({ kind: Machine, namespace: undefined, name })
+    if (entry === undefined) return undefined
+    let hashes = remembered.get(entry)
+    if (hashes === undefined) {
+      hashes = (objectOf(entry).status as { keyHashes?: string[] } | undefined)?.keyHashes ?? []
+      remembered.set(entry, hashes)
+    }
+    return hashes
+  }
+}
+
+interface Impersonation {
+  readonly identity: Identity
+  /** The permissions that the authenticated user needs. */
+  readonly needs: readonly ResourceAttributes[]
+}
+
+const PREFIX = 'impersonate-'
+const EXTRA = 'impersonate-extra-'
+const AUTHENTICATION = 'authentication.k8s.io'
+const MAX_VALUES = 500
+
+/** Returns undefined if there are no impersonation headers. Throws 400. */
+function impersonationOf({ headers, rawHeaders }: IncomingMessage): Impersonation | undefined {
+  for (const name in headers) if (name.startsWith(PREFIX)) return parse(rawHeaders)
+  return undefined
+}
+
+/** Uses the raw headers, because Node.js joins repeated headers with commas, which values may also contain. */
+function parse(rawHeaders: readonly string[]): Impersonation {
+  const values = new Map<string, string[]>()
+  for (let at = 0, count = 0; at + 1 < rawHeaders.length; at += 2) {
+    const name = (rawHeaders[at] ?? '').toLowerCase()
+    if (!name.startsWith(PREFIX)) continue
+    if (++count > MAX_VALUES) throw badRequest('too many impersonation headers')
+    values.set(name, [...(values.get(name) ?? []), rawHeaders[at + 1] ?? ''])
+  }
+  const user = values.get('impersonate-user')?.[0]
+  if (!user) throw badRequest('cannot impersonate groups, a uid or extra values without impersonating a user')
+  const groups = values.get('impersonate-group') ?? []
+  const uid = values.get('impersonate-uid')?.[0]
+  const extra = extraOf(values)
+  const account = serviceAccountOf(user)
+  const own = account && groups.length === 0 ? serviceAccountGroups(account.namespace) : []
+  const identity: Identity = {
+    user,
+    groups: withAuthenticated(user, [...groups, ...own]),
+    ...(uid && { uid }),
+    ...(Object.keys(extra).length > 0 && { extra }),
+  }
+  return { identity, needs: impersonationPermissions(user, groups, uid, extra) }
+}
+
+function extraOf(values: ReadonlyMap<string, readonly string[]>): Record<string, readonly string[]> {
+  const extra: [string, readonly string[]][] = []
+  for (const [name, list] of values) if (name.startsWith(EXTRA)) extra.push([decode(name.slice(EXTRA.length)), list])
+  return Object.fromEntries(extra)
+}
+
+/** Like Kubernetes, keeps a key with invalid percent-encoding unchanged. */
+function decode(key: string): string {
+  try {
+    return decodeURIComponent(key)
+  } catch {
+    return key
+  }
+}
+
+function withAuthenticated(user: string, groups: readonly string[]): string[] {
+  const [anonymously = ''] = ANONYMOUS.groups
+  const known = user === ANONYMOUS.user ? anonymously : AUTHENTICATED_GROUP
+  return groups.includes(AUTHENTICATED_GROUP) || groups.includes(anonymously) ? [...groups] : [...groups, known]
+}
+
+function impersonationPermissions(
+  user: string,
+  groups: readonly string[],
+  uid: string | undefined,
+  extra: Readonly<Record<string, readonly string[]>>,
+): ResourceAttributes[] {
+  const account = serviceAccountOf(user)
+  const impersonate = { verb: 'impersonate', group: '' }
+  return [
+    account
+      ? { ...impersonate, resource: 'serviceaccounts', ...account }
+      : { ...impersonate, resource: 'users', name: user },
+    ...groups.map((name) => ({ ...impersonate, resource: 'groups', name })),
+    ...(uid ? [{ ...impersonate, group: AUTHENTICATION, resource: 'uids', name: uid }] : []),
+    ...Object.entries(extra).flatMap(([subresource, values]) =>
+      values.map((name) => ({ ...impersonate, group: AUTHENTICATION, resource: 'userextras', subresource, name })),
+    ),
+  ]
+}

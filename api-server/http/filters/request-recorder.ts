@@ -1,0 +1,103 @@
+/** Records completed requests in the metrics, and writes and rejected clients in the audit log. */
+
+import { EventEmitter, once } from 'node:events'
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Duplex } from 'node:stream'
+import { setTimeout as delay } from 'node:timers/promises'
+import { readClaimedIdentity } from '../../auth/claimed-identity.ts'
+import type { RequestRecord } from '../request.ts'
+import type { Metrics } from '../server/metrics.ts'
+import { type AuditLog, type AuditRecord, auditRecordOf, isWrite, nextRequestId } from './audit.ts'
+import { RejectionLimiter } from './rejection-limiter.ts'
+
+/** Status code recorded when the client disconnects before the response. */
+const CLIENT_GONE = 499
+const REFUSED: ReadonlySet<number> = new Set([401, 403, 408, 413, 431])
+
+export interface Refusal {
+  /** Undefined if the connection failed before HTTP. */
+  readonly code: number | undefined
+  readonly why: string
+}
+
+export class RequestRecorder {
+  readonly #metrics: Pick<Metrics, 'requestEnded'>
+  readonly #audit: AuditLog | undefined
+  /** Unauthenticated clients can cause rejections, so these are rate-limited per address. */
+  readonly #refusals = new RejectionLimiter<AuditRecord>((record) => this.#audit?.write(record))
+  readonly #open = new WeakMap<Duplex, RequestRecord>()
+
+  constructor({
+    metrics,
+    audit,
+  }: { readonly metrics: Pick<Metrics, 'requestEnded'>; readonly audit?: AuditLog | undefined }) {
+    this.#metrics = metrics
+    this.#audit = audit
+  }
+
+  follow(record: RequestRecord, request: IncomingMessage, response: ServerResponse): void {
+    const { socket } = request
+    this.#open.set(socket, record)
+    response.on('close', () => {
+      if (this.#open.get(socket) === record) this.#open.delete(socket)
+      record.seat?.release()
+      this.ended(record, request, record.cutOff?.code ?? (response.headersSent ? response.statusCode : CLIENT_GONE))
+    })
+  }
+
+  ended(record: RequestRecord, request: IncomingMessage, code: number): void {
+    this.#metrics.requestEnded(record, code)
+    if (this.#audit === undefined) return
+    const isKnown = code !== 401
+    if (isWrite(record) && isKnown) this.#audit.write(auditRecordOf(record, request, code))
+    else if (REFUSED.has(code))
+      this.#refusals.add({
+        ...auditRecordOf(record, request, code),
+        claimed: isKnown ? undefined : readClaimedIdentity(request),
+      })
+  }
+
+  /** Flushes the pending summaries. */
+  close(): void {
+    this.#refusals.close()
+  }
+
+  /** Records that the server closed a connection, before a request arrived or while waiting for its body. */
+  cutOff(socket: Duplex & { readonly remoteAddress?: string | undefined }, refusal: Refusal): void {
+    const record = this.#open.get(socket)
+    if (record) record.cutOff ??= refusal
+    else this.#refusals.add({ time: new Date().toISOString(), ...refusal, source: socket.remoteAddress })
+  }
+}
+
+/** Sets the `audit-id` header of a write. Call it after the verb is known and before responding. */
+export function assignAuditId(record: RequestRecord, response: ServerResponse): void {
+  if (!isWrite(record)) return
+  record.id = nextRequestId()
+  response.setHeader('audit-id', record.id)
+}
+
+/** Counts unfinished responses, for graceful shutdown. */
+export class InFlight {
+  readonly #settled = new EventEmitter()
+  #count = 0
+
+  add(response: ServerResponse): void {
+    this.#count++
+    response.once('close', () => {
+      this.#count--
+      if (this.#count === 0) this.#settled.emit('idle')
+    })
+  }
+
+  /** Resolves when no request is in flight, or after `timeoutMs`. */
+  async settle(timeoutMs: number): Promise<void> {
+    if (this.#count === 0) return
+    const stop = new AbortController()
+    const { signal } = stop
+    const idle = once(this.#settled, 'idle', { signal })
+    await Promise.race([idle, delay(timeoutMs, undefined, { signal })]).catch(() => undefined)
+    idle.catch(() => undefined)
+    stop.abort()
+  }
+}

@@ -1,0 +1,75 @@
+/**
+ * Ends long-running requests when their credential is revoked or expires. A watch, log or shell can stay open for days.
+ * Each credential depends on a few objects (a user, a Machine, a ServiceAccount, a bound object), which are watched in
+ * the cache instead of being polled.
+ */
+import type { Kind } from '../../../crds/kind/kind.ts'
+import { atTime } from '../../../lib/time/clock.ts'
+import type { Credential } from '../../auth/identity.ts'
+import type { Entry } from '../../registry/entry.ts'
+import { unauthorized } from '../../registry/errors.ts'
+import type { ObjectLocation, Registry } from '../../registry/registry.ts'
+
+export class RevocationWatcher {
+  readonly #registry: Registry
+  /** Collects the objects that are read while `#placesOf` runs. */
+  #looked: ObjectLocation[] | undefined
+
+  constructor(registry: Registry) {
+    this.#registry = registry
+  }
+
+  /** Authenticators must read all objects through this method, so that their dependencies are tracked. */
+  find(place: ObjectLocation): Entry | undefined {
+    this.#looked?.push(place)
+    return this.#registry.find(place)
+  }
+
+  /** Calls `end` once, when `identify` throws or its credential expires. Returns a cancel function. */
+  follow(identify: () => Credential, end: (why: unknown) => void): () => void {
+    let cancelTimer = (): void => {}
+    const cancels = this.#placesOf(identify).map((place) => this.#whenChanged(place, () => look()))
+    const forget = (): void => {
+      cancelTimer()
+      for (const cancel of cancels) cancel()
+    }
+    const finish = (why: unknown): void => {
+      forget()
+      end(why)
+    }
+    const look = (): void => {
+      cancelTimer()
+      try {
+        const { endMs } = identify()
+        if (endMs !== Number.POSITIVE_INFINITY) cancelTimer = atTime(endMs, () => finish(unauthorized(TOKEN_EXPIRED)))
+      } catch (error) {
+        finish(error)
+      }
+    }
+    look()
+    return forget
+  }
+
+  #placesOf(identify: () => unknown): readonly ObjectLocation[] {
+    const looked: ObjectLocation[] = []
+    this.#looked = looked
+    try {
+      identify()
+    } catch {
+      // `follow` calls it again once the watches are set up.
+    } finally {
+      this.#looked = undefined
+    }
+    return looked
+  }
+
+  #whenChanged({ kind, namespace, name }: ObjectLocation, look: () => void): () => void {
+    const deliver = ({ entry, previous }: { entry: Entry | undefined; previous: Entry | undefined }): void => {
+      if ((entry ?? previous)?.namespace === namespace) look()
+    }
+    const { watchers } = this.#registry.feed.cache(kind as Kind)
+    return watchers.add({ deliver }, [{ path: 'metadata.name', value: name, equal: true }])
+  }
+}
+
+const TOKEN_EXPIRED = 'Unauthorized: the token has expired'

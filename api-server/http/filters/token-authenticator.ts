@@ -1,0 +1,134 @@
+/** Authenticates bearer tokens: join tokens, user tokens, OIDC ID tokens and ServiceAccount tokens. */
+import type { IncomingMessage } from 'node:http'
+import { Pod, Secret, ServiceAccount } from '../../../crds/index.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
+import {
+  type AccountTokens,
+  authenticateServiceAccount,
+  type BoundObjectState,
+  type FindBoundObject,
+  isJwt,
+  type TokenClaims,
+} from '../../auth/account-tokens.ts'
+import { bearerToken, InvalidTokenError, identifyToken } from '../../auth/bearer.ts'
+import type { Credential } from '../../auth/identity.ts'
+import type { IdTokens } from '../../auth/oidc/id-tokens.ts'
+import { type Entry, objectOf } from '../../registry/entry.ts'
+import { unauthorized } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+
+export interface TokenOwner extends Credential {
+  /** The requested audiences that the token is valid for. Undefined for tokens that are valid only for this API. */
+  readonly audiences?: readonly string[]
+}
+
+export interface TokenAuthenticator {
+  /** Verifies the signature of a JWT. A returned promise must be awaited before `ownerIn`. */
+  prepare(request: IncomingMessage): Promise<void> | undefined
+  /** Returns undefined if the request has no token. Throws 401. */
+  ownerIn(request: IncomingMessage): TokenOwner | undefined
+  /** Rejects with 401. */
+  ownerOf(token: string, audiences?: readonly string[]): Promise<TokenOwner>
+}
+
+/** The issuers of signed tokens. */
+export interface TokenIssuers {
+  readonly accounts: AccountTokens
+  /** Undefined unless an OIDC provider is configured. */
+  readonly people: IdTokens | undefined
+}
+
+/**
+ * Resolves a verified token. Called for each request, because its bound objects may be deleted. Throws a TokenRefusal.
+ */
+type FindOwner = (audiences?: readonly string[]) => TokenOwner
+
+/** Only reads objects that credentials depend on, because `Grounds` watches every object that is read. */
+export function createTokenAuthenticator(
+  registry: Pick<Registry, 'find'>,
+  { accounts, people }: TokenIssuers,
+): TokenAuthenticator {
+  const find = createBoundObjectLookup(registry)
+  const prepared = new WeakMap<IncomingMessage, FindOwner | InvalidTokenError>()
+  const ofSecret = (token: string): TokenOwner => {
+    const secret = (namespace: string, name: string) => {
+      const entry = registry.find({ kind: Secret as Kind, namespace, name })
+      return entry && objectOf(entry)
+    }
+    return identifyToken(token, { secret }, Date.now())
+  }
+  const ofAccount =
+    (claims: TokenClaims): FindOwner =>
+    (audiences) =>
+      authenticateServiceAccount(claims, find, Date.now(), audiences)
+  const ofPerson =
+    (person: Credential): FindOwner =>
+    () =>
+      person
+  const read = (token: string): FindOwner | Promise<FindOwner> =>
+    people?.isFromProvider(token)
+      ? then(people.read(token, Date.now()), ofPerson)
+      : then(accounts.read(token, Date.now()), ofAccount)
+  return {
+    prepare: (request) => {
+      const token = bearerToken(request.headers.authorization)
+      if (token === undefined || !isJwt(token)) return undefined
+      const owner = read(token)
+      if (!(owner instanceof Promise)) {
+        prepared.set(request, owner)
+        return undefined
+      }
+      return owner.catch(refusalOnly).then((outcome) => void prepared.set(request, outcome))
+    },
+    ownerIn: (request) => {
+      const token = bearerToken(request.headers.authorization)
+      if (token === undefined) return undefined
+      const owner = prepared.get(request)
+      try {
+        if (owner instanceof InvalidTokenError) throw owner
+        return owner === undefined ? ofSecret(token) : owner()
+      } catch (error) {
+        throw asStatus(error)
+      }
+    },
+    ownerOf: async (token, audiences) => {
+      try {
+        return isJwt(token) ? (await read(token))(audiences) : ofSecret(token)
+      } catch (error) {
+        throw asStatus(error)
+      }
+    },
+  }
+}
+
+/** Like `Promise.then`, but synchronous for a plain value. */
+function then<T, U>(value: T | Promise<T>, turn: (value: T) => U): U | Promise<U> {
+  return value instanceof Promise ? value.then(turn) : turn(value)
+}
+
+function refusalOnly(error: unknown): InvalidTokenError {
+  if (error instanceof InvalidTokenError) return error
+  throw error
+}
+
+function asStatus(error: unknown): unknown {
+  return error instanceof InvalidTokenError ? unauthorized(error.message) : error
+}
+
+const BOUND_KINDS = { ServiceAccount, Pod, Secret }
+
+/** Cached per entry, because every request of a ServiceAccount needs it. */
+function createBoundObjectLookup(registry: Pick<Registry, 'find'>): FindBoundObject {
+  const remembered = new WeakMap<Entry, BoundObjectState>()
+  return (kind, namespace, name) => {
+    const entry = registry.find({ kind: BOUND_KINDS[kind] as Kind, namespace, name })
+    if (entry === undefined) return undefined
+    let found = remembered.get(entry)
+    if (found === undefined) {
+      const { uid = '', deletionTimestamp } = objectOf(entry).metadata
+      found = { uid, deletedMs: deletionTimestamp === undefined ? undefined : Date.parse(deletionTimestamp) }
+      remembered.set(entry, found)
+    }
+    return found
+  }
+}

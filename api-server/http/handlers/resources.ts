@@ -1,0 +1,140 @@
+/** The routes of all resources, including `metrics.k8s.io`. Handlers are generic, so a new kind needs no new route. */
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
+import { HISTORY } from '../../../crds/machine/resource-metrics.ts'
+import type { UserEventRecorder } from '../../people/index.ts'
+import { definitionTerminating, methodNotAllowed } from '../../registry/errors.ts'
+import { limitsFor } from '../body-limits.ts'
+import { authorOf, type Call, type ResourceDeps } from '../call.ts'
+import { warningHeaders } from '../reply.ts'
+import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
+import { getHistory } from '../routes/resource-metrics-history.ts'
+import { authorizeUnrouted, rejectUnlessProtobuf } from '../server/not-found.ts'
+import { addRoute } from '../server/route.ts'
+import type { AgentProxy } from '../subresources/agent-proxy.ts'
+import { bind } from '../subresources/binding.ts'
+import { evict } from '../subresources/eviction.ts'
+import { createToken } from '../subresources/token-request.ts'
+import { patch } from './patch.ts'
+import { get, list, watch, withoutConversion } from './read.ts'
+import { create, remove, removeAll, update } from './write.ts'
+
+const HANDLERS: Readonly<Record<Verb, (call: Call) => Promise<void> | void>> = {
+  get,
+  list,
+  watch,
+  create,
+  update,
+  patch,
+  delete: remove,
+  deletecollection: removeAll,
+}
+
+/** Handlers of subresources that are not part of the object. */
+const SUBRESOURCE_HANDLERS: ReadonlyMap<string | undefined, (call: Call) => Promise<void>> = new Map([
+  ['binding', bind],
+  ['eviction', evict],
+  [HISTORY.name, getHistory],
+  ['token', createToken],
+])
+
+const SUBRESOURCE_VERBS: ReadonlyMap<string, readonly Verb[]> = new Map([
+  ['status', ['get', 'update', 'patch']],
+  ['scale', ['get', 'update', 'patch']],
+])
+
+/** An authorized resource request, before its body is read. */
+interface Plan {
+  readonly target: ResourceRequest
+  readonly query: URLSearchParams
+  readonly verb: Verb
+  readonly guard: Call['guard']
+}
+
+interface ResourceOptions {
+  readonly resources: ResourceDeps
+  readonly proxy: AgentProxy
+  readonly people: Pick<UserEventRecorder, 'acted'>
+}
+
+export async function resourceRoutes(app: FastifyInstance, options: ResourceOptions) {
+  for (const url of ['/api/*', '/apis/*'])
+    addRoute(app, {
+      method: 'ALL',
+      url,
+      authorize: (request) => planResource(options, request),
+      serve: (request, reply, plan) => {
+        if (plan === undefined) return reply.callNotFound()
+        if (options.proxy.handles(plan.target)) return forwardToAgent(options, plan, request, reply)
+        return serveResource(options.resources, plan, request, reply)
+      },
+    })
+}
+
+/** Returns undefined to pass the request to the not-found handler. Throws 401, 403, 404 or 405. */
+function planResource(
+  { resources: { access, registry }, proxy }: ResourceOptions,
+  request: FastifyRequest,
+): Plan | undefined {
+  const { record, method, raw } = request
+  const { target, query } = record
+  if (target === undefined) return authorizeUnrouted(access, request)
+  const verb = verbOf(method, target, query)
+  if (proxy.handles(target)) {
+    record.isLongRunning = true
+    return { target, query, verb, guard: access.authorize(raw, verb, target) }
+  }
+  const guard = access.authorize(raw, verb, target, query)
+  if (!serves(target)) return rejectUnlessProtobuf(request)
+  const { kind, namespace, name } = target
+  if (kind.isEnding && verb === 'create') throw definitionTerminating()
+  if (!allows(target, verb)) throw methodNotAllowed(unsupportedVerbMessage(target, verb))
+  if (name !== undefined && (verb === 'update' || verb === 'patch'))
+    request.limits = limitsFor(registry.find({ kind, namespace, name })?.bytes)
+  return { target, query, verb, guard }
+}
+
+async function forwardToAgent(
+  { proxy, people }: ResourceOptions,
+  { target, query }: Plan,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<void> {
+  const author = authorOf({ request })
+  await proxy.forward(target, query, request.method, author?.user ?? '', reply)
+  if (author && target.subresource === 'action' && reply.raw.statusCode === 200)
+    people.acted(author, target.name ?? '', query.get('do') ?? '')
+}
+
+async function serveResource(
+  deps: ResourceDeps,
+  { verb, ...plan }: Plan,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<void> {
+  const { kind, subresource } = plan.target
+  if (kind.deprecation) reply.raw.setHeader('warning', warningHeaders([kind.deprecation]).warning ?? [])
+  const handle = SUBRESOURCE_HANDLERS.get(subresource) ?? HANDLERS[verb]
+  const target = withoutConversion(deps.registry, verb, plan.target, request.headers.accept)
+  const { registry, access, accountTokens, streams, load, foretell } = deps
+  const { query, guard } = plan
+  // Listed explicitly: spreading both objects takes V8 longer than reading the body.
+  await handle({ registry, access, accountTokens, streams, load, foretell, target, query, guard, request, reply })
+}
+
+function serves({ kind, name, subresource }: ResourceRequest): boolean {
+  if (subresource === undefined) return true
+  if (name === undefined) return false
+  if (kind.subresources.some((one) => one.name === subresource)) return true
+  return subresource === 'status' ? kind.status === true : subresource === 'scale' && kind.scale !== undefined
+}
+
+function allows({ kind, subresource }: ResourceRequest, verb: Verb): boolean {
+  if (subresource === undefined) return kind.verbs.includes(verb)
+  const own = kind.subresources.find((one) => one.name === subresource)
+  return (own?.verbs ?? SUBRESOURCE_VERBS.get(subresource))?.includes(verb) ?? false
+}
+
+/** Names the kind in the error, because kubectl create does not. */
+function unsupportedVerbMessage({ kind, subresource }: ResourceRequest, verb: Verb): string | undefined {
+  return verb === 'create' && subresource === undefined ? `no ${kind.kind} can be created here` : undefined
+}

@@ -1,0 +1,259 @@
+/** create, update, delete and deletecollection, and the request and response handling that all writes share. */
+
+import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
+import { recordAt } from '../../../crds/kubernetes/shared/built-in.ts'
+import { CONTROLLERS_USER } from '../../auth/identity.ts'
+import { deleteWithTombstone } from '../../pki/rejected-machines.ts'
+import { type Entry, objectOf } from '../../registry/entry.ts'
+import {
+  ignoreStatus,
+  methodNotAllowed,
+  type Status,
+  StatusError,
+  unsupportedMediaType,
+} from '../../registry/errors.ts'
+import { list as listEntries } from '../../registry/list.ts'
+import { rejectProtectedNamespace, requireNamespace } from '../../registry/namespaces.ts'
+import { alignWithPath, type Subresource } from '../../registry/prepare.ts'
+import { fromScale, toScale } from '../../registry/scale.ts'
+import type { WriteOptions, WriteResult } from '../../registry/writes.ts'
+import { ACCEPTED, type Body, decodeBody, mediaTypeOf } from '../body.ts'
+import { authorOf, type Call, formatOf, map, objectRefOf } from '../call.ts'
+import { ownershipOf, parseDeleteOptions, parseListOptions, parseWrite } from '../parameters.ts'
+import { sendBytes, sendList, sendStatus, warningHeaders } from '../reply.ts'
+import { type ResourceRequest, versionIn } from '../request.ts'
+import { evictMirror } from './mirrors.ts'
+
+export async function bodyOf({ request, target }: Call, type = target.kind.kind): Promise<Body> {
+  const mediaType = mediaTypeOf(request.headers['content-type'])
+  // The patch handler checks its own media types.
+  if (request.method !== 'PATCH' && !ACCEPTED.includes(mediaType)) throw unsupportedMediaType(ACCEPTED)
+  return decodeBody(request.body, mediaType, type, request.limits)
+}
+
+/** The write options that depend on the caller and on the request's audit record. */
+export function requesterOf(call: Call): Pick<WriteOptions, 'author' | 'annotate' | 'isFromTemplate'> {
+  const author = authorOf(call)
+  const { record } = call.request
+  return {
+    author,
+    isFromTemplate: author?.user === CONTROLLERS_USER,
+    annotate: (key, value) => {
+      record.annotations = { ...record.annotations, [key]: value }
+    },
+  }
+}
+
+export async function create(call: Call): Promise<void> {
+  const { kind, namespace } = call.target
+  if (kind.scope === 'Namespaced' && namespace === undefined) throw methodNotAllowed()
+  await createFrom(call, await bodyOf(call))
+}
+
+async function createFrom(call: Call, { value, duplicates }: Body): Promise<void> {
+  const { registry, target, query, guard } = call
+  const { kind, namespace, name } = target
+  const object = alignWithPath(kind, value, namespace, name)
+  if (namespace !== undefined)
+    requireNamespace(registry, kind, namespace, object.metadata.name ?? object.metadata.generateName ?? '')
+  const written = await registry.create(kind, namespace, object, {
+    ...requesterOf(call),
+    strayFields: duplicates,
+    guard,
+    ownership: ownershipOf(call, 'CreateOptions'),
+    ...parseWrite(query, 'CreateOptions'),
+  })
+  await sendWritten(call, 201, written)
+}
+
+/** The resources that a PUT creates if they do not exist, as in Kubernetes. */
+const CREATED_BY_PUT: ReadonlySet<string> = new Set([
+  'endpoints',
+  'events',
+  'limitranges',
+  'services',
+  'events.events.k8s.io',
+  'leases.coordination.k8s.io',
+  'runtimeclasses.node.k8s.io',
+  ...['clusterrolebindings', 'clusterroles', 'rolebindings', 'roles'].map(
+    (plural) => `${plural}.rbac.authorization.k8s.io`,
+  ),
+])
+
+/** A body with a UID or a resourceVersion refers to an object that existed, and must not bring it back. */
+async function isCreatedByPut(call: Call, { value }: Body): Promise<boolean> {
+  const { registry, target } = call
+  if (target.subresource !== undefined || !CREATED_BY_PUT.has(qualifiedResource(target.kind))) return false
+  const metadata = recordAt(value, 'metadata')
+  if (metadata?.uid || metadata?.resourceVersion || registry.find(objectRefOf(call))) return false
+  await registry.fresh.ensure()
+  return registry.find(objectRefOf(call)) === undefined
+}
+
+export async function update(call: Call): Promise<void> {
+  const { registry, target, query, guard } = call
+  const { kind, namespace, name } = target
+  const body = await bodyOf(call)
+  if (await isCreatedByPut(call, body))
+    return await createFrom({ ...call, guard: call.access.authorize(call.request.raw, 'create', target) }, body)
+  const { value, duplicates } = body
+  const change = (current: ApiObject): ApiObject => {
+    if (target.subresource === 'scale') return fromScale(kind, current, value)
+    const next = alignWithPath(kind, structuredClone(value), namespace, name)
+    if (!kind.unconditionalUpdate && target.subresource === undefined && !next.metadata.resourceVersion)
+      throw needsVersion(kind, name)
+    return partWriter(target)?.(current, next) ?? next
+  }
+  const written = await registry.update(objectRefOf(call), change, subresourceOf(target), {
+    by: target.subresource,
+    ...requesterOf(call),
+    strayFields: duplicates,
+    guard,
+    ownership: ownershipOf(call, 'UpdateOptions'),
+    ...parseWrite(query, 'UpdateOptions'),
+  })
+  await sendWritten(call, 200, written)
+}
+
+function needsVersion(kind: Kind, name = ''): StatusError {
+  const cause = {
+    reason: 'FieldValueInvalid',
+    message: 'Invalid value: 0x0: must be specified for an update',
+    field: 'metadata.resourceVersion',
+  }
+  // Kubernetes uses the plural only in this error.
+  const details = { name, ...(kind.group !== '' && { group: kind.group }), kind: kind.plural, causes: [cause] }
+  return new StatusError(
+    422,
+    'Invalid',
+    `${qualifiedResource(kind)} "${name}" is invalid: ${cause.field}: ${cause.message}`,
+    details,
+  )
+}
+
+export function subresourceOf(target: ResourceRequest): Subresource {
+  return target.subresource === 'status' || partOf(target)?.within === 'status' ? 'status' : undefined
+}
+
+/** The merge function of a subresource that exposes the whole object, if the target is one. */
+export function partWriter(target: ResourceRequest) {
+  return partOf(target)?.writes
+}
+
+function partOf({ kind, subresource }: ResourceRequest) {
+  return subresource === undefined ? undefined : kind.subresources.find(({ name }) => name === subresource)
+}
+
+export async function remove(call: Call): Promise<void> {
+  const { registry, target, query, guard } = call
+  const options = parseDeleteOptions(query, (await optionalBody(call)) ?? {})
+  const place = objectRefOf(call)
+  // kubectl drain --disable-eviction
+  if (await evictMirror(call, options.dryRun === true)) return sendStatus(call.reply, SUCCESS)
+  const entry = registry.get(place)
+  rejectProtectedNamespace(target.kind, place.name)
+  const { bytes, gone, warnings } = await deleteWithTombstone(registry, place, {
+    ...options,
+    guard,
+    author: authorOf(call),
+  })
+  recordWrite(call, { bytes, name: place.name })
+  const isForetold = options.dryRun && options.propagation !== 'Orphan'
+  const effects = isForetold
+    ? await call.foretell({ kind: target.kind, before: objectOf(entry), after: undefined })
+    : []
+  appendWarnings(call, [...warnings, ...effects])
+  if (!gone || target.kind.answersDeleted) {
+    sendBytes(call.reply, 200, renderResponse(call, bytes))
+    return
+  }
+  const { uid } = (JSON.parse(bytes.toString()) as ApiObject).metadata
+  const details = {
+    name: place.name,
+    ...(target.kind.group !== '' && { group: target.kind.group }),
+    kind: target.kind.plural,
+    ...(uid && { uid }),
+  }
+  sendStatus(call.reply, { ...SUCCESS, details })
+}
+
+function appendWarnings({ reply }: Call, warnings: readonly string[]): void {
+  for (const warning of warningHeaders(warnings).warning ?? []) reply.raw.appendHeader('warning', warning)
+}
+
+export const SUCCESS: Status = { kind: 'Status', apiVersion: 'v1', metadata: {}, status: 'Success' }
+
+/** Number of concurrent deletes in a deletecollection. */
+const DELETE_CONCURRENCY = 64
+
+export async function removeAll(call: Call): Promise<void> {
+  const { registry, target, query, reply, guard } = call
+  const { kind } = target
+  const options = parseDeleteOptions(query, (await optionalBody(call)) ?? {})
+  const { entries, version, continueToken } = await listEntries(registry, kind, parseListOptions(query, target))
+  const author = authorOf(call)
+  const deleted: string[] = []
+  const warnings: string[] = []
+  call.request.record.deleted = deleted
+  const remove = ({ namespace, name }: Entry) =>
+    deleteWithTombstone(registry, { kind, namespace, name }, { ...options, guard, author }).then((written) => {
+      deleted.push(namespace === undefined ? name : `${namespace}/${name}`)
+      warnings.push(...written.warnings)
+    }, ignoreStatus(404))
+  for (let at = 0; at < entries.length; at += DELETE_CONCURRENCY)
+    await Promise.all(entries.slice(at, at + DELETE_CONCURRENCY).map(remove))
+  appendWarnings(call, warnings)
+  const metadata = { resourceVersion: String(version), ...(continueToken && { continue: continueToken }) }
+  const head = `{"kind":"${kind.kind}List","apiVersion":"${kind.apiVersion}","metadata":${JSON.stringify(metadata)},"items":[`
+  await sendList(
+    reply,
+    head,
+    map(entries, (entry) => entry.bytes),
+    ']}\n',
+  )
+}
+
+async function optionalBody(call: Call): Promise<unknown> {
+  const { body } = call.request
+  return Buffer.isBuffer(body) && body.length > 0 ? (await bodyOf(call, 'DeleteOptions')).value : undefined
+}
+
+/** For the audit log. */
+function recordWrite({ request }: Call, { bytes, name }: Pick<WriteResult, 'bytes' | 'name'>): void {
+  request.record.wrote = { name, resourceVersion: versionIn(bytes) }
+}
+
+export async function sendWritten(call: Call, code: 200 | 201, written: WriteResult): Promise<void> {
+  const { bytes } = written
+  const warnings = isDryRun(call)
+    ? [...written.warnings, ...(await predictWarnings(call, code, bytes))]
+    : written.warnings
+  const { deprecation } = call.target.kind
+  recordWrite(call, written)
+  const all = deprecation && warnings.length > 0 ? [deprecation, ...warnings] : warnings
+  sendBytes(call.reply, code, renderResponse(call, bytes), warningHeaders(all))
+}
+
+const isDryRun = ({ query }: Call) => query.getAll('dryRun').includes('All')
+
+/** Uses the currently stored object as the dry run's base, although a concurrent write may have changed it. */
+async function predictWarnings(call: Call, code: 200 | 201, bytes: Buffer): Promise<readonly string[]> {
+  const { registry, target, foretell } = call
+  if (subresourceOf(target) === 'status') return []
+  const stored = code === 201 ? undefined : registry.find(objectRefOf(call))
+  const after = JSON.parse(bytes.toString()) as ApiObject
+  return await foretell({ kind: target.kind, before: stored && objectOf(stored), after })
+}
+
+/** Renders the object in the form that the client requested. */
+function renderResponse(call: Call, bytes: Buffer): Buffer | string {
+  const { kind, subresource } = call.target
+  if (subresource === 'scale') return toScale(kind, bytes)
+  if (!wantsOtherForm(call.request.headers.accept)) return bytes
+  const { resourceVersion = '0' } = (JSON.parse(bytes.toString()) as ApiObject).metadata
+  return formatOf(call).render({ version: BigInt(resourceVersion), bytes })
+}
+
+function wantsOtherForm(accept: string | undefined): boolean {
+  return accept?.includes('as=') ?? false
+}

@@ -1,0 +1,86 @@
+/**
+ * `/flotilla.dev/control-plane/…`: administration of the managed etcd cluster, and credentials for joining servers. All
+ * paths return 404 if the server does not manage etcd.
+ */
+import type { FastifyInstance, FastifyRequest } from 'fastify'
+import type { Logger } from 'pino'
+import type { KeyPair } from '../../../lib/pki/certificates.ts'
+import { MASTERS_GROUP } from '../../auth/identity.ts'
+import { forbidden, methodNotAllowed, StatusError } from '../../registry/errors.ts'
+import type { Access } from '../filters/access.ts'
+import { sendBytes } from '../reply.ts'
+import type { Caller } from '../request.ts'
+import { addRoute } from '../server/route.ts'
+import type { HealthCheck } from './non-resource-routes.ts'
+
+/** The CA in PEM format, and the endpoints of the etcd members. */
+export interface ControlPlaneCredentials {
+  readonly caCertificate: string
+  readonly caKey: string
+  /** The old CA, during a rotation. */
+  readonly old?: KeyPair | undefined
+  readonly endpoints: readonly string[]
+}
+
+/** Results are sent as JSON. Calls reject with a StatusError for errors that the client can correct. */
+export interface ControlPlane {
+  readonly check: HealthCheck
+  credentials(): Promise<ControlPlaneCredentials>
+  members(): Promise<object>
+  /** `member` is a name or an ID. */
+  remove(member: string): Promise<object>
+  defragment(): Promise<object>
+  disarm(): Promise<object>
+}
+
+const PREFIX = '/flotilla.dev/control-plane/'
+
+interface ControlPlaneOptions {
+  readonly access: Access
+  readonly plane: ControlPlane | undefined
+  readonly log: Logger
+}
+
+export async function controlPlaneRoutes(app: FastifyInstance, { access, plane, log }: ControlPlaneOptions) {
+  const authorize = ({ method, path, raw }: FastifyRequest): ControlPlane => {
+    access.authorizePath(raw, method, path)
+    if (plane === undefined) throw new StatusError(404, 'NotFound', 'this server does not run an etcd of its own', {})
+    if (path.slice(PREFIX.length).split('/')[0] === 'credentials') requireMaster(access.caller(raw), path)
+    return plane
+  }
+  const add = (
+    method: 'GET' | 'POST' | 'DELETE',
+    url: string,
+    call: (plane: ControlPlane, request: FastifyRequest) => Promise<object>,
+  ): void =>
+    addRoute(app, {
+      method,
+      url: PREFIX + url,
+      authorize,
+      serve: async (request, reply, plane) =>
+        sendBytes(reply, 200, JSON.stringify(await call(plane, request)), { 'cache-control': 'no-store' }),
+    })
+  add('GET', 'credentials', (plane, { record: { caller, source } }) => {
+    log.warn({ user: caller?.identity.user, source }, 'sending the CA key to a client')
+    return plane.credentials()
+  })
+  add('GET', 'members', (plane) => plane.members())
+  add('DELETE', 'members/:name', (plane, { path }) => plane.remove(decodeURIComponent(path.split('/').at(-1) ?? '')))
+  add('POST', 'defrag', (plane) => plane.defragment())
+  add('POST', 'disarm', (plane) => plane.disarm())
+  addRoute(app, {
+    method: 'ALL',
+    url: `${PREFIX}*`,
+    authorize: (request) => {
+      authorize(request)
+      throw methodNotAllowed()
+    },
+    serve: () => {},
+  })
+}
+
+/** Restricts key material to `system:masters`. Neither RBAC rules nor impersonation can grant access. */
+export function requireMaster({ identity, impersonatedBy }: Caller, path: string): void {
+  if (impersonatedBy === undefined && identity.groups.includes(MASTERS_GROUP)) return
+  throw forbidden(`forbidden: only members of ${MASTERS_GROUP} may get path "${path}"`)
+}

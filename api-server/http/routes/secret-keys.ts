@@ -1,0 +1,43 @@
+/**
+ * `/flotilla.dev/secret-keys`: administration of the Secret encryption keys. GET lists the keys and the number of
+ * Secrets under each. POST starts a background rotation and returns the same report. Key material is never returned.
+ */
+import type { FastifyInstance } from 'fastify'
+import { methodNotAllowed, StatusError } from '../../registry/errors.ts'
+import type { Access } from '../filters/access.ts'
+import { sendBytes } from '../reply.ts'
+import { addRoute } from '../server/route.ts'
+import { requireMaster } from './control-plane.ts'
+
+export interface SecretKeysPlane {
+  /** The reason why Secrets cannot be encrypted yet, if any. */
+  obstacle(): Promise<string | undefined>
+  rotate(): Promise<void>
+  report(): Promise<object>
+}
+
+export const SECRET_KEYS_PATH = '/flotilla.dev/secret-keys'
+
+export async function secretKeysRoutes(
+  app: FastifyInstance,
+  { keys, access }: { readonly keys: SecretKeysPlane; readonly access: Access },
+) {
+  addRoute(app, {
+    method: 'ALL',
+    url: SECRET_KEYS_PATH,
+    authorize: ({ method, path, raw }) => {
+      requireMaster(access.caller(raw), path)
+      if (method !== 'GET' && method !== 'POST') throw methodNotAllowed()
+    },
+    serve: async ({ method }, reply) => {
+      if (method === 'POST') await rotate(keys)
+      sendBytes(reply, 200, JSON.stringify(await keys.report()), { 'cache-control': 'no-store' })
+    },
+  })
+}
+
+async function rotate(keys: SecretKeysPlane): Promise<void> {
+  const obstacle = await keys.obstacle()
+  if (obstacle !== undefined) throw new StatusError(409, 'Conflict', obstacle, {})
+  await keys.rotate()
+}

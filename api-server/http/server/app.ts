@@ -1,0 +1,123 @@
+/** Assembles the fastify application of one TLS listener from its hooks and route plugins. main.ts starts it. */
+import type { Server } from 'node:https'
+import type { FastifyInstance } from 'fastify'
+import type { Logger } from 'pino'
+import type { Foresight } from '../../../lib/fleet/foresight.ts'
+import { closeOnCertificateExpiry } from '../../../lib/http/serve.ts'
+import type { KeyPair } from '../../../lib/pki/certificates.ts'
+import type { Authorizer } from '../../auth/rbac/authorizer.ts'
+import type { UserEventRecorder } from '../../people/index.ts'
+import type { Registry } from '../../registry/registry.ts'
+import { readBody } from '../body.ts'
+import { DEFAULT_LIMITS } from '../body-limits.ts'
+import type { ResourceDeps } from '../call.ts'
+import { createAccess } from '../filters/access.ts'
+import type { AuditLog } from '../filters/audit.ts'
+import type { Priority } from '../filters/priority.ts'
+import { InFlight, RequestRecorder } from '../filters/request-recorder.ts'
+import type { TokenIssuers } from '../filters/token-authenticator.ts'
+import { createEffectPredictor } from '../handlers/dry-run-effects.ts'
+import { resourceRoutes } from '../handlers/resources.ts'
+import { WatchStreams } from '../handlers/watches.ts'
+import { Backups, backupRoutes } from '../routes/backup.ts'
+import { type ControlPlane, controlPlaneRoutes } from '../routes/control-plane.ts'
+import { type LegacyApi, legacyRoutes } from '../routes/legacy-routes.ts'
+import {
+  discoveryRoutes,
+  type HealthCheck,
+  healthRoutes,
+  metricsRoutes,
+  openApiRoutes,
+  versionRoutes,
+} from '../routes/non-resource-routes.ts'
+import { createResourceMetrics } from '../routes/resource-metrics.ts'
+import { reviewRoutes } from '../routes/reviews.ts'
+import { type SecretKeysPlane, secretKeysRoutes } from '../routes/secret-keys.ts'
+import type { AgentProxy } from '../subresources/agent-proxy.ts'
+import { addHooks } from './hooks.ts'
+import type { Metrics } from './metrics.ts'
+import { handleNotFound } from './not-found.ts'
+import { createTlsServer, LIMITS, type Limits, sendFailure } from './tls-server.ts'
+import { serveUpgrade } from './upgrades.ts'
+
+export interface AppOptions {
+  readonly registry: Registry
+  readonly services: Services
+  readonly tls: KeyPair & { readonly ca: string }
+  readonly issuers: TokenIssuers
+  readonly proxy: AgentProxy
+  readonly legacyApis?: readonly LegacyApi[]
+  readonly log: Logger
+  readonly limits?: Partial<Limits>
+}
+
+export interface Services {
+  readonly authorizer: Authorizer
+  readonly priority: Priority
+  /** Records user actions that do not write an object. */
+  readonly people: Pick<UserEventRecorder, 'acted'>
+  readonly foresight?: Foresight | undefined
+  readonly metrics: Metrics
+  /** Undefined if audit logging is disabled. */
+  readonly audit: AuditLog | undefined
+  readonly checks: readonly HealthCheck[]
+  readonly secretKeys: SecretKeysPlane
+  /** Undefined unless the server manages its own etcd. */
+  readonly controlPlane?: ControlPlane | undefined
+}
+
+export function createApp(options: AppOptions): FastifyInstance {
+  const { registry, services, issuers, proxy, log, legacyApis = [] } = options
+  const { kinds } = registry.feed
+  const limits = { ...LIMITS, ...options.limits }
+  const endings = new RequestRecorder(services)
+  const inFlight = new InFlight()
+  const access = createAccess(registry, services.authorizer, issuers)
+  const backups = new Backups(registry)
+  const streams = new WatchStreams()
+  const resources: ResourceDeps = {
+    registry,
+    access,
+    streams,
+    accountTokens: issuers.accounts,
+    load: createResourceMetrics(registry, proxy),
+    foretell: createEffectPredictor(registry, services.foresight, log),
+  }
+  services.metrics.addStreams(streams)
+
+  const app = createTlsServer(options, limits, endings)
+  closeOnCertificateExpiry(app.server as Server)
+  // Handlers decode bodies, because decoding depends on the kind. The parser only collects the bytes.
+  app.removeAllContentTypeParsers()
+  app.addContentTypeParser('*', ({ limits = DEFAULT_LIMITS }, body, done) => readBody(body, limits.bytes, done))
+  addHooks(app, { registry, access, priority: services.priority, inFlight, endings })
+  app.setNotFoundHandler(handleNotFound)
+  app.setErrorHandler((error, { record }, reply) => {
+    record.refusal = sendFailure(reply, error, log).message
+  })
+
+  app.register(legacyRoutes, { apis: legacyApis })
+  app.register(healthRoutes, { checks: services.checks })
+  app.register(versionRoutes)
+  app.register(metricsRoutes, { metrics: services.metrics })
+  app.register(discoveryRoutes, { kinds })
+  app.register(openApiRoutes, { kinds })
+  app.register(backupRoutes, { backups, access })
+  app.register(secretKeysRoutes, { keys: services.secretKeys, access })
+  app.register(controlPlaneRoutes, { plane: services.controlPlane, access, log })
+  app.register(reviewRoutes, { access })
+  app.register(resourceRoutes, { resources, proxy, people: services.people })
+  // Node.js emits upgrade requests on the server, so they never reach fastify's router.
+  const upgrades = { ...resources, endings, proxy, log }
+  app.server.on('upgrade', (request, socket, head) => void serveUpgrade(upgrades, request, socket, head))
+
+  app.addHook('preClose', async () => {
+    streams.end()
+    proxy.end()
+    for (const legacy of legacyApis) legacy.letGo()
+    await backups.end()
+    await inFlight.settle(limits.closingMs)
+    endings.close()
+  })
+  return app
+}

@@ -1,0 +1,104 @@
+/** The filter chain of every request. All hooks run before the body is read, in the order of `addHooks`. */
+import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify'
+import { StatusError } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+import type { Access } from '../filters/access.ts'
+import type { Priority } from '../filters/priority.ts'
+import { assignAuditId, type InFlight, type RequestRecorder } from '../filters/request-recorder.ts'
+import { errorLine } from '../handlers/read.ts'
+import { parseResourcePath, RequestRecord, splitUrl, trimTrailingSlashes, verbOf } from '../request.ts'
+import { authorizeUnrouted } from './not-found.ts'
+
+interface HookDeps {
+  readonly registry: Registry
+  readonly access: Access
+  readonly priority: Priority
+  readonly inFlight: InFlight
+  readonly endings: RequestRecorder
+}
+
+export function addHooks(app: FastifyInstance, deps: HookDeps): void {
+  for (const name of ['path', 'record', 'grant', 'limits']) app.decorateRequest(name, undefined)
+  for (const createHook of [audit, verifyToken, resolveTarget, authenticate, authorize, prioritize])
+    app.addHook('onRequest', createHook(deps))
+}
+
+/** Starts the record that goes to the audit log and the metrics when the response closes. */
+function audit({ inFlight, endings }: HookDeps): onRequestHookHandler {
+  return (request, reply, done) => {
+    // Only the router uses the rewritten URL; see `toRoutingPath`.
+    request.raw.url = request.originalUrl
+    const { path, query } = splitUrl(request.originalUrl)
+    request.path = trimTrailingSlashes(path)
+    request.record = new RequestRecord(query, request.raw.socket.remoteAddress)
+    inFlight.add(reply.raw)
+    endings.follow(request.record, request.raw, reply.raw)
+    done()
+  }
+}
+
+function verifyToken({ access }: HookDeps): onRequestHookHandler {
+  return (request, reply, done) => {
+    const verifying = access.prepare(request.raw)
+    if (verifying === undefined) done()
+    // A client that disconnected meanwhile must not take a seat: it would never be released.
+    else verifying.then(() => reply.raw.destroyed || done(), done)
+  }
+}
+
+/** Kinds come and go with their CRDs, so they are looked up here and not by the router. Throws 400 or 405. */
+function resolveTarget({ registry }: HookDeps): onRequestHookHandler {
+  return ({ path, method, record }, reply, done) => {
+    record.verb = method.toLowerCase()
+    if (path.startsWith('/api/') || path.startsWith('/apis/'))
+      record.target = parseResourcePath(path, registry.feed.kinds)
+    try {
+      if (record.target) record.verb = verbOf(method, record.target, record.query)
+    } finally {
+      assignAuditId(record, reply.raw)
+    }
+    record.isLongRunning = record.verb === 'watch'
+    done()
+  }
+}
+
+function authenticate({ access }: HookDeps): onRequestHookHandler {
+  return (request, _reply, done) => {
+    try {
+      request.record.caller = access.caller(request.raw)
+    } catch (error) {
+      // A legacy API rejects a request without a caller in its own error format.
+      if (!request.routeOptions.config.isLegacy) throw error
+    }
+    done()
+  }
+}
+
+function authorize({ access }: HookDeps): onRequestHookHandler {
+  return (request, reply, done) => {
+    const { config } = request.routeOptions
+    if (request.is404) authorizeUnrouted(access, request)
+    else if (config.authorize) request.grant = config.authorize(request)
+    else access.authorizePath(request.raw, request.method, request.path)
+    closeOnRevocation(access, request, reply)
+    done()
+  }
+}
+
+/** Closes a long-running request when its credential is revoked. A watch receives the reason as an ERROR event. */
+function closeOnRevocation(access: Access, { record, raw }: FastifyRequest, { raw: response }: FastifyReply): void {
+  if (!record.isLongRunning || record.caller === undefined) return
+  const cancel = access.whenGone(raw, (why) => {
+    if (record.verb === 'watch' && response.headersSent && why instanceof StatusError) response.end(errorLine(why))
+    else response.destroy()
+  })
+  response.once('close', cancel)
+}
+
+function prioritize({ priority }: HookDeps): onRequestHookHandler {
+  return ({ record, routeOptions: { config } }, _reply, done) => {
+    record.isProbe = config.isProbe === true
+    if (config.isLegacy) done()
+    else record.seat = priority.enter(record, { start: done, refuse: done })
+  }
+}

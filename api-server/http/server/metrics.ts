@@ -1,0 +1,123 @@
+/** The API server's Prometheus metrics. They use kube-apiserver's names where an equivalent exists. */
+import { Registry as MetricsRegistry } from 'prom-client'
+import {
+  addCollected,
+  addCounter,
+  addHistogram,
+  CONTROLLER_METRICS,
+  defineMetric,
+  getProcessRegistry,
+  type MetricDefinition,
+  PROCESS_METRICS,
+  renderMetrics,
+} from '../../../lib/controller/metrics.ts'
+import type { Registry } from '../../registry/registry.ts'
+import type { Priority } from '../filters/priority.ts'
+import type { WatchStreams } from '../handlers/watches.ts'
+import type { RequestRecord } from '../request.ts'
+
+const REQUEST = ['verb', 'group', 'version', 'resource', 'subresource', 'scope']
+const RESOURCE = ['resource', 'group']
+const LEVEL = ['request_kind']
+
+const SERVER_METRICS = {
+  requests: defineMetric('counter', 'apiserver_request_total', 'Completed requests.', [...REQUEST, 'code']),
+  latency: defineMetric(
+    'histogram',
+    'apiserver_request_duration_seconds',
+    'Request latency, excluding long-running requests.',
+    REQUEST,
+  ),
+  transactions: defineMetric(
+    'histogram',
+    'flotilla_store_transaction_duration_seconds',
+    'Time until a write is durable.',
+  ),
+  objects: defineMetric('gauge', 'apiserver_storage_objects', 'Objects in the watch cache.', RESOURCE),
+  watchers: defineMetric('gauge', 'flotilla_cache_watchers', 'Watchers of the watch cache.', RESOURCE),
+  revision: defineMetric('gauge', 'flotilla_store_revision', 'Latest store revision in the watch cache.'),
+  watches: defineMetric('gauge', 'apiserver_longrunning_requests', 'Open watches.'),
+  events: defineMetric('counter', 'apiserver_watch_events_total', 'Events sent to watchers.'),
+  inFlight: defineMetric('gauge', 'apiserver_current_inflight_requests', 'Seats in use, by priority level.', LEVEL),
+  queued: defineMetric('gauge', 'apiserver_current_inqueue_requests', 'Queued requests, by priority level.', LEVEL),
+  rejected: defineMetric(
+    'counter',
+    'flotilla_requests_refused_total',
+    'Requests rejected with 429, by priority level.',
+    LEVEL,
+  ),
+}
+
+/** Every metric, grouped by component, for the generated reference. */
+export const METRIC_DEFINITIONS: Readonly<Record<'server' | 'controllers' | 'process', readonly MetricDefinition[]>> = {
+  server: Object.values(SERVER_METRICS),
+  controllers: Object.values(CONTROLLER_METRICS),
+  process: Object.values(PROCESS_METRICS),
+}
+
+export interface Metrics {
+  requestEnded(record: RequestRecord, code: number): void
+  transactionEnded(seconds: number): void
+  /** Adds the gauges of the watch cache and the priority levels, which are created after the store. */
+  addSources(registry: Registry, priority: Priority): void
+  /** Adds the watches of one listener. */
+  addStreams(streams: WatchStreams): void
+  render(): Promise<string>
+}
+
+/** Clients choose the subresource in the URL, so the number of series needs a bound. */
+const MAX_REQUEST_SERIES = 5_000
+
+export function createMetrics(): Metrics {
+  const metrics = MetricsRegistry.merge([getProcessRegistry()])
+  const requests = addCounter(metrics, SERVER_METRICS.requests)
+  const latency = addHistogram(metrics, SERVER_METRICS.latency)
+  const transactions = addHistogram(metrics, SERVER_METRICS.transactions)
+  const series = new Set<string>()
+  const streams: WatchStreams[] = []
+  addCollected(metrics, SERVER_METRICS.watches, () => streams.reduce((sum, { size }) => sum + size, 0))
+  addCollected(metrics, SERVER_METRICS.events, () => streams.reduce((sum, { sent }) => sum + sent, 0))
+  return {
+    requestEnded: (record, code) => {
+      const labels = requestLabels(record)
+      const key = `${code} ${labels.verb} ${labels.scope} ${record.target?.kind.key} ${labels.subresource}`
+      if (series.size < MAX_REQUEST_SERIES) series.add(key)
+      else if (!series.has(key)) return
+      requests.inc({ ...labels, code })
+      if (!record.isLongRunning) latency.observe(labels, (performance.now() - record.startedMs) / 1_000)
+    },
+    transactionEnded: (seconds) => transactions.observe(seconds),
+    addSources: (registry, priority) => {
+      addCacheMetrics(metrics, registry)
+      addPriorityMetrics(metrics, priority)
+    },
+    addStreams: (added) => void streams.push(added),
+    render: () => renderMetrics(metrics),
+  }
+}
+
+function requestLabels({ target, verb }: RequestRecord) {
+  const { group = '', version = '', plural = '' } = target?.kind ?? {}
+  const scope =
+    target && (target.name !== undefined ? 'resource' : target.namespace !== undefined ? 'namespace' : 'cluster')
+  const subresource = target?.subresource ?? ''
+  return { verb: verb.toUpperCase(), group, version, resource: plural, subresource, scope: scope ?? '' }
+}
+
+function addCacheMetrics(metrics: MetricsRegistry, { feed }: Registry): void {
+  const sizes = (part: 'entries' | 'watchers') => () =>
+    [...feed.collections].map(
+      (cache) => [{ resource: cache.kind.plural, group: cache.kind.group }, cache[part].size] as const,
+    )
+  addCollected(metrics, SERVER_METRICS.objects, sizes('entries'))
+  addCollected(metrics, SERVER_METRICS.watchers, sizes('watchers'))
+  addCollected(metrics, SERVER_METRICS.revision, () => Number(feed.revision))
+}
+
+function addPriorityMetrics(metrics: MetricsRegistry, { levels }: Priority): void {
+  const byLevel = (field: 'seatsTaken' | 'waiting' | 'rejected') => () =>
+    Object.entries(levels).map(([name, level]) => [{ request_kind: name }, level[field]] as const)
+  addCollected(metrics, SERVER_METRICS.inFlight, byLevel('seatsTaken'))
+  addCollected(metrics, SERVER_METRICS.queued, byLevel('waiting'))
+  addCollected(metrics, SERVER_METRICS.rejected, byLevel('rejected'))
+}

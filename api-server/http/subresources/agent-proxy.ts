@@ -1,0 +1,273 @@
+/**
+ * Proxies to a machine's agent over mTLS: `units/NAME/{log,status-text,exec,action}`,
+ * `machines/NAME/{log,exec,images}`, `nodes/NAME/proxy/stats/summary` and `pods/NAME/{log,exec,attach,portforward}`.
+ * Bytes are copied without parsing, so the sockets provide backpressure and half-close.
+ */
+import type { IncomingMessage } from 'node:http'
+import { Agent, request as httpsRequest } from 'node:https'
+import type { Duplex } from 'node:stream'
+import type { FastifyReply } from 'fastify'
+import { Machine, Node, Pod, Unit } from '../../../crds/index.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import type { Unit as UnitObject } from '../../../crds/unit/unit.ts'
+import { isParent } from '../../../crds/unit/unit-set.ts'
+import { STATS_SUMMARY } from '../../../lib/fleet/stats-summary.ts'
+import type { KeyPair } from '../../../lib/pki/certificates.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { objectOf } from '../../registry/entry.ts'
+import { badRequest, methodNotAllowed, type Status, StatusError, unavailable } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+import { CACHE_CONTROL } from '../reply.ts'
+import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
+import { containerPath } from './pod-streams.ts'
+
+const CONNECT_TIMEOUT_MS = 5_000
+const NO_QUERY = new URLSearchParams()
+
+export interface AgentProxy {
+  handles(target: ResourceRequest): boolean
+  /** The agent records `user` with the action. */
+  forward(
+    target: ResourceRequest,
+    query: URLSearchParams,
+    method: string,
+    user: string,
+    reply: FastifyReply,
+  ): Promise<void>
+  /** GETs JSON from an agent. Rejects on a timeout or a status other than 200. */
+  ask(machine: string, path: string, timeoutMs: number): Promise<unknown>
+  /** The verb that an upgrade request is authorized as. */
+  upgradeVerb(target: ResourceRequest, query: URLSearchParams, request: IncomingMessage): Verb
+  upgrade(
+    target: ResourceRequest,
+    query: URLSearchParams,
+    request: IncomingMessage,
+    socket: Duplex,
+    head: Buffer,
+  ): Promise<void>
+  /** Closes all open sessions, which would otherwise block shutdown. */
+  end(): void
+}
+
+interface Route {
+  readonly machine: string
+  readonly path: string
+  readonly method: string
+  readonly headers: Readonly<Record<string, string>>
+}
+
+type AgentTarget = Pick<Route, 'machine' | 'path' | 'headers'>
+
+/** Marks a subresource that requires a connection upgrade. */
+const UPGRADE = 'upgrade'
+/** The proxied subresources of each kind, with their methods. */
+const STREAMS = new Map<Kind, ReadonlyMap<string, string>>([
+  [Machine, streams({ log: 'GET', exec: 'GET', images: UPGRADE })],
+  [Node, streams({ proxy: 'GET', [`proxy${STATS_SUMMARY}`]: 'GET' })],
+  [Unit, streams({ log: 'GET', exec: 'GET', 'status-text': 'GET', action: 'POST' })],
+  [Pod, streams({ log: 'GET', exec: UPGRADE, attach: UPGRADE, portforward: UPGRADE })],
+])
+
+/** A Map, so that a subresource such as `constructor` does not match a prototype property. */
+function streams(methods: Readonly<Record<string, string>>): ReadonlyMap<string, string> {
+  return new Map(Object.entries(methods))
+}
+
+type Credentials = () => KeyPair & { readonly ca: string }
+
+function createDialer(
+  registry: Registry,
+  credentials: Credentials,
+): (route: Route, query: URLSearchParams) => Outgoing {
+  // No keep-alive: a pooled connection can close just as it is reused, and actions must not be retried.
+  const agent = new Agent({ maxSockets: 256 })
+  return (route, query) => {
+    const { address, port } = agentOf(registry, route.machine)
+    const { certificate, key, ca } = credentials()
+    const search = query.size > 0 ? `?${query}` : ''
+    return httpsRequest({
+      agent,
+      host: address,
+      port,
+      method: route.method,
+      path: route.path + search,
+      headers: route.headers,
+      servername: `machine-${route.machine}`,
+      ca,
+      cert: certificate,
+      key,
+      timeout: scaledTimeout(CONNECT_TIMEOUT_MS),
+    })
+  }
+}
+
+/** `credentials` returns the server's client certificate and the CA that verifies agents. */
+export function createAgentProxy(registry: Registry, credentials: Credentials): AgentProxy {
+  const dial = createDialer(registry, credentials)
+  const sessions = new Set<Duplex>()
+  return {
+    end: () => {
+      for (const socket of sessions) socket.destroy()
+    },
+    handles: (target) => target.name !== undefined && methodOf(target) !== undefined,
+    forward: (target, query, method, user, reply) => {
+      const { headers, ...reach } = routeOf(registry, target, query)
+      if (methodOf(target) === UPGRADE) throw badRequest('Upgrade request required')
+      if (method !== methodOf(target)) throw methodNotAllowed()
+      const whose = { ...headers, 'flotilla-user': encodeURIComponent(user) }
+      return forward(dial({ ...reach, method, headers: whose }, query), reply)
+    },
+    ask: (machine, path, timeoutMs) =>
+      withDeadline(undefined, timeoutMs, (signal) =>
+        readJsonResponse(dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY), signal),
+      ),
+    // As Kubernetes before 1.35: kubectl's WebSockets are a `get`, its SPDY a `create`.
+    upgradeVerb: (target, query, { method = 'GET' }) =>
+      target.kind === Pod ? verbOf(method, target, query) : 'create',
+    upgrade: (target, query, request, socket, head) => {
+      const headers = Object.fromEntries(
+        Object.entries(request.headers).filter(([name]) => isUpgradeHeader(name)),
+      ) as Record<string, string>
+      sessions.add(socket)
+      socket.once('close', () => sessions.delete(socket))
+      const route = { ...routeOf(registry, target, query), method: request.method ?? 'GET', headers }
+      return upgrade(dial(route, query), socket, head)
+    },
+  }
+}
+
+function methodOf({ kind, subresource = '' }: ResourceRequest): string | undefined {
+  return STREAMS.get(kind)?.get(subresource)
+}
+
+function isUpgradeHeader(name: string): boolean {
+  return /^(?:connection|upgrade|sec-websocket-.*|x-stream-protocol-version)$/.test(name)
+}
+
+/** A unit is routed to the machine that runs it, or else to the one that it is assigned to. */
+function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchParams): AgentTarget {
+  const { kind, namespace, name = '', subresource = '' } = target
+  if (kind === Machine) return { machine: name, path: `/${subresource}`, headers: {} }
+  if (kind === Node) return { machine: name, path: subresource.slice('proxy'.length) || '/', headers: {} }
+  if (kind === Pod) {
+    const pod = objectOf(registry.get({ kind, namespace, name })) as Readonly<Pod>
+    const machine = pod.spec.nodeName
+    if (!machine) throw badRequest(`pod ${name} does not have a host assigned`)
+    return { machine, path: containerPath(pod, subresource, query), headers: {} }
+  }
+  const unit = objectOf(registry.get({ kind: Unit, namespace: undefined, name }))
+  const { unitName = name, machineName } = unit.spec as { unitName?: string; machineName?: string }
+  const machine = (unit.status as { machineName?: string } | undefined)?.machineName || machineName
+  if (!machine) throw badRequest(unscheduledMessage(unit))
+  const verb = subresource === 'status-text' ? 'status' : subresource
+  const path = verb === 'exec' ? '/exec' : `/units/${encodeURIComponent(unitName)}/${verb}`
+  const headers = { 'flotilla-unit': encodeURIComponent(name), 'flotilla-unit-uid': unit.metadata.uid ?? '' }
+  return { machine, path, headers }
+}
+
+function unscheduledMessage(unit: ApiObject): string {
+  const { name } = unit.metadata
+  return isParent(unit as Readonly<UnitObject>)
+    ? `unit "${name}" is a set, and only its instances run; flotilla journal, status and restart act on each instance`
+    : `unit "${name}" is not on any machine; run "flotilla why unit/${name}" to see why`
+}
+
+function agentOf(registry: Registry, name: string): { readonly address: string; readonly port: number } {
+  const machine: ApiObject = objectOf(registry.get({ kind: Machine, namespace: undefined, name }))
+  const endpoint = (machine.status as { agent?: { address: string; port: number } } | undefined)?.agent
+  if (endpoint === undefined)
+    throw unavailable(`machine "${name}" has not reported an agent address; check that its agent is running`)
+  return endpoint
+}
+
+type Outgoing = ReturnType<typeof httpsRequest>
+
+/** A failure before the agent responds becomes a 503. After that, the stream just ends. */
+function handleDialErrors(outgoing: Outgoing, reject: (error: Error) => void): void {
+  outgoing.once('timeout', () =>
+    outgoing.destroy(new Error(`no response within ${scaledTimeout(CONNECT_TIMEOUT_MS)} ms`)),
+  )
+  outgoing.on('error', (error) => reject(unavailable(`the agent cannot be reached: ${error.message}`)))
+}
+
+async function readJsonResponse(outgoing: Outgoing, signal: AbortSignal): Promise<unknown> {
+  signal.addEventListener('abort', () => outgoing.destroy(), { once: true })
+  const incoming = await new Promise<IncomingMessage>((resolve, reject) => {
+    handleDialErrors(outgoing, reject)
+    outgoing.once('response', resolve)
+    outgoing.end()
+  })
+  const pieces: Buffer[] = []
+  let bytes = 0
+  for await (const piece of incoming as AsyncIterable<Buffer>) {
+    bytes += piece.length
+    if (bytes > MAX_RESPONSE_BYTES) throw unavailable('the response from the agent is too large')
+    pieces.push(piece)
+  }
+  if (incoming.statusCode !== 200) throw unavailable(`the agent responded with status ${incoming.statusCode}`)
+  return JSON.parse(Buffer.concat(pieces).toString())
+}
+
+async function forward(outgoing: Outgoing, reply: FastifyReply): Promise<void> {
+  const incoming = await new Promise<IncomingMessage>((resolve, reject) => {
+    handleDialErrors(outgoing, reject)
+    outgoing.once('response', resolve)
+    outgoing.end()
+  })
+  outgoing.setTimeout(0)
+  const response = reply.hijack().raw
+  response.on('close', () => incoming.destroy())
+  incoming.on('error', () => response.destroy())
+  response.writeHead(incoming.statusCode ?? 502, {
+    'content-type': incoming.headers['content-type'] ?? 'text/plain',
+    'cache-control': CACHE_CONTROL,
+  })
+  response.flushHeaders()
+  incoming.pipe(response)
+}
+
+const MAX_RESPONSE_BYTES = 8 * 1024 * 1024
+const MAX_ERROR_BYTES = 16 * 1024
+
+/** Returns the agent's own Status, so that its message reaches the user, or else a 503. */
+async function readAgentError(incoming: IncomingMessage): Promise<Error> {
+  const pieces: Buffer[] = []
+  let bytes = 0
+  for await (const piece of incoming as AsyncIterable<Buffer>) {
+    bytes += piece.length
+    if (bytes > MAX_ERROR_BYTES) break
+    pieces.push(piece)
+  }
+  try {
+    const { code, reason, message } = JSON.parse(Buffer.concat(pieces).toString()) as Partial<Status>
+    if (code && reason && message) return new StatusError(code, reason, message)
+  } catch {
+    // The body is not a Status.
+  }
+  return unavailable(`the agent refused the connection with ${incoming.statusCode}`)
+}
+
+interface Upgraded {
+  readonly incoming: IncomingMessage
+  readonly remote: Duplex
+  readonly early: Buffer
+}
+
+async function upgrade(outgoing: Outgoing, socket: Duplex, head: Buffer): Promise<void> {
+  const { incoming, remote, early } = await new Promise<Upgraded>((resolve, reject) => {
+    handleDialErrors(outgoing, reject)
+    outgoing.once('upgrade', (incoming, remote, early) => resolve({ incoming, remote, early }))
+    outgoing.once('response', (incoming) => void readAgentError(incoming).then(reject, reject))
+    outgoing.end()
+  })
+  outgoing.setTimeout(0)
+  const headers = Object.entries(incoming.headers).map(([name, value]) => `${name}: ${String(value)}\r\n`)
+  socket.write(`HTTP/1.1 101 Switching Protocols\r\n${headers.join('')}\r\n`)
+  socket.write(early)
+  remote.write(head)
+  remote.on('error', () => socket.destroy())
+  remote.on('close', () => socket.destroy())
+  socket.on('close', () => remote.destroy())
+  socket.pipe(remote).pipe(socket)
+}

@@ -1,0 +1,86 @@
+/** Builds the message and annotations of a user action Event. */
+
+import type { ApiObject, Author, Change } from '../../crds/kind/kind.ts'
+import { isRecord } from '../../crds/kubernetes/shared/built-in.ts'
+import type { EventDetails } from '../../lib/controller/events.ts'
+import { boundedText, changedLines } from './line-diff.ts'
+import type { Difference, UserAction } from './user-actions.ts'
+
+export const USER_ANNOTATION = 'flotilla.dev/user'
+export const DIFF_ANNOTATION = 'flotilla.dev/diff'
+
+const MAX_DETAILS = 6
+const MAX_SCALAR_LENGTH = 60
+/** Larger values are not diffed, because rendering YAML is slow. */
+const MAX_STRUCTURE_LENGTH = 64 * 1024
+
+export async function describeChange(
+  author: Author,
+  deed: UserAction,
+  change: Change,
+  differences: readonly Difference[],
+): Promise<EventDetails> {
+  if (deed.reason === 'Restarted') return buildUserEvent(author, deed, 'it')
+  const isSecret = change.kind.kind === 'Secret' && change.kind.group === ''
+  const details = detailsOf(differences, isSecret)
+  const diff = isSecret ? '' : await diffOf(change)
+  return buildUserEvent(author, deed, `it${details && `: ${details}`}`, diff)
+}
+
+export function buildUserEvent(author: Author, { reason, did }: UserAction, what: string, diff = ''): EventDetails {
+  const { user, impersonatedBy } = author
+  const who = impersonatedBy === undefined ? user : `${user} (impersonated by ${impersonatedBy})`
+  return {
+    type: 'Normal',
+    reason,
+    message: `${who} ${did} ${what}`,
+    action: reason,
+    annotations: { [USER_ANNOTATION]: user, ...(diff && { [DIFF_ANNOTATION]: diff }) },
+  }
+}
+
+function detailsOf(differences: readonly Difference[], isSecret: boolean): string {
+  const told = differences.slice(0, MAX_DETAILS).map((one) => (isSecret ? one.field : formatDifference(one)))
+  const more = differences.length - told.length
+  return [...told, ...(more > 0 ? [`${more} more`] : [])].join(', ')
+}
+
+function formatDifference({ field, before, after }: Difference): string {
+  return isShort(before) && isShort(after) ? `${field} ${shown(before)} → ${shown(after)}` : field
+}
+
+const shown = (value: unknown) => (value === undefined ? 'unset' : value === '' ? '""' : String(value))
+
+function isShort(value: unknown): boolean {
+  if (typeof value === 'string') return value.length <= MAX_SCALAR_LENGTH && !value.includes('\n')
+  return value === undefined || typeof value !== 'object'
+}
+
+/** Diffs the long strings and structures under `spec`, `data` and other top-level fields. */
+async function diffOf({ before, after }: Change): Promise<string> {
+  if (before === undefined || after === undefined) return ''
+  const lines: string[] = []
+  for (const [old, next] of partsOf(before, after)) {
+    if (isShort(old) && isShort(next)) continue
+    const [was, is] = await Promise.all([textOf(old), textOf(next)])
+    if (was !== undefined && is !== undefined) lines.push(...changedLines(was, is))
+  }
+  return boundedText(lines)
+}
+
+function* partsOf(before: ApiObject, after: ApiObject): Generator<readonly [unknown, unknown]> {
+  for (const section of new Set([...Object.keys(before), ...Object.keys(after)])) {
+    if (section === 'metadata' || section === 'status') continue
+    const [old, next] = [before[section], after[section]].map((value) => (isRecord(value) ? value : {}))
+    for (const key of new Set([...Object.keys(old ?? {}), ...Object.keys(next ?? {})])) yield [old?.[key], next?.[key]]
+  }
+}
+
+/** Returns undefined if the value is too large to diff. */
+async function textOf(value: unknown): Promise<string | undefined> {
+  if (value === undefined) return ''
+  if (typeof value !== 'object') return String(value)
+  if (JSON.stringify(value).length > MAX_STRUCTURE_LENGTH) return undefined
+  const { toYaml } = await import('../../lib/encoding/yaml.ts')
+  return toYaml(value)
+}

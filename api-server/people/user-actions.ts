@@ -1,0 +1,114 @@
+/** Classifies a user's write by comparing the object before and after it. */
+
+import { Machine, Unit } from '../../crds/index.ts'
+import type { ApiObject, Change, Kind } from '../../crds/kind/kind.ts'
+import { isRecord } from '../../crds/kubernetes/shared/built-in.ts'
+import { EVICT_FROM, isDraining } from '../../crds/machine/drain.ts'
+import { replicaFields } from '../registry/scale.ts'
+
+/** The Event's reason, and the verb of its message. */
+export interface UserAction {
+  readonly reason: string
+  readonly did: string
+}
+
+/** A changed field. */
+export interface Difference {
+  /** `spec.template.spec.containers[0].image` */
+  readonly field: string
+  readonly before: unknown
+  readonly after: unknown
+}
+
+const CREATED: UserAction = { reason: 'Created', did: 'created' }
+const DELETED: UserAction = { reason: 'Deleted', did: 'deleted' }
+const EDITED: UserAction = { reason: 'Edited', did: 'edited' }
+
+/** Returns undefined if the write changed nothing but bookkeeping fields. */
+export function classifyChange(change: Change, differences: readonly Difference[]): UserAction | undefined {
+  const { before, after } = change
+  if (before === undefined) return CREATED
+  if (after === undefined) return before.metadata.deletionTimestamp === undefined ? DELETED : undefined
+  if (differences.length === 0) return undefined
+  return NAMED_ACTIONS.find(({ isMeant }) => isMeant(differences, { ...change, before, after })) ?? EDITED
+}
+
+interface Update extends Change {
+  readonly before: ApiObject
+  readonly after: ApiObject
+}
+
+interface Named extends UserAction {
+  readonly isMeant: (differences: readonly Difference[], update: Update) => boolean
+}
+
+const EVICTED = `metadata.annotations.${EVICT_FROM}`
+const RESTARTED_AT = 'spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt'
+const PAUSES = ['spec.paused', 'spec.suspend']
+
+/** Stop, start, drain and cordon match regardless of other changes. The rest match only if nothing else changed. */
+const NAMED_ACTIONS: readonly Named[] = [
+  { reason: 'Stopped', did: 'stopped', isMeant: (all, { kind }) => kind.key === Unit.key && all.some(isStop) },
+  { reason: 'Started', did: 'started', isMeant: (all, { kind }) => kind.key === Unit.key && all.some(isStart) },
+  { reason: 'Drained', did: 'drained', isMeant: isDrain },
+  { reason: 'Cordoned', did: 'cordoned', isMeant: (all, { kind }) => isCordon(all, kind, true) },
+  { reason: 'Uncordoned', did: 'uncordoned', isMeant: (all, { kind }) => isCordon(all, kind, false) },
+  { reason: 'Paused', did: 'paused', isMeant: (all) => all.every((one) => PAUSES.includes(one.field) && one.after) },
+  { reason: 'Resumed', did: 'resumed', isMeant: (all) => all.every((one) => PAUSES.includes(one.field) && !one.after) },
+  { reason: 'Restarted', did: 'restarted', isMeant: (all) => all.every(({ field }) => field === RESTARTED_AT) },
+  {
+    reason: 'Scaled',
+    did: 'scaled',
+    isMeant: (all, { kind }) => kind.scale !== undefined && all.every(({ field }) => field === replicasOf(kind)),
+  },
+]
+
+const replicasOf = (kind: Kind) => replicaFields(kind).join('.')
+
+const isStop = ({ field, before, after }: Difference) =>
+  field === 'spec.desiredState' && (after === 'inactive' || before === 'launched')
+const isStart = ({ field, after }: Difference) => field === 'spec.desiredState' && after === 'launched'
+
+function isDrain(differences: readonly Difference[], { kind, before, after }: Update): boolean {
+  if (kind.key === Unit.key) return differences.some(({ field, after }) => field === EVICTED && after !== undefined)
+  return kind.key === Machine.key && isDraining(after as Machine) && !isDraining(before as Machine)
+}
+
+const isCordon = (differences: readonly Difference[], kind: Kind, isShut: boolean) =>
+  kind.key === Machine.key &&
+  differences.some(
+    ({ field, before, after }) => field === 'spec.unschedulable' && !before === isShut && !after !== isShut,
+  )
+
+/** Bookkeeping fields, which are ignored. */
+const IGNORED_FIELDS = new Set([
+  'apiVersion',
+  'status',
+  'metadata.uid',
+  'metadata.resourceVersion',
+  'metadata.generation',
+  'metadata.managedFields',
+  'metadata.creationTimestamp',
+  'metadata.annotations.kubectl.kubernetes.io/last-applied-configuration',
+])
+
+export function diffFields({ before, after }: Change): Difference[] {
+  const found: Difference[] = []
+  if (before !== undefined && after !== undefined) compare('', before, after, found)
+  return found
+}
+
+/** Lists of different lengths are reported as one change, because their elements cannot be paired. */
+function compare(field: string, before: unknown, after: unknown, found: Difference[]): void {
+  if (before === after || IGNORED_FIELDS.has(field)) return
+  if (Array.isArray(before) && Array.isArray(after) && before.length === after.length)
+    for (const [at, value] of before.entries()) compare(`${field}[${at}]`, value, after[at], found)
+  else if (isMapOrNothing(before) && isMapOrNothing(after))
+    for (const key of new Set([...Object.keys(before ?? {}), ...Object.keys(after ?? {})]))
+      compare(field === '' ? key : `${field}.${key}`, before?.[key], after?.[key], found)
+  else if (!isNothing(before) || !isNothing(after)) found.push({ field, before, after })
+}
+
+const isMapOrNothing = (value: unknown): value is Record<string, unknown> | undefined =>
+  value === undefined || isRecord(value)
+const isNothing = (value: unknown) => value === undefined || (Array.isArray(value) && value.length === 0)

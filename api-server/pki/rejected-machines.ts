@@ -1,0 +1,126 @@
+/**
+ * Tells a machine, and the user, why its certificate is rejected.
+ *
+ * An agent stops its units and pods when it learns that its Machine was deleted, so that answer needs positive evidence:
+ * each DELETE leaves a tombstone for the Machine's keys, a ConfigMap beside the machine leases.
+ */
+import type { TLSSocket } from 'node:tls'
+import { MACHINE_LEASES } from '../../crds/group.ts'
+import { ConfigMap, Machine } from '../../crds/index.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { CERTIFICATE_EXPIRED, JOIN_AGAIN, MACHINE_DELETED } from '../../crds/machine/machine-removal.ts'
+import { findCondition, hasSameCondition, setCondition } from '../../lib/controller/conditions.ts'
+import { isPeerCertificateExpired } from '../../lib/http/serve.ts'
+import { keyHash } from '../../lib/pki/certificates.ts'
+import { MACHINES_GROUP, machineOf } from '../auth/identity.ts'
+import { objectOf } from '../registry/entry.ts'
+import { ignoreStatus, StatusError, unauthorized } from '../registry/errors.ts'
+import type { ObjectLocation, Registry } from '../registry/registry.ts'
+import type { WriteResult } from '../registry/writes.ts'
+
+const TOMBSTONE_PREFIX = 'deleted-key-'
+/** The oldest go first. A machine that returns after that keeps running its work, as after a restore. */
+const MAX_TOMBSTONES = 1_000
+const DELETED = 'Unauthorized: this machine was removed from the fleet, join it again: flotilla token create'
+
+function tombstoneOf(hash: string): ObjectLocation & { readonly namespace: string } {
+  return { kind: ConfigMap as Kind, namespace: MACHINE_LEASES, name: TOMBSTONE_PREFIX + hash.replace('sha256:', '') }
+}
+
+/** `registry.delete` for a client's request. For a Machine or Node it adds the tombstone, and a warning if it is Ready. */
+export async function deleteWithTombstone(
+  registry: Registry,
+  place: ObjectLocation,
+  options: Parameters<Registry['delete']>[1] = {},
+): Promise<WriteResult> {
+  const { kind, name } = place
+  const entry =
+    (kind.view?.of ?? kind) === Machine && registry.find({ kind: Machine as Kind, namespace: undefined, name })
+  const written = await registry.delete(place, options)
+  if (!entry) return written
+  const machine = objectOf(entry) as Machine
+  try {
+    if (!options.dryRun) await writeTombstones(registry, machine)
+    return { ...written, warnings: [...written.warnings, ...deletionWarnings(machine)] }
+  } catch (error) {
+    const cause = error instanceof Error ? error.message : String(error)
+    const warning = `the deletion cannot be reported to ${name} (${cause}): stop its units and pods on the host`
+    return { ...written, warnings: [...written.warnings, warning] }
+  }
+}
+
+function deletionWarnings({ metadata: { name }, status }: Machine): string[] {
+  if (findCondition(status?.conditions, 'Ready')?.status !== 'True') return []
+  const effect =
+    status?.agentVersion === '0.1.0'
+      ? 'its agent is too old to stop its units and pods, so stop them on the host'
+      : 'its agent stops all its units and pods'
+  return [`machine ${name} is Ready: ${effect}. To move them first, use "flotilla machine remove ${name}"`]
+}
+
+async function writeTombstones(registry: Registry, { metadata, status }: Machine): Promise<void> {
+  if (!status?.keyHashes?.length) return
+  for (const hash of status.keyHashes) {
+    const { kind, namespace, name } = tombstoneOf(hash)
+    const object = {
+      apiVersion: 'v1',
+      kind: 'ConfigMap',
+      metadata: { name, namespace },
+      data: { machine: metadata.name },
+    }
+    await registry.create(kind, namespace, object).catch(ignoreStatus(409))
+  }
+  const newestFirst = [...registry.feed.cache(ConfigMap).entries.from('')]
+    .filter(({ namespace, name }) => namespace === MACHINE_LEASES && name.startsWith(TOMBSTONE_PREFIX))
+    .toSorted((a, b) => Number(b.version - a.version))
+  for (const { namespace, name } of newestFirst.slice(MAX_TOMBSTONES))
+    await registry.delete({ kind: ConfigMap as Kind, namespace, name }).catch(ignoreStatus(404))
+}
+
+interface Claim {
+  readonly name: string
+  /** The TLS handshake proved that the client has this key, whoever signed its certificate. */
+  readonly keyHash: string
+}
+
+const claims = new WeakMap<TLSSocket, Claim | undefined>()
+
+function claimOf(socket: TLSSocket): Claim | undefined {
+  if (claims.has(socket)) return claims.get(socket)
+  const certificate = socket.getPeerX509Certificate()
+  const user = certificate?.toLegacyObject().subject?.CN
+  const name = typeof user === 'string' ? machineOf({ user, groups: [MACHINES_GROUP] }) : undefined
+  const claim = certificate && name ? { name, keyHash: keyHash(certificate.publicKey) } : undefined
+  claims.set(socket, claim)
+  return claim
+}
+
+/** The 401 for a rejected certificate of a deleted machine, or an expired one of a member; undefined for any other. */
+export function machineRejection(registry: Registry, socket: TLSSocket): StatusError | undefined {
+  const claim = claimOf(socket)
+  if (claim === undefined) return undefined
+  const place: ObjectLocation = { kind: Machine as Kind, namespace: undefined, name: claim.name }
+  const entry = registry.find(place)
+  const machine = entry && (objectOf(entry) as Machine)
+  if (!machine?.status?.keyHashes?.includes(claim.keyHash)) {
+    if (registry.find(tombstoneOf(claim.keyHash)) === undefined) return undefined
+    const cause = { reason: MACHINE_DELETED, message: `machine ${claim.name} was deleted`, field: '' }
+    return new StatusError(401, 'Unauthorized', DELETED, { causes: [cause] })
+  }
+  if (!isPeerCertificateExpired(socket)) return undefined
+  const expiredOn = socket.getPeerX509Certificate()?.validTo
+  const message = `the certificate of machine ${claim.name} expired on ${expiredOn}`
+  // A failed write is repeated with the agent's next request.
+  if (withExpiry(machine, message) !== machine)
+    registry.update(place, (current) => withExpiry(current as Machine, message), 'status').catch(() => undefined)
+  return unauthorized(`Unauthorized: ${message}; ${JOIN_AGAIN}`)
+}
+
+/** Only explains a Ready that is Unknown already: whether a machine is alive is decided by its lease. */
+function withExpiry(machine: Machine, message: string): ApiObject {
+  const { status } = machine
+  const ready = { type: 'Ready', status: 'Unknown', reason: CERTIFICATE_EXPIRED, message } as const
+  if (findCondition(status?.conditions, 'Ready')?.status !== 'Unknown' || hasSameCondition(status?.conditions, ready))
+    return machine
+  return { ...machine, status: { ...status, conditions: setCondition(status?.conditions, ready, new Date()) } }
+}

@@ -1,0 +1,322 @@
+/**
+ * Approves and signs CertificateSigningRequests of machines (`flotilla.dev/machine`) and joining servers
+ * (`flotilla.dev/server`), and registers the machines. Level-triggered: each pass covers every request, so any server
+ * can resume one that another left unfinished.
+ */
+import type { KeyObject } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Logger } from 'pino'
+import {
+  JOINS_AS_MACHINE,
+  JOINS_AS_SERVER,
+  MACHINE_SIGNER,
+  readTokenSecret,
+  recordTokenUse,
+  SERVER_SIGNER,
+  type StoredToken,
+  TOKEN_NAMESPACE,
+  tokenSecretName,
+} from '../../crds/access/bootstrap-token.ts'
+import { CertificateSigningRequest, Machine, Secret } from '../../crds/index.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { keyHash, parseCsr } from '../../lib/pki/certificates.ts'
+import { MACHINES_GROUP, MASTERS_GROUP, machineOf, machineUser, serverOf, serverUser } from '../auth/identity.ts'
+import type { ClientRequest, Pki } from '../auth/pki.ts'
+import { objectOf } from '../registry/entry.ts'
+import { StatusError } from '../registry/errors.ts'
+import { createChangeNotifier } from '../registry/kind-cache.ts'
+import { checkSubdomain } from '../registry/names.ts'
+import { timestamp } from '../registry/prepare.ts'
+import type { ObjectLocation, Registry } from '../registry/registry.ts'
+
+export interface CsrSubject {
+  /** The machine or server name. */
+  readonly name: string
+  readonly keyHash: string
+}
+
+export interface CsrContext {
+  readonly wanted: CsrSubject | { readonly wrong: string }
+  /** `status.keyHashes` of the Machine with that name, if it exists. */
+  readonly keyHashes: readonly string[] | undefined
+  /** The join token that created the request, if it still exists. */
+  readonly token: Pick<StoredToken, 'uses' | 'usedBy'> | undefined
+  readonly nowMs: number
+}
+
+interface Denial {
+  readonly do: 'deny'
+  readonly reason: string
+  readonly message: string
+}
+
+export type Verdict =
+  | { readonly do: 'wait' }
+  | { readonly do: 'delete' }
+  | Denial
+  /** `counts` is true if signing consumes one use of the token. */
+  | { readonly do: 'sign'; readonly because?: string; readonly counts: boolean }
+
+interface Condition {
+  readonly type: string
+  readonly status: string
+  readonly reason?: string
+  readonly message?: string
+  readonly lastUpdateTime?: string
+  readonly lastTransitionTime?: string
+}
+
+interface Request extends ApiObject {
+  spec: {
+    request: string
+    signerName: string
+    expirationSeconds?: number
+    username?: string
+    groups?: string[]
+  }
+  status?: { conditions?: Condition[]; certificate?: string }
+}
+
+const SIGNERS = new Set([MACHINE_SIGNER, SERVER_SIGNER])
+const HOUR_MS = 3_600_000
+const SERVER_SECONDS = 3_600
+const KEPT_DECIDED_MS = HOUR_MS
+const KEPT_UNDECIDED_MS = 24 * HOUR_MS
+const DAY_SECONDS = 86_400
+const LONGEST_DAYS = 365
+const RESYNC_INTERVAL_MS = 60_000
+const RETRY_AFTER_MS = 1_000
+
+export function evaluateCsr({ metadata, spec, status }: Request, seen: CsrContext): Verdict {
+  const { wanted, keyHashes, token, nowMs } = seen
+  const conditions = status?.conditions ?? []
+  const decision = conditions.find(({ type }) => type !== 'Approved' || status?.certificate !== undefined)
+  const sinceMs = nowMs - Date.parse(decision?.lastUpdateTime ?? metadata.creationTimestamp ?? '')
+  if (sinceMs > (decision ? KEPT_DECIDED_MS : KEPT_UNDECIDED_MS)) return { do: 'delete' }
+  if (decision) return { do: 'wait' }
+  if ('wrong' in wanted) return { do: 'deny', reason: 'RequestInvalid', message: wanted.wrong }
+  const { name } = wanted
+  const { username = '', groups = [] } = spec
+  if (spec.signerName === SERVER_SIGNER) {
+    if (groups.includes(JOINS_AS_SERVER)) return evaluateJoinToken(metadata.uid ?? '', token)
+    const message = 'joining as a server requires a server token; create one with flotilla token create --server'
+    return { do: 'deny', reason: 'NoServerToken', message }
+  }
+  const taken = nameTaken(wanted, keyHashes)
+  if (taken) return taken
+  if (conditions.some(({ type }) => type === 'Approved')) return { do: 'sign', counts: false }
+  if (username === machineUser(name) && groups.includes(MACHINES_GROUP) && keyHashes?.includes(wanted.keyHash))
+    return { do: 'sign', because: 'the machine is renewing its own certificate', counts: false }
+  if (groups.includes(JOINS_AS_MACHINE)) return evaluateJoinToken(metadata.uid ?? '', token)
+  if (!groups.includes(JOINS_AS_SERVER)) return { do: 'wait' }
+  const message =
+    'this is a server token; run the full command that was printed with it, or create a machine token with flotilla token create'
+  return { do: 'deny', reason: 'ServerToken', message }
+}
+
+function nameTaken({ name, keyHash: own }: CsrSubject, keyHashes: readonly string[] = []): Denial | undefined {
+  if (keyHashes.length === 0 || keyHashes.includes(own)) return undefined
+  const message = `a machine named ${name} already exists; join with --name NAME, or remove it first with flotilla machine remove ${name}`
+  return { do: 'deny', reason: 'NameTaken', message }
+}
+
+function evaluateJoinToken(uid: string, token: CsrContext['token']): Verdict {
+  if (token === undefined)
+    return {
+      do: 'deny',
+      reason: 'TokenRevoked',
+      message: 'the token was revoked; create another with flotilla token create',
+    }
+  const { uses, usedBy } = token
+  const counts = !usedBy.includes(uid)
+  if (counts && uses !== undefined && !(usedBy.length < uses)) {
+    const times = uses === 1 ? 'once' : `${uses} times`
+    const message = `the token has already been used ${times}, which is its limit; create another with flotilla token create`
+    return { do: 'deny', reason: 'TokenUsedUp', message }
+  }
+  return { do: 'sign', because: 'requested with a valid join token', counts }
+}
+
+/** The returned function stops the signer. */
+export function startSigner(registry: Registry, pki: Pki, log: Logger): () => Promise<void> {
+  const stop = new AbortController()
+  const signing = runSigner(registry, pki, log, stop.signal)
+  return () => {
+    stop.abort()
+    return signing
+  }
+}
+
+async function runSigner(registry: Registry, pki: Pki, log: Logger, signal: AbortSignal): Promise<void> {
+  const cache = registry.feed.cache(CertificateSigningRequest)
+  const changes = createChangeNotifier(cache, signal)
+  while (!signal.aborted) {
+    changes.seen()
+    const requests = [...cache.entries.from('')].map((entry) => objectOf(entry) as Request)
+    try {
+      for (const request of requests)
+        if (SIGNERS.has(request.spec.signerName)) await processCsr(registry, pki, log, request)
+      await changes.next(requests.length > 0 ? RESYNC_INTERVAL_MS : undefined)
+    } catch (error) {
+      if (signal.aborted) return
+      log.warn({ err: error }, 'failed to process certificate signing requests, will retry')
+      await delay(RETRY_AFTER_MS, undefined, { signal }).catch(() => undefined)
+    }
+  }
+}
+
+async function processCsr(registry: Registry, pki: Pki, log: Logger, request: Request): Promise<void> {
+  const { signerName } = request.spec
+  const key = await keyOf(request)
+  const verdict = evaluateCsr(request, {
+    wanted: key,
+    keyHashes: 'wrong' in key || signerName === SERVER_SIGNER ? undefined : keyHashesOf(registry, key.name),
+    token: tokenOf(registry, request),
+    nowMs: Date.now(),
+  })
+  const place: ObjectLocation = {
+    kind: CertificateSigningRequest as Kind,
+    namespace: undefined,
+    name: request.metadata.name,
+  }
+  if (verdict.do === 'wait') return
+  if (verdict.do === 'delete') return void (await registry.delete(place).catch(ignoreNotFound))
+  const deny = ({ reason, message }: Denial) => {
+    log.info({ request: place.name, reason }, message)
+    return decide(registry, place, { type: 'Denied', reason, message }, undefined)
+  }
+  if (verdict.do === 'deny') return deny(verdict)
+  if ('wrong' in key) return
+  try {
+    if (verdict.counts) await countUse(registry, request)
+    if (signerName === MACHINE_SIGNER) await registerMachineKey(registry, key)
+  } catch (error) {
+    if (error instanceof LateDenialError) return deny(error.denial)
+    throw error
+  }
+  const certificate = await pki.certify(key.publicKey, certificateFor(key.name, request.spec))
+  log.info({ signer: signerName, name: key.name, request: place.name }, 'certificate signed')
+  const approved = verdict.because && { type: 'Approved', reason: 'AutoApproved', message: verdict.because }
+  await decide(registry, place, approved || undefined, certificate)
+}
+
+function certificateFor(name: string, { signerName, expirationSeconds }: Request['spec']): ClientRequest {
+  if (signerName === SERVER_SIGNER)
+    return { commonName: serverUser(name), organizations: [MASTERS_GROUP], days: SERVER_SECONDS / DAY_SECONDS }
+  return {
+    commonName: machineUser(name),
+    organizations: [MACHINES_GROUP],
+    dnsNames: [`machine-${name}`],
+    days: Math.min((expirationSeconds ?? Number.POSITIVE_INFINITY) / DAY_SECONDS, LONGEST_DAYS),
+  }
+}
+
+interface RequestedKey extends CsrSubject {
+  readonly publicKey: KeyObject
+}
+
+async function keyOf({ spec }: Request): Promise<RequestedKey | { readonly wrong: string }> {
+  try {
+    const { subject, publicKey } = await parseCsr(Buffer.from(spec.request, 'base64').toString())
+    const { commonName, organizations = [] } = subject
+    const identity = { user: commonName, groups: organizations }
+    const name = spec.signerName === SERVER_SIGNER ? serverOf(identity) : machineOf(identity)
+    if (name === undefined || organizations.length > 1)
+      return { wrong: `the request is for ${JSON.stringify(commonName)}, which ${spec.signerName} does not sign` }
+    const wrong = checkSubdomain(name)
+    if (wrong) return { wrong: `${JSON.stringify(name)} is not a valid machine name: ${wrong}` }
+    return { name, publicKey, keyHash: keyHash(publicKey) }
+  } catch (error) {
+    return { wrong: `the request cannot be read: ${error instanceof Error ? error.message : String(error)}` }
+  }
+}
+
+function keyHashesOf(registry: Registry, machine: string): readonly string[] | undefined {
+  const entry = registry.find({ kind: Machine as Kind, namespace: undefined, name: machine })
+  return entry && ((objectOf(entry) as Machine).status?.keyHashes ?? [])
+}
+
+const BOOTSTRAP_USER = /^system:bootstrap:([a-z0-9]{6})$/
+
+function tokenPlace({ spec }: Request): ObjectLocation | undefined {
+  const id = BOOTSTRAP_USER.exec(spec.username ?? '')?.[1]
+  return id === undefined ? undefined : { kind: Secret as Kind, namespace: TOKEN_NAMESPACE, name: tokenSecretName(id) }
+}
+
+function tokenOf(registry: Registry, request: Request): StoredToken | undefined {
+  const place = tokenPlace(request)
+  const entry = place && registry.find(place)
+  return entry && readTokenSecret(objectOf(entry))
+}
+
+/** Another server took the name or the token's last use after the request was evaluated. */
+class LateDenialError extends Error {
+  readonly denial: Denial
+
+  constructor(denial: Denial) {
+    super(denial.message)
+    this.denial = denial
+  }
+}
+
+/** Idempotent: each use is recorded under the UID of its request. */
+async function countUse(registry: Registry, request: Request): Promise<void> {
+  const place = tokenPlace(request)
+  const { uid = '' } = request.metadata
+  const count = (secret: ApiObject): ApiObject => {
+    const verdict = evaluateJoinToken(uid, readTokenSecret(secret))
+    if (verdict.do === 'deny') throw new LateDenialError(verdict)
+    return recordTokenUse(secret, uid)
+  }
+  if (place) await registry.update(place, count, undefined)
+}
+
+/** Registers the key. The machine's certificate is valid only while its key hash is in the Machine's status. */
+async function registerMachineKey(registry: Registry, wanted: CsrSubject): Promise<void> {
+  const { name, keyHash: hash } = wanted
+  const place = { kind: Machine as Kind, namespace: undefined, name }
+  const object = { apiVersion: Machine.apiVersion, kind: 'Machine', metadata: { name } }
+  if (registry.find(place) === undefined)
+    await registry.create(Machine as Kind, undefined, object).catch((error: unknown) => {
+      if (!(error instanceof StatusError && error.status.code === 409)) throw error // another server was faster
+    })
+  const withKey = (current: ApiObject): ApiObject => {
+    const status = (current as Machine).status ?? {}
+    const denial = nameTaken(wanted, status.keyHashes)
+    if (denial) throw new LateDenialError(denial)
+    return status.keyHashes?.includes(hash) ? current : { ...current, status: { ...status, keyHashes: [hash] } }
+  }
+  await registry.update(place, withKey, 'status')
+}
+
+type Decision = Pick<Condition, 'type' | 'reason' | 'message'>
+
+/** A denial or an issued certificate is never overwritten. */
+async function decide(
+  registry: Registry,
+  place: ObjectLocation,
+  decision: Decision | undefined,
+  certificate: string | undefined,
+): Promise<void> {
+  const time = timestamp(new Date())
+  const change = (current: ApiObject): ApiObject => {
+    const { conditions = [], ...status } = (current as Request).status ?? {}
+    if (status.certificate !== undefined || conditions.some(({ type }) => type === 'Denied')) return current
+    const { type, reason, message } = decision ?? {}
+    const isNew = type !== undefined && !conditions.some((one) => one.type === type)
+    const added = { type, status: 'True', reason, message, lastUpdateTime: time, lastTransitionTime: time }
+    return {
+      ...current,
+      status: {
+        ...status,
+        conditions: isNew ? [...conditions, added] : conditions,
+        ...(certificate !== undefined && { certificate: Buffer.from(certificate).toString('base64') }),
+      },
+    }
+  }
+  await registry.update(place, change, 'status').catch(ignoreNotFound)
+}
+
+function ignoreNotFound(error: unknown): void {
+  if (!(error instanceof StatusError && error.status.code === 404)) throw error
+}

@@ -1,0 +1,146 @@
+/**
+ * Allocates values that must be unique within a kind, such as Service IPs. Each value is a store key (a claim) that
+ * holds the owner's key. Claim and object are written in one transaction, so two servers never allocate the same value.
+ * A claim is valid only while its owner exists and uses it, so claims that an earlier release leaked are free.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import type { Compare, Operation, Store, Transaction } from '../store/store.ts'
+import { type Entry, type ObjectLocation, objectOf, storeKey } from './entry.ts'
+import { conflict, invalid } from './errors.ts'
+import type { Feed } from './feed.ts'
+import { causesIn } from './validate.ts'
+
+export interface Allocation extends Transaction {
+  readonly object: ApiObject
+  /** True if nothing had to be allocated or claimed. */
+  readonly isWhole: boolean
+}
+
+interface RegistryReader {
+  readonly store: Pick<Store, 'get'>
+  readonly feed: Feed
+  find(place: ObjectLocation): Entry | undefined
+}
+
+const EMPTY_TRANSACTION = { compare: [], operations: [] }
+/** An attempt fails when another server claims the same value concurrently. */
+const MAX_ATTEMPTS = 16
+
+/**
+ * Returns `wanted` with its allocations, and the operations to commit with it; writes nothing. `stored` is the current
+ * object, whose claims exist unless `isClaimed` is false. Throws 422 if a requested value is already allocated.
+ */
+export async function allocate(
+  registry: RegistryReader,
+  place: ObjectLocation,
+  wanted: ApiObject,
+  stored?: ApiObject,
+  isClaimed = true,
+): Promise<Allocation> {
+  const { kind } = place
+  const { allotment } = kind
+  if (allotment === undefined) return { object: wanted, isWhole: true, ...EMPTY_TRANSACTION }
+  const own = stored === undefined ? [] : allotment.claims(stored)
+  const refused = new Set<string>()
+  let others: ReadonlySet<string> | undefined
+  const isTaken = (claim: string): boolean => {
+    if (own.includes(claim)) return refused.has(claim)
+    others ??= claimsOfOthers(registry, place)
+    return refused.has(claim) || others.has(claim)
+  }
+  for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
+    const object = structuredClone(wanted)
+    const wrong = allotment.allot(object, { isTaken, dice: Math.random })
+    if (wrong.length > 0) throw invalid(kind, place.name, causesIn(kind, object, wrong))
+    const change = await planClaimChanges(registry, place, isClaimed ? own : [], allotment.claims(object))
+    if (!('taken' in change))
+      return { object, isWhole: change.operations.length === 0 && isDeepStrictEqual(object, wanted), ...change }
+    for (const claim of change.taken) refused.add(claim)
+    // // The owner of one value may hold others, and the error must list all of them.
+    others = undefined
+  }
+  throw conflict(kind, place.name)
+}
+
+/** The operations to commit together with the object's deletion. */
+export async function releaseAllocations(
+  registry: RegistryReader,
+  place: ObjectLocation,
+  object: ApiObject,
+): Promise<Transaction> {
+  const change = await planClaimChanges(registry, place, place.kind.allotment?.claims(object) ?? [], [])
+  return 'taken' in change ? EMPTY_TRANSACTION : change
+}
+
+async function planClaimChanges(
+  registry: RegistryReader,
+  place: ObjectLocation,
+  before: readonly string[],
+  after: readonly string[],
+): Promise<Transaction | { readonly taken: readonly string[] }> {
+  const holder = storeKey(place.kind, place.namespace, place.name)
+  const compare: Compare[] = []
+  const operations: Operation[] = []
+  const taken: string[] = []
+  const check = async (claim: string, isWanted: boolean): Promise<void> => {
+    const key = claimKey(place.kind, claim)
+    const { kv } = await registry.store.get(key)
+    const who = kv && Buffer.from(kv.value).toString()
+    if (isWanted === (who === holder)) return
+    if (isWanted && kv && (await stillHoldsClaim(registry, place.kind, who ?? '', claim, kv.modified)))
+      taken.push(claim)
+    else if (isWanted || who === holder) {
+      compare.push({ key, modified: kv?.modified ?? 0n })
+      operations.push(isWanted ? { do: 'put', key, value: Buffer.from(holder) } : { do: 'delete', key })
+    }
+  }
+  const [gained, lost] = [after.filter((one) => !before.includes(one)), before.filter((one) => !after.includes(one))]
+  await Promise.all([...gained.map((claim) => check(claim, true)), ...lost.map((claim) => check(claim, false))])
+  return taken.length > 0 ? { taken } : { compare, operations }
+}
+
+/** `/claims/core/services/address/10.96.0.7`. */
+function claimKey(kind: Kind, claim: string): string {
+  return `/claims/${kind.group || 'core'}/${kind.plural}/${claim}`
+}
+
+async function stillHoldsClaim(
+  registry: RegistryReader,
+  kind: Kind,
+  holder: string,
+  claim: string,
+  since: bigint,
+): Promise<boolean> {
+  await registry.feed.reached(since)
+  const [name = '', namespace = ''] = holder.split('/').toReversed()
+  const entry = registry.find({ kind, namespace, name })
+  return entry !== undefined && claimsOf(kind, entry).includes(claim)
+}
+
+const claimsOfEntries = new WeakMap<Entry, readonly string[]>()
+
+function claimsOf(kind: Kind, entry: Entry): readonly string[] {
+  return cachedClaims(entry, () => kind.allotment?.claims(objectOf(entry)) ?? [])
+}
+
+function cachedClaims(entry: Entry, read: () => readonly string[]): readonly string[] {
+  const known = claimsOfEntries.get(entry)
+  if (known) return known
+  const claims = read()
+  claimsOfEntries.set(entry, claims)
+  return claims
+}
+
+function claimsOfOthers(registry: RegistryReader, { kind, namespace, name }: ObjectLocation): Set<string> {
+  const own = registry.find({ kind, namespace, name })
+  const claims = new Set<string>()
+  const add = (all: readonly string[]): void => {
+    for (const claim of all) claims.add(claim)
+  }
+  for (const entry of registry.feed.cache(kind).entries.from('')) if (entry !== own) add(claimsOf(kind, entry))
+  for (const { kind: other, mark, uses } of kind.allotment?.users ?? [])
+    for (const entry of registry.feed.cache(other).entries.from(''))
+      add(cachedClaims(entry, () => (entry.bytes.includes(mark) ? uses(objectOf(entry)) : [])))
+  return claims
+}

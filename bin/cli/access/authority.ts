@@ -1,0 +1,151 @@
+/** `flotilla authority`: online CA rotation. */
+import { setTimeout as delay } from 'node:timers/promises'
+import {
+  AUTHORITY_NAMESPACE,
+  AUTHORITY_SECRET,
+  buildCaRotationSecret,
+  type CaRotation,
+  encodeCaRotation,
+  hasReached,
+  NEW_CA_ROTATION,
+  readCaRotation,
+} from '../../../crds/access/ca-rotation.ts'
+import { humanDuration } from '../../../crds/kind/age.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { isApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
+import { collectionPath } from '../../../lib/client/client.ts'
+import type { Session } from '../client/session.ts'
+import { tablePrinter } from '../terminal/table.ts'
+
+const SECRETS = `/api/v1/namespaces/${AUTHORITY_NAMESPACE}/secrets`
+const SECRET = `${SECRETS}/${AUTHORITY_SECRET}`
+const POLL_INTERVAL_MS = 200
+const REPORT_AFTER_MS = 5_000
+const MAX_SILENCE_MS = 30_000
+const USER_KUBECONFIG_NOTE =
+  "users' kubeconfigs trust only the old CA: before you finish, add the new ca.crt to each (kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs)"
+
+/** Resolves when the new CA signs certificates and both CAs are trusted. */
+export async function replaceAuthority(session: Session): Promise<void> {
+  const { api, out, signal } = session
+  const body = buildCaRotationSecret(NEW_CA_ROTATION)
+  await api.request('POST', SECRETS, { body, signal }).catch((error: unknown) => {
+    if (!isApiError(error, 409)) throw error
+  })
+  const replacement = await waitForStage(session, (now) => now === undefined || hasReached(now.stage, 'signing'))
+  if (replacement === undefined) return out.line('the old CA is no longer trusted')
+  await out.line(
+    `CA ${replacement.authorities[0]} now signs certificates; the old CA is trusted until "flotilla authority finish"`,
+  )
+  out.note('machines renew their certificates automatically; check with: flotilla authority status')
+  out.note(USER_KUBECONFIG_NOTE)
+}
+
+/** Stops trusting the old CA. Rejects if that would lock out a machine, unless forced. */
+export async function finishAuthority(
+  session: Session,
+  { force = false }: { readonly force?: boolean },
+): Promise<void> {
+  const { api, out, signal } = session
+  const secret = await secretOf(session)
+  if (secret === undefined) throw new Error('no CA rotation is in progress; start one with: flotilla authority replace')
+  const replacement = readCaRotation(secret)
+  if (!hasReached(replacement.stage, 'signing'))
+    throw new Error(
+      `not all servers trust the new CA yet: ${laggingServers(replacement).join(', ') || 'retry shortly'}`,
+    )
+  if (replacement.stage === 'signing') {
+    const behind = (await machinesOf(session)).filter((machine) => !isRenewed(machine, replacement))
+    if (behind.length > 0 && !force)
+      throw new Error(
+        `${behind.map(({ metadata }) => metadata.name).join(', ')} still ${behind.length === 1 ? 'uses a certificate' : 'use certificates'} from the old CA: start the agent there and retry, or pass --force and join the machine again`,
+      )
+    const body = { ...secret, data: encodeCaRotation({ ...replacement, stage: 'serving' }) }
+    await api.request('PUT', SECRET, { body, signal })
+  }
+  await waitForStage(session, (now) => now === undefined)
+  await out.line('the old CA is no longer trusted')
+}
+
+export async function authorityStatus(session: Session): Promise<void> {
+  const { out } = session
+  const secret = await secretOf(session)
+  if (secret === undefined) return out.line('no CA rotation is in progress')
+  const replacement = readCaRotation(secret)
+  const { stage, servers, clients } = replacement
+  const shown = (isNew: boolean) => (isNew ? 'new' : 'old')
+  const machines = await machinesOf(session)
+  const rows = [
+    ...Object.entries(servers).map(([name, reached]) => [
+      `server/${name}`,
+      hasReached(reached, stage) ? 'follows' : 'waits',
+    ]),
+    ...machines.map((machine) => [`machine/${machine.metadata.name}`, shown(isRenewed(machine, replacement))]),
+  ]
+  // Machines and system components renew their own certificates.
+  const people = Object.entries(clients).filter(([name]) => !name.includes(':'))
+  for (const [name, at] of people) rows.push([`user/${name}`, `old, ${humanDuration(Date.now() - Date.parse(at))} ago`])
+  const columns = ['who', 'authority'].map((name) => ({ name }))
+  await out.write(tablePrinter(columns, { paint: out.paint }).print(rows.map((cells) => ({ cells }))))
+  out.note(NEXT[stage])
+}
+
+const NEXT: Readonly<Record<CaRotation['stage'], string>> = {
+  wanted: 'the new CA is being created',
+  trusted: 'the new CA starts signing once every server trusts it',
+  signing: `both CAs are trusted. ${USER_KUBECONFIG_NOTE[0]?.toUpperCase()}${USER_KUBECONFIG_NOTE.slice(1)}. Then: flotilla authority finish`,
+  serving: 'the old CA is dropped once every server has switched',
+  alone: 'the old CA is dropped once every server has switched',
+}
+
+async function secretOf({ api, signal }: Session): Promise<ApiObject | undefined> {
+  const answer = await api.request('GET', SECRET, { signal }).catch((error: unknown) => {
+    if (isApiError(error, 404)) return undefined
+    throw error
+  })
+  return answer?.value as ApiObject | undefined
+}
+
+async function machinesOf({ api, signal }: Session): Promise<readonly Machine[]> {
+  const { value } = await api.request('GET', collectionPath(Machine), { signal })
+  return (value as { items?: readonly Machine[] }).items ?? []
+}
+
+const isRenewed = ({ status }: Machine, { authorities }: CaRotation): boolean =>
+  status?.authorities?.[0] === authorities[0]
+
+const laggingServers = ({ servers, stage }: CaRotation): string[] =>
+  Object.entries(servers).flatMap(([name, reached]) => (hasReached(reached, stage) ? [] : name))
+
+/**
+ * Polls until the rotation reaches a stage. Tolerates outages, because etcd restarts during a rotation. An
+ * authentication failure means that the old CA has been dropped.
+ */
+async function waitForStage(
+  session: Session,
+  isThere: (now: CaRotation | undefined) => boolean,
+): Promise<CaRotation | undefined> {
+  const begunMs = performance.now()
+  let [tellAtMs, answeredMs] = [begunMs + REPORT_AFTER_MS, begunMs]
+  for (;;) {
+    const answer = await secretOf(session).then(
+      (secret) => ({ now: secret && readCaRotation(secret) }),
+      (error: unknown) => {
+        if (isAuthenticationFailure(error) && isThere(undefined)) return { now: undefined }
+        if (performance.now() - answeredMs > MAX_SILENCE_MS || isApiError(error, 401, 403)) throw error
+        return undefined
+      },
+    )
+    if (answer !== undefined) answeredMs = performance.now()
+    if (answer !== undefined && isThere(answer.now)) return answer.now
+    const now = answer?.now
+    if (now && performance.now() > tellAtMs) {
+      tellAtMs = Number.POSITIVE_INFINITY
+      session.out.note(
+        `waiting for ${laggingServers(now).join(', ') || 'the servers'}; the rotation continues after Ctrl-C`,
+      )
+    }
+    await delay(POLL_INTERVAL_MS, undefined, { signal: session.signal })
+  }
+}

@@ -1,0 +1,51 @@
+/** `flotilla certs`: lists this host's certificates and their expiry dates. */
+import { X509Certificate } from 'node:crypto'
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { humanDuration } from '../../../crds/kind/age.ts'
+import { tablePrinter } from '../terminal/table.ts'
+
+export interface CertificateFolders {
+  readonly dataDir: string
+  readonly configDir: string
+}
+
+const EXTENSION = '.crt'
+const COLUMNS = ['certificate', 'for', 'left', 'ends'].map((name) => ({ name }))
+
+/** Throws if there are no certificates. */
+export async function certificateTable(
+  { dataDir, configDir }: CertificateFolders,
+  nowMs = Date.now(),
+): Promise<string> {
+  const found = await Promise.all([dataDir, configDir].map((folder) => certificatesIn(join(folder, 'pki'))))
+  const rows = found.flat().map(({ path, certificate }) => ({ cells: cellsOf(path, certificate, nowMs) }))
+  if (rows.length === 0)
+    throw new Error(`there are no certificates in ${dataDir} and ${configDir}: run this as root on a server or machine`)
+  return tablePrinter(COLUMNS).print(rows)
+}
+
+interface Found {
+  readonly path: string
+  readonly certificate: X509Certificate
+}
+
+async function certificatesIn(folder: string): Promise<Found[]> {
+  const names = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return []
+    throw error
+  })
+  const paths = names.filter((name) => name.endsWith(EXTENSION)).toSorted()
+  return Promise.all(
+    paths.map(async (name) => {
+      const path = join(folder, name)
+      return { path, certificate: new X509Certificate(await readFile(path)) }
+    }),
+  )
+}
+
+function cellsOf(path: string, { subject, validTo }: X509Certificate, nowMs: number): string[] {
+  const leftMs = Date.parse(validTo) - nowMs
+  const [, name = subject] = /^CN=(.*)$/m.exec(subject) ?? []
+  return [path, name, leftMs > 0 ? humanDuration(leftMs) : 'ended', new Date(validTo).toISOString()]
+}

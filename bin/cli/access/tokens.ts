@@ -1,0 +1,134 @@
+/** `flotilla token`: manages join tokens. */
+import { X509Certificate } from 'node:crypto'
+import {
+  hasExpired,
+  JOINS_AS_MACHINE,
+  JOINS_AS_SERVER,
+  newToken,
+  readTokenSecret,
+  type StoredToken,
+  TOKEN_NAMESPACE,
+  TOKEN_TYPE,
+  tokenSecret,
+  tokenSecretName,
+} from '../../../crds/access/bootstrap-token.ts'
+import { humanDuration } from '../../../crds/kind/age.ts'
+import { parseDurationMs } from '../../../crds/kind/duration.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { keyHash } from '../../../lib/pki/certificates.ts'
+import { formatJoinCommand, formatJoinUrl } from '../../install/join-credentials.ts'
+import type { Session } from '../client/session.ts'
+import { tablePrinter } from '../terminal/table.ts'
+
+export interface TokenOptions {
+  readonly ttl: string
+  readonly uses?: string
+  readonly server?: boolean
+  readonly url?: boolean
+  readonly description?: string
+}
+
+const SECRETS = `/api/v1/namespaces/${TOKEN_NAMESPACE}/secrets`
+const SLICES = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices'
+/** Every server registers in this Service, whatever its store. */
+const OUR_SLICES = 'kubernetes.io/service-name=kubernetes'
+const LOOPBACK = /^(?:127\.|::1$|localhost$)/
+
+/** Creates a token and prints the join command. */
+export async function createToken(session: Session, options: TokenOptions): Promise<void> {
+  const { api, out, signal } = session
+  const ttlMs = parseDurationMs(options.ttl)
+  const uses = usesIn(options.uses)
+  const parts = newToken()
+  const body = tokenSecret(parts, {
+    expiresAt: ttlMs === 0 ? undefined : new Date(Date.now() + ttlMs),
+    uses,
+    groups: [options.server ? JOINS_AS_SERVER : JOINS_AS_MACHINE],
+    description: options.description,
+  })
+  if (options.server) await requireOwnEtcd(session)
+  const [server, caHash] = [
+    await reachableServer(session),
+    keyHash(new X509Certificate(requireCaCertificate(session)).publicKey),
+  ]
+  await api.request('POST', SECRETS, { body, signal })
+  const token = `${parts.id}.${parts.secret}`
+  const invitation = { server: new URL(server), token, caHash, asServer: options.server === true }
+  await out.line(options.url ? formatJoinUrl(invitation) : formatJoinCommand(invitation))
+  const times = uses === undefined ? '' : uses === 1 ? ', single use' : `, ${uses} uses`
+  out.note(
+    `${options.url ? 'run "flotilla join URL" with it' : 'run it'} as root on the new ${options.server ? 'server' : 'machine'}; valid ${ttlMs === 0 ? 'until deleted' : `for ${options.ttl}`}${times}`,
+  )
+}
+
+async function requireOwnEtcd({ api, signal }: Session): Promise<void> {
+  await api.request('GET', '/flotilla.dev/control-plane/members', { signal }).catch((error: unknown) => {
+    if (!isApiError(error, 404)) throw error
+    throw new Error(
+      'servers cannot join this one, because it runs no managed etcd. To migrate an embedded store: stop the server, flotilla backup FILE, flotilla restore FILE --store etcd --cluster-init, and start it with --store etcd --cluster-init',
+      { cause: error },
+    )
+  })
+}
+
+function usesIn(text: string | undefined): number | undefined {
+  if (text === undefined) return undefined
+  const uses = Number(text)
+  if (!Number.isInteger(uses) || uses < 1) throw new Error(`--uses ${text}: expected a whole number, at least 1`)
+  return uses
+}
+
+/** The server's CA certificate in PEM format. Throws if the kubeconfig has none. */
+export function requireCaCertificate({ api }: Session): string {
+  if (api.caCertificate !== undefined) return api.caCertificate
+  throw new Error("the kubeconfig has no CA certificate: use the one in the server's data directory")
+}
+
+interface Slice {
+  readonly endpoints?: readonly { readonly addresses?: readonly string[] }[]
+  readonly ports?: readonly { readonly port?: number }[]
+}
+
+/** An advertised server address that other hosts can reach. Warns if there is only loopback. */
+export async function reachableServer({ api, out, signal }: Session): Promise<string> {
+  const { value } = await api.request('GET', SLICES, { query: { labelSelector: OUR_SLICES }, signal })
+  const urls = ((value as { items?: readonly Slice[] }).items ?? []).flatMap(({ endpoints = [], ports = [] }) =>
+    endpoints.flatMap(({ addresses = [] }) => addresses.map((host) => ({ host, port: ports[0]?.port ?? 6443 }))),
+  )
+  const found = urls.find(({ host }) => !LOOPBACK.test(host))
+  if (found) return `https://${found.host.includes(':') ? `[${found.host}]` : found.host}:${found.port}`
+  if (LOOPBACK.test(new URL(api.server).hostname.replace(/^\[(.*)\]$/, '$1')))
+    out.note('the server listens only on loopback: start it with --listen 0.0.0.0:6443 before other hosts join')
+  return api.server
+}
+
+export async function listTokens({ api, out, signal }: Session): Promise<void> {
+  const { value } = await api.request('GET', SECRETS, { query: { fieldSelector: `type=${TOKEN_TYPE}` }, signal })
+  const tokens = ((value as { items?: readonly ApiObject[] }).items ?? []).flatMap((one) => readTokenSecret(one) ?? [])
+  if (tokens.length === 0) return out.note('there are no tokens: create one with flotilla token create')
+  const columns = ['id', 'ends in', 'used', 'admits', 'description'].map((name) => ({ name }))
+  await out.write(tablePrinter(columns, { paint: out.paint }).print(tokens.map((token) => ({ cells: cellsOf(token) }))))
+}
+
+function cellsOf(token: StoredToken): string[] {
+  const { id, expiresAt, uses, usedBy, groups, description = '' } = token
+  const nowMs = Date.now()
+  const life = expiresAt === undefined ? 'never' : humanDuration(expiresAt.getTime() - nowMs)
+  const admits = groups.includes(JOINS_AS_SERVER)
+    ? 'servers'
+    : groups.includes(JOINS_AS_MACHINE)
+      ? 'machines'
+      : 'by hand'
+  const used = `${usedBy.length}${uses === undefined ? '' : ` of ${uses}`}`
+  return [id, hasExpired(token, nowMs) ? 'ended' : life, used, admits, description]
+}
+
+/** Takes an id or a whole token. */
+export async function deleteToken({ api, out, signal }: Session, token: string): Promise<void> {
+  const [id = ''] = token.split('.')
+  await api.request('DELETE', `${SECRETS}/${encodeURIComponent(tokenSecretName(id))}`, { signal }).catch((error) => {
+    throw isApiError(error, 404) ? new Error(`there is no token ${id}`) : error
+  })
+  await out.line(`token ${id} deleted`)
+}

@@ -1,0 +1,91 @@
+/** Locates and validates the kubeconfig. */
+import { X509Certificate } from 'node:crypto'
+import { existsSync, readFileSync } from 'node:fs'
+import { readFile, stat } from 'node:fs/promises'
+import { delimiter, join } from 'node:path'
+import { KubeConfig } from '@kubernetes/client-node'
+import { machineUser } from '../../../api-server/auth/identity.ts'
+import { JOIN_AGAIN } from '../../../crds/machine/machine-removal.ts'
+import { writeDurable } from '../../../lib/os/durable-file.ts'
+import { DEFAULT_DATA_DIR } from '../../daemons/flags.ts'
+import { describeFileError } from '../terminal/failure.ts'
+
+export interface KubeconfigChoice {
+  readonly kubeconfig?: string
+  readonly dataDir?: string
+}
+
+/**
+ * Returns the files to read. Precedence: `--kubeconfig`, `--data-dir`, $FLOTILLA_KUBECONFIG, $KUBECONFIG (a list), the
+ * default data directory. Throws if none exists.
+ */
+export function kubeconfigPaths(
+  { kubeconfig, dataDir }: KubeconfigChoice,
+  env: Readonly<Record<string, string | undefined>>,
+): [string, ...string[]] {
+  const named = kubeconfig || (dataDir ? undefined : env.FLOTILLA_KUBECONFIG)
+  const listed = dataDir ? [] : (env.KUBECONFIG ?? '').split(delimiter).filter((path) => path !== '')
+  const usual = join(dataDir || env.FLOTILLA_DATA_DIR || DEFAULT_DATA_DIR, 'kubeconfig')
+  const wanted = named ? [named] : listed.length > 0 ? listed : [usual]
+  const [first, ...rest] = wanted.filter((path) => existsSync(path))
+  if (first === undefined) throw new Error(missing(wanted, named, listed))
+  return [first, ...rest]
+}
+
+function missing(wanted: readonly string[], named: string | undefined, listed: readonly string[]): string {
+  const paths = wanted.join(', ')
+  if (named) return `there is no kubeconfig at ${paths}`
+  if (listed.length > 0) return `there is no kubeconfig at ${paths}, where KUBECONFIG points; unset it or correct it`
+  return `there is no kubeconfig at ${paths}: start a fleet with "flotilla up", or name one with --kubeconfig FILE`
+}
+
+const NEXT = "copy one from a server's data directory, or name another with --kubeconfig FILE"
+
+/** Loads a daemon's kubeconfig and checks that the files it references are readable. */
+export function loadKubeconfig(path: string): KubeConfig {
+  const config = new KubeConfig()
+  try {
+    config.loadFromFile(path)
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code === 'ENOENT')
+      throw new Error(`there is no kubeconfig at ${path}: ${NEXT}`, { cause })
+    throw new Error(`${path} is not a valid kubeconfig: ${describeFileError(cause).split('\n')[0]}; ${NEXT}`, { cause })
+  }
+  const [cluster, user] = [config.getCurrentCluster(), config.getCurrentUser()]
+  if (!cluster || !URL.canParse(cluster.server)) throw new Error(`${path} names no API server: ${NEXT}`)
+  for (const file of [cluster.caFile, user?.certFile, user?.keyFile]) if (file) readNamed(file, path)
+  return config
+}
+
+function readNamed(file: string, by: string): Buffer {
+  try {
+    return readFileSync(file)
+  } catch (cause) {
+    throw new Error(`${by} names ${file}, which cannot be read: ${describeFileError(cause)}; ${NEXT}`, { cause })
+  }
+}
+
+/** Replaces the cluster's CA with `ca` (PEM), both on disk and in the live `config`. */
+export async function updateKubeconfigCa(config: KubeConfig, path: string, ca: string): Promise<void> {
+  const cluster = config.getCurrentCluster()
+  if (cluster?.caFile) return writeDurable(cluster.caFile, ca, 0o644)
+  if (!cluster?.caData) return
+  const caData = Buffer.from(ca).toString('base64')
+  const text = await readFile(path, 'utf8')
+  await writeDurable(path, text.replaceAll(cluster.caData, caData), (await stat(path)).mode & 0o777)
+  config.clusters = config.clusters.map((one) => (one === cluster ? { ...one, caData } : one))
+}
+
+/** Returns a message if the client certificate has expired or is not yet valid. */
+export function checkCertificateValidity(config: KubeConfig, path: string): string | undefined {
+  const { certData, certFile } = config.getCurrentUser() ?? {}
+  const pem = certData ? Buffer.from(certData, 'base64') : certFile && readFileSync(certFile)
+  if (!pem) return undefined
+  const { validFrom, validTo, subject } = new X509Certificate(pem)
+  // A server's data directory holds the administrator's kubeconfig, which a machine must not be given.
+  const next = subject.split('\n').some((part) => part.startsWith(`CN=${machineUser('')}`)) ? JOIN_AGAIN : NEXT
+  if (Date.parse(validTo) <= Date.now()) return `the certificate in ${path} expired on ${validTo}: ${next}`
+  if (Date.parse(validFrom) > Date.now())
+    return `the certificate in ${path} is not valid until ${validFrom}: correct this machine's clock, or ${next}`
+  return undefined
+}

@@ -1,0 +1,63 @@
+/** Runs a stopped server's managed etcd for the duration of a backup or restore. */
+import { existsSync } from 'node:fs'
+import { readdir, stat, statfs } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { OpenOptions } from '../../../../api-server/store/open.ts'
+
+export interface OwnEtcdFlags {
+  /** Start a new cluster. */
+  readonly clusterInit?: true
+  /** Replace an existing cluster. */
+  readonly force?: boolean
+  readonly advertiseHost?: string
+  readonly etcdListenClient?: string
+  readonly etcdListenPeer?: string
+  readonly etcdBinary?: string
+}
+
+/** Long enough for a single member to start on a slow disk. */
+const START_TIMEOUT_MS = 60_000
+
+export interface OwnEtcd {
+  readonly etcd: NonNullable<OpenOptions['etcd']>
+  stop(): Promise<void>
+}
+
+export function hasOwnEtcd(dataDir: string): boolean {
+  return existsSync(join(dataDir, 'etcd-member.json'))
+}
+
+/** etcd preallocates two write-ahead log files of 64 MB. */
+const ETCD_HEADROOM_BYTES = 192 * 1024 * 1024
+
+/**
+ * Starts a copy of a stopped server's member, whether or not the other members are reachable. The copy is made in the
+ * data directory if it fits there, otherwise at `spare`. Rejects if a server is running.
+ */
+export async function startEtcdCopy(dataDir: string, spare: string, signal: AbortSignal): Promise<OwnEtcd> {
+  const [{ startMemberCopy }, { createLog }] = await modules()
+  const { bavail, bsize } = await statfs(dataDir)
+  const fits = bavail * bsize > (await sizeOf(join(dataDir, 'etcd'))) + ETCD_HEADROOM_BYTES
+  const options = { dataDir, patienceMs: START_TIMEOUT_MS, log: createLog('error', 'etcd') }
+  return startMemberCopy(options, signal, fits ? undefined : spare)
+}
+
+async function sizeOf(folder: string): Promise<number> {
+  const names = existsSync(folder) ? await readdir(folder, { recursive: true }) : []
+  // A running etcd may delete files meanwhile; it is refused afterwards.
+  const files = await Promise.all(names.map((name) => stat(join(folder, name)).catch(() => undefined)))
+  return files.reduce((sum, file) => sum + (file?.size ?? 0), 0)
+}
+
+const modules = () =>
+  Promise.all([import('../../../../api-server/own-etcd/index.ts'), import('../../../daemons/daemon.ts')])
+
+/** Rejects if a server is running, or if there is no etcd and `clusterInit` is not set. */
+export async function startEtcdForRestore(dataDir: string, flags: OwnEtcdFlags, signal: AbortSignal): Promise<OwnEtcd> {
+  const [{ startManagedEtcd: startOwnEtcd }, { createLog }] = await modules()
+  const { etcdListenClient: client, etcdListenPeer: peer, advertiseHost: advertise = '127.0.0.1' } = flags
+  const become = flags.clusterInit ? ({ do: 'init', isAnew: flags.force === true } as const) : undefined
+  const listen = { client, peer, advertise }
+  const log = createLog('warn', 'etcd')
+  return startOwnEtcd({ dataDir, become, listen, binary: flags.etcdBinary, patienceMs: START_TIMEOUT_MS, log }, signal)
+}

@@ -1,0 +1,162 @@
+/** `flotilla restore`: restores a backup into the store of a stopped server. */
+import { existsSync, renameSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { migratedStoreDirectory, storeDirectory } from '../../../../api-server/store/embedded/embedded.ts'
+import { acquireLock } from '../../../../api-server/store/embedded/owner-lock.ts'
+import { restoreSnapshot } from '../../../../api-server/store/embedded/restore.ts'
+import { restoreIntoEtcd } from '../../../../api-server/store/etcd/restore.ts'
+import { type Progress, type RestoreOptions, verifySnapshot } from '../../../../api-server/store/snapshot/file.ts'
+import type { StoredFile } from '../../../../api-server/store/store.ts'
+import { type EtcdFlags, resolveEtcdFlags } from '../../../daemons/etcd-flags.ts'
+import type { CommandContext } from '../../client/session.ts'
+import { hasOwnEtcd, type OwnEtcdFlags, startEtcdForRestore } from './managed-etcd.ts'
+import { checkPki, createKeyRewrapper, PASSPHRASE_VARIABLE, readBackupKey, writePki } from './secrets.ts'
+
+export interface RestoreFlags extends EtcdFlags, OwnEtcdFlags {
+  readonly store: 'embedded' | 'etcd'
+  readonly dataDir?: string
+  readonly decryptWith?: string
+  readonly force?: boolean
+  readonly output?: string
+}
+
+export async function restore(
+  file: string,
+  flags: RestoreFlags,
+  { env, signal, say, note }: CommandContext,
+): Promise<void> {
+  const target = await targetOf(flags)
+  if (!existsSync(file)) throw new Error(`there is no file ${file}`)
+  const secret = await readBackupKey(flags.decryptWith, env)
+  const { dataDir, force = false } = flags
+  const options = { signal, force, ...(secret && { secret }) }
+  const verified = await verify(file, options)
+  const { storedFiles, isEncrypted } = verified
+  if (dataDir) await checkPki(storedFiles, dataDir, force)
+  else if (storedFiles.length > 0)
+    note('the control plane keys in the backup are not restored: pass --data-dir to restore them')
+  const onFiles = async (files: readonly StoredFile[]) => {
+    if (dataDir) await writePki(files, dataDir)
+  }
+  const change = dataDir && verified.hasSecretKeys ? { change: await createKeyRewrapper(dataDir, storedFiles) } : {}
+  const done = await inPlace(flags, note, () =>
+    target.run(file, { ...options, ...change, verified, onFiles, onProgress: createProgressReporter(note) }),
+  )
+  const pki = storedFiles.length > 0 && dataDir !== undefined
+  const summary = { into: target.into, revision: String(done.revision), keys: done.keys, encrypted: isEncrypted, pki }
+  await say(flags.output === 'json' ? JSON.stringify(summary) : formatRestoreSummary(summary, flags))
+}
+
+/** When restoring into etcd, moves any embedded store aside. */
+async function inPlace<T>(
+  { store, dataDir }: RestoreFlags,
+  note: (text: string) => void,
+  run: () => Promise<T>,
+): Promise<T> {
+  if (store !== 'etcd' || !dataDir) return run()
+  const { done, aside } = await moveStoreAside(dataDir, run)
+  if (aside) note(`moved the old store in ${dataDir} to ${aside}: delete it once the restore is verified`)
+  return done
+}
+
+async function verify(file: string, options: RestoreOptions) {
+  try {
+    return await verifySnapshot(file, options)
+  } catch (error) {
+    const hint = `: pass --decrypt-with KEYFILE, or set the passphrase in ${PASSPHRASE_VARIABLE}`
+    const isLocked = error instanceof Error && error.message.includes('is encrypted')
+    throw isLocked ? new Error(`${error.message}${hint}`, { cause: error }) : error
+  }
+}
+
+interface Target {
+  /** A description for messages. */
+  readonly into: string
+  run(file: string, options: RestoreOptions): Promise<{ readonly revision: bigint; readonly keys: number }>
+}
+
+async function targetOf(flags: RestoreFlags): Promise<Target> {
+  if (flags.store === 'etcd' && flags.dataDir && !flags.etcdEndpoints) return ownEtcdTarget(flags.dataDir, flags)
+  const etcd = await resolveEtcdFlags(flags)
+  if (etcd)
+    return {
+      into: `the etcd at ${etcd.endpoints.join(', ')}`,
+      run: (file, options) => restoreIntoEtcd(file, etcd, options),
+    }
+  const { dataDir } = flags
+  if (!dataDir) throw new Error('specify the target: --data-dir DIR, or --store etcd --etcd-endpoints URL,…')
+  return { into: dataDir, run: (file, options) => restoreSnapshot(file, dataDir, options) }
+}
+
+/** Restores the keys first, because etcd's certificates are issued by the control plane's CA. */
+function ownEtcdTarget(dataDir: string, flags: RestoreFlags): Target {
+  if (!flags.clusterInit && !hasOwnEtcd(dataDir))
+    throw new Error(
+      'specify the etcd: --etcd-endpoints URL,… for a running one, or --cluster-init to create one in the --data-dir',
+    )
+  return {
+    into: `the etcd in ${dataDir}`,
+    async run(file, { onFiles, ...options }) {
+      await onFiles?.(options.verified?.storedFiles ?? [])
+      const own = await startEtcdForRestore(dataDir, flags, options.signal ?? new AbortController().signal)
+      try {
+        return await restoreIntoEtcd(file, own.etcd, options)
+      } finally {
+        await own.stop()
+      }
+    },
+  }
+}
+
+function formatRestoreSummary(
+  { into, revision, keys, pki }: { into: string; revision: string; keys: number; pki: boolean },
+  { store, dataDir, etcdEndpoints }: RestoreFlags,
+): string {
+  const server =
+    store === 'etcd'
+      ? `flotilla server --store etcd${etcdEndpoints ? ` --etcd-endpoints ${etcdEndpoints}` : ''}${dataDir ? ` --data-dir ${dataDir}` : ''}`
+      : `flotilla server --data-dir ${dataDir}`
+  const identity =
+    pki || (dataDir && existsSync(join(dataDir, 'pki')))
+      ? 'existing machines and kubeconfigs remain valid'
+      : 'the backup contains no control plane keys: a server without keys creates new ones, and machines and users then need new credentials'
+  return `restored ${keys} keys into ${into}; the store resumes at revision ${revision}\n${identity}\nnext: ${server}`
+}
+
+// After a move to etcd, the embedded store is renamed. Otherwise a server started without `--store etcd` would serve
+// stale data, and a backup would treat it as current.
+
+interface Moved<T> {
+  readonly done: T
+  /** Where the store is now, if there was one. */
+  readonly aside?: string
+}
+
+/** Runs `move` while no server can open the store in `dataDir`. Throws where one has it open. */
+async function moveStoreAside<T>(dataDir: string, move: () => Promise<T>): Promise<Moved<T>> {
+  const folder = storeDirectory(dataDir)
+  if (!existsSync(folder)) return { done: await move() }
+  const aside = migratedStoreDirectory(dataDir)
+  const release = acquireLock(join(folder, 'owner'))
+  try {
+    const done = await move()
+    rmSync(aside, { recursive: true, force: true })
+    renameSync(folder, aside)
+    rmSync(join(aside, 'owner'), { force: true })
+    return { done, aside }
+  } finally {
+    release()
+  }
+}
+
+const SILENT_MS = 2_000
+
+/** Reports progress during a long restore. */
+function createProgressReporter(note: (text: string) => void): (progress: Progress) => void {
+  let saidMs = performance.now()
+  return ({ written, keys }) => {
+    if (performance.now() - saidMs < SILENT_MS || written >= keys) return
+    saidMs = performance.now()
+    note(`restored ${written} of ${keys} keys`)
+  }
+}

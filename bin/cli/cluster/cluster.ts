@@ -1,0 +1,145 @@
+/** `flotilla cluster`: administers the managed etcd through a server, and fetches credentials for a joining server. */
+import * as z from 'zod'
+import type { ControlPlaneCredentials } from '../../../api-server/http/routes/control-plane.ts'
+import type { Condition, MemberReport } from '../../../api-server/own-etcd/administration.ts'
+import { describeFailure, openApi } from '../client/api.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+import { tablePrinter } from '../terminal/table.ts'
+
+export interface ClusterOptions {
+  readonly output?: string
+}
+
+interface Cluster {
+  readonly members: readonly MemberReport[]
+  readonly conditions: readonly Condition[]
+}
+
+interface Defragmented {
+  readonly members: readonly { readonly name: string; readonly bytesBefore: number; readonly bytesAfter: number }[]
+  /** An etcd alarm still blocks writes. */
+  readonly isFull?: boolean
+}
+
+/** Defragmentation rewrites each member's database, which can be gigabytes. */
+const DEFRAG_TIMEOUT_MS = 900_000
+const COLUMNS = ['name', 'id', 'role', 'status', 'version', 'size', 'in use', 'address'].map((name) => ({ name }))
+
+async function requestControlPlane(
+  session: Session,
+  method: 'GET' | 'POST' | 'DELETE',
+  path: string,
+  timeoutMs?: number,
+) {
+  const { api, signal } = session
+  const options = { signal, ...(timeoutMs !== undefined && { timeoutMs }) }
+  return (await api.request(method, `${CONTROL_PLANE}/${path}`, options)).value
+}
+
+export async function members(session: Session, { output }: ClusterOptions): Promise<number> {
+  checkOutputFormat(output)
+  const cluster = (await requestControlPlane(session, 'GET', 'members')) as Cluster
+  const { members: listed } = cluster
+  if (output === 'json') await session.out.line(JSON.stringify(listed, null, 2))
+  else await session.out.write(tableOf(listed, session.out.paint))
+  return 0
+}
+
+/** Exits with 1 if the cluster is unhealthy. */
+export async function clusterStatus(session: Session, { output }: ClusterOptions): Promise<number> {
+  checkOutputFormat(output)
+  const { out } = session
+  const cluster = (await requestControlPlane(session, 'GET', 'members')) as Cluster
+  if (output === 'json') await out.line(JSON.stringify(cluster, null, 2))
+  else {
+    for (const { type, status, message } of cluster.conditions) {
+      const tone = status === 'True' ? 'good' : 'bad'
+      await out.line(`${type.padEnd(14)} ${out.paint(tone, status.padEnd(5))}  ${printable(message)}`)
+    }
+    await out.write(`\n${tableOf(cluster.members, out.paint)}`)
+    for (const { name, problem } of cluster.members) if (problem) await out.line(`\n${name}: ${printable(problem)}`)
+  }
+  return cluster.conditions.some(({ type, status }) => type !== 'FaultTolerant' && status === 'False') ? 1 : 0
+}
+
+export async function remove(session: Session, member: string): Promise<number> {
+  const { removed } = (await requestControlPlane(session, 'DELETE', `members/${encodeURIComponent(member)}`)) as {
+    removed: string
+  }
+  await session.out.line(`${removed} removed from the cluster`)
+  return 0
+}
+
+export async function defrag(session: Session): Promise<number> {
+  const { members: done, isFull } = (await requestControlPlane(
+    session,
+    'POST',
+    'defrag',
+    DEFRAG_TIMEOUT_MS,
+  )) as Defragmented
+  for (const { name, bytesBefore, bytesAfter } of done)
+    await session.out.line(`${name}: ${sizeOf(bytesBefore)} before, ${sizeOf(bytesAfter)} now`)
+  if (isFull) await session.out.line('writes are still rejected: run "flotilla cluster disarm" to clear the alarm')
+  return 0
+}
+
+export async function disarm(session: Session): Promise<number> {
+  const { disarmed } = (await requestControlPlane(session, 'POST', 'disarm')) as { disarmed: number }
+  await session.out.line(disarmed === 0 ? 'no alarm was active' : 'alarm cleared: etcd accepts writes again')
+  return 0
+}
+
+function checkOutputFormat(output: string | undefined): void {
+  if (output !== undefined && output !== 'json') throw new Error(`unknown output format "${output}"; use json`)
+}
+
+function tableOf(listed: readonly MemberReport[], paint: Session['out']['paint']): string {
+  const rows = listed.map((member) => ({
+    cells: [
+      member.name || '<unstarted>',
+      member.id,
+      member.role,
+      statusOf(member),
+      member.version ?? '',
+      member.dbBytes === undefined ? '' : sizeOf(member.dbBytes),
+      member.dbBytesInUse === undefined ? '' : sizeOf(member.dbBytesInUse),
+      [...member.clientUrls, ...member.peerUrls][0] ?? '',
+    ],
+  }))
+  return tablePrinter(COLUMNS, { paint }).print(rows)
+}
+
+function statusOf({ answers, alarms }: MemberReport): string {
+  if (!answers) return 'Away'
+  return alarms.length === 0 ? 'Ready' : alarms.join(',')
+}
+
+export function sizeOf(bytes: number): string {
+  const mebibytes = bytes / 1024 ** 2
+  return mebibytes < 1024 ? `${mebibytes.toFixed(1)} MiB` : `${(mebibytes / 1024).toFixed(1)} GiB`
+}
+
+export const CONTROL_PLANE = '/flotilla.dev/control-plane'
+
+const Credentials = z.object({
+  caCertificate: z.string(),
+  caKey: z.string(),
+  old: z.object({ certificate: z.string(), key: z.string() }).optional(),
+  endpoints: z.array(z.string()).min(1),
+})
+
+/** Requires an admin kubeconfig. Errors never include the response, which contains keys. */
+export async function fetchCredentials(kubeconfig: string): Promise<ControlPlaneCredentials> {
+  const api = openApi({ kubeconfig }, process.env)
+  try {
+    const { value } = await api.request('GET', `${CONTROL_PLANE}/credentials`)
+    const parsed = Credentials.safeParse(value)
+    if (!parsed.success) throw new Error('the response is not from a Flotilla server')
+    return parsed.data
+  } catch (cause) {
+    throw new Error(`cannot join ${api.server}: ${describeFailure(cause)}`, { cause })
+  } finally {
+    await api.close()
+  }
+}

@@ -1,0 +1,194 @@
+/** The hidden `__complete` command. A shell blocks on it, so it prints nothing if the server is slow. */
+import type { Command } from 'commander'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import { type Api, openApi } from '../client/api.ts'
+import type { KubeconfigChoice } from '../client/kubeconfig.ts'
+import {
+  collectionPath,
+  discover,
+  MACHINES,
+  NAMESPACES,
+  PODS,
+  type ResourceType,
+  resolveTypes,
+  SERVICES,
+  UNITS,
+  UPDATE_POLICIES,
+} from '../client/resources.ts'
+import type { Io } from '../terminal/io.ts'
+import { type CommandDescription, describeProgram } from './scripts.ts'
+
+const DEADLINE_MS = 1_500
+
+/** Never rejects: a completion that fails offers nothing. */
+export async function complete(program: Command, io: Io, words: readonly string[]): Promise<void> {
+  const line = readLine(words, describeProgram(program))
+  const steps = line.before.length > 0 ? [] : subcommandsOf(program, line.command)
+  if (steps.length > 0) {
+    for (const step of steps) if (step.startsWith(line.current)) io.stdout.write(`${step}\n`)
+    return
+  }
+  try {
+    const api = openApi(line.choice, io.env)
+    const found = await withDeadline(undefined, DEADLINE_MS, (signal) => candidates(api, line, signal)).finally(() =>
+      api.close(),
+    )
+    for (const word of found) io.stdout.write(`${word}\n`)
+  } catch {
+    // The command itself reports the error when it is run.
+  }
+}
+
+function subcommandsOf(program: Command, name: string): string[] {
+  const command = program.commands.find((each) => each.name() === name)
+  return command === undefined ? [] : describeProgram(command).map((each) => each.name)
+}
+
+const MAX_NAMES = 500
+const ACCEPT = 'application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,application/json'
+
+/** Returns the candidates that start with the current word. */
+async function candidates(api: Api, { command, before, current }: TypedLine, signal: AbortSignal): Promise<string[]> {
+  const all = await candidatesOf({ api, signal }, command, before, current)
+  return all.filter((word) => word.startsWith(current))
+}
+
+interface RequestContext {
+  readonly api: Api
+  readonly signal: AbortSignal
+}
+
+async function candidatesOf(
+  asking: RequestContext,
+  command: string,
+  before: readonly string[],
+  current: string,
+): Promise<string[]> {
+  switch (command) {
+    case 'get':
+    case 'delete':
+      return await kindsAndNames(asking, before, current)
+    case 'watch':
+      return before.length > 1 ? [] : await kindsAndNames(asking, before, current)
+    case 'status':
+    case 'cat':
+    case 'reload':
+    case 'restart':
+    case 'kill':
+    case 'start':
+    case 'stop':
+    case 'load':
+    case 'unload':
+      return await namesOf(asking, UNITS)
+    case 'journal':
+      return await pairs(asking, current, ['machine'], UNITS)
+    case 'drain':
+      return before.length > 0 ? [] : await namesOf(asking, MACHINES)
+    case 'cordon':
+    case 'uncordon':
+    case 'reboot':
+      return await namesOf(asking, MACHINES)
+    case 'update':
+      return await namesOf(asking, UPDATE_POLICIES)
+    case 'why':
+      return before.length > 0 ? [] : await completeWhy(asking, current)
+    case 'top':
+      return before.length > 0 ? [] : ['machines', 'pods', 'units']
+    case 'exec':
+      return before.length > 0 ? [] : await pairs(asking, current, ['unit'], MACHINES)
+    default:
+      return []
+  }
+}
+
+async function kindsAndNames(asking: RequestContext, [kind]: readonly string[], current: string): Promise<string[]> {
+  const types = await discover(asking.api, { signal: asking.signal })
+  const at = current.indexOf('/')
+  if (at > 0) return await prefixedNames(asking, only(types, current.slice(0, at)), current.slice(0, at))
+  if (kind === undefined || kind.includes('/')) return [...new Set(types.map(({ plural }) => plural))]
+  return await namesOf(asking, only(types, kind))
+}
+
+/** Bare names of one kind, or `kind/name` of the others. */
+async function pairs(
+  asking: RequestContext,
+  current: string,
+  kinds: readonly string[],
+  bare: ResourceType,
+): Promise<string[]> {
+  const at = current.indexOf('/')
+  if (at < 0) return [...(await namesOf(asking, bare)), ...kinds.map((kind) => `${kind}/`)]
+  const kind = current.slice(0, at)
+  const type = [UNITS, MACHINES].find(({ singular, plural }) => kind === singular || kind === plural)
+  return type ? await prefixedNames(asking, type, kind) : []
+}
+
+const DEFAULT_NAMESPACE = 'default'
+const EXPLAINED = [UNITS, MACHINES, PODS, SERVICES]
+
+/** Arguments of `why`: a unit name, `kind/name`, or `kind/namespace/name`. */
+async function completeWhy(asking: RequestContext, current: string): Promise<string[]> {
+  const [kind = '', ...rest] = current.split('/')
+  if (rest.length === 0) return [...(await namesOf(asking, UNITS)), ...EXPLAINED.map(({ singular }) => `${singular}/`)]
+  const type = only(EXPLAINED, kind)
+  if (!type.namespaced) return await prefixedNames(asking, type, kind)
+  const [namespace] = rest
+  if (rest.length > 1) return await prefixedNames(asking, type, `${kind}/${namespace}`, namespace)
+  const [names, namespaces] = await Promise.all([
+    prefixedNames(asking, type, kind, DEFAULT_NAMESPACE),
+    // Users who may not list namespaces still get the names.
+    namesOf(asking, NAMESPACES).catch(() => []),
+  ])
+  return [...names, ...namespaces.filter((each) => each !== DEFAULT_NAMESPACE).map((each) => `${kind}/${each}/`)]
+}
+
+function only(types: readonly ResourceType[], word: string): ResourceType {
+  const [type] = resolveTypes(types, word)
+  return type as ResourceType
+}
+
+async function prefixedNames(
+  asking: RequestContext,
+  type: ResourceType,
+  prefix: string,
+  namespace?: string,
+): Promise<string[]> {
+  return (await namesOf(asking, type, namespace)).map((name) => `${prefix}/${name}`)
+}
+
+async function namesOf(
+  { api, signal }: RequestContext,
+  type: ResourceType,
+  namespace = api.namespace,
+): Promise<string[]> {
+  const path = collectionPath(type, namespace)
+  const { value } = await api.request('GET', path, { query: { limit: String(MAX_NAMES) }, accept: ACCEPT, signal })
+  const { items = [] } = value as { items?: readonly { readonly metadata: { readonly name: string } }[] }
+  return items.map(({ metadata }) => metadata.name)
+}
+
+interface TypedLine {
+  readonly command: string
+  /** Arguments before the one that is being typed. */
+  readonly before: readonly string[]
+  readonly current: string
+  readonly choice: KubeconfigChoice
+}
+
+/** `words` begins with the subcommand and ends with the word under the cursor, which may be empty. */
+export function readLine(words: readonly string[], commands: readonly CommandDescription[]): TypedLine {
+  const [command = '', ...rest] = words
+  const options = commands.find(({ name }) => name === command)?.options ?? []
+  const valued = new Set(options.flatMap(({ takesValue, long, short }) => (takesValue ? [long, short ?? long] : [])))
+  const choice: { kubeconfig?: string; dataDir?: string } = {}
+  const before: string[] = []
+  const typed = rest.slice(0, -1)
+  for (let at = 0; at < typed.length; at++) {
+    const word = typed[at] ?? ''
+    const value = valued.has(word) ? (typed[++at] ?? '') : undefined
+    if (word === '--kubeconfig' && value) choice.kubeconfig = value
+    if (word === '--data-dir' && value) choice.dataDir = value
+    if (value === undefined && !word.startsWith('-')) before.push(word)
+  }
+  return { command, before, current: rest.at(-1) ?? '', choice }
+}

@@ -1,0 +1,90 @@
+/** Commands built on the etcd v2 API: locks, leader election and cluster discovery. */
+import { type Command, Option } from 'commander'
+import { withExamples } from '../client/session.ts'
+import { DEFAULT_ENDPOINT, endpointsFromEnvironment, endpointsOption } from './endpoints.ts'
+import type { LockFlags } from './lock/hold.ts'
+
+export function addEtcdV2Commands(program: Command): void {
+  addLock(program)
+  addElect(program)
+  addDiscovery(program)
+}
+
+function addLock(program: Command): void {
+  const command = program
+    .command('lock')
+    .summary('run a command while holding a distributed lock')
+    .description(
+      "Runs a command while holding a lock stored in an etcd v2 key. Exits with the command's exit code, 74 if the lock was lost and the command was terminated, or 75 if the lock was not acquired. The command receives FLOTILLA_LOCK_KEY and FLOTILLA_LOCK_INDEX, a fencing token that increases with every holder.",
+    )
+  withLockOptions(command).action(async (key: string, words: string[], flags: LockFlags) => {
+    const { runLock } = await import('./lock/hold.ts')
+    await runLock({ key, command: words, again: false }, flags)
+  })
+  withExamples(command, [
+    'flotilla lock locks/backup -- /usr/local/bin/backup',
+    'flotilla lock locks/backup --wait 0 -- /usr/local/bin/backup      skip if the lock is held',
+    'etcdctl get /locks/backup                                         show the holder',
+  ])
+}
+
+interface ElectFlags extends LockFlags {
+  readonly value?: string
+  readonly once?: boolean
+}
+
+function addElect(program: Command): void {
+  const command = program
+    .command('elect')
+    .summary('run a command on the elected leader only')
+    .description(
+      'Runs a command on one candidate, the leader, whose value is stored in an etcd v2 key. If the leader cannot renew the key, its command is terminated before another candidate takes over, and it becomes a candidate again. Exits when the command exits, with the same exit code.',
+    )
+  withLockOptions(command)
+    .option('--value <text>', 'value to publish as leader, such as an address (default: host, pid and a random ID)')
+    .option('--once', 'exit with code 74 when leadership is lost')
+    .action(async (key: string, words: string[], { value, once = false, ...flags }: ElectFlags) => {
+      const { runLock } = await import('./lock/hold.ts')
+      await runLock({ key, command: words, again: !once, ...(value !== undefined && { value }) }, flags)
+    })
+  withExamples(command, [
+    'flotilla elect services/scheduler/leader --value 10.0.0.5:8080 -- /usr/bin/scheduler',
+    'etcdctl watch /services/scheduler/leader      follow the leader',
+  ])
+}
+
+function withLockOptions(command: Command): Command {
+  return command
+    .argument('<key>', 'etcd v2 key, such as locks/backup')
+    .argument('<command...>', 'after --: the command and its arguments')
+    .option('--ttl <time>', 'time until the key expires after its holder dies', '30s')
+    .option('--wait <time>', 'exit with code 75 after waiting this long (0: do not wait; default: no limit)')
+    .addOption(new Option('--timeout <time>', 'alias for the --wait option').hideHelp())
+    .addOption(endpointsOption())
+}
+
+interface NewFlags {
+  readonly size: string
+  readonly endpoint: string
+}
+
+function addDiscovery(program: Command): void {
+  const discovery = program.command('discovery').description('bootstrap etcd clusters through the etcd v2 API')
+  const command = discovery
+    .command('new')
+    .description('create and print a discovery URL for a new etcd cluster')
+    .requiredOption('--size <n>', 'initial number of members')
+    .addOption(
+      new Option('--endpoint <url>', 'URL at which the new members reach the etcd v2 API').default(
+        endpointsFromEnvironment(process.env) ?? DEFAULT_ENDPOINT,
+        `$FLOTILLA_ENDPOINTS, $ETCDCTL_ENDPOINTS, else ${DEFAULT_ENDPOINT}`,
+      ),
+    )
+    .action(async ({ size, endpoint }: NewFlags) => {
+      const { newDiscoveryUrl } = await import('./discovery.ts')
+      console.log(await newDiscoveryUrl({ size, endpoints: endpoint }))
+    })
+  withExamples(command, [
+    'etcd --name a --discovery "$(flotilla discovery new --size 3 --endpoint http://10.0.0.1:4001)"',
+  ])
+}

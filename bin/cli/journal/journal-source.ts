@@ -1,0 +1,210 @@
+/**
+ * Reads and formats the log of one unit or machine. After any disconnect, reading resumes from the last line's cursor.
+ */
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { createBackoff } from '../../../lib/controller/queue.ts'
+import { lineBatches } from '../../../lib/lines.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { renderLine } from '../../../node-agent/serve/log-text.ts'
+import { type JournalEntry, parseEntry } from '../../../node-agent/units/journal-entry.ts'
+import { type Api, describeFailure } from '../client/api.ts'
+import { MACHINES, objectPath, UNITS } from '../client/resources.ts'
+import { isTransientError } from '../client/watch.ts'
+import { printable } from '../terminal/output.ts'
+import { holderOf } from '../units/units.ts'
+
+export interface JournalLine extends JournalEntry {
+  readonly machine: string
+  /** The Unit object's name; absent in a machine's own journal. */
+  readonly unit?: string
+}
+
+export interface Source {
+  /** Absent for a machine's whole journal. */
+  readonly unit?: string
+  readonly machine: string
+  /** The cursor of the last line returned. */
+  cursor: string | undefined
+  /** Older lines are not shown, µs since the epoch. */
+  readonly notBeforeUs: number
+}
+
+export interface ReadOptions {
+  readonly follow: boolean
+  /** Limits the output to the newest lines. To follow, read these first and then follow from the cursor. */
+  readonly lines?: number | undefined
+  readonly signal: AbortSignal
+  /** Reports disconnects and reconnects to the user. */
+  readonly onNotice: (text: string) => void
+}
+
+/** The agent reads entries of at most 1 MB; as JSON that is up to six times as much. */
+const MAX_LINE_BYTES = 8 * 1024 * 1024
+/** Without `follow`, give up after this many consecutive disconnects. */
+const MAX_BREAKS = 5
+/** A single disconnect is not worth reporting. */
+const NOTED_BREAK = 2
+/** A followed log sends a keepalive every 10 s; a plain read may first search for a while. */
+const SILENCE_MS = { followed: 45_000, read: 180_000 }
+
+export function sourceName({ unit, machine }: Source): string {
+  return unit === undefined ? machine : `${unit} on ${machine}`
+}
+
+/** Yields batches of lines until the log ends or the signal aborts. Rejects on a permanent error. */
+export async function* readSource(
+  api: Api,
+  source: Source,
+  options: ReadOptions,
+): AsyncGenerator<readonly JournalLine[]> {
+  const { follow, signal, onNotice } = options
+  const backoff = createBackoff({ firstMs: 100, maxMs: 3_000 })
+  const state = { breaks: 0, hasOpened: false }
+  while (!signal.aborted) {
+    try {
+      for await (const texts of openLog(api, source, options, state)) {
+        if (signal.aborted) return
+        const lines = decodeLines(source, texts)
+        if (lines.length === 0) continue
+        backoff.reset()
+        yield lines
+      }
+      if (!follow) return
+    } catch (error) {
+      if (signal.aborted) return
+      recordDisconnect(source, error, options, state)
+    }
+    if (state.breaks === NOTED_BREAK) onNotice(`the log of ${sourceName(source)} is unavailable; retrying`)
+    await sleep(systemClock, backoff.nextMs(), signal)
+  }
+}
+
+interface State {
+  breaks: number
+  hasOpened: boolean
+}
+
+async function* openLog(
+  api: Api,
+  { unit, machine, cursor, notBeforeUs }: Source,
+  { follow, lines, signal, onNotice }: ReadOptions,
+  state: State,
+): AsyncGenerator<readonly string[]> {
+  const path = unit === undefined ? objectPath(MACHINES, machine) : objectPath(UNITS, unit)
+  const query = {
+    output: 'json',
+    ...(follow && { follow: 'true' }),
+    ...(cursor !== undefined && { after: cursor }),
+    ...(cursor === undefined && lines !== undefined && { lines: String(lines) }),
+    ...(cursor === undefined && notBeforeUs > 0 && { sinceUs: String(notBeforeUs) }),
+  }
+  const silenceMs = follow ? SILENCE_MS.followed : SILENCE_MS.read
+  const body = await api.stream(`${path}/log`, { query, signal, silenceMs })
+  if (state.breaks >= NOTED_BREAK) onNotice('connected again')
+  Object.assign(state, { breaks: 0, hasOpened: true })
+  yield* lineBatches(body, MAX_LINE_BYTES, () => onNotice(`skipped a line of more than ${MAX_LINE_BYTES} bytes`))
+}
+
+function decodeLines(source: Source, texts: readonly string[]): JournalLine[] {
+  const { unit, machine, notBeforeUs } = source
+  const whose = unit === undefined ? { machine } : { machine, unit }
+  const shown: JournalLine[] = []
+  for (const text of texts) {
+    const entry = parseEntry(text)
+    if (entry === undefined) continue
+    source.cursor = entry.cursor
+    if (entry.timestampUs >= notBeforeUs) shown.push({ ...entry, ...whose })
+  }
+  return shown
+}
+
+/** Rethrows permanent errors. Retries only logs that are followed or were readable before. */
+function recordDisconnect(source: Source, error: unknown, { follow }: ReadOptions, state: State): void {
+  // A moving unit is briefly on no machine, or on one that has not reported its address.
+  const isMoving = follow && isApiError(error, 400, 404)
+  const isKnown = follow || state.hasOpened || source.cursor !== undefined
+  if (!isKnown || !(isTransientError(error) || isMoving)) throw error
+  state.breaks++
+  if (!follow && state.breaks > MAX_BREAKS) throw error
+}
+
+interface RenderOptions {
+  readonly output: string
+  readonly isTerminal: boolean
+  readonly isColoured: boolean
+  /** Lines come from more than one unit. */
+  readonly isMixed: boolean
+}
+
+/** Cyan, yellow, magenta, green, blue and their bright variants. Red is reserved for errors. */
+const COLOURS = [36, 33, 35, 32, 34, 96, 93, 95, 92, 94]
+
+/** Throws on an unknown output format. */
+export function lineRenderer({
+  output,
+  isTerminal,
+  isColoured,
+  isMixed,
+}: RenderOptions): (line: JournalLine) => string {
+  const clean = (line: JournalLine): JournalLine => (isTerminal ? { ...line, message: shown(line.message) } : line)
+  const colour = isColoured ? colours() : (_line: JournalLine, text: string) => text
+  switch (output) {
+    case 'json':
+      return (line) => `${JSON.stringify(line)}\n`
+    case 'cat':
+      return (line) => `${clean(line).message}\n`
+    case 'short':
+      return (line) => {
+        const source = isMixed && line.unit !== undefined ? `${line.machine} ${line.unit}` : line.machine
+        return renderLine(clean(line), source, (host) => colour(line, host))
+      }
+    default:
+      throw new Error(`unknown output format "${output}"; use short, json or cat`)
+  }
+}
+
+/** Assigns each source a color, cycling through the palette. */
+function colours(): (line: JournalLine, text: string) => string {
+  const given = new Map<string, number>()
+  return ({ machine, unit = '' }, text) => {
+    const key = `${machine} ${unit}`
+    const code = given.get(key) ?? COLOURS[given.size % COLOURS.length] ?? 0
+    if (given.size < MAX_REMEMBERED) given.set(key, code)
+    return `\u001b[${code}m${text}\u001b[0m`
+  }
+}
+
+const MAX_REMEMBERED = 10_000
+
+/** Sanitizes a message but keeps its line breaks. */
+function shown(message: string): string {
+  return message.includes('\n') ? message.split('\n').map(printable).join('\n') : printable(message)
+}
+
+interface UnitLog {
+  readonly lines: readonly JournalLine[]
+  /** Why the lines are missing or incomplete. */
+  readonly problem?: string
+}
+
+/** Rejects only on abort: status must be shown even if the machine is unreachable. */
+export async function readLogTail(
+  api: Api,
+  unit: Readonly<Unit>,
+  lines: number,
+  signal: AbortSignal,
+): Promise<UnitLog> {
+  const machine = holderOf(unit)
+  const found: JournalLine[] = []
+  if (machine === undefined || lines === 0) return { lines: found }
+  const source = { unit: unit.metadata.name, machine, cursor: undefined, notBeforeUs: 0 }
+  try {
+    for await (const batch of readSource(api, source, { follow: false, lines, signal, onNotice: () => {} }))
+      found.push(...batch)
+    return { lines: found }
+  } catch (error) {
+    signal.throwIfAborted()
+    return { lines: found, problem: describeFailure(error) }
+  }
+}

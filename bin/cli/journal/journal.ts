@@ -1,0 +1,134 @@
+/** `flotilla journal`: prints stored lines by time, then optionally follows. */
+import { type Api, describeFailure } from '../client/api.ts'
+import type { Session } from '../client/session.ts'
+import { mapConcurrentlyInOrder, plain } from '../terminal/output.ts'
+import { holderOf } from '../units/units.ts'
+import { findUnits, followLogs, MAX_OPEN, resolveLogSubjects, type Subjects } from './journal-follow.ts'
+import { mergeByTime, newestLines } from './journal-merge.ts'
+import { type JournalLine, lineRenderer, readSource, type Source, sourceName } from './journal-source.ts'
+import { parseSinceMs } from './since.ts'
+
+export interface JournalOptions {
+  readonly follow?: boolean
+  readonly lines?: string
+  readonly since?: string
+  readonly afterCursor?: string
+  readonly selector?: string
+  readonly output: string
+}
+
+/** The default of journalctl -f. */
+const FOLLOW_LINES = 10
+const TAILS_AT_ONCE = 16
+
+export async function journal(session: Session, words: readonly string[], options: JournalOptions): Promise<number> {
+  const { api, out, signal } = session
+  if (options.afterCursor !== undefined && (options.since ?? options.lines) !== undefined)
+    throw new Error('--after-cursor cannot be combined with --since or -n')
+  const lines = linesOf(options)
+  const notBeforeUs = options.since === undefined ? 0 : parseSinceMs(options.since, Date.now()) * 1_000
+  const subjects = await resolveLogSubjects(api, words, options.selector, signal)
+  const { units, versions } = await findUnits(api, subjects.selections, signal)
+  const sources = [
+    ...subjects.machines.map((machine): Source => ({ machine, cursor: options.afterCursor, notBeforeUs })),
+    ...units.flatMap((unit): Source[] => {
+      const machine = holderOf(unit)
+      return machine ? [{ unit: unit.metadata.name, machine, cursor: options.afterCursor, notBeforeUs }] : []
+    }),
+  ]
+  const follow = options.follow === true
+  if (!follow && sources.length === 0) throw new Error(nothingRuns(words))
+  const print = printer(session, options.output, isMixed(subjects, sources))
+  const onNotice = (text: string): void => out.note(`-- ${text} --`)
+  const request: Reading = { api, sources, lines, onNotice, signal, isStrict: sources.length === 1 }
+  const isWhole = await printStoredLines(request, print)
+  if (!follow) return isWhole ? 0 : 1
+  for await (const batch of followLogs(api, { subjects, versions, sources, signal, onNotice })) await print(batch)
+  return 0
+}
+
+function nothingRuns(words: readonly string[]): string {
+  const [word] = words
+  return word ? `${words.join(', ')} is not on any machine: flotilla why ${word}` : 'no unit matches the selector'
+}
+
+function isMixed({ selections, machines }: Subjects, sources: readonly Source[]): boolean {
+  return (
+    sources.length > 1 ||
+    selections.length + machines.length > 1 ||
+    selections.some(({ single }) => single === undefined)
+  )
+}
+
+type Print = (lines: readonly JournalLine[]) => Promise<void>
+
+/** Writes once per batch. Awaiting the write propagates backpressure to the machines. */
+function printer({ out }: Session, output: string, isMixed: boolean): Print {
+  const isColoured = out.paint !== plain
+  const render = lineRenderer({ output, isTerminal: out.isTerminal, isColoured, isMixed })
+  return async (lines) => {
+    await out.write(lines.map(render).join(''))
+  }
+}
+
+function linesOf({ lines, follow, since, afterCursor }: JournalOptions): number | undefined {
+  if (lines === undefined) return follow && since === undefined && afterCursor === undefined ? FOLLOW_LINES : undefined
+  if (lines === 'all') return undefined
+  if (!/^\d{1,6}$/.test(lines)) throw new Error(`-n takes a whole number or "all", not "${lines}"`)
+  return Number(lines)
+}
+
+interface Reading {
+  readonly api: Api
+  readonly sources: readonly Source[]
+  readonly lines: number | undefined
+  readonly signal: AbortSignal
+  readonly onNotice: (text: string) => void
+  /** With a single source, a read failure is an error instead of a notice. */
+  readonly isStrict: boolean
+}
+
+/** Returns false if any log could not be read. */
+async function printStoredLines(reading: Reading, print: Print): Promise<boolean> {
+  const { sources, lines } = reading
+  if (lines !== undefined && sources.length > 1) return await readTails(reading, lines, print)
+  if (sources.length > MAX_OPEN)
+    throw new Error(
+      `${sources.length} logs selected; pass -n or select fewer (at most ${MAX_OPEN} can be read in full)`,
+    )
+  const trouble = { count: 0 }
+  const logs = sources.map((source) => readOrWarn(reading, source, trouble))
+  for await (const batch of mergeByTime(logs)) await print(batch)
+  return trouble.count === 0
+}
+
+/** Keeps only the newest lines in memory, however many logs there are. */
+async function readTails(reading: Reading, lines: number, print: Print): Promise<boolean> {
+  const trouble = { count: 0 }
+  const newest = newestLines(lines)
+  const tail = async (source: Source): Promise<readonly JournalLine[]> => {
+    const found: JournalLine[] = []
+    for await (const batch of readOrWarn(reading, source, trouble)) found.push(...batch)
+    return found
+  }
+  await mapConcurrentlyInOrder(reading.sources, TAILS_AT_ONCE, tail, async (found) => newest.add(found))
+  await print(newest.lines())
+  return trouble.count === 0
+}
+
+async function* readOrWarn(
+  { api, lines, signal, onNotice, isStrict }: Reading,
+  source: Source,
+  trouble: { count: number },
+): AsyncGenerator<readonly JournalLine[]> {
+  // At least one line is needed to obtain a cursor for following.
+  const asked = lines === undefined ? undefined : Math.max(1, lines)
+  try {
+    for await (const batch of readSource(api, source, { follow: false, lines: asked, signal, onNotice }))
+      if (lines !== 0) yield batch
+  } catch (error) {
+    if (isStrict || signal.aborted) throw error
+    trouble.count++
+    onNotice(`the log of ${sourceName(source)} cannot be read: ${describeFailure(error)}`)
+  }
+}

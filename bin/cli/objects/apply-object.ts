@@ -1,0 +1,216 @@
+/** Applies one object: creates it, patches it with a three-way merge, or leaves it unchanged. */
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { isSameStored, parseJson, toJson } from '../../../lib/encoding/json.ts'
+import type { Requests } from '../client/api.ts'
+import { collectionPath, objectPath, type ResourceType } from '../client/resources.ts'
+
+export interface ApplyOptions {
+  /** Validate on the server without persisting. */
+  readonly dryRun: boolean
+  /** Defaults to kubectl's manager name, so that mixing the two tools causes no conflicts. */
+  readonly fieldManager?: string | undefined
+  /** Use server-side apply instead of computing the patch here. */
+  readonly serverSide?: { readonly force: boolean } | undefined
+  readonly signal: AbortSignal
+}
+export interface Applied {
+  readonly outcome: 'created' | 'configured' | 'unchanged' | 'serverside-applied'
+  /** The server's current object, or the dry-run result. */
+  readonly object: ApiObject
+  readonly warnings: readonly string[]
+}
+
+const MAX_ATTEMPTS = 5
+
+/** Idempotent. Rejects with `ApiError`. */
+export async function applyObject(
+  api: Requests,
+  type: ResourceType,
+  object: ApiObject,
+  options: ApplyOptions,
+): Promise<Applied> {
+  if (options.serverSide) return await applyOnServer(api, type, object, options)
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await applyOnce(api, type, withLastApplied(object), options)
+    } catch (error) {
+      // Retry if another client created, changed or deleted the object between the read and the write.
+      const isRace = isApiError(error, 409) || (isApiError(error, 404) && error.reason === 'NotFound')
+      if (!isRace || attempt === MAX_ATTEMPTS || isNamespaceMissing(error, object)) throw error
+    }
+  }
+}
+
+/** Fills in the namespace, so that it also appears in the last-applied annotation, as with kubectl. */
+export function withDefaultNamespace(
+  object: ApiObject,
+  type: ResourceType,
+  wanted: string | undefined,
+  usual: string,
+): ApiObject {
+  if (!type.namespaced) return object
+  const { namespace } = object.metadata
+  if (namespace && wanted && namespace !== wanted)
+    throw new Error(`${object.kind} "${object.metadata.name}" is in namespace "${namespace}", not in "${wanted}"`)
+  return { ...object, metadata: { ...object.metadata, namespace: namespace || wanted || usual } }
+}
+
+async function applyOnServer(
+  api: Requests,
+  type: ResourceType,
+  object: ApiObject,
+  options: ApplyOptions,
+): Promise<Applied> {
+  const { value, warnings } = await api.request('PATCH', pathOf(type, object), {
+    query: { ...writeQuery(options, 'kubectl'), force: String(options.serverSide?.force ?? false) },
+    contentType: 'application/apply-patch+yaml',
+    body: object,
+    signal: options.signal,
+  })
+  return { outcome: 'serverside-applied', object: value as ApiObject, warnings }
+}
+
+function isNamespaceMissing(error: unknown, object: ApiObject): boolean {
+  const { details } = ((error as { status?: unknown }).status ?? {}) as { details?: { kind?: string } }
+  return details?.kind === 'namespaces' && object.kind !== 'Namespace'
+}
+
+async function applyOnce(
+  api: Requests,
+  type: ResourceType,
+  wanted: ApiObject,
+  options: ApplyOptions,
+): Promise<Applied> {
+  const current = await find(api, type, wanted, options)
+  if (current === undefined) return await create(api, type, wanted, options)
+  const last = lastApplied(current)
+  const patch = threeWayPatch(last ?? {}, current, wanted)
+  const warnings = last === undefined ? [NOT_APPLIED_WARNING] : []
+  if (patch === undefined) return { outcome: 'unchanged', object: current, warnings }
+  const answer = await api.request('PATCH', pathOf(type, wanted), {
+    query: writeQuery(options),
+    contentType: 'application/merge-patch+json',
+    body: patch,
+    signal: options.signal,
+  })
+  const object = answer.value as ApiObject
+  const changed = object.metadata.resourceVersion !== current.metadata.resourceVersion
+  return {
+    outcome: changed || options.dryRun ? 'configured' : 'unchanged',
+    object,
+    warnings: [...warnings, ...answer.warnings],
+  }
+}
+
+const NOT_APPLIED_WARNING = 'the object was not created by apply; fields missing from the manifest are left unchanged'
+
+async function find(
+  api: Requests,
+  type: ResourceType,
+  wanted: ApiObject,
+  { signal }: ApplyOptions,
+): Promise<ApiObject | undefined> {
+  try {
+    return (await api.request('GET', pathOf(type, wanted), { signal })).value as ApiObject
+  } catch (error) {
+    if (isApiError(error, 404)) return undefined
+    throw error
+  }
+}
+
+async function create(api: Requests, type: ResourceType, wanted: ApiObject, options: ApplyOptions): Promise<Applied> {
+  const path = collectionPath(type, wanted.metadata.namespace)
+  const { value, warnings } = await api.request('POST', path, {
+    query: writeQuery(options),
+    body: wanted,
+    signal: options.signal,
+  })
+  return { outcome: 'created', object: value as ApiObject, warnings }
+}
+
+function pathOf(type: ResourceType, { metadata }: ApiObject): string {
+  return objectPath(type, metadata.name, metadata.namespace)
+}
+
+function writeQuery({ dryRun, fieldManager }: ApplyOptions, usual = 'kubectl-client-side-apply') {
+  return { fieldManager: fieldManager ?? usual, fieldValidation: 'Strict', ...(dryRun && { dryRun: 'All' }) }
+}
+
+// The last-applied annotation matches kubectl's byte for byte, so either tool sees the other's object as unchanged.
+
+export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
+
+export function withLastApplied(object: ApiObject): ApiObject {
+  const { [LAST_APPLIED]: _, ...annotations } = object.metadata.annotations ?? {}
+  const bare = { ...object, metadata: { ...object.metadata, annotations } }
+  const memory = `${goJson(bare)}\n`
+  return { ...bare, metadata: { ...bare.metadata, annotations: { ...annotations, [LAST_APPLIED]: memory } } }
+}
+
+/** Undefined if the annotation is missing or malformed. */
+export function lastApplied(object: ApiObject): Json | undefined {
+  const text = object.metadata.annotations?.[LAST_APPLIED]
+  if (text === undefined) return undefined
+  try {
+    const value = parseJson(text)
+    return typeof value === 'object' && value !== null ? (value as Json) : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** Serializes like Go: sorted keys, and HTML and JavaScript special characters escaped. */
+function goJson(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map((item) => goJson(item ?? null)).join(',')}]`
+  if (typeof value !== 'object' || value === null) return escapeForHtml(toJson(value))
+  const entries = Object.entries(value).filter(([, inner]) => inner !== undefined)
+  const fields = entries
+    .toSorted(([a], [b]) => (a < b ? -1 : 1))
+    .map(([key, inner]) => `${goJson(key)}:${goJson(inner)}`)
+  return `{${fields.join(',')}}`
+}
+
+function escapeForHtml(json: string): string {
+  return json.replace(/[<>&\u2028\u2029]/g, (it) => `\\u${it.charCodeAt(0).toString(16).padStart(4, '0')}`)
+}
+
+// Three-way JSON merge patch. Fields set by others are kept; fields dropped since the last apply are removed.
+
+export type Json = Readonly<Record<string, unknown>>
+
+/** Undefined if nothing changes. Lists are replaced as a whole. */
+export function threeWayPatch(last: Json, current: Json, wanted: Json): Record<string, unknown> | undefined {
+  const patch: Record<string, unknown> = {}
+  for (const [key, value] of Object.entries(wanted)) {
+    // In a merge patch null means "remove", so a null in the manifest is treated as absent.
+    if (value === null) continue
+    const change = difference(ownField(last, key), ownField(current, key), value)
+    if (change !== undefined) put(patch, key, change)
+  }
+  for (const key of Object.keys(last))
+    if (isAbsent(ownField(wanted, key)) && !isAbsent(ownField(current, key))) put(patch, key, null)
+  return Object.keys(patch).length > 0 ? patch : undefined
+}
+
+function difference(last: unknown, current: unknown, wanted: unknown): unknown {
+  if (isObject(wanted) && isObject(current)) return threeWayPatch(isObject(last) ? last : {}, current, wanted)
+  return isSameStored(current, wanted) ? undefined : wanted
+}
+
+function isAbsent(value: unknown): boolean {
+  return value === undefined || value === null
+}
+
+function isObject(value: unknown): value is Json {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
+
+/** An own field only: a manifest may hold a key such as `constructor`. */
+function ownField(owner: Json, key: string): unknown {
+  return Object.hasOwn(owner, key) ? owner[key] : undefined
+}
+
+function put(owner: Record<string, unknown>, key: string, value: unknown): void {
+  Object.defineProperty(owner, key, { value, enumerable: true, writable: true, configurable: true })
+}

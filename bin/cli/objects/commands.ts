@@ -1,0 +1,114 @@
+/** Commands for objects of any kind: apply, get, delete and watch. */
+import type { Command } from 'commander'
+import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
+import { type Io, processIo } from '../terminal/io.ts'
+
+export function addObjectCommands(program: Command, io: Io = processIo): void {
+  addApply(program, io)
+  addGet(program, io)
+  addDelete(program, io)
+  addWatch(program, io)
+}
+
+function addApply(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('apply').description('create or update objects from manifests and unit files'),
+  )
+    .requiredOption('-f, --filename <path>', 'file, directory, or - for standard input (repeatable)', collect)
+    .option('-R, --recursive', 'read directories recursively')
+    .option('-n, --namespace <name>', 'namespace for objects that do not specify one')
+    .option('--dry-run [mode]', 'validate on the server without persisting anything')
+    .option('--server-side', 'use server-side apply, which tracks field ownership')
+    .option('--force-conflicts', 'with --server-side: take ownership of conflicting fields')
+    .option('--field-manager <name>', 'manager name recorded for field ownership')
+    .option('-o, --output <format>', 'output format: yaml, json or name')
+    .action((options) =>
+      runClient(io, options, async (session) => (await import('./apply.ts')).apply(session, options)),
+    )
+  withExamples(command, [
+    'flotilla apply -f web.service.yaml',
+    'flotilla apply -f web.service',
+    'flotilla apply -R -f units/ --dry-run',
+    'flotilla get unit web.service -o yaml | flotilla apply -f -',
+  ])
+}
+
+function addGet(program: Command, io: Io): void {
+  const command = addSelectionOptions(
+    withKubeconfig(program.command('get').description('list or show objects, such as units, machines and events')),
+  )
+    .argument('<kind>', 'KIND, KIND,KIND or KIND/NAME')
+    .argument('[name...]', 'object names, or more KIND/NAME pairs')
+    .option('-w, --watch', 'watch for changes after listing')
+    .action((kind, names, options) =>
+      runClient(io, options, async (session) => (await import('./get.ts')).get(session, [kind, ...names], options)),
+    )
+  withExamples(command, [
+    'flotilla get units',
+    'flotilla get units -o wide -l app=web',
+    'flotilla get unit/web.service machine/m1 -o yaml',
+    'flotilla get events -A --field-selector type=Warning',
+    'flotilla get units -w',
+  ])
+}
+
+function addDelete(program: Command, io: Io): void {
+  const command = withKubeconfig(program.command('delete').description('delete objects and wait until they are gone'))
+    .argument('[what...]', 'KIND NAME…, or KIND/NAME…')
+    .option(
+      '-f, --filename <path>',
+      'delete the objects in a file, directory or - (standard input; repeatable)',
+      collect,
+    )
+    .option('-R, --recursive', 'read directories recursively')
+    .option('-l, --selector <labels>', 'delete objects that match this label selector')
+    .option('--all', 'delete all objects of the kind')
+    .option('-n, --namespace <name>', 'namespace, for namespaced kinds')
+    .option('--wait [bool]', 'wait for the deletion; --wait=false returns immediately', 'true')
+    .option('--timeout <duration>', 'how long to wait; 0 means no limit', '60s')
+    .option('--ignore-not-found', 'succeed if an object does not exist')
+    .action((words, options) =>
+      runClient(io, options, async (session) => (await import('./delete.ts')).deleteObjects(session, words, options)),
+    )
+  withExamples(command, [
+    'flotilla delete unit web.service',
+    'flotilla delete unit/web.service unit/db.service --wait=false',
+    'flotilla delete units -l app=web',
+    'flotilla delete -f web.service.yaml',
+  ])
+}
+
+function addWatch(program: Command, io: Io): void {
+  const command = addSelectionOptions(
+    withKubeconfig(program.command('watch').description('print a line for each change (same as get -w)')),
+  )
+    .argument('<kind>', 'KIND or KIND/NAME')
+    .argument('[name]', 'object name')
+    .action((kind, name, options) =>
+      runClient(io, options, async (session) => {
+        const { get } = await import('./get.ts')
+        return get(session, name === undefined ? [kind] : [kind, name], { ...options, watch: true })
+      }),
+    )
+  withExamples(command, [
+    'flotilla watch units',
+    'flotilla watch unit web.service',
+    'flotilla watch events --output-watch-events',
+  ])
+}
+
+/** Adds the options shared by `get` and `watch`. */
+function addSelectionOptions(command: Command): Command {
+  return command
+    .option('-o, --output <format>', 'output format: wide, yaml, json or name')
+    .option('-l, --selector <labels>', 'label selector, such as app=web,tier!=test')
+    .option('--field-selector <fields>', 'field selector, such as spec.machineName=m1')
+    .option('-n, --namespace <name>', 'namespace, for namespaced kinds')
+    .option('-A, --all-namespaces', 'list objects in all namespaces')
+    .option('--no-headers', 'omit the column headers')
+    .option('--output-watch-events', 'with -w: prefix each row with ADDED, MODIFIED or DELETED')
+}
+
+function collect(path: string, before: readonly string[] = []): string[] {
+  return [...before, path]
+}

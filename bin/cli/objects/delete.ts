@@ -1,0 +1,182 @@
+/** `flotilla delete`: deletes objects and waits until they are gone. */
+
+import { parseDurationMs } from '../../../crds/kind/duration.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { ApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { describeFailure } from '../client/api.ts'
+import { listObjects, readObject } from '../client/objects.ts'
+import {
+  discover,
+  objectPath,
+  parseTargets,
+  qualifiedName,
+  type ResourceType,
+  typeOfObject,
+} from '../client/resources.ts'
+import type { Session } from '../client/session.ts'
+import { mapConcurrentlyInOrder } from '../terminal/output.ts'
+import { readManifests } from './manifests.ts'
+
+export interface DeleteOptions {
+  readonly filename?: readonly string[]
+  readonly recursive?: boolean
+  readonly selector?: string
+  readonly all?: boolean
+  readonly namespace?: string
+  readonly wait?: string | boolean
+  readonly timeout: string
+  readonly ignoreNotFound?: boolean
+}
+
+interface DeleteTarget {
+  readonly type: ResourceType
+  readonly name: string
+  readonly namespace: string | undefined
+}
+type Outcome = { readonly target: DeleteTarget; readonly uid?: string | undefined } | { readonly failure: unknown }
+
+const CONCURRENCY = 16
+const FIRST_POLL_MS = 50
+const MAX_POLL_MS = 1_000
+
+export async function deleteObjects(
+  session: Session,
+  words: readonly string[],
+  options: DeleteOptions,
+): Promise<number> {
+  const { out, signal } = session
+  const timeoutMs = parseDurationMs(options.timeout)
+  const targets = await selectTargets(session, words, options)
+  if (targets.length === 0) out.note('No resources found')
+  let failures = 0
+  const going: { readonly target: DeleteTarget; readonly uid?: string | undefined }[] = []
+  await mapConcurrentlyInOrder(
+    targets,
+    CONCURRENCY,
+    (each) => deleteOne(session, each),
+    async (outcome) => {
+      if ('target' in outcome) {
+        going.push(outcome)
+        await out.line(`${qualifiedName(outcome.target.type, '').slice(0, -1)} "${outcome.target.name}" deleted`)
+      } else if (!(options.ignoreNotFound && isApiError(outcome.failure, 404))) {
+        signal.throwIfAborted()
+        out.note(describeFailure(outcome.failure))
+        failures++
+      }
+    },
+  )
+  if (options.wait !== false && options.wait !== 'false') failures += await waitForAll(session, going, timeoutMs)
+  return failures > 0 ? 1 : 0
+}
+
+async function selectTargets(
+  session: Session,
+  words: readonly string[],
+  options: DeleteOptions,
+): Promise<DeleteTarget[]> {
+  const { api, signal } = session
+  const types = await discover(api, { signal })
+  const namespace = options.namespace ?? api.namespace
+  const within = (type: ResourceType): string | undefined => (type.namespaced ? namespace : undefined)
+  if (options.filename) return await fromFiles(session, types, options)
+  if (words.length === 0)
+    throw new Error('specify what to delete: KIND NAME, KIND/NAME, -f FILE, or KIND with -l or --all')
+  const targets = parseTargets(types, words)
+  const isWhole = targets.every(({ name }) => name === undefined)
+  if (isWhole && !options.selector && !options.all)
+    throw new Error('specify names, a selector with -l, or --all to delete every object of the kind')
+  if (!isWhole && (options.selector || options.all)) throw new Error('specify only one of names, -l and --all')
+  const found = await Promise.all(
+    targets.map(async ({ type, name }): Promise<DeleteTarget[]> => {
+      if (name !== undefined) return [{ type, name, namespace: within(type) }]
+      const selection = { labelSelector: options.selector, namespace: within(type), signal }
+      const { items } = await listObjects(api, type, selection)
+      return items.map(({ metadata }) => ({ type, name: metadata.name, namespace: metadata.namespace }))
+    }),
+  )
+  return found.flat()
+}
+
+/** Returns the objects in reverse order, because later ones often depend on earlier ones. */
+async function fromFiles(
+  { api, io }: Session,
+  types: readonly ResourceType[],
+  options: DeleteOptions,
+): Promise<DeleteTarget[]> {
+  const items = await readManifests(options.filename ?? [], { recursive: options.recursive, stdin: io.stdin })
+  return items
+    .map((item): DeleteTarget => {
+      if (!('object' in item)) throw new Error(`${item.source}: ${item.error.message}`)
+      const { apiVersion, kind, metadata } = item.object
+      const type = typeOfObject(types, apiVersion, kind)
+      const namespace = type.namespaced ? metadata.namespace || options.namespace || api.namespace : undefined
+      return { type, name: metadata.name, namespace }
+    })
+    .toReversed()
+}
+
+async function deleteOne({ api, signal }: Session, target: DeleteTarget): Promise<Outcome> {
+  const path = objectPath(target.type, target.name, target.namespace)
+  try {
+    const { value } = await api.request('DELETE', path, { body: { propagationPolicy: 'Background' }, signal })
+    const { details, metadata } = value as { details?: { uid?: string }; metadata?: { uid?: string } }
+    return { target, uid: details?.uid ?? metadata?.uid }
+  } catch (failure) {
+    return { failure }
+  }
+}
+
+/** Returns the number of objects left at the timeout, and prints the finalizers of each. */
+async function waitForAll(
+  session: Session,
+  going: readonly { readonly target: DeleteTarget; readonly uid?: string | undefined }[],
+  timeoutMs: number,
+): Promise<number> {
+  // As in kubectl, 0 means no limit.
+  const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
+  let remaining = 0
+  await mapConcurrentlyInOrder(
+    going,
+    CONCURRENCY,
+    async ({ target, uid }): Promise<string | undefined> => {
+      try {
+        return await waitUntilGone(session, target, uid, endMs)
+      } catch (error) {
+        return describeFailure(error)
+      }
+    },
+    async (problem) => {
+      session.signal.throwIfAborted()
+      if (problem === undefined) return
+      remaining++
+      session.out.note(problem)
+    },
+  )
+  return remaining
+}
+
+async function waitUntilGone(
+  { api, signal }: Session,
+  { type, name, namespace }: DeleteTarget,
+  uid: string | undefined,
+  endMs: number,
+): Promise<string | undefined> {
+  for (let pauseMs = FIRST_POLL_MS; ; pauseMs = Math.min(pauseMs * 2, MAX_POLL_MS)) {
+    const object = await readObject(api, type, name, { namespace, signal }).catch(ignoreNotFound)
+    if (object === undefined || (uid !== undefined && object.metadata.uid !== uid)) return undefined
+    if (performance.now() >= endMs) return describePendingDeletion(type, object)
+    if (!(await sleep(systemClock, Math.min(pauseMs, endMs - performance.now()), signal))) return undefined
+  }
+}
+
+function ignoreNotFound(error: unknown): undefined {
+  if (error instanceof ApiError && error.code === 404) return undefined
+  throw error
+}
+
+function describePendingDeletion(type: ResourceType, { metadata }: ApiObject): string {
+  const { finalizers = [], name } = metadata
+  const why = finalizers.length > 0 ? `; it is held by ${finalizers.join(', ')}` : ''
+  return `error: ${qualifiedName(type, name)} is marked for deletion but still exists${why}`
+}

@@ -1,0 +1,196 @@
+/** Unit commands, modeled on systemctl and fleetctl. */
+import type { Command } from 'commander'
+import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
+import { type Io, processIo } from '../terminal/io.ts'
+import type { DesiredState } from './desired-state.ts'
+
+export function addUnitCommands(program: Command, io: Io = processIo): void {
+  addStatus(program, io)
+  addTop(program, io)
+  addJournal(program, io)
+  addWhy(program, io)
+  addExec(program, io)
+  addCat(program, io)
+  addReload(program, io)
+  addRestart(program, io)
+  addKill(program, io)
+  addDesiredStates(program, io)
+}
+
+function addStatus(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('status').description('show a summary of the fleet, or the status of units'),
+  )
+    .argument('[unit...]', 'unit names; ".service" is optional')
+    .option('-n, --lines <count>', 'number of log lines to show', '10')
+    .option('--all', 'show all instances of a set instead of the first 20')
+    .option('-o, --output <format>', 'output format: json')
+    .action((units, options) =>
+      runClient(io, options, async (session) => (await import('../status/status.ts')).status(session, units, options)),
+    )
+  withExamples(command, [
+    'flotilla status',
+    'flotilla status web.service',
+    'flotilla status web@.service --all',
+    'flotilla status -o json',
+  ])
+}
+
+function addTop(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('top').description('show CPU and memory usage; in a terminal, refreshes until you press q'),
+  )
+    .argument('[what]', 'machines, units or pods', 'machines')
+    .option('--sort-by <what>', 'sort by cpu, memory or name', 'cpu')
+    .option('-l, --selector <labels>', 'label selector, such as app=web')
+    .option('-n, --namespace <name>', 'namespace of the pods')
+    .option('-A, --all-namespaces', 'pods of all namespaces')
+    .option('--once', 'print once and exit, even in a terminal')
+    .option('-o, --output <format>', 'output format: json')
+    .action((what, options) =>
+      runClient(io, options, async (session) => (await import('../status/top.ts')).top(session, what, options)),
+    )
+  withExamples(command, [
+    'flotilla top',
+    'flotilla top units --sort-by memory',
+    'flotilla top pods -A',
+    'flotilla top units --once | head -5',
+  ])
+}
+
+function addJournal(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('journal').description('show the logs of units, sets and machines, merged by time'),
+  )
+    .argument('[what...]', 'units (".service" is optional), sets, or machine/NAME for a machine\'s whole journal')
+    .option('-f, --follow', 'stream new lines, following units that move')
+    .option('-n, --lines <count>', 'number of recent lines, or "all" (default: all; 10 with -f)')
+    .option('-l, --selector <labels>', 'label selector for units, such as app=web')
+    .option('--since <when>', 'show entries since a time in journalctl syntax: 10m, "2026-12-18 13:00", yesterday')
+    .option('--after-cursor <cursor>', 'show entries after this cursor (see -o json)')
+    .option('-o, --output <format>', 'output format: short, json or cat (messages only)', 'short')
+    .action((words, options) =>
+      runClient(io, options, async (session) =>
+        (await import('../journal/journal.ts')).journal(session, words, options),
+      ),
+    )
+  withExamples(command, [
+    'flotilla journal web.service -n 20',
+    'flotilla journal -f web',
+    'flotilla journal web@.service -f              all current and future instances',
+    'flotilla journal web --since 10m -o cat | grep error',
+    'flotilla journal machine/m1 -f',
+  ])
+}
+
+function addWhy(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('why').description('explain the state of a unit, pod, Service or machine and suggest a fix'),
+  )
+    .argument('<object>', 'unit/NAME, pod/NAMESPACE/NAME, service/NAMESPACE/NAME, machine/NAME, or a unit name')
+    .action((object, options) =>
+      runClient(io, options, async (session) => (await import('../why/why.ts')).why(session, object)),
+    )
+  withExamples(command, [
+    'flotilla why web.service',
+    'flotilla why pod/default/web',
+    'flotilla why service/web                      trace the path to its endpoints',
+    'flotilla why machine/m1',
+  ])
+}
+
+function addExec(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('exec').description('run a command on a machine and exit with its exit code'),
+  )
+    .argument('<where>', 'machine name, or unit/NAME for the machine that runs the unit')
+    .argument('[command...]', 'after --: the command and its arguments')
+    .option('-i, --stdin', 'pass standard input to the command')
+    .option('-t, --tty', 'allocate a terminal')
+    .action((where, words, options) =>
+      runClient(io, options, async (session) =>
+        (await import('../machines/exec.ts')).exec(session, where, words, options),
+      ),
+    )
+  withExamples(command, [
+    'flotilla exec m1 -- systemctl list-units --failed',
+    'flotilla exec unit/web.service -- ss -ltn',
+    'flotilla exec -it m1 -- bash',
+    'tar c site | flotilla exec -i m1 -- tar x -C /srv',
+  ])
+}
+
+function addCat(program: Command, io: Io): void {
+  const command = withKubeconfig(program.command('cat').description('print unit files and their drop-ins'))
+    .argument('<unit...>', 'unit names; ".service" is optional')
+    .action((units, options) =>
+      runClient(io, options, async (session) => (await import('./cat.ts')).cat(session, units)),
+    )
+  withExamples(command, ['flotilla cat web.service', 'flotilla cat web.service web.socket'])
+}
+
+function addRestart(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('restart').description('restart units in place and wait until they are up'),
+  )
+    .argument('<unit...>', 'unit names; ".service" is optional. Sets restart within their maxUnavailable')
+    .action((units, options) =>
+      runClient(io, options, async (session) => (await import('./unit-actions.ts')).restart(session, units)),
+    )
+  withExamples(command, ['flotilla restart web.service', 'flotilla restart web@.service'])
+}
+
+function addReload(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('reload').description('reload the configuration of units (ExecReload=)'),
+  )
+    .argument('<unit...>', 'unit names; ".service" is optional. Sets reload one instance at a time')
+    .action((units, options) =>
+      runClient(io, options, async (session) => (await import('./unit-actions.ts')).restart(session, units, 'reload')),
+    )
+  withExamples(command, ['flotilla reload web.service'])
+}
+
+function addKill(program: Command, io: Io): void {
+  const command = withKubeconfig(program.command('kill').description("send a signal to units' processes"))
+    .argument('<unit...>', 'unit or set names; ".service" is optional')
+    .option('-s, --signal <signal>', 'signal to send, such as SIGUSR1 or HUP', 'SIGTERM')
+    .option('--kill-who <who>', 'processes to signal: main, control or all', 'all')
+    .action((units, options) =>
+      runClient(io, options, async (session) => (await import('./unit-actions.ts')).kill(session, units, options)),
+    )
+  withExamples(command, ['flotilla kill -s HUP --kill-who main web.service', 'flotilla kill -s KILL web@3.service'])
+}
+
+/** A fleetctl verb that sets a unit's desired state and waits for it. */
+interface StateVerb {
+  readonly word: string
+  readonly state: DesiredState
+  readonly description: string
+}
+
+const STATE_VERBS: readonly StateVerb[] = [
+  { word: 'start', state: 'launched', description: 'start units (desiredState: launched)' },
+  { word: 'stop', state: 'loaded', description: 'stop units and leave them on their machines (desiredState: loaded)' },
+  { word: 'load', state: 'loaded', description: 'schedule units without starting them (desiredState: loaded)' },
+  {
+    word: 'unload',
+    state: 'inactive',
+    description: 'stop units and remove them from their machines (desiredState: inactive)',
+  },
+]
+
+function addDesiredStates(program: Command, io: Io): void {
+  for (const { word, state, description } of STATE_VERBS) {
+    const command = withKubeconfig(program.command(word).description(description))
+      .argument('<unit...>', 'unit or set names; ".service" is optional')
+      .option('--no-wait', 'return without waiting for the new state')
+      .option('--timeout <duration>', 'how long to wait for the new state', '60s')
+      .action((units, options) =>
+        runClient(io, options, async (session) =>
+          (await import('./desired-state.ts')).setDesiredState(session, state, units, options),
+        ),
+      )
+    withExamples(command, [`flotilla ${word} web.service`, `flotilla ${word} web.service worker@.service --timeout 2m`])
+  }
+}

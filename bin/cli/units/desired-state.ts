@@ -1,0 +1,147 @@
+/** `flotilla start`, `stop`, `load` and `unload`: set spec.desiredState and wait for the machine to reach it. */
+
+import { parseDurationMs } from '../../../crds/kind/duration.ts'
+import { isMirror } from '../../../crds/machine/mirror.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { isParent } from '../../../crds/unit/unit-set.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import type { Api } from '../client/api.ts'
+import { readObject } from '../client/objects.ts'
+import { objectPath, UNITS } from '../client/resources.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+import { checkRestartResult, runUnitAction } from './unit-actions.ts'
+import { asUnit, instancesOf, unitNameOf } from './units.ts'
+
+export type DesiredState = Unit['spec']['desiredState']
+
+export interface DesiredStateOptions {
+  readonly timeout: string
+  /** `--no-wait` makes it false. */
+  readonly wait: boolean
+}
+
+const POLL_INTERVAL_MS = 150
+const MERGE = 'application/merge-patch+json'
+const FINISHED = 'has finished'
+const DONE: Readonly<Record<DesiredState, string>> = { launched: 'runs', loaded: 'is loaded', inactive: 'is unloaded' }
+/** Reasons that further waiting cannot change. */
+const TERMINAL_REASONS = new Set(['Failed', 'Refused', 'NotSupported', 'Skipped', 'Exited'])
+/** With `--no-wait`, the time allowed for a start request to be sent. */
+const BEGIN_MS = 1_000
+
+/** Returns 1 if a unit failed or timed out. */
+export async function setDesiredState(
+  session: Session,
+  state: DesiredState,
+  words: readonly string[],
+  { timeout, wait }: DesiredStateOptions,
+): Promise<number> {
+  const { api, out, signal } = session
+  const timeoutMs = parseDurationMs(timeout)
+  const patched: Readonly<Unit>[] = []
+  for (const name of words.map(unitNameOf)) {
+    const body = { spec: { desiredState: state } }
+    const options = { body, contentType: MERGE, signal }
+    const { value } = await api.request('PATCH', `${objectPath(UNITS, name)}?fieldManager=flotilla`, options)
+    const unit = asUnit(value as Unit)
+    if (isMirror(unit))
+      throw new Error(`${name} runs from a file on ${unit.spec.machineName}: change or remove it there`)
+    patched.push(unit)
+  }
+  const revived = await startStoppedUnits(session, state === 'launched' ? patched : [], wait)
+  if (!wait) return 0
+  const untilMs = performance.now() + timeoutMs
+  const results = await Promise.all(
+    patched.map((unit) => revived.get(unit.metadata.name) ?? follow(api, unit, untilMs, signal)),
+  )
+  for (const { name, isThere, text } of results) {
+    if (isThere) await out.line(text)
+    else out.note(`${text}\n  flotilla why ${name}`)
+  }
+  return results.every(({ isThere }) => isThere) ? 0 : 1
+}
+
+interface Result {
+  readonly name: string
+  readonly isThere: boolean
+  readonly text: string
+}
+
+/**
+ * Starts units that are already launched but not running, as `systemctl start` would; no spec change can express that.
+ * Returns the results by unit name. Sets are still awaited as a whole.
+ */
+async function startStoppedUnits(
+  { api, signal }: Session,
+  units: readonly Readonly<Unit>[],
+  wait: boolean,
+): Promise<ReadonlyMap<string, Result>> {
+  const each = await Promise.all(units.map((unit) => (isParent(unit) ? instancesOf(api, unit, signal) : [unit])))
+  const start = async (unit: Readonly<Unit>): Promise<readonly [string, Result]> => {
+    const { name } = unit.metadata
+    const answer = await runUnitAction(api, name, { do: 'restart' }, signal)
+    const why = answer.refused ?? checkRestartResult(answer).refused
+    const word = answer.after?.rest?.how === 'done' ? FINISHED : DONE.launched
+    const text = why === undefined ? `${name} ${word}${whereText(unit)}` : `${name}: ${printable(why)}`
+    return [name, { name, isThere: why === undefined, text }]
+  }
+  const starts = Promise.all(each.flat().filter(isDead).map(start))
+  if (!wait) await Promise.race([starts, sleep(systemClock, BEGIN_MS, signal)])
+  return wait ? new Map(await starts) : new Map()
+}
+
+/** Whether the unit is stopped with an up-to-date status, so that the agent will not start it. */
+function isDead({ metadata, spec, status }: Readonly<Unit>): boolean {
+  const active = findCondition(status?.conditions, 'Active')
+  const isCurrent = active?.observedGeneration === metadata.generation && status?.machineName === spec.machineName
+  const isAtRest = ['inactive', 'failed'].includes(status?.systemd?.activeState ?? '')
+  return isCurrent && isAtRest && spec.desiredState === 'launched' && status?.currentState === 'launched'
+}
+
+async function follow(api: Api, patched: Readonly<Unit>, untilMs: number, signal: AbortSignal): Promise<Result> {
+  const { name, generation = 0 } = patched.metadata
+  for (;;) {
+    const unit = asUnit(await readObject(api, UNITS, name, { signal }))
+    const verdict = checkConvergence(unit, generation)
+    if (verdict !== undefined) return { name, ...verdict }
+    if (performance.now() > untilMs)
+      return { name, isThere: false, text: `timed out waiting for ${name}: ${describeLastStatus(unit)}` }
+    await sleep(systemClock, POLL_INTERVAL_MS, signal)
+    signal.throwIfAborted()
+  }
+}
+
+/** Undefined while the unit is converging. Status from an older generation is ignored. */
+export function checkConvergence(unit: Readonly<Unit>, generation: number): Omit<Result, 'name'> | undefined {
+  const { desiredState } = unit.spec
+  const done = { isThere: true, text: `${unit.metadata.name} ${DONE[desiredState]}${whereText(unit)}` }
+  if (isParent(unit)) return hasSetConverged(unit, generation) ? done : undefined
+  if (desiredState === 'inactive') return unit.status?.machineName ? undefined : done
+  const active = findCondition(unit.status?.conditions, 'Active')
+  if (active === undefined || (active.observedGeneration ?? 0) < generation) return undefined
+  if (TERMINAL_REASONS.has(active.reason))
+    return { isThere: false, text: `${unit.metadata.name}: ${printable(active.message)}` }
+  if (desiredState === 'launched' && active.reason === 'Completed')
+    return { isThere: true, text: `${unit.metadata.name} ${FINISHED}${whereText(unit)}` }
+  if (desiredState === 'launched') return active.status === 'True' ? done : undefined
+  const isAtRest = ['inactive', 'failed'].includes(unit.status?.systemd?.activeState ?? '')
+  return isAtRest && unit.status?.currentState === 'loaded' ? done : undefined
+}
+
+function hasSetConverged({ spec, status }: Readonly<Unit>, generation: number): boolean {
+  if ((status?.observedGeneration ?? 0) < generation) return false
+  const { readyReplicas = 0, activeReplicas = 0, desiredReplicas = spec.replicas ?? 0 } = status ?? {}
+  return spec.desiredState === 'launched' ? readyReplicas >= desiredReplicas : activeReplicas === 0
+}
+
+function whereText({ spec, status }: Readonly<Unit>): string {
+  return spec.desiredState !== 'inactive' && status?.machineName ? ` on ${status.machineName}` : ''
+}
+
+function describeLastStatus({ status }: Readonly<Unit>): string {
+  const conditions = status?.conditions ?? []
+  const wrong = conditions.find(({ status: is }) => is === 'False') ?? conditions[0]
+  return wrong ? printable(`${wrong.reason}: ${wrong.message}`) : 'no status has been reported'
+}

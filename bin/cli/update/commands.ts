@@ -1,0 +1,64 @@
+/** `flotilla update` and `flotilla reboot`. */
+import type { Command } from 'commander'
+import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
+import { type Io, processIo } from '../terminal/io.ts'
+import { addUpdateHostCommands } from './host-commands.ts'
+
+export function addUpdateCommands(program: Command, io: Io = processIo): void {
+  const update = program.command('update').description('monitor and control operating system updates')
+  addStatus(update, io)
+  addRolloutCommands(update, io)
+  addUpdateHostCommands(update, io)
+  withExamples(update, [
+    'flotilla update status',
+    'flotilla update pause                   start no more update reboots',
+    'flotilla update resume default',
+    'flotilla reboot m1                      once a reboot slot is free',
+  ])
+  addReboot(program, io)
+}
+
+function addStatus(update: Command, io: Io): void {
+  const command = withKubeconfig(
+    update.command('status').description('show the progress of each UpdatePolicy and its machines'),
+  )
+    .argument('[policy...]', 'UpdatePolicy names (default: all)')
+    .option('-o, --output <format>', 'output format: json')
+    .action((names, options) =>
+      runClient(io, options, async (session) =>
+        (await import('./update-status.ts')).updateStatus(session, names, options),
+      ),
+    )
+  withExamples(command, ['flotilla update status', 'flotilla update status default -o json'])
+}
+
+const STEPS = [
+  ['pause', 'grant no more reboot slots; reboots in progress finish', 'default: all'],
+  ['resume', 'resume a paused rollout', 'optional if there is only one'],
+  ['approve', 'approve the next stage, or continue after failures', 'optional if there is only one'],
+  ['rollback', "return the policy's machines to their previous release", 'optional if there is only one'],
+] as const
+
+function addRolloutCommands(update: Command, io: Io): void {
+  for (const [step, description, which] of STEPS) {
+    const command = withKubeconfig(update.command(step).description(description))
+      .argument('[policy...]', `UpdatePolicy names (${which})`)
+      .action((names, options) =>
+        runClient(io, options, async (session) =>
+          (await import('./update-actions.ts')).runRolloutAction(session, step, names),
+        ),
+      )
+    withExamples(command, [`flotilla update ${step}`, `flotilla update ${step} default`])
+  }
+}
+
+function addReboot(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('reboot').description('drain and reboot machines as reboot slots become free'),
+  )
+    .argument('<machine...>', 'machine names')
+    .action((machines, options) =>
+      runClient(io, options, async (session) => (await import('./update-actions.ts')).reboot(session, machines)),
+    )
+  withExamples(command, ['flotilla reboot m1', 'flotilla why machine/m1        show what the reboot is waiting for'])
+}

@@ -1,0 +1,79 @@
+/** `flotilla update pause|resume|approve|rollback` and `flotilla reboot`: record requests for the update controller. */
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { REBOOT_REQUEST, wantsReboot } from '../../../crds/update-policy/reboot-locks.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { readObject } from '../client/objects.ts'
+import { MACHINES, objectPath, type ResourceType, UPDATE_POLICIES } from '../client/resources.ts'
+import type { Session } from '../client/session.ts'
+import { machineNameOf } from '../machines/drain.ts'
+import { policyOf } from '../why/why-update.ts'
+import { type PlannedPatch, ROLLOUT_ACTIONS, type Step } from './update-patches.ts'
+import { allPolicies, NO_POLICY, namedPolicies, type Policy } from './update-policies.ts'
+
+export async function runRolloutAction(session: Session, step: Step, words: readonly string[]): Promise<void> {
+  const policies = await namedPolicies(session, words)
+  if (policies.length === 0) throw new Error(NO_POLICY)
+  if (words.length === 0 && step !== 'pause' && policies.length > 1)
+    throw new Error(`specify a policy: ${policies.map(({ metadata }) => metadata.name).join(', ')}`)
+  for (const { metadata } of policies) {
+    const { name } = metadata
+    const said = await change(session, UPDATE_POLICIES, name, (object) =>
+      ROLLOUT_ACTIONS[step](object as unknown as Policy),
+    )
+    await session.out.line(`updatepolicy/${name} ${said}`)
+    if (step !== 'pause' && step !== 'resume') await warnIfPaused(session, name)
+  }
+}
+
+async function warnIfPaused({ api, signal, out }: Session, name: string): Promise<void> {
+  const { spec } = (await readObject(api, UPDATE_POLICIES, name, { signal })) as unknown as Policy
+  if (spec.paused) out.note(`the policy is paused: flotilla update resume ${name}`)
+}
+
+export async function reboot(session: Session, words: readonly string[]): Promise<void> {
+  const policies = await allPolicies(session)
+  for (const name of words.map(machineNameOf)) {
+    const said = await change(session, MACHINES, name, (object) =>
+      createRebootPatch(object as unknown as Machine, policies),
+    )
+    await session.out.line(`machine/${name} ${said}`)
+  }
+}
+
+function createRebootPatch(machine: Readonly<Machine>, policies: readonly Policy[]): PlannedPatch {
+  const { name } = machine.metadata
+  const policy = policyOf(machine, policies)
+  if (policy === undefined)
+    throw new Error(
+      `no UpdatePolicy selects ${name}, so it cannot get a reboot slot: flotilla drain ${name}, then flotilla exec ${name} -- systemctl reboot`,
+    )
+  const { bootID } = machine.status ?? {}
+  if (bootID === undefined) throw new Error(`the agent on ${name} has not reported its boot ID yet`)
+  const said = `will reboot when updatepolicy/${policy.metadata.name} grants it a slot; for details: flotilla why machine/${name}`
+  return wantsReboot(machine) ? { said } : { patch: { metadata: { annotations: { [REBOOT_REQUEST]: bootID } } }, said }
+}
+
+const TRIES = 5
+
+/** Uses optimistic concurrency, because lists are replaced whole and other clients also write them. */
+async function change(
+  { api, signal }: Session,
+  type: ResourceType,
+  name: string,
+  wishFor: (object: ApiObject) => PlannedPatch,
+): Promise<string> {
+  for (let left = TRIES; ; left--) {
+    const object = await readObject(api, type, name, { signal })
+    const { patch, said } = wishFor(object)
+    if (patch === undefined) return said
+    const { metadata } = patch as Partial<ApiObject>
+    const body = { ...patch, metadata: { ...metadata, resourceVersion: object.metadata.resourceVersion } }
+    try {
+      await api.request('PATCH', objectPath(type, name), { body, contentType: 'application/merge-patch+json', signal })
+      return said
+    } catch (error) {
+      if (left <= 1 || !isApiError(error, 409)) throw error
+    }
+  }
+}

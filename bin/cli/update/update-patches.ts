@@ -1,0 +1,38 @@
+/** The policy patches for `flotilla update pause|resume|approve|rollback`. */
+import { rollbackApproval } from '../../../crds/update-policy/update-approvals.ts'
+import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+
+export type Step = 'pause' | 'resume' | 'approve' | 'rollback'
+
+export interface PlannedPatch {
+  /** A merge patch; absent if nothing needs to change. */
+  readonly patch?: object
+  readonly said: string
+}
+
+export const ROLLOUT_ACTIONS: Readonly<Record<Step, (policy: Readonly<UpdatePolicy>) => PlannedPatch>> = {
+  pause: ({ spec }) =>
+    spec.paused
+      ? { said: 'was paused already' }
+      : { patch: { spec: { paused: true } }, said: 'paused: no more reboot slots are granted' },
+  resume: ({ spec }) =>
+    spec.paused ? { patch: { spec: { paused: false } }, said: 'resumed' } : { said: 'was not paused' },
+  approve: ({ spec, status }) => {
+    const { awaiting } = status ?? {}
+    if (awaiting === undefined || spec.approvals?.includes(awaiting.approval))
+      return { said: 'is not waiting for approval' }
+    return { ...approving(spec, awaiting.approval), said: `approved: ${awaiting.message}` }
+  },
+  rollback: ({ metadata, spec }) => {
+    if (spec.release === undefined)
+      throw new Error(`updatepolicy/${metadata.name} has no spec.release: package updates cannot be rolled back`)
+    const { version } = spec.release
+    const word = rollbackApproval(version)
+    if (spec.approvals?.includes(word)) return { said: `is already rolling back from ${version}` }
+    return { ...approving(spec, word), said: `is rolling back from ${version} as reboot slots become free` }
+  },
+}
+
+const approving = ({ approvals = [] }: UpdatePolicy['spec'], word: string) => ({
+  patch: { spec: { approvals: [...approvals, word] } },
+})

@@ -1,0 +1,36 @@
+/** Looks up UpdatePolicies. */
+import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { listObjects, readObject } from '../client/objects.ts'
+import { UPDATE_POLICIES } from '../client/resources.ts'
+import type { Session } from '../client/session.ts'
+
+export type Policy = Readonly<UpdatePolicy>
+type Asking = Pick<Session, 'api' | 'signal'>
+
+export const NO_POLICY = `there is no UpdatePolicy, so machines are not updated. To create one that reboots them one at a time:
+  echo '{apiVersion: flotilla.dev/v1, kind: UpdatePolicy, metadata: {name: default}, spec: {}}' | flotilla apply -f -`
+
+export async function allPolicies({ api, signal }: Asking): Promise<Policy[]> {
+  return (await listObjects(api, UPDATE_POLICIES, { signal })).items as unknown as Policy[]
+}
+
+/** Empty if the user may not list policies or the server lacks the kind. */
+export async function visiblePolicies(asking: Asking): Promise<Policy[]> {
+  try {
+    return await allPolicies(asking)
+  } catch (error) {
+    if (isApiError(error, 403, 404)) return []
+    throw error
+  }
+}
+
+/** Returns all policies if none is named. */
+export async function namedPolicies(asking: Asking, words: readonly string[]): Promise<Policy[]> {
+  const names = words.map((word) => word.replace(/^(?:updatepolic(?:y|ies)|up)(?:\.flotilla\.dev)?\//i, ''))
+  if (names.length === 0) return allPolicies(asking)
+  const { api, signal } = asking
+  return (await Promise.all(
+    names.map((name) => readObject(api, UPDATE_POLICIES, name, { signal })),
+  )) as unknown as Policy[]
+}

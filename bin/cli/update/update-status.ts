@@ -1,0 +1,95 @@
+/** `flotilla update status`: summarizes each UpdatePolicy and its machines. */
+import { assignMachines } from '../../../controllers/update/members.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { listObjects } from '../client/objects.ts'
+import { MACHINES } from '../client/resources.ts'
+import type { Session } from '../client/session.ts'
+import { type Output, printable, type Tone } from '../terminal/output.ts'
+import { tablePrinter } from '../terminal/table.ts'
+import { summarizeUpdate } from '../why/why-update.ts'
+import { allPolicies, NO_POLICY, namedPolicies, type Policy } from './update-policies.ts'
+
+export interface UpdateStatusOptions {
+  readonly output?: string
+}
+
+interface MachineLine {
+  readonly name: string
+  readonly phase: string
+  readonly version: string
+  /** Why the machine is waiting. */
+  readonly message: string
+}
+
+interface PolicyStatus {
+  readonly name: string
+  readonly phase: string
+  readonly message: string
+  readonly total: number
+  readonly updated: number
+  readonly failed: number
+  readonly holders: readonly string[]
+  /** The command that unblocks the rollout, if it needs user action. */
+  readonly next?: string
+  readonly machines: readonly MachineLine[]
+}
+
+export async function updateStatus(
+  session: Session,
+  words: readonly string[],
+  { output }: UpdateStatusOptions,
+): Promise<void> {
+  if (output !== undefined && output !== 'json') throw new Error('-o takes json')
+  const { api, out, signal } = session
+  const [shown, all, { items }] = await Promise.all([
+    namedPolicies(session, words),
+    allPolicies(session),
+    listObjects(api, MACHINES, { signal }),
+  ])
+  const machines = items as unknown as readonly Readonly<Machine>[]
+  const now = new Date()
+  const shares = assignMachines(all, machines)
+  const statuses = shown.map((policy) => statusOf(policy, shares.get(policy.metadata.name)?.machines ?? [], now))
+  if (output === 'json') await out.line(JSON.stringify(statuses, null, 4))
+  else if (statuses.length === 0) out.note(NO_POLICY)
+  else await out.write(statuses.map((status) => layOut(status, out)).join('\n'))
+}
+
+function statusOf(policy: Policy, own: readonly Readonly<Machine>[], now: Date): PolicyStatus {
+  const { metadata, spec, status } = policy
+  const { phase = 'Unknown', total = own.length, updated = 0, failed = 0, holders = [], awaiting } = status ?? {}
+  const said = findCondition(status?.conditions, 'Progressing')?.message
+  const next = spec.paused ? 'resume' : awaiting && 'approve'
+  return {
+    name: metadata.name,
+    phase: spec.paused ? 'Paused' : phase,
+    message: said ?? 'no status yet: check that "flotilla controllers" is running',
+    total,
+    updated,
+    failed,
+    holders,
+    ...(next && { next: `flotilla update ${next} ${metadata.name}` }),
+    machines: own.map((machine) => ({
+      name: machine.metadata.name,
+      phase: machine.status?.update?.phase ?? '',
+      version: machine.status?.update?.version ?? '',
+      message: summarizeUpdate(machine, policy, now),
+    })),
+  }
+}
+
+const TONES: Readonly<Record<string, Tone>> = { Complete: 'good', Halted: 'bad', Invalid: 'bad', Incomplete: 'warn' }
+const COLUMNS = ['machine', 'phase', 'version', 'message'].map((name) => ({ name }))
+
+function layOut({ name, phase, message, next, machines }: PolicyStatus, { paint }: Output): string {
+  const rows = machines.map((machine) => ({
+    cells: [machine.name, machine.phase, machine.version, printable(machine.message)],
+  }))
+  const lines = [
+    `updatepolicy/${name} ${paint(TONES[phase] ?? 'bold', phase)}: ${printable(message)}`,
+    ...(next ? [`  ${next}`] : []),
+  ]
+  const table = rows.length === 0 ? '' : tablePrinter(COLUMNS, { paint }).print(rows)
+  return `${lines.join('\n')}\n${table}`
+}

@@ -1,0 +1,65 @@
+/**
+ * Probes Service endpoints from the machines through exec, so it needs that permission and is audited. Connections are
+ * closed immediately, without sending data.
+ */
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import type { Session } from '../client/session.ts'
+import { captureOutput } from '../machines/exec.ts'
+import type { Attempt, ReadyEndpoint } from './why-service.ts'
+
+const MAX_MACHINES = 16
+const MAX_ENDPOINTS = 16
+/** Per machine. */
+const TIMEOUT_MS = 5_000
+
+/** Prints the exit code and error text for each `ADDRESS PORT`. */
+const SCRIPT = `
+while [ $# -gt 0 ]; do
+  (said=$(LC_ALL=C timeout 2 bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1); echo "$1 $2 $?" $said) &
+  shift 2
+done
+wait`
+const LINE = /^(\S+) (\d+) (\d+)(.*)/
+const TIMED_OUT = 124
+
+/** Undefined if the caller may not exec on machines. Unreachable machines contribute no attempts. */
+export async function probeEndpoints(
+  session: Session,
+  machines: readonly string[],
+  endpoints: readonly ReadyEndpoint[],
+): Promise<Attempt[] | undefined> {
+  const answers = await Promise.all(
+    machines.slice(0, MAX_MACHINES).map((name) => probeFromMachine(session, name, endpoints)),
+  )
+  return answers.includes(undefined) ? undefined : answers.flatMap((answer) => answer ?? [])
+}
+
+async function probeFromMachine(
+  session: Session,
+  machine: string,
+  endpoints: readonly ReadyEndpoint[],
+): Promise<Attempt[] | undefined> {
+  // A unit that listens only on loopback is reachable from other machines, but not from its own.
+  const tried = endpoints.filter((each) => !each.target.startsWith('unit/') || each.machine !== machine)
+  if (tried.length === 0) return []
+  const ways = tried.slice(0, MAX_ENDPOINTS).flatMap(({ address, port }) => [address, String(port)])
+  try {
+    const text = await withDeadline(session.signal, TIMEOUT_MS, (signal) =>
+      captureOutput({ ...session, signal }, machine, ['bash', '-c', SCRIPT, 'reach', ...ways]),
+    )
+    return text.split('\n').flatMap((line) => attemptOf(machine, line))
+  } catch (error) {
+    session.signal.throwIfAborted()
+    return isApiError(error, 403) ? undefined : []
+  }
+}
+
+function attemptOf(machine: string, line: string): Attempt[] {
+  const [, address, port, code, words = ''] = LINE.exec(line) ?? []
+  if (address === undefined) return []
+  const of = { machine, address, port: Number(port) }
+  if (Number(code) === 0) return [{ ...of, answer: 'open' }]
+  if (/refused/i.test(words)) return [{ ...of, answer: 'refused' }]
+  return Number(code) === TIMED_OUT || /no route|unreachable/i.test(words) ? [{ ...of, answer: 'silent' }] : []
+}

@@ -1,0 +1,97 @@
+/** Lists the objects that listen on a port. */
+import { useEffect, useState } from 'preact/hooks'
+import type { Pod, Service } from '../../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { RequestError } from '../data/api.ts'
+import { scan } from '../data/scan.ts'
+import { literalMatcher } from '../data/selection.ts'
+import { hrefOf } from '../router.ts'
+import { machineOn, type PortListener, podOn, serviceOn, unitOn } from '../workloads/ports.ts'
+import { formatCount } from './indicators.tsx'
+
+interface PortScan {
+  readonly found: readonly PortListener[]
+  /** Objects still to scan; undefined when finished. */
+  readonly left: number | undefined
+  readonly failure?: string
+}
+
+const MAX_SHOWN = 200
+
+interface PortListenersProps {
+  readonly port: number
+  /** Space-separated words that the name must contain. */
+  readonly named?: string
+}
+
+export function PortListeners({ port, named = '' }: PortListenersProps) {
+  const { found: all, left, failure } = usePortScan(port)
+  const finders = named.split(' ').map(literalMatcher)
+  const found = all.filter(({ name }) => finders.every((finder) => finder.test(name)))
+  return (
+    <section class="panel" aria-labelledby="on-port">
+      <h2 id="on-port">Port {port}</h2>
+      <p class="quiet" role="status">
+        {left !== undefined && `Searching: ${formatCount(left)} left`}
+        {left === undefined &&
+          found.length === 0 &&
+          !failure &&
+          (named
+            ? `No listener has a name that contains “${named}”.`
+            : 'No machine, unit, pod or Service reports this port.')}
+        {failure}
+      </p>
+      <ul>
+        {found.slice(0, MAX_SHOWN).map(({ kind, name, href, machine, how }) => (
+          <li key={`${kind} ${name} ${how}`}>
+            {kind} <a href={href}>{name}</a>
+            {machine && (
+              <>
+                {' '}
+                on <a href={hrefOf('machines', machine)}>{machine}</a>
+              </>
+            )}
+            : {how}
+          </li>
+        ))}
+        {found.length > MAX_SHOWN && <li>and {formatCount(found.length - MAX_SHOWN)} more</li>}
+      </ul>
+    </section>
+  )
+}
+
+function usePortScan(port: number): PortScan {
+  const [look, setLook] = useState<PortScan>({ found: [], left: 0 })
+  useEffect(() => {
+    const stop = new AbortController()
+    findListeners(port, setLook, stop.signal).catch((error: Error) => {
+      if (!stop.signal.aborted) setLook((now) => ({ ...now, left: undefined, failure: error.message }))
+    })
+    return () => stop.abort()
+  }, [port])
+  return look
+}
+
+async function findListeners(port: number, tell: (look: PortScan) => void, signal: AbortSignal): Promise<void> {
+  let found: readonly PortListener[] = []
+  const lookAt = async <T,>(
+    path: string,
+    answer: (port: number, object: T) => readonly PortListener[],
+  ): Promise<void> => {
+    const onPage = (items: readonly T[], left: number): void => {
+      found = [...found, ...items.flatMap((item) => answer(port, item))]
+      tell({ found, left })
+    }
+    await scan(path, onPage, signal).catch((error: unknown) => {
+      // Skips kinds that the user may not list.
+      if (!(error instanceof RequestError && error.code === 403)) throw error
+    })
+  }
+  tell({ found, left: 0 })
+  await lookAt<Service>('/api/v1/services', serviceOn)
+  await lookAt<Machine>('/apis/flotilla.dev/v1/machines', machineOn)
+  await lookAt<Unit>('/apis/flotilla.dev/v1/units', unitOn)
+  await lookAt<Pod>('/api/v1/pods', podOn)
+  tell({ found, left: undefined })
+}

@@ -1,0 +1,83 @@
+/** Resource usage history and its chart definitions. */
+import { formatBytes, formatBytesOfTotal, formatCpu, formatRate } from '../format/quantities.ts'
+
+type Series = readonly (number | null)[]
+
+/** As served by `metrics.k8s.io`: oldest first, with null for missing samples. */
+export interface History {
+  readonly stepSeconds: number
+  /** Time of the newest sample. */
+  readonly end: string
+  readonly capacity?: Readonly<Record<string, number>>
+  readonly series: Readonly<Record<string, Series>>
+}
+
+/** An event marker on the time axis. */
+export interface Mark {
+  readonly atMs: number
+  /** `restarted` */
+  readonly text: string
+}
+
+interface Line {
+  readonly name: string
+  readonly of: string
+}
+
+export interface Chart {
+  readonly title: string
+  readonly lines: readonly Line[]
+  text(value: number, capacity: number | undefined): string
+  /** Key in `capacity` that gives the top of the y-axis. */
+  readonly most?: string
+}
+
+const CHARTS: readonly Chart[] = [
+  { title: 'CPU', lines: [{ name: 'used', of: 'cpu' }], most: 'cpu', text: formatCpu },
+  { title: 'Memory', lines: [{ name: 'used', of: 'memory' }], most: 'memory', text: bytesTextOf },
+  { title: 'Disk', lines: [{ name: 'used', of: 'diskUsed' }], most: 'disk', text: bytesTextOf },
+  {
+    title: 'Disk I/O',
+    lines: [
+      { name: 'read', of: 'diskRead' },
+      { name: 'written', of: 'diskWritten' },
+    ],
+    text: formatRate,
+  },
+  {
+    title: 'Network',
+    lines: [
+      { name: 'received', of: 'networkReceived' },
+      { name: 'sent', of: 'networkSent' },
+    ],
+    text: formatRate,
+  },
+]
+
+function bytesTextOf(bytes: number, all: number | undefined): string {
+  return all ? formatBytesOfTotal(bytes, all) : formatBytes(bytes)
+}
+
+/** The charts that have data. */
+export function chartsOf({ series }: History): Chart[] {
+  return CHARTS.filter(({ lines }) => lines.some(({ of }) => series[of]?.some((value) => value !== null)))
+}
+
+/** Unix time in seconds of each sample. */
+export function timesOf({ end, stepSeconds, series }: History): number[] {
+  const count = Math.max(0, ...Object.values(series).map(({ length }) => length))
+  const endSeconds = Date.parse(end) / 1_000
+  return Array.from({ length: count }, (_, place) => endSeconds - (count - 1 - place) * stepSeconds)
+}
+
+/** `read 1.2 MiB/s, written 0 B/s`. Without `place`, uses the latest sample. */
+export function valuesText(chart: Chart, { series, capacity }: History, place?: number): string {
+  const most = chart.most === undefined ? undefined : capacity?.[chart.most]
+  const texts = chart.lines.flatMap(({ name, of }) => {
+    const values = series[of] ?? []
+    const value = place === undefined ? values.findLast((each) => each !== null) : values[place]
+    if (value === undefined || value === null) return []
+    return `${chart.lines.length > 1 ? `${name} ` : ''}${chart.text(value, most)}`
+  })
+  return texts.join(', ') || 'not measured'
+}

@@ -1,0 +1,71 @@
+/** The watched resources and the groupings by which their rows are counted. */
+
+import { machineState, type State, unitState } from '../format/states.ts'
+import type { FeedOptions } from './feed.ts'
+import type { Row } from './rows.ts'
+
+type Cell = (column: string) => unknown
+
+export const LISTS = {
+  machines: {
+    path: '/apis/flotilla.dev/v1/machines',
+    groupings: [(cell) => machineState(cell).word, (cell) => textOf(cell('Zone'))],
+  },
+  units: {
+    path: '/apis/flotilla.dev/v1/units',
+    groupings: [
+      (cell, row) => stateOf(cell, row).word,
+      (cell) => textOf(cell('Machine')),
+      (cell) => textOf(cell('Set')),
+      (cell, row) => (isBroken(cell, row) ? (textOf(cell('Set')) ?? row.key) : undefined),
+      (cell, row) => (isBroken(cell, row) ? textOf(cell('Machine')) : undefined),
+    ],
+  },
+  pods: {
+    path: '/api/v1/pods',
+    isNamespaced: true,
+    groupings: [
+      (cell) => String(cell('Status')),
+      (cell) => textOf(cell('Node')),
+      (_cell, { key }) => key.slice(0, key.indexOf('/')),
+    ],
+  },
+} satisfies Record<string, FeedOptions>
+
+export type ListName = keyof typeof LISTS
+
+/** Indexes into `groupings`. */
+export const BY_STATE = 0
+/** Machines only. */
+export const BY_ZONE = 1
+/** Units and pods. */
+export const BY_MACHINE = 1
+/** Pods only. */
+export const BY_NAMESPACE = 2
+/** This and the following apply to units only. */
+export const BY_SET = 2
+/** Broken units, grouped by set (or their own name) and by machine. */
+export const BROKEN = 3
+export const BROKEN_ON = 4
+
+/**
+ * Cached per row, so that a row is removed from the group it was added to even if its machine's state has changed
+ * since.
+ */
+const states = new WeakMap<Row, State>()
+
+function stateOf(cell: Cell, row: Row): State {
+  const known = states.get(row) ?? unitState(cell)
+  states.set(row, known)
+  return known
+}
+
+/** A set that is down is reported through its instances. */
+function isBroken(cell: Cell, row: Row): boolean {
+  const { word, tone } = stateOf(cell, row)
+  return tone === 'broken' && word !== 'down'
+}
+
+function textOf(value: unknown): string | undefined {
+  return value === undefined || value === null || value === '' || value === '<none>' ? undefined : String(value)
+}

@@ -1,0 +1,89 @@
+/** Machine actions, equivalent to `flotilla cordon`, `uncordon`, `drain` and `reboot`. */
+import { h } from 'preact'
+import { DRAIN_TAINT, isDraining, withoutDrain } from '../../../../crds/machine/drain.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import { REBOOT_REQUEST, wantsReboot } from '../../../../crds/update-policy/reboot-locks.ts'
+import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
+import type { Action } from '../components/actions.tsx'
+import { DryRunResult } from '../components/dry-run-result.tsx'
+import { patchWithRetry } from '../data/patch-with-retry.ts'
+
+export const MACHINES = '/apis/flotilla.dev/v1/machines'
+
+/** A reboot can be requested only if the machine has a `policy` to grant it a reboot slot. */
+export function machineActions(machine: Machine, units: number, policy: UpdatePolicy | undefined): Action[] {
+  const { name } = machine.metadata
+  const isToReboot = wantsReboot(machine)
+  return [
+    machine.spec?.unschedulable ? uncordon(name) : cordon(name),
+    ...(isDraining(machine) ? [] : [drain(name, units)]),
+    ...(isToReboot ? [cancelReboot(name)] : policy ? [requestReboot(name, policy.metadata.name)] : []),
+  ]
+}
+
+type PatchBuilder = (machine: Machine) => { readonly metadata?: object; readonly spec?: object }
+
+function action(name: string, title: string, effect: string, wish: PatchBuilder, isDangerous = false): Action {
+  const path = `${MACHINES}/${encodeURIComponent(name)}`
+  return {
+    title,
+    of: name,
+    isDangerous,
+    effect: [effect, h(DryRunResult, { tries: () => patchWithRetry(path, wish, { dryRun: true }) })],
+    wish: { verb: 'patch', group: 'flotilla.dev', resource: 'machines', name },
+    run: () => patchWithRetry(path, wish),
+  }
+}
+
+function cordon(name: string): Action {
+  const effect = 'No new units or pods are scheduled on the machine. Existing ones keep running.'
+  return action(name, 'Cordon', effect, () => ({ spec: { unschedulable: true } }))
+}
+
+export function uncordon(name: string): Action {
+  return action(
+    name,
+    'Uncordon',
+    'The machine becomes schedulable, and any drain stops. Workloads do not move back.',
+    (machine) => ({
+      spec: { unschedulable: false, taints: withoutDrain(machine) },
+    }),
+  )
+}
+
+function drain(name: string, units: number): Action {
+  const what = units === 1 ? '1 unit' : `${units} units`
+  const effect = `The machine's ${what} and its pods move to other machines, a few at a time. It stays unschedulable until it is uncordoned.`
+  const taint = { key: DRAIN_TAINT, effect: 'NoSchedule' }
+  const wish: PatchBuilder = (machine) => ({ spec: { unschedulable: true, taints: [...withoutDrain(machine), taint] } })
+  return action(name, 'Drain', effect, wish, true)
+}
+
+function requestReboot(name: string, policy: string): Action {
+  const effect = `When UpdatePolicy ${policy} grants it a reboot slot, the machine is drained and rebooted, and then becomes schedulable again.`
+  const wish: PatchBuilder = ({ status }) => {
+    if (status?.bootID === undefined) throw new Error(`the agent on ${name} has not reported its boot ID yet`)
+    return { metadata: { annotations: { [REBOOT_REQUEST]: status.bootID } } }
+  }
+  return action(name, 'Request reboot', effect, wish, true)
+}
+
+function cancelReboot(name: string): Action {
+  const effect = 'The machine does not reboot, unless it is already rebooting or an update requires it.'
+  return action(name, 'Cancel reboot', effect, () => ({ metadata: { annotations: { [REBOOT_REQUEST]: null } } }))
+}
+
+export function label(name: string, labels: Readonly<Record<string, string>>): Action {
+  const text = Object.entries(labels).map(([key, value]) => `${key}=${value}`)
+  return {
+    ...action(
+      name,
+      `Label ${name} ${text.join(' ')}`,
+      `Units that require ${text.join(' and ')} can be scheduled on the machine.`,
+      () => ({
+        metadata: { labels },
+      }),
+    ),
+    of: '',
+  }
+}

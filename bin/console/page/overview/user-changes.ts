@@ -1,0 +1,37 @@
+/** Parses the Events in which the API server records users' changes (source `people`). */
+import type { Event } from '../../../../crds/kubernetes/event.ts'
+
+const USER = 'flotilla.dev/user'
+const DIFF = 'flotilla.dev/diff'
+
+export interface UserChange {
+  readonly key: string
+  readonly atMs: number
+  /** The message, split around the object's name: `bob scaled`, `web@.service`, `: spec.replicas 3 → 5`. */
+  readonly before: string
+  readonly object: string
+  readonly after: string
+  readonly about: Event['involvedObject']
+  readonly diff: string | undefined
+}
+
+export function parseUserChange({ message = '', involvedObject, metadata, ...event }: Event): UserChange {
+  const user = metadata.annotations?.[USER] ?? ''
+  // Skips the user name, which may itself contain " it".
+  const begin = message.startsWith(user) ? user.length : 0
+  const at = message.slice(begin).search(/ it(?::|$)/)
+  const cut = at < 0 ? message.length : begin + at
+  return {
+    key: `${metadata.namespace}/${metadata.name}`,
+    atMs: Date.parse(String(event.lastTimestamp ?? event.eventTime ?? metadata.creationTimestamp)) || 0,
+    before: message.slice(0, cut),
+    object: involvedObject.name ?? '',
+    after: message.slice(cut + ' it'.length),
+    about: involvedObject,
+    diff: metadata.annotations?.[DIFF],
+  }
+}
+
+export function newestOf(deeds: Iterable<UserChange>, most: number): UserChange[] {
+  return [...deeds].sort((a, b) => b.atMs - a.atMs || (a.key < b.key ? -1 : 1)).slice(0, most)
+}

@@ -1,0 +1,102 @@
+/** Unit actions. Each is a small patch or a subresource request. */
+import { isMirror } from '../../../../crds/machine/mirror.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { isParent } from '../../../../crds/unit/unit-set.ts'
+import type { Action } from '../components/actions.tsx'
+import { PatchPreview } from '../components/patch-preview.tsx'
+import { ReplicaInput } from '../components/replica-input.tsx'
+import { call, patch } from '../data/api.ts'
+import { hrefOf, navigate } from '../router.ts'
+import { restart } from './restart.ts'
+import { restartSet } from './restart-set.tsx'
+
+export const UNITS = '/apis/flotilla.dev/v1/units'
+
+export function unitPath(name: string): string {
+  return `${UNITS}/${encodeURIComponent(name)}`
+}
+
+/**
+ * `placed` are a set's scheduled instances. A mirror unit is defined by a file on its machine, so it can only be
+ * restarted.
+ */
+export function actionsOf(unit: Readonly<Unit>, placed: readonly string[]): readonly Action[] {
+  const { name } = unit.metadata
+  const instances = placed.length
+  if (isMirror(unit)) return unit.status?.machineName ? [restart(name)] : []
+  const isWanted = unit.spec.desiredState === 'launched'
+  const again = isParent(unit) ? restartSet(unit, placed) : unit.status?.machineName && restart(name)
+  return [
+    ...(isWanted && again ? [again] : []),
+    ...(unit.spec.replicas === undefined ? [] : [scale(unit)]),
+    isWanted ? stop(unit, instances) : start(unit),
+    remove(unit, instances),
+  ]
+}
+
+function unitPermission(name: string, verb: 'patch' | 'delete'): Action['wish'] {
+  return { verb, group: 'flotilla.dev', resource: 'units', name }
+}
+
+function start({ metadata: { name } }: Readonly<Unit>): Action {
+  return desiredStateAction('launched', name, {
+    title: 'Start',
+    effect: 'The unit is started. If it has no machine yet, the scheduler assigns one.',
+  })
+}
+
+function stop(unit: Readonly<Unit>, instances: number): Action {
+  const what = isParent(unit) ? `All ${instances} instances are stopped` : 'The unit is stopped'
+  return desiredStateAction('loaded', unit.metadata.name, {
+    title: 'Stop',
+    effect: `${what} until started again. Scheduling does not change.`,
+    isDangerous: true,
+  })
+}
+
+function desiredStateAction(
+  desiredState: Unit['spec']['desiredState'],
+  name: string,
+  { effect, ...action }: Pick<Action, 'title' | 'effect' | 'isDangerous'>,
+): Action {
+  const [path, change] = [unitPath(name), { spec: { desiredState } }]
+  return {
+    ...action,
+    of: name,
+    wish: unitPermission(name, 'patch'),
+    effect: (
+      <>
+        <p>{effect}</p>
+        <PatchPreview path={path} change={change} />
+      </>
+    ),
+    run: () => patch(path, change),
+  }
+}
+
+function remove(unit: Readonly<Unit>, instances: number): Action {
+  const { name } = unit.metadata
+  const what = isParent(unit) ? `All ${instances} instances are` : 'The unit is'
+  return {
+    title: 'Delete',
+    of: name,
+    effect: `${what} stopped and deleted, including the unit file. To undo this, you must apply the unit again.`,
+    wish: unitPermission(name, 'delete'),
+    isDangerous: true,
+    run: async () => {
+      await call('DELETE', unitPath(name))
+      navigate(hrefOf('units'))
+    },
+  }
+}
+
+function scale({ metadata: { name }, spec: { replicas = 0 } }: Readonly<Unit>): Action {
+  const wish = { replicas }
+  return {
+    title: 'Scale',
+    of: name,
+    effect: <ReplicaInput path={unitPath(name)} wish={wish} now={replicas} />,
+    wish: unitPermission(name, 'patch'),
+    run: () => patch(unitPath(name), { spec: { replicas: wish.replicas } }),
+  }
+}

@@ -1,0 +1,59 @@
+/** State and log sources of a pod's containers. */
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import type { State } from '../format/states.ts'
+import type { LogSource } from '../log/source.ts'
+
+export type ContainerStatus = NonNullable<NonNullable<Pod['status']>['containerStatuses']>[number]
+
+/** In start order. */
+export function containersOf({ status }: Readonly<Pod>): readonly ContainerStatus[] {
+  const { initContainerStatuses = [], containerStatuses = [], ephemeralContainerStatuses = [] } = status ?? {}
+  return [...initContainerStatuses, ...containerStatuses, ...ephemeralContainerStatuses]
+}
+
+/** Transient waiting reasons. */
+const STARTING_REASONS: ReadonlySet<string> = new Set(['ContainerCreating', 'PodInitializing'])
+
+export function containerState({ state = {}, ready }: ContainerStatus): State {
+  const { running, waiting, terminated } = state
+  if (running) return ready ? { word: 'running', tone: 'well' } : { word: 'running, not ready', tone: 'warning' }
+  if (terminated)
+    return terminated.exitCode === 0
+      ? { word: 'done', tone: 'quiet' }
+      : { word: `${terminated.reason || 'failed'}: exit code ${terminated.exitCode}`, tone: 'broken' }
+  const word = waiting?.reason || 'waiting'
+  return { word, tone: waiting?.reason && !STARTING_REASONS.has(word) ? 'broken' : 'working' }
+}
+
+/** Describes the termination that caused the last restart. */
+export function describeLastExit({ lastState }: ContainerStatus): string | undefined {
+  const { exitCode, reason } = lastState?.terminated ?? {}
+  return exitCode === undefined ? undefined : `last exit code ${exitCode}${reason ? ` (${reason})` : ''}`
+}
+
+/** Start time of the current or most recent run. */
+function startedAtMs({ state, lastState }: ContainerStatus): number {
+  const run = state?.running ?? state?.terminated ?? lastState?.terminated
+  return Date.parse(run?.startedAt ?? '') || Date.now()
+}
+
+export function podPath({ metadata }: Readonly<Pod>): string {
+  const [namespace, name] = [metadata.namespace ?? 'default', metadata.name].map(encodeURIComponent)
+  return `/api/v1/namespaces/${namespace}/pods/${name}`
+}
+
+/** `isOne` omits the pod name, for a log that shows only this pod. */
+export function logsOf(pod: Readonly<Pod>, isOne: boolean): readonly LogSource[] {
+  const machine = pod.spec.nodeName
+  if (!machine) return []
+  return containersOf(pod).map((container) => ({
+    path: `${podPath(pod)}/log`,
+    machine,
+    name: isOne ? '' : pod.metadata.name,
+    container: container.name,
+    run: {
+      count: container.restartCount,
+      begunMs: startedAtMs(container),
+    },
+  }))
+}

@@ -1,0 +1,132 @@
+/** `flotilla agent`: loads credentials, selects a unit driver and runs the node agent. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { KubeConfig } from '@kubernetes/client-node'
+import type { Logger } from 'pino'
+import { claimsToBeMachine, MACHINES_GROUP, machineUser } from '../../api-server/auth/identity.ts'
+import { type ApiClient, connect } from '../../lib/client/client.ts'
+import { knownServers, serverOf } from '../../lib/client/known-servers.ts'
+import type { ServerList } from '../../lib/client/server-list.ts'
+import type { EtcdV2Settings } from '../../node-agent/etcd-v2-forward/forward.ts'
+import { certificateRenewal, type Renewal } from '../../node-agent/machine/certificate.ts'
+import { runAgent } from '../../node-agent/main.ts'
+import { parseAllowedSysctls } from '../../node-agent/pods/sandbox/sysctls.ts'
+import type { ServeSettings } from '../../node-agent/serve/server.ts'
+import { openUnitDriver } from '../../node-agent/units/open.ts'
+import { checkCertificateValidity, loadKubeconfig, updateKubeconfigCa } from '../cli/client/kubeconfig.ts'
+import { createLog, openDataDir, stopSignal } from './daemon.ts'
+import type { LeaseDurationFlag } from './flags.ts'
+import { machineNameFor } from './machine-name.ts'
+
+export interface AgentFlags extends LeaseDurationFlag {
+  readonly kubeconfig: string
+  readonly name?: string
+  readonly dataDir: string
+  readonly driver: 'auto' | 'system' | 'user' | 'process'
+  readonly listen: string
+  readonly etcdV2Listen: string
+  readonly allowedHosts?: readonly string[]
+  readonly address?: string
+  readonly manifests: string
+  readonly allowedUnsafeSysctls?: string
+  readonly evictionHard?: string
+  readonly logLevel: string
+}
+
+export async function agent(flags: AgentFlags): Promise<void> {
+  const { dataDir, address, manifests } = flags
+  const allowedUnsafeSysctls = parseAllowedSysctls(flags.allowedUnsafeSysctls ?? '')
+  const signal = stopSignal()
+  const log = createLog(flags.logLevel, 'agent')
+  const kubeconfig = loadKubeconfig(flags.kubeconfig)
+  await openDataDir(dataDir)
+  // Not fatal: units must start and keep running without a server.
+  const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
+  if (outdated !== undefined) log.error(outdated)
+  const file = join(dataDir, 'agent', 'servers.json')
+  const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
+  const name = flags.name ?? machineNameFor(kubeconfig)
+  const tls = certificateOf(kubeconfig)
+  const serve = tls && { ...parseListenAddress(flags.listen), tls }
+  const etcdV2 = tls && resolveEtcdV2Settings(servers.list, flags, tls)
+  if (serve === undefined)
+    log.warn('the kubeconfig has no certificate for this machine; logs, exec and etcd v2 are disabled')
+  const { driver, reason } = await openUnitDriver({ kind: flags.driver, dataDir, log })
+  log.info({ name, driver: driver.kind, reason }, 'agent starts')
+  const client = connect({ kubeconfig, servers: servers.list, userAgent: 'flotilla-agent' })
+  const renewal = createRenewal({ client, name, kubeconfig, path: flags.kubeconfig, tls, log })
+  try {
+    await runAgent({
+      client,
+      name,
+      driver,
+      dataDir,
+      manifests,
+      log,
+      signal,
+      servers,
+      leaseDurationMs: flags.leaseDuration,
+      allowedUnsafeSysctls,
+      evictionHard: flags.evictionHard,
+      ...(serve && { serve }),
+      ...(etcdV2 && { etcdV2 }),
+      ...(renewal && { renewal }),
+      ...(address !== undefined && { address }),
+    })
+  } finally {
+    await driver.close()
+    await client.close()
+  }
+}
+
+interface Renewable {
+  readonly client: ApiClient
+  readonly name: string
+  readonly kubeconfig: KubeConfig
+  readonly path: string
+  readonly tls: ServeSettings['tls'] | undefined
+  readonly log: Logger
+}
+
+/** Undefined if the certificate is embedded in the kubeconfig, whose author must then renew it. */
+function createRenewal({ client, name, kubeconfig, path, tls, log }: Renewable): Renewal | undefined {
+  const { certFile: certificateFile } = kubeconfig.getCurrentUser() ?? {}
+  if (tls === undefined || !certificateFile) return undefined
+  const subject = { commonName: machineUser(name), organizations: [MACHINES_GROUP] }
+  const keep = (ca: string) => updateKubeconfigCa(kubeconfig, path, ca)
+  return certificateRenewal({ client, machineName: name, subject, tls, certificateFile, keepTrust: keep, log })
+}
+
+/** A machine's certificate is both its client and its serving certificate. Other users serve no endpoint. */
+function certificateOf(kubeconfig: KubeConfig): ServeSettings['tls'] | undefined {
+  const user = kubeconfig.getCurrentUser()
+  const cluster = kubeconfig.getCurrentCluster()
+  const cert = pem(user?.certData, user?.certFile)
+  const key = pem(user?.keyData, user?.keyFile)
+  const ca = pem(cluster?.caData, cluster?.caFile)
+  if (!cert || !key || !ca || !claimsToBeMachine({ user: user?.name ?? '', groups: [] })) return undefined
+  return { cert, key, ca }
+}
+
+function resolveEtcdV2Settings(
+  servers: ServerList,
+  { etcdV2Listen, allowedHosts = [] }: AgentFlags,
+  tls: ServeSettings['tls'],
+): EtcdV2Settings | undefined {
+  const addresses = etcdV2Listen.split(',').filter((text) => text.trim() !== '')
+  if (addresses.length === 0) return undefined
+  return { listen: addresses.map((text) => parseListenAddress(text.trim())), servers, tls, allowedHosts }
+}
+
+/** Parses `127.0.0.1:4001` or `[::1]:4001`. */
+function parseListenAddress(listen: string): { readonly host: string; readonly port: number } {
+  const [, host, port] = /^(.+):(\d{1,5})$/.exec(listen) ?? []
+  if (host === undefined || Number(port) > 65_535)
+    throw new Error(`cannot listen on "${listen}": expected HOST:PORT, for example 127.0.0.1:4001`)
+  return { host: host.replace(/^\[(.*)\]$/, '$1'), port: Number(port) }
+}
+
+function pem(data: string | undefined, file: string | undefined): string | undefined {
+  if (data) return Buffer.from(data, 'base64').toString()
+  return file ? readFileSync(file, 'utf8') : undefined
+}

@@ -1,0 +1,89 @@
+/**
+ * Runs the controllers, either as `flotilla controllers` against any reachable API server, or in the process of `up`.
+ */
+import { hostname } from 'node:os'
+import { join } from 'node:path'
+import { KubeConfig } from '@kubernetes/client-node'
+import type { Logger } from 'pino'
+import { addressText, parseListen } from '../../api-server/address.ts'
+import type { ApiServer } from '../../api-server/main.ts'
+import { CONTROLLER_CONNECTIONS, runControllers } from '../../controllers/main.ts'
+import { connect } from '../../lib/client/client.ts'
+import { knownServers, serverOf } from '../../lib/client/known-servers.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { checkCertificateValidity, loadKubeconfig } from '../cli/client/kubeconfig.ts'
+import { createLog, stopSignal } from './daemon.ts'
+import type { LeaseDurationFlag } from './flags.ts'
+
+export interface ControllersFlags extends LeaseDurationFlag {
+  readonly kubeconfig: string
+  readonly dataDir: string
+  readonly logLevel: string
+  readonly metricsListen?: string
+}
+
+export async function controllers(flags: ControllersFlags): Promise<void> {
+  const kubeconfig = loadKubeconfig(flags.kubeconfig)
+  const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
+  if (outdated !== undefined) throw new Error(outdated)
+  const [log, signal] = [createLog(flags.logLevel, 'controllers'), stopSignal()]
+  const metrics = flags.metricsListen === undefined ? undefined : await listenForMetrics(flags.metricsListen, log)
+  const file = join(flags.dataDir, 'controllers', 'servers.json')
+  const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
+  const connection = { userAgent: 'flotilla-controllers', maxConnections: CONTROLLER_CONNECTIONS }
+  const client = connect({ kubeconfig, servers: servers.list, ...connection })
+  // Controllers started by `up` use its PID, so that a restarted process resumes the leader lease immediately.
+  const identity = `${hostname()}-${process.connected ? process.ppid : process.pid}`
+  exitWithParent()
+  try {
+    await runControllers({ client, identity, log, servers, leaseDurationMs: flags.leaseDuration, signal })
+  } finally {
+    metrics?.close()
+  }
+  await client.close()
+}
+
+async function listenForMetrics(listen: string, log: Logger): Promise<{ close(): void }> {
+  const { host, port } = parseListen(listen)
+  const { serveMetrics } = await import('../../lib/controller/metrics.ts')
+  const listener = await serveMetrics(host, port)
+  log.info({ url: `http://${addressText({ host, port: listener.port })}/metrics` }, 'serving metrics')
+  return listener
+}
+
+const SECOND_SIGNAL_MS = 5_000
+
+/** Exits when the IPC channel from `up` closes. A second SIGTERM forces the exit if a request is still pending. */
+function exitWithParent(): void {
+  const end = () => process.kill(process.pid, 'SIGTERM')
+  const endSoon = () => {
+    end()
+    setTimeout(end, scaledTimeout(SECOND_SIGNAL_MS)).unref()
+  }
+  process.channel?.unref()
+  process.once('disconnect', endSoon)
+  if (process.connected === false) endSoon()
+}
+
+export async function startControllers(
+  server: ApiServer,
+  leaseDurationMs: number,
+  log: Logger,
+): Promise<{ close(): Promise<void> }> {
+  const config = new KubeConfig()
+  config.loadFromString(await server.controllersKubeconfig())
+  const connection = { userAgent: 'flotilla-controllers', maxConnections: CONTROLLER_CONNECTIONS }
+  const client = connect({ kubeconfig: config, ...connection })
+  const stop = new AbortController()
+  const identity = `${hostname()}-${process.pid}`
+  const running = runControllers({ client, identity, leaseDurationMs, log, signal: stop.signal }).catch(
+    (error: unknown) => log.error({ err: error }, 'the controllers stopped unexpectedly'),
+  )
+  return {
+    close: async () => {
+      stop.abort()
+      await running
+      await client.close()
+    },
+  }
+}

@@ -1,0 +1,55 @@
+/** Shared setup for long-running processes: stop signal, logger and data directory. */
+import { setMaxListeners } from 'node:events'
+import { constants } from 'node:fs'
+import { access, mkdir, stat } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
+import pino, { type Logger } from 'pino'
+import { describeFileError } from '../cli/terminal/failure.ts'
+
+/** Aborts on the first SIGINT, SIGTERM or SIGHUP. A second signal exits immediately. */
+export function stopSignal(): AbortSignal {
+  const controller = new AbortController()
+  setMaxListeners(0, controller.signal) // every long-lived part of the process listens to this one signal
+  const stop = (name: NodeJS.Signals) => {
+    if (controller.signal.aborted) process.exit(130)
+    controller.abort(new Error(name))
+  }
+  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(name, stop)
+  return controller.signal
+}
+
+export function stopped(signal: AbortSignal): Promise<void> {
+  if (signal.aborted) return Promise.resolve()
+  return new Promise((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }))
+}
+
+// Logs go to stderr, so that what a command prints can be piped.
+
+export function createLog(level: string, name: string): Logger {
+  const destination = pino.destination({ dest: 2, sync: true })
+  return pino({ level, name, base: { name }, timestamp: pino.stdTimeFunctions.isoTime }, destination)
+}
+
+/** Creates the data directory with mode 0700 if it is missing. Rejects if it is not writable. */
+export async function openDataDir(dataDir: string): Promise<void> {
+  try {
+    await createDirectory(resolve(dataDir))
+    await access(dataDir, constants.W_OK | constants.X_OK)
+  } catch (cause) {
+    const isBarren = (cause as NodeJS.ErrnoException).code === 'ENOENT'
+    const why = isBarren ? 'a directory cannot be created there' : describeFileError(cause)
+    throw new Error(`cannot use data directory ${dataDir}: ${why}; fix it or choose another --data-dir`, { cause })
+  }
+}
+
+/** Creates one level at a time: recursive mkdir loops forever on file systems such as /proc. */
+async function createDirectory(folder: string): Promise<void> {
+  const found = await stat(folder).catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENOENT') throw error
+  })
+  if (found?.isDirectory()) return
+  if (found === undefined) await createDirectory(dirname(folder))
+  await mkdir(folder, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
+    if (found || error.code !== 'EEXIST') throw error // otherwise created concurrently
+  })
+}

@@ -1,0 +1,75 @@
+/** `flotilla server`: runs the API server, with a managed etcd if requested. */
+import { join } from 'node:path'
+import { startApiServer } from '../../api-server/main.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
+import { createLog, openDataDir, stopped, stopSignal } from './daemon.ts'
+import {
+  type EtcdFlags,
+  type OwnEtcdFlags,
+  resolveAdvertiseHost,
+  resolveEtcdFlags,
+  startManagedEtcdFromFlags,
+} from './etcd-flags.ts'
+import { foresight } from './foresight.ts'
+import { explainStartFailure } from './full-disk.ts'
+import { type OidcFlags, resolveOidcFlags } from './oidc-flags.ts'
+import {
+  type AuditFlags,
+  etcdV2Settings,
+  fleetListen,
+  type ListenFlags,
+  legacyListen,
+  resolveAuditFlags,
+} from './server-flags.ts'
+import { certificateNamesOf, openSharedConsole } from './shared-console.ts'
+
+export interface ServerFlags extends ListenFlags, EtcdFlags, OwnEtcdFlags, OidcFlags, AuditFlags {
+  readonly dataDir: string
+  readonly logLevel: string
+  readonly store: 'embedded' | 'etcd' | 'memory'
+}
+
+export function server(flags: ServerFlags): Promise<void> {
+  return serve(flags).catch((error: unknown) => explainStartFailure(error, flags.dataDir))
+}
+
+async function serve(flags: ServerFlags): Promise<void> {
+  await openDataDir(flags.dataDir)
+  const signal = stopSignal()
+  const log = createLog(flags.logLevel, 'server')
+  const etcdV2 = await etcdV2Settings(flags)
+  const own = await startManagedEtcdFromFlags(flags, log, signal)
+  try {
+    const etcd = own ? own.etcd : await resolveEtcdFlags(flags)
+    const advertise = await resolveAdvertiseHost(flags)
+    const running = await startApiServer({
+      ...flags,
+      foresight,
+      tlsSan: certificateNamesOf(flags),
+      legacyListen: legacyListen(flags),
+      fleetListen: fleetListen(flags),
+      etcdV2,
+      ...(await resolveOidcFlags(flags)),
+      ...resolveAuditFlags(flags),
+      ...(etcd && { etcd }),
+      ...(own && { controlPlane: own.controlPlane, pki: own.pki, servers: own.servers }),
+      ...(advertise !== undefined && { advertise }),
+      log,
+    })
+    // Least-privilege credentials for the controllers on this host.
+    const kubeconfig = await running.controllersKubeconfig()
+    await writeDurable(join(flags.dataDir, 'controllers.kubeconfig'), kubeconfig, 0o600).catch(async (error) => {
+      await running.close()
+      throw error
+    })
+    for (const sentence of running.notices) console.log(sentence)
+    console.log(`ready: kubeconfig ${running.kubeconfigPath}`)
+    const closeConsole = await openSharedConsole(flags, running, log, console.log)
+    const failure = await Promise.race([stopped(signal), running.failed])
+    await closeConsole()
+    await running.close()
+    if (failure) throw failure
+  } finally {
+    await own?.stop()
+  }
+}

@@ -1,0 +1,151 @@
+/** `flotilla cloud-config`: locates the file and validates all of it before changing the machine. */
+import { chmod, mkdir, readFile } from 'node:fs/promises'
+import { hostname } from 'node:os'
+import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { runOrThrow } from '../../lib/os/command.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
+import { applySteps } from '../../node-agent/cloud-config/apply.ts'
+import { readDaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
+import type { Finding } from '../../node-agent/cloud-config/findings.ts'
+import { inspectHost } from '../../node-agent/cloud-config/host.ts'
+import { planCloudConfig } from '../../node-agent/cloud-config/plan.ts'
+import { readUserData, type UserDataRead } from '../../node-agent/cloud-config/read.ts'
+import { readRecord, sha256Of, writeRecord } from '../../node-agent/cloud-config/record.ts'
+import type { CloudConfig } from '../../node-agent/cloud-config/schema.ts'
+import {
+  fetchSource,
+  findSource,
+  type Metadata,
+  type Source,
+  SourceUnavailableError,
+} from '../../node-agent/cloud-config/sources.ts'
+import type { CommandContext } from '../cli/client/session.ts'
+import { describeFileError } from '../cli/terminal/failure.ts'
+import type { Io } from '../cli/terminal/io.ts'
+import { applyFleetSettings, FleetUnavailableError, validateDiscoveryUrl } from './cloud-config-fleet.ts'
+
+/** Rejects on errors. Warnings are only printed. */
+export async function validateCloudConfig(file: string, io: Io, { say }: CommandContext): Promise<void> {
+  const { findings } = readUserData(await readUserDataFile(file, io), { discoveryFault: validateDiscoveryUrl })
+  for (const finding of findings) await say(formatFinding(file, finding))
+  refuseErrors(file, findings)
+  const warnings = findings.length === 0 ? '' : `, with ${counted(findings, 'warning')}`
+  await say(`${file} can be applied${warnings}`)
+}
+
+export interface ApplyFlags {
+  readonly url?: string
+  readonly boot?: true
+  readonly dataDir: string
+}
+
+/** EX_TEMPFAIL from sysexits.h, which makes the service manager retry. */
+const TRY_AGAIN = 75
+
+export async function applyCloudConfig(
+  file: string | undefined,
+  flags: ApplyFlags,
+  io: Io,
+  session: CommandContext,
+): Promise<void> {
+  if ([file, flags.url, flags.boot].filter((each) => each !== undefined).length !== 1)
+    throw new Error('specify exactly one of FILE, --url and --boot')
+  if (process.getuid?.() !== 0) throw new Error('a cloud-config changes the whole machine: run this with sudo')
+  try {
+    const source = await loadSource(file, flags, io, session.signal)
+    if (source === undefined) return await session.say('there is no cloud-config for this machine')
+    await applySource(source, flags.dataDir, session)
+  } catch (error) {
+    const isForLater = error instanceof SourceUnavailableError || error instanceof FleetUnavailableError
+    if (!isForLater || !flags.boot) throw error
+    session.note(`${error.message}; will retry`)
+    io.setExitCode(TRY_AGAIN)
+  }
+}
+
+async function loadSource(
+  file: string | undefined,
+  { url }: ApplyFlags,
+  io: Io,
+  signal: AbortSignal,
+): Promise<Source | undefined> {
+  if (url !== undefined) return fetchSource(url, signal)
+  return file === undefined ? findSource('/', signal) : { name: file, bytes: await readUserDataFile(file, io) }
+}
+
+async function applySource({ name, bytes, metadata }: Source, dataDir: string, session: CommandContext): Promise<void> {
+  const { say } = session
+  const host = inspectHost('/')
+  const read = readUserData(bytes, { host, discoveryFault: validateDiscoveryUrl })
+  for (const finding of read.findings) await say(formatFinding(name, finding))
+  refuseErrors(name, read.findings)
+  const config = withMetadata(read, metadata)
+  const sha256 = sha256Of(bytes)
+  const bootID = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
+  const before = await readRecord(dataDir)
+  const isRepeated = before?.sha256 === sha256 && before.bootID === bootID
+  const steps = planCloudConfig(config, { hostname: hostname(), ...host })
+  let changes = 0
+  const tell = (text: string) => {
+    changes++
+    return say(text)
+  }
+  const files = await applySteps(steps, { root: '/', isRepeated, say: tell })
+  await writeRecord(dataDir, {
+    source: name,
+    sha256,
+    bootID,
+    files: Object.fromEntries(files),
+    appliedAt: isRepeated ? before.appliedAt : new Date().toISOString(),
+    ...(config.hostname !== undefined && { hostname: config.hostname }),
+  })
+  await applyFleetSettings(readDaemonSettings(config), { ...session, say: tell })
+  if (read.is === 'script' && !isRepeated) await startScript(read.script, dataDir, tell)
+  await say(changes === 0 ? `${name}: unchanged` : `${name}: applied`)
+}
+
+/** The file overrides the platform's metadata, except that SSH keys are merged. */
+function withMetadata(read: UserDataRead, { hostname: name, keys = [] }: Partial<Metadata> = {}): CloudConfig {
+  const config = read.is === 'cloud-config' ? read.config : {}
+  const all = [...keys, ...(config.ssh_authorized_keys ?? [])]
+  return {
+    ...(name !== undefined && { hostname: name }),
+    ...config,
+    ...(all.length > 0 && { ssh_authorized_keys: all }),
+  }
+}
+
+/** Runs the script in a transient unit, so that it has no time limit and has its own journal. */
+async function startScript(script: string, dataDir: string, say: CommandContext['say']): Promise<void> {
+  const folder = join(dataDir, 'scripts')
+  await mkdir(folder, { recursive: true, mode: 0o700 })
+  await chmod(folder, 0o700)
+  const file = join(folder, 'user-data')
+  await writeDurable(file, script, 0o700)
+  const unit = 'flotilla-user-script'
+  await runOrThrow('systemd-run', [`--unit=${unit}`, '--collect', '--no-block', '--quiet', file])
+  await say(`${unit}.service: started; see "journalctl -u ${unit}" for its output`)
+}
+
+function refuseErrors(file: string, findings: readonly Finding[]): void {
+  if (findings.some(({ severity }) => severity === 'error'))
+    throw new Error(`${file} has ${counted(findings, 'error')}; nothing is applied until the file is fixed`)
+}
+
+function counted(findings: readonly Finding[], severity: Finding['severity']): string {
+  const count = findings.filter((each) => each.severity === severity).length
+  return count === 1 ? `1 ${severity}` : `${count} ${severity}s`
+}
+
+/** Uses the compiler format, which editors can jump to. */
+function formatFinding(file: string, { severity, line, column, message }: Finding): string {
+  return `${file}:${line}:${column}: ${severity}: ${message}`
+}
+
+async function readUserDataFile(file: string, { stdin }: Io): Promise<Buffer> {
+  if (file === '-') return buffer(stdin)
+  return readFile(file).catch((cause) => {
+    throw new Error(`${file} cannot be read: ${describeFileError(cause)}`, { cause })
+  })
+}

@@ -1,0 +1,263 @@
+/**
+ * `flotilla install` and `uninstall`: manages Flotilla's systemd services. Unit files come from manifests/install,
+ * unless a package provides them.
+ */
+import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { mkdir, readFile, realpath, rm } from 'node:fs/promises'
+import { join as joinPath } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import { Machine } from '../../crds/machine/machine.ts'
+import { objectPath } from '../../lib/client/client.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { openApi } from '../cli/client/api.ts'
+import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
+import { createLog } from '../daemons/daemon.ts'
+import { CONFIG_DIR } from '../daemons/flags.ts'
+import { machineNameFor } from '../daemons/machine-name.ts'
+import { join } from './join.ts'
+import type { JoinCredentials } from './join-credentials.ts'
+
+/** Option values by environment variable name (FLOTILLA_*). */
+export type Settings = ReadonlyMap<string, string>
+
+export interface InstallContext {
+  readonly say: (text: string) => Promise<void>
+  readonly signal: AbortSignal
+}
+
+type Component = 'server' | 'controllers' | 'agent' | 'names' | 'cloud-config'
+
+const DATA_DIR = '/var/lib/flotilla'
+const KUBECONFIG = joinPath(CONFIG_DIR, 'kubeconfig')
+const PACKAGED = '/usr/lib/systemd/system'
+const WRITTEN = '/etc/systemd/system'
+/** Marks the unit files that we wrote. Any other file belongs to the administrator. */
+const IS_OURS = /^# Settings: .* This file is replaced by upgrades\.$/m
+const SYSTEMCTL_TIMEOUT_MS = 120_000
+/** Generous, because a managed etcd starts slowly on a busy host. A failed service is detected without waiting. */
+const READY_TIMEOUT_MS = 180_000
+const PAUSE_MS = 50
+/** Each query spawns a process. */
+const ASK_SYSTEMD_EVERY_MS = 500
+const PRIVATE = 0o600
+
+/** Enables and starts the API server and the controllers. */
+export async function installServer(settings: Settings, { say, signal }: InstallContext): Promise<void> {
+  requireHost()
+  const hidden = [...settings.values()].find((value) => /^\/(?:home|root|tmp|var\/tmp)\//.test(value))
+  if (hidden !== undefined)
+    throw new Error(`the service cannot access home or temporary directories: move ${hidden} to ${CONFIG_DIR}`)
+  if (settings.get('FLOTILLA_STORE') === 'etcd' && existsSync(joinPath(DATA_DIR, 'store')))
+    throw new Error(
+      `this server's data is in its embedded store: stop it, migrate with "flotilla backup FILE --data-dir ${DATA_DIR}" and "flotilla restore FILE --data-dir ${DATA_DIR} --store etcd --cluster-init", then run this again`,
+    )
+  const kubeconfig = joinPath(DATA_DIR, 'kubeconfig')
+  const forControllers = joinPath(DATA_DIR, 'controllers.kubeconfig')
+  await install('server', { settings, isOutdated: !existsSync(forControllers) }, say)
+  await waitUntilReady('server', signal, async () => {
+    const api = openApi({ kubeconfig }, {})
+    await api.request('GET', '/version', { signal }).finally(() => api.close())
+    return existsSync(forControllers)
+  })
+  const lease = new Map([...settings].filter(([name]) => name === 'FLOTILLA_LEASE_DURATION'))
+  await install('controllers', { settings: lease }, say)
+  await say(`ready: kubeconfig ${kubeconfig}`)
+  await say('next: run "flotilla token create" to get the command that joins a machine to this fleet')
+}
+
+/** Enables and starts the agent, joining `fleet` first if given. */
+export async function installAgent(
+  settings: Settings,
+  { say, signal }: InstallContext,
+  fleet?: { readonly invitation: JoinCredentials; readonly name?: string | undefined },
+): Promise<void> {
+  requireHost()
+  const joined = fleet && (await join(fleet.invitation, { name: fleet.name, configDir: CONFIG_DIR }, say, signal))
+  if (!existsSync(KUBECONFIG))
+    throw new Error(
+      'this host has not joined a fleet: run "flotilla token create" on a server, run the printed command here, then retry',
+    )
+  // Only installed here; the agent starts the DNS service on demand.
+  if (!(await hasCustomUnitFile('names')) && (await writeUnit('names'))) await systemctl('daemon-reload')
+  await install('agent', { settings, isOutdated: joined?.isNew === true }, say)
+  if (await hasCustomUnitFile('agent')) return // a custom unit may use any machine name
+  const chosen = /^FLOTILLA_NAME="?([^"\n]+)/m.exec((await textOf(settingsOf('agent'))) ?? '')?.[1]
+  const name = chosen ?? machineNameFor(loadKubeconfig(KUBECONFIG))
+  const api = openApi({ kubeconfig: KUBECONFIG }, {})
+  await waitUntilReady('agent', signal, async () => {
+    const { value } = await api.request('GET', objectPath(Machine, name), { signal })
+    return findCondition((value as Machine).status?.conditions, 'Ready')?.status === 'True'
+  }).finally(() => api.close())
+  await say(`ready: this host is machine ${name}`)
+}
+
+/** Enables the service that applies the cloud-config at every boot. */
+export async function installCloudConfig({ say }: Pick<InstallContext, 'say'>): Promise<void> {
+  requireHost()
+  if (!(await hasCustomUnitFile('cloud-config')) && (await writeUnit('cloud-config'))) await systemctl('daemon-reload')
+  await systemctl('enable', serviceOf('cloud-config'))
+  await say('flotilla-cloud-config.service: runs at each boot; to apply now, run "flotilla cloud-config apply --boot"')
+}
+
+/** Stops and removes the services and stops the fleet's units. Keeps data and settings. */
+export async function uninstall({ say }: Pick<InstallContext, 'say'>): Promise<void> {
+  requireHost()
+  for (const part of ['cloud-config', 'agent', 'names', 'controllers', 'server'] as const) {
+    if ((await fragmentOf(part)) === '') continue
+    await systemctl('disable', '--now', serviceOf(part))
+    if (!(await hasCustomUnitFile(part))) await rm(unitPath(part), { force: true })
+    await say(`${serviceOf(part)}: stopped`)
+  }
+  await systemctl('daemon-reload')
+  if (existsSync(joinPath(DATA_DIR, 'agent/units'))) {
+    const { openUnitDriver } = await import('../../node-agent/units/open.ts')
+    const { driver } = await openUnitDriver({ kind: 'system', dataDir: DATA_DIR, log: createLog('warn', 'uninstall') })
+    await driver.close({ stopUnits: true })
+    await say('fleet units: stopped')
+  }
+  const { leaveNetwork } = await import('../../node-agent/network/teardown.ts')
+  if (await leaveNetwork(DATA_DIR)) await say('fleet network: removed')
+  await say(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
+}
+
+/** Whether the current user can install services on this host. */
+export function canInstallServices(): boolean {
+  return process.getuid?.() === 0 && existsSync('/run/systemd/system')
+}
+
+function requireHost(): void {
+  if (process.getuid?.() !== 0) throw new Error('managing system services requires root: run this with sudo')
+  if (!existsSync('/run/systemd/system'))
+    throw new Error('this host does not run systemd: start the components manually, see "flotilla server --help"')
+}
+
+const serviceOf = (part: Component) => `flotilla-${part}.service`
+
+interface InstallOptions {
+  readonly settings?: Settings
+  /** Forces a restart, for example to load new credentials. */
+  readonly isOutdated?: boolean
+}
+
+/** Idempotent: a service that already runs with these settings is left alone. */
+async function install(
+  part: Component,
+  { settings = new Map(), isOutdated = false }: InstallOptions,
+  say: InstallContext['say'],
+): Promise<void> {
+  const service = serviceOf(part)
+  const isTheirs = await hasCustomUnitFile(part)
+  if (isTheirs && settings.size > 0)
+    throw new Error(
+      `${unitPath(part)} was not written by this release and ignores settings: delete it and run this again, or add the settings to it`,
+    )
+  const hasNewUnit = !isTheirs && (await writeUnit(part))
+  const hasNewSettings = await writeSettings(part, settings)
+  if (hasNewUnit) await systemctl('daemon-reload')
+  const isActive = (await property(part, 'ActiveState')) === 'active'
+  const mustStart = !isActive || hasNewUnit || hasNewSettings || isOutdated
+  await Promise.all([mustStart && systemctl('restart', service), systemctl('enable', service)])
+  await say(`${service}: ${mustStart ? (isActive ? 'restarted' : 'started') : 'already running'}`)
+}
+
+async function textOf(path: string): Promise<string | undefined> {
+  return readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENOENT') throw error
+    return undefined
+  })
+}
+
+const unitPath = (part: Component) => joinPath(WRITTEN, serviceOf(part))
+const settingsOf = (part: Component) => joinPath(CONFIG_DIR, `${part}.env`)
+
+/** Whether the unit file is custom or from an earlier release; such a file is left unchanged. */
+async function hasCustomUnitFile(part: Component): Promise<boolean> {
+  const text = await textOf(unitPath(part))
+  return text !== undefined && !IS_OURS.test(text)
+}
+
+/** Returns true if systemd needs a daemon-reload. */
+async function writeUnit(part: Component): Promise<boolean> {
+  const present = await textOf(unitPath(part))
+  if (existsSync(joinPath(PACKAGED, serviceOf(part)))) {
+    await rm(unitPath(part), { force: true }) // it would shadow the packaged unit
+    return present !== undefined
+  }
+  const wanted = await unitFile(part)
+  if (present === wanted) return false
+  await writeDurable(unitPath(part), wanted, 0o644)
+  return true
+}
+
+/** Renders the template in manifests/install with this program's path. */
+async function unitFile(part: Component): Promise<string> {
+  const template = await readFile(joinPath(import.meta.dirname, '../manifests/install', serviceOf(part)), 'utf8')
+  const program = [process.execPath, await realpath(process.argv[1] ?? '')]
+  const hidden = program.find((path) => /^\/(?:home|root)\//.test(path))
+  if (hidden !== undefined)
+    throw new Error(
+      `services cannot access home directories, and ${hidden} is in one: install the package, or move it under /opt`,
+    )
+  // The package's launcher passes this flag, and the service must trust the same CAs.
+  if (process.execArgv.includes('--use-bundled-ca')) program.splice(1, 0, '--use-bundled-ca')
+  const command = program.map((path) => `"${path.replaceAll('%', '%%').replaceAll(/["\\$]/g, '\\$&')}"`).join(' ')
+  return template.replace('/usr/bin/flotilla', () => command)
+}
+
+/** Preserves other settings. Returns true if the file changed. */
+async function writeSettings(part: Component, settings: Settings): Promise<boolean> {
+  if (settings.size === 0) return false
+  const path = settingsOf(part)
+  const present = (await textOf(path)) ?? ''
+  const others = present.split('\n').filter((line) => line !== '' && !settings.has(line.split('=')[0] ?? ''))
+  const own = [...settings].map(([name, value]) => `${name}="${value.replaceAll(/["\\$`]/g, '\\$&')}"`)
+  const wanted = `${[...others, ...own].join('\n')}\n`
+  if (present === wanted) return false
+  await mkdir(CONFIG_DIR, { recursive: true, mode: 0o755 })
+  await writeDurable(path, wanted, PRIVATE)
+  return true
+}
+
+async function systemctl(...argv: readonly string[]): Promise<string> {
+  const { stdout } = await promisify(execFile)('systemctl', argv, { timeout: SYSTEMCTL_TIMEOUT_MS }).catch(
+    (error: Error & { stderr?: string }) => {
+      throw new Error(`systemctl ${argv.join(' ')}: ${error.stderr?.trim() || error.message}`, { cause: error })
+    },
+  )
+  return stdout.trim()
+}
+
+const property = (part: Component, name: string) => systemctl('show', '--property', name, '--value', serviceOf(part))
+const fragmentOf = (part: Component) => property(part, 'FragmentPath')
+
+/** If the service crashes, disables it to stop the restart loop and rejects with its last error. */
+async function waitUntilReady(part: Component, signal: AbortSignal, isReady: () => Promise<boolean>): Promise<void> {
+  const restarts = await property(part, 'NRestarts')
+  const endMs = performance.now() + scaledTimeout(READY_TIMEOUT_MS)
+  let askAtMs = performance.now() + ASK_SYSTEMD_EVERY_MS
+  const hasEnded = async () => {
+    if (performance.now() < askAtMs) return false
+    askAtMs = performance.now() + ASK_SYSTEMD_EVERY_MS
+    return (await property(part, 'NRestarts')) !== restarts
+  }
+  while (!(await isReady().catch(() => false))) {
+    if (await hasEnded()) {
+      const why = await readLastError(part)
+      await systemctl('disable', '--now', serviceOf(part))
+      throw new Error(`${serviceOf(part)} failed to start: ${why}`)
+    }
+    if (performance.now() > endMs)
+      throw new Error(`${serviceOf(part)} is running but not ready yet: see "journalctl -fu flotilla-${part}"`)
+    await delay(PAUSE_MS, undefined, { signal })
+  }
+}
+
+async function readLastError(part: Component): Promise<string> {
+  const { stdout } = await promisify(execFile)('journalctl', ['-u', serviceOf(part), '-o', 'cat', '-n', '50'])
+  const said = stdout.split('\n').findLast((line) => line.startsWith('flotilla: '))
+  return said?.replace('flotilla: ', '') ?? `see "journalctl -u flotilla-${part}"`
+}

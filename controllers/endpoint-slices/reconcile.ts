@@ -1,0 +1,77 @@
+/** Reconciles the slices and Endpoints of one Service. */
+
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import type { EndpointSlice, Endpoints, Service } from '../../crds/kubernetes/index.ts'
+import { DONE, forEachConcurrently, type Reconcile } from '../../lib/controller/controller.ts'
+import type { MutationCache } from '../mutation-cache.ts'
+import { controllerUid } from '../owner-references.ts'
+import type { Backend } from './backends.ts'
+import { buildEndpoints, endpointsMatch, isMirrored, mirrorOf } from './legacy-endpoints.ts'
+import { type Group, groupsOf, plan } from './plan.ts'
+import { type WriterOptions, writeEndpoints, writeSlice } from './writer.ts'
+
+export interface RoundOptions {
+  readonly client: WriterOptions['client']
+  readonly serviceAt: (key: string) => Readonly<Service> | undefined
+  readonly backendsOf: (service: Readonly<Service>) => readonly Backend[]
+  readonly slices: MutationCache<EndpointSlice>
+  readonly classics: MutationCache<Endpoints>
+}
+
+const AT_ONCE = 8
+const SERVICE_NAME = 'kubernetes.io/service-name'
+const MANAGED_BY = 'endpointslice.kubernetes.io/managed-by'
+const HEADLESS = 'service.kubernetes.io/headless'
+/** The managed-by values that Kubernetes uses. Clients identify slices by them. */
+const FROM_SELECTOR = 'endpointslice-controller.k8s.io'
+const FROM_ENDPOINTS = 'endpointslicemirroring-controller.k8s.io'
+
+/** Key of the Service that the slice belongs to. */
+export function serviceOf({ metadata }: Readonly<EndpointSlice>): string | undefined {
+  const name = metadata.labels?.[SERVICE_NAME]
+  return name && `${metadata.namespace}/${name}`
+}
+
+/** Returns undefined if the user manages the Service's endpoints. */
+export function selectorOf({ spec }: Readonly<Service>): Readonly<Record<string, string>> | undefined {
+  const { type, selector = {} } = spec
+  return type === 'ExternalName' || Object.keys(selector).length === 0 ? undefined : selector
+}
+
+export function createRound(options: RoundOptions): Reconcile {
+  const { client, serviceAt, backendsOf, slices, classics } = options
+  return async ({ name: key }, { signal }) => {
+    const service = serviceAt(key)
+    const classic = classics.get(key)
+    const isSelecting = service !== undefined && selectorOf(service) !== undefined
+    const write = async (owner: Readonly<ApiObject>, by: string, groups: readonly Group[]): Promise<void> => {
+      const isHeadless = service?.spec.clusterIP === 'None'
+      const labels = { ...owner.metadata.labels, ...(isHeadless && { [HEADLESS]: '' }), ...markOf(key, by) }
+      // A recreated Service has a new uid, so the slices of its predecessor are deleted.
+      const [own, left] = partition(madeBy(by), (slice) => controllerUid(slice) === owner.metadata.uid)
+      const actions = [...plan({ groups, labels }, own), ...left.map((slice) => ({ do: 'delete', slice }) as const)]
+      await forEachConcurrently(actions, AT_ONCE, (one) => writeSlice({ client, newest: slices, signal }, owner, one))
+    }
+    const madeBy = (by: string) => slices.childrenOf(key).filter(({ metadata }) => metadata.labels?.[MANAGED_BY] === by)
+    if (isSelecting) {
+      const backends = backendsOf(service)
+      await write(service, FROM_SELECTOR, groupsOf(backends))
+      const content = buildEndpoints(service, backends)
+      const isOwn = classic !== undefined && controllerUid(classic) === service.metadata.uid
+      if (!(isOwn && endpointsMatch(classic, content)))
+        classics.learn(await writeEndpoints({ client, signal }, service, classic, content))
+    }
+    const isMirror = service !== undefined && !isSelecting && classic !== undefined && isMirrored(classic)
+    if (isMirror) await write(classic, FROM_ENDPOINTS, mirrorOf(classic))
+    else if (service && madeBy(FROM_ENDPOINTS).length > 0) await write(service, FROM_ENDPOINTS, [])
+    return DONE
+  }
+}
+
+function partition<T>(all: readonly T[], holds: (one: T) => boolean): readonly [T[], T[]] {
+  return [all.filter(holds), all.filter((one) => !holds(one))]
+}
+
+function markOf(key: string, by: string) {
+  return { [SERVICE_NAME]: key.slice(key.indexOf('/') + 1), [MANAGED_BY]: by }
+}

@@ -1,0 +1,195 @@
+/** Units that name each other in MachineOf are placed on one machine, all of them or none. */
+import type { Unit } from '../../crds/unit/unit.ts'
+import type { ClusterCache } from './cache/cluster.ts'
+import { findReturnRejection, prepareFilters, refusal, scoresFor } from './choose.ts'
+import { machineOf } from './rules/machine-of.ts'
+import { getPlacementRequest } from './rules/placement-request.ts'
+import type { Host, PlacementRequest, Refusal, Score } from './rules/rule.ts'
+
+/** The previous machines of evicted units. A unit may return to a machine that would reject it as a new unit. */
+export type PreviousHosts = ReadonlyMap<string, Host>
+
+/** Places the group and returns its machine. Previous machines are tried first to minimize moves. */
+export function placeTogether(
+  group: readonly PlacementRequest[],
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): Host | undefined {
+  const host = candidates(group, from, cluster).find((each) => !tryPlacement(group, each, from, cluster))
+  if (host) placeAll(group, host, cluster)
+  return host
+}
+
+/** Returns why the group does not fit the machine, if so. A rejection of `ask` itself takes precedence. */
+export function findGroupRejection(
+  ask: PlacementRequest,
+  group: readonly PlacementRequest[],
+  host: Host,
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): Refusal | undefined {
+  const found = tryPlacement([ask, ...group.filter((each) => each !== ask)], host, from, cluster)
+  if (!found || found.ask === ask) return found?.refusal
+  return { ...found.refusal, reason: `${found.ask.alias}, which must run on the same machine: ${found.refusal.reason}` }
+}
+
+interface Found {
+  readonly ask: PlacementRequest
+  readonly refusal: Refusal
+}
+
+function tryPlacement(
+  group: readonly PlacementRequest[],
+  host: Host,
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): Found | undefined {
+  return cluster.trial(() => {
+    placeAll(group, host, cluster)
+    const found = refusalAmong(group, host, from, cluster)
+    removeAll(group, cluster)
+    return found
+  })
+}
+
+function refusalAmong(
+  group: readonly PlacementRequest[],
+  host: Host,
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): Found | undefined {
+  for (const ask of group) {
+    // Evaluate each unit as if it were placed last.
+    cluster.remove(ask)
+    const stays = from.get(ask.name) === host
+    const found = stays ? findReturnRejection(ask, cluster, host) : refusal(prepareFilters(ask, cluster), host)
+    cluster.place(ask, host)
+    if (found) return { ask, refusal: found }
+  }
+  return undefined
+}
+
+function candidates(group: readonly PlacementRequest[], from: PreviousHosts, cluster: ClusterCache): Host[] {
+  const comingFrom = new Set(group.flatMap(({ name }) => from.get(name) ?? []))
+  const scores = group.map((ask) => scoresFor(ask, cluster))
+  // The machine must be eligible for every unit that is not already on it.
+  const mayTake = (host: Host) => group.every((ask) => from.get(ask.name) === host || cluster.eligible(ask).has(host))
+  const rows = cluster.hosts
+    .filter(mayTake)
+    .map((host) => ({ host, row: sums(scores, host), isHome: comingFrom.has(host) ? 0 : 1 }))
+  return rows
+    .toSorted((a, b) => a.isHome - b.isHome || compare(a.row, b.row) || a.host.index - b.host.index)
+    .map(({ host }) => host)
+}
+
+/** Sums the units' scores by position, aligned at the last score, which every unit has. */
+function sums(scores: readonly (readonly Score[])[], host: Host): number[] {
+  const length = Math.max(...scores.map((each) => each.length))
+  return Array.from({ length }, (_, at) =>
+    scores.reduce((sum, each) => sum + (each[each.length - length + at]?.(host) ?? 0), 0),
+  )
+}
+
+function compare(a: readonly number[], b: readonly number[]): number {
+  for (const [at, value] of a.entries()) {
+    const difference = value - (b[at] ?? 0)
+    if (difference !== 0) return difference
+  }
+  return 0
+}
+
+function placeAll(group: readonly PlacementRequest[], host: Host, cluster: ClusterCache): void {
+  for (const ask of group) cluster.place(ask, host)
+}
+
+function removeAll(group: readonly PlacementRequest[], cluster: ClusterCache): void {
+  for (const ask of group) cluster.remove(ask)
+}
+
+/**
+ * Orders units so that MachineOf targets precede their followers, and groups cycles. Uses Tarjan's strongly connected
+ * components algorithm, iteratively because chains may be long.
+ */
+interface Visit {
+  readonly ask: PlacementRequest
+  readonly peers: readonly PlacementRequest[]
+  readonly index: number
+  low: number
+  next: number
+  open: boolean
+}
+
+/**
+ * Preserves the order of `pending` where possible. `knownAs` may also return placed units; each group has a pending
+ * one.
+ */
+export function groupByDependency(
+  pending: readonly PlacementRequest[],
+  knownAs: (name: string) => readonly PlacementRequest[],
+): (readonly PlacementRequest[])[] {
+  // Fast path: usually none of the units, possibly thousands, uses MachineOf.
+  if (pending.every((ask) => machineOf.of(ask) === undefined)) return pending.map((ask) => [ask])
+  const visits = new Map<string, Visit>()
+  const groups: PlacementRequest[][] = []
+  const open: Visit[] = []
+  const begin = (ask: PlacementRequest): Visit => {
+    const visit = {
+      ask,
+      peers: (machineOf.of(ask) ?? []).flatMap(knownAs),
+      index: visits.size,
+      low: visits.size,
+      next: 0,
+      open: true,
+    }
+    visits.set(ask.name, visit)
+    open.push(visit)
+    return visit
+  }
+  for (const ask of pending) {
+    if (visits.has(ask.name)) continue
+    const trail = [begin(ask)]
+    for (let top = trail.at(-1); top; top = trail.at(-1)) {
+      const peer = top.peers[top.next++]
+      if (peer === undefined) close(trail, open, groups)
+      else visitPeer(top, visits.get(peer.name), () => trail.push(begin(peer)))
+    }
+  }
+  const isPending = new Set(pending)
+  return groups.filter((group) => group.some((ask) => isPending.has(ask)))
+}
+
+function visitPeer(from: Visit, peer: Visit | undefined, begin: () => void): void {
+  if (!peer) begin()
+  else if (peer.open) from.low = Math.min(from.low, peer.index)
+}
+
+function close(trail: Visit[], open: Visit[], groups: PlacementRequest[][]): void {
+  const visit = trail.pop()
+  const parent = trail.at(-1)
+  if (!visit) return
+  if (parent) parent.low = Math.min(parent.low, visit.low)
+  if (visit.low !== visit.index) return
+  const group = open.splice(open.lastIndexOf(visit))
+  for (const each of group) each.open = false
+  groups.push(group.map(({ ask }) => ask).toSorted((a, b) => (a.name < b.name ? -1 : 1)))
+}
+
+/** Returns a lookup by object name or name on the machine. The index is built on first use. */
+export function createRequestLookup(units: readonly Readonly<Unit>[]): (name: string) => readonly PlacementRequest[] {
+  let known: ReadonlyMap<string, readonly PlacementRequest[]> | undefined
+  return (name) => {
+    known ??= byNames(units.map(getPlacementRequest))
+    return known.get(name) ?? []
+  }
+}
+
+function byNames(asks: readonly PlacementRequest[]): ReadonlyMap<string, readonly PlacementRequest[]> {
+  const known = new Map<string, PlacementRequest[]>()
+  for (const ask of asks)
+    for (const name of new Set([ask.name, ask.alias])) {
+      const same = known.get(name)
+      if (same) same.push(ask)
+      else known.set(name, [ask])
+    }
+  return known
+}

@@ -1,0 +1,75 @@
+/** Extracts a unit's constraints for all rules. */
+import { isDeepStrictEqual } from 'node:util'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { readXFleet } from '../../../crds/unit/x-fleet.ts'
+import { groupOf } from './groups.ts'
+import { RULES } from './index.ts'
+import type { PlacementRequest, RuleInput } from './rule.ts'
+
+const memo = new WeakMap<Readonly<Unit>, PlacementRequest>()
+
+/** Memoized by object, because informers never mutate one. */
+export function getPlacementRequest(unit: Readonly<Unit>): PlacementRequest {
+  let known = memo.get(unit)
+  if (!known) {
+    known = buildPlacementRequest(unit)
+    memo.set(unit, known)
+  }
+  return known
+}
+
+/** Reuses the previous result if the constraints are unchanged, which keeps caches keyed by it valid. */
+export function reusePlacementRequest(unit: Readonly<Unit>, before: Readonly<Unit>): PlacementRequest {
+  const known = memo.get(before)
+  if (!known || memo.has(unit) || !hasSameConstraints(unit, before)) return getPlacementRequest(unit)
+  memo.set(unit, known)
+  return known
+}
+
+/** Must compare every field that `buildPlacementRequest` reads. */
+function hasSameConstraints(
+  { metadata: a, spec }: Readonly<Unit>,
+  { metadata: b, spec: before }: Readonly<Unit>,
+): boolean {
+  const isSameUnit = a.name === b.name && isSame(a.labels, b.labels) && isSame(a.ownerReferences, b.ownerReferences)
+  return isSameUnit && isSameSpec(spec, before) && isSameSpec(before, spec)
+}
+
+type Spec = Readonly<Unit['spec']>
+
+/** Fields that change during scheduling and that no rule reads. */
+const IGNORED_FIELDS: ReadonlySet<string> = new Set<Exclude<keyof Spec, keyof RuleInput['spec']>>([
+  'machineName',
+  'desiredState',
+])
+
+function isSameSpec(spec: Spec, before: Spec): boolean {
+  for (const key in spec)
+    if (!IGNORED_FIELDS.has(key) && !isSame(spec[key as keyof Spec], before[key as keyof Spec])) return false
+  return true
+}
+
+function isSame(a: unknown, b: unknown): boolean {
+  return a === b || (a !== undefined && b !== undefined && isDeepStrictEqual(a, b))
+}
+
+const FIXED = RULES.filter(({ fixed }) => fixed)
+const NOTHING: readonly unknown[] = RULES.map(() => undefined)
+
+function buildPlacementRequest({ metadata, spec }: Readonly<Unit>): PlacementRequest {
+  const { name, labels = {} } = metadata
+  const { placement = {}, unitName: alias = name } = spec
+  const group = groupOf(metadata, alias, placement.countBy)
+  const given: RuleInput = { alias, file: readXFleet(spec.content, alias), placement, spec, group }
+  const wants = readConstraints(given)
+  const isFree = FIXED.every(({ at }) => wants[at] === undefined)
+  const signature = isFree ? '' : JSON.stringify(FIXED.map(({ at }) => wants[at]))
+  return { name, alias, labels, group, countBy: placement.countBy, wants, signature }
+}
+
+/** Units without constraints, the common case, share one array. */
+function readConstraints(given: RuleInput): readonly unknown[] {
+  const wants = [...NOTHING]
+  for (const rule of RULES) wants[rule.at] = rule.wanted?.(given)
+  return wants.every((wanted) => wanted === undefined) ? NOTHING : wants
+}

@@ -1,0 +1,61 @@
+/** Translates a pod's PersistentVolumeClaims into placement constraints. */
+import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import type { Informer } from '../../lib/client/informer.ts'
+import {
+  candidatesFor,
+  isDelayed,
+  isProvisionable,
+  isReservedFor,
+  whyNotProvisionable,
+} from '../persistent-volumes/matching.ts'
+import { termOf } from './pod-placement.ts'
+import type { ClaimConstraint } from './rules/pod-constraints.ts'
+
+export interface Storage {
+  readonly claims: Pick<Informer<PersistentVolumeClaim>, 'get'>
+  readonly volumes: Pick<Informer<PersistentVolume>, 'get' | 'list'>
+}
+
+export function claimNames({ spec }: Readonly<Pod>): string[] {
+  return (spec.volumes ?? []).flatMap(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName ?? [])
+}
+
+export function buildClaimConstraints(pod: Readonly<Pod>, { claims, volumes }: Storage): ClaimConstraint[] {
+  return claimNames(pod).map((claimName): ClaimConstraint => {
+    const name = `${pod.metadata.namespace}/${claimName}`
+    const claim = claims.get(name)
+    if (claim === undefined) return { name, trouble: 'does not exist' }
+    if (claim.metadata.deletionTimestamp) return { name, trouble: 'is being deleted' }
+    const isExclusive = claim.spec.accessModes?.includes('ReadWriteOncePod') === true
+    return { name, ...(isExclusive && { isExclusive }), ...buildVolumeConstraint(claim, volumes) }
+  })
+}
+
+function buildVolumeConstraint(
+  claim: Readonly<PersistentVolumeClaim>,
+  volumes: Storage['volumes'],
+): Omit<ClaimConstraint, 'name'> {
+  const { volumeName } = claim.spec
+  if (volumeName) {
+    const volume = volumes.get(volumeName)
+    if (volume === undefined) return { trouble: `has lost its volume ${volumeName}` }
+    if (volume.spec.claimRef?.uid !== claim.metadata.uid) return { trouble: `is not bound to its volume ${volumeName}` }
+    if (volume.spec.volumeMode === 'Block') return { trouble: 'has volumeMode Block, which is not supported' }
+    return { volume: affinityOf(volume) }
+  }
+  const all = volumes.list()
+  // The binder writes the volume first and the claim second.
+  const taken = all.find(({ spec }) => spec.claimRef && spec.claimRef.uid === claim.metadata.uid)
+  if (taken) return { volume: affinityOf(taken) }
+  const candidates = candidatesFor(claim, all).map((one) => ({ name: one.metadata.name, ...affinityOf(one) }))
+  const isReserved = all.some((one) => isReservedFor(one, claim))
+  if (isReserved || (candidates.length > 0 && !isDelayed(claim))) return { trouble: 'is not bound yet' }
+  if (isProvisionable(claim)) return candidates.length > 0 ? { candidates } : {}
+  if (candidates.length > 0) return { candidates, needsCandidate: true }
+  return { trouble: whyNotProvisionable(claim) ?? 'has no volume' }
+}
+
+function affinityOf({ spec }: Readonly<PersistentVolume>): NonNullable<ClaimConstraint['volume']> {
+  const anyOf = spec.nodeAffinity?.required?.nodeSelectorTerms.map(termOf)
+  return anyOf ? { anyOf } : {}
+}

@@ -1,0 +1,101 @@
+/**
+ * Decides whether a rollout continues, halts or rolls back. A release that exceeds the failure budget stays blocked
+ * until an operator approves it, even if the failed machines are deleted. Pure.
+ */
+
+import type { Machine } from '../../crds/machine/machine.ts'
+import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
+import { failedBootsApproval } from '../../crds/update-policy/failed-boots-approval.ts'
+import { approvedFailures, failuresApproval, rollbackApproval } from '../../crds/update-policy/update-approvals.ts'
+import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { isSame, type Release } from './members.ts'
+
+type Status = NonNullable<UpdatePolicy['status']>
+
+export interface Failure {
+  readonly machine: Readonly<Machine>
+  readonly why: string
+}
+
+export interface RolloutDirection {
+  readonly goes: 'on' | 'nowhere' | 'back'
+  /** Why the rollout does not continue. */
+  readonly halted: string | undefined
+  readonly awaiting: Status['awaiting']
+  readonly blocked: NonNullable<Status['blocked']>
+}
+
+const SHOWN = 3
+/** The oldest entries are dropped. */
+const MAX_BLOCKED = 20
+
+type Policy = Pick<Readonly<UpdatePolicy>, 'spec' | 'status'>
+
+export function decideDirection(
+  { spec, status }: Policy,
+  machines: number,
+  failures: readonly Failure[],
+): RolloutDirection {
+  const { release, approvals = [], failureAction } = spec
+  const budget = spec.failureBudget === undefined ? 0 : maxUnavailableOf(spec.failureBudget, machines)
+  const bears = failureAction === 'continue' ? Number.POSITIVE_INFINITY : budget
+  if (release === undefined) return decidePackageDirection({ spec, status }, failures, bears)
+  const { version, sha256 } = release
+  const others = (status?.blocked ?? []).filter((each) => !isSame(each, release))
+  const isAskedBack = approvals.includes(rollbackApproval(version))
+  const open = openFailures({ spec, status }, release, failures.length, bears)
+  if (open === 0 && !isAskedBack) return { goes: 'on', halted: undefined, awaiting: undefined, blocked: others }
+  const halted = open > 0 ? reasonOf({ status }, release, failures) : 'a rollback was requested'
+  const block = { version, ...(sha256 !== undefined && { sha256 }), reason: halted }
+  return {
+    goes: isAskedBack || failureAction === 'rollback' ? 'back' : 'nowhere',
+    halted,
+    awaiting: open > 0 ? awaitingFor(failuresApproval(version, open), `${version}: ${halted}`) : undefined,
+    blocked: [...others, block].slice(-MAX_BLOCKED),
+  }
+}
+
+/** A failed package update is repaired on the machine, which also lifts the halt. */
+function decidePackageDirection(
+  { spec, status }: Policy,
+  failures: readonly Failure[],
+  bears: number,
+): RolloutDirection {
+  const blocked = status?.blocked ?? []
+  const approval = failedBootsApproval(failures.map(({ machine }) => machine.status?.bootID ?? machine.metadata.name))
+  if (failures.length <= bears || spec.approvals?.includes(approval))
+    return { goes: 'on', halted: undefined, awaiting: undefined, blocked }
+  const halted = describeFailures(failures)
+  return { goes: 'nowhere', halted, awaiting: awaitingFor(approval, halted), blocked }
+}
+
+function awaitingFor(approval: string, why: string): Status['awaiting'] {
+  return { approval, message: `${why}; the rollout continues after approval` }
+}
+
+/** Returns the number of unapproved failures, or 0 if they are within the budget. */
+function openFailures({ spec, status }: Policy, release: Release, failures: number, bears: number): number {
+  if (!Number.isFinite(bears)) return 0
+  const seen = failuresSeen({ status }, release)
+  const most = Math.max(failures, seen)
+  const isOver = failures > bears || seen > 0
+  return isOver && approvedFailures(spec.approvals ?? [], release.version) < most ? most : 0
+}
+
+function reasonOf({ status }: Pick<Policy, 'status'>, release: Release, failures: readonly Failure[]): string {
+  if (failures.length > 0) return describeFailures(failures)
+  return status?.blocked?.find((each) => isSame(each, release))?.reason ?? 'machines have failed'
+}
+
+/** The failures recorded by an unapproved halt, whose machines may have been deleted. */
+function failuresSeen({ status }: Pick<Policy, 'status'>, release: Release): number {
+  const { awaiting, blocked = [] } = status ?? {}
+  const asked = awaiting ? approvedFailures([awaiting.approval], release.version) : 0
+  return Math.max(asked, blocked.some((each) => isSame(each, release)) ? 1 : 0)
+}
+
+function describeFailures(failures: readonly Failure[]): string {
+  const told = failures.slice(0, SHOWN).map(({ machine, why }) => `${machine.metadata.name}: ${why}`)
+  const more = failures.length - told.length
+  return `${told.join('; ')}${more > 0 ? ` and ${more} more` : ''}`
+}

@@ -1,0 +1,187 @@
+/**
+ * The lifecycle of a reboot slot: the machine is drained, reboots, and is uncordoned when it is healthy. Each step is
+ * recorded on the Machine, so any controller can continue or undo it. Pure.
+ */
+import { DRAIN_TAINT, DRAINED, drainTaint, isDraining, withoutDrain } from '../../crds/machine/drain.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { type Grant, holderOf } from '../../crds/update-policy/reboot-locks.ts'
+import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { isReady, type Phase } from './members.ts'
+
+/** Machine annotation: when its reboot slot began. */
+export const TURN = 'flotilla.dev/update-turn'
+/** Machine annotation: what to undo afterward, `cordon` or `drain`. Absent if the machine was already draining. */
+export const UNDO = 'flotilla.dev/update-undo'
+/** Machine annotation: its slot was revoked, and it gets no other before this time. */
+export const POSTPONED = 'flotilla.dev/update-postponed'
+
+/** A machine that does not reboot within this time loses its slot. */
+export const USE_WITHIN_MS = 15 * 60_000
+/** Margin for clock skew: an unreachable agent may use its slot until it expires by the agent's own clock. */
+export const SKEW_MS = 60_000
+
+/** Phases in which the machine is about to reboot or has not finished its trial. */
+export const MOVING: ReadonlySet<Phase | undefined> = new Set<Phase>([
+  'Activating',
+  'Rebooting',
+  'Trial',
+  'Soaking',
+  'RollingBack',
+])
+/** Final phases, which an agent reports only for the current boot. */
+const ENDED: ReadonlySet<Phase | undefined> = new Set<Phase>(['Idle', 'Confirmed', 'FellBack', 'RolledBack'])
+/** Phases that need an operator. */
+const STUCK: ReadonlySet<Phase | undefined> = new Set<Phase>(['Failed'])
+
+export interface Rules {
+  readonly now: Date
+  readonly opening: WindowState
+  readonly drains: boolean
+  readonly drainTimeoutMs: number
+  readonly drainsByForce: boolean
+}
+
+export type Verdict =
+  /** The slot is released. */
+  | { readonly is: 'over'; readonly why: string }
+  /** The unused slot is revoked. `isInVain`: an immediate retry would fail the same way. */
+  | { readonly is: 'withdrawn'; readonly why: string; readonly isInVain: boolean }
+  | { readonly is: 'leaving' }
+  /** A slot that is being revoked still occupies the capacity. */
+  | { readonly is: 'held up' }
+  | { readonly is: 'allowed'; readonly until: Date }
+  | { readonly is: 'under way' }
+  /** The machine missed its deadline or cannot recover by itself. It keeps the slot until it is healthy. */
+  | { readonly is: 'failed'; readonly why: string }
+
+export interface RebootSlot {
+  readonly grant: Grant
+  readonly machine: Readonly<Machine> | undefined
+  readonly verdict: Verdict
+}
+
+/** `objection`: a reason to revoke the slot. `machine` is undefined if it was deleted. */
+export function evaluateSlot(
+  grant: Grant,
+  machine: Readonly<Machine> | undefined,
+  objection: string | undefined,
+  rules: Rules,
+): Verdict {
+  if (machine === undefined) return { is: 'over', why: 'the machine is gone' }
+  if (holderOf(machine) !== grant.holder)
+    return { is: 'over', why: 'the machine was replaced by another with the same name' }
+  if (hasBegun(grant, machine)) return evaluateReturn(grant, machine, rules.now)
+  if (objection !== undefined) return { is: 'withdrawn', why: objection, isInVain: false }
+  const { opening, now } = rules
+  if (!opening.isOpen) return { is: 'withdrawn', why: 'the maintenance window has closed', isInVain: false }
+  if (!isReady(machine)) return { is: 'withdrawn', why: 'the machine is not ready', isInVain: true }
+  if (isPostponed(machine, now)) return { is: 'withdrawn', why: 'the reboot slot was revoked', isInVain: false }
+  const { allowReboot, until } = machine.spec?.desiredUpdate ?? {}
+  if (allowReboot && until !== undefined) {
+    if (now.getTime() < Date.parse(until) + SKEW_MS) return { is: 'allowed', until: new Date(until) }
+    const said = machine.status?.update?.message
+    return { is: 'withdrawn', why: `the reboot slot was not used in time${said ? `: ${said}` : ''}`, isInVain: true }
+  }
+  return evaluateDrain(machine, rules)
+}
+
+function evaluateDrain(machine: Readonly<Machine>, rules: Rules): Verdict {
+  const { opening, now, drains, drainsByForce, drainTimeoutMs } = rules
+  const since = machine.metadata.annotations?.[TURN]
+  if (since === undefined) return { is: 'leaving' }
+  const drained = findCondition(machine.status?.conditions, DRAINED)
+  const isFresh = drained?.observedGeneration === machine.metadata.generation
+  const isLate = now.getTime() - Date.parse(since) >= drainTimeoutMs
+  if (drains && !(drained?.status === 'True' && isFresh) && !(isLate && drainsByForce)) {
+    const why = `the drain timed out${drained ? `: ${drained.message}` : ''}`
+    return isLate ? { is: 'withdrawn', why, isInVain: true } : { is: 'leaving' }
+  }
+  const closesMs = (opening.isOpen ? opening.closesAt?.getTime() : undefined) ?? Number.POSITIVE_INFINITY
+  return { is: 'allowed', until: new Date(Math.min(now.getTime() + USE_WITHIN_MS, closesMs)) }
+}
+
+function hasBegun({ bootID }: Grant, { status }: Readonly<Machine>): boolean {
+  return status?.bootID !== bootID || MOVING.has(status?.update?.phase)
+}
+
+/** A machine is back when it is Ready and reports a settled phase for its new boot. */
+function evaluateReturn(grant: Grant, machine: Readonly<Machine>, now: Date): Verdict {
+  const { update, bootID } = machine.status ?? {}
+  const phase = update?.phase
+  const isOfThisBoot = update?.bootID === undefined ? ENDED.has(phase) : update.bootID === bootID
+  const isAtRest = bootID !== grant.bootID && isOfThisBoot && !MOVING.has(phase) && !STUCK.has(phase)
+  if (isAtRest && isReady(machine)) return { is: 'over', why: update?.message ?? 'the machine is back' }
+  const said = update?.message ? `: ${update.message}` : ''
+  if (STUCK.has(phase)) return { is: 'failed', why: `its update failed${said}` }
+  const isLate = grant.deadline !== undefined && !(now.getTime() < Date.parse(grant.deadline))
+  return isLate ? { is: 'failed', why: `it did not become healthy in time${said}` } : { is: 'under way' }
+}
+
+type Spec = NonNullable<Machine['spec']>
+export type Desired = NonNullable<Spec['desiredUpdate']>
+
+/** The changes that a reboot slot makes to a Machine. */
+export interface Marks {
+  readonly annotations: Readonly<Record<string, string | null>>
+  readonly spec: Partial<Pick<Spec, 'unschedulable'>> & { readonly taints?: Spec['taints'] | null }
+}
+
+/** Starts the drain. Returns undefined if the slot has already begun. */
+export function beginSlot(machine: Readonly<Machine>, { now, drains }: Rules): Marks | undefined {
+  if (machine.metadata.annotations?.[TURN] !== undefined) return undefined
+  const isCordoned = machine.spec?.unschedulable === true
+  const undo = isCordoned ? 'drain' : 'cordon'
+  const annotations = { [TURN]: now.toISOString() }
+  if (!drains || isDraining(machine)) return { annotations, spec: {} }
+  const taints = [...withoutDrain(machine), { key: DRAIN_TAINT, effect: 'NoSchedule' as const }]
+  return { annotations: { ...annotations, [UNDO]: undo }, spec: { unschedulable: true, taints } }
+}
+
+/** Undoes `begin`. Returns undefined if there is nothing to undo. */
+export function restoreMachine(machine: Readonly<Machine>): Marks | undefined {
+  const { [TURN]: turn, [UNDO]: undo } = machine.metadata.annotations ?? {}
+  if (turn === undefined) return undefined
+  const annotations = { [TURN]: null, [UNDO]: null, [POSTPONED]: null }
+  if (undo === undefined) return { annotations, spec: {} }
+  const left = withoutDrain(machine)
+  const taints = drainTaint(machine) && { taints: left.length > 0 ? left : null }
+  return { annotations, spec: { ...taints, ...(undo === 'cordon' && { unschedulable: false }) } }
+}
+
+/**
+ * Longer than any request. A lagging controller may still try to allow the reboot; writing the postponement to the
+ * Machine before its slot is reassigned makes that write conflict.
+ */
+const SETTLED_MS = 30_000
+
+/** Returns undefined if the slot is already revoked. */
+export function revokeSlot(
+  machine: Readonly<Machine>,
+  { now, drainTimeoutMs }: Rules,
+  isInVain: boolean,
+): Marks | undefined {
+  const marks = restoreMachine(machine)
+  if (marks === undefined && isPostponed(machine, now)) return undefined
+  const postponedTo = new Date(now.getTime() + (isInVain ? Math.max(drainTimeoutMs, SETTLED_MS) : SETTLED_MS))
+  return { spec: {}, ...marks, annotations: { ...marks?.annotations, [POSTPONED]: postponedTo.toISOString() } }
+}
+
+/** Whether the slot has been cleaned off the machine and the machine can no longer use it. */
+export function isEnded({ machine, verdict }: RebootSlot, now: Date): boolean {
+  if (verdict.is !== 'over' && verdict.is !== 'withdrawn') return false
+  if (machine === undefined) return true
+  const isClean = restoreMachine(machine) === undefined && machine.spec?.desiredUpdate?.until === undefined
+  return isClean && (verdict.is === 'over' || isPostponed(machine, now))
+}
+
+/** Whether a revocation is effective: the agent has acknowledged it, or the permission has expired anyway. */
+export function hasAcknowledged({ metadata, spec, status }: Readonly<Machine>, now: Date): boolean {
+  const { allowReboot, until } = spec?.desiredUpdate ?? {}
+  if (until === undefined || now.getTime() >= Date.parse(until) + SKEW_MS) return true
+  return !allowReboot && (status?.update?.observedGeneration ?? 0) >= (metadata.generation ?? 0)
+}
+
+export function isPostponed({ metadata }: Readonly<Machine>, now: Date): boolean {
+  return now.getTime() < Date.parse(metadata.annotations?.[POSTPONED] ?? '')
+}

@@ -1,0 +1,72 @@
+/**
+ * State of a CA rotation. The Secret `kube-system/flotilla-authority` records the overall stage and each server's
+ * progress, from `flotilla authority replace` until the old CA is no longer trusted.
+ */
+import * as z from 'zod'
+import type { ApiObject } from '../kind/kind.ts'
+
+export const AUTHORITY_NAMESPACE = 'kube-system'
+export const AUTHORITY_SECRET = 'flotilla-authority'
+const TYPE = 'flotilla.dev/authority'
+
+/**
+ * Machine annotation: key hashes of the CAs that the agent should trust. The first one should sign its certificate. The
+ * agent reports its actual state in `status.authorities`.
+ */
+export const AUTHORITIES_ANNOTATION = 'flotilla.dev/authorities'
+
+/**
+ * In order: rotation requested; all servers trust the new CA; it signs client certificates; servers present
+ * certificates that it signed; the old CA is no longer trusted.
+ */
+export const STAGES = ['wanted', 'trusted', 'signing', 'serving', 'alone'] as const
+export type Stage = (typeof STAGES)[number]
+
+const CaRotation = z.object({
+  stage: z.enum(STAGES),
+  /** The new CA's certificate as PEM. Absent in the stage `wanted`. */
+  certificate: z.string().optional(),
+  /** The new CA's key, encrypted so that only servers can read it. */
+  sealedKey: z.string().optional(),
+  /** Key hashes of the new and the old CA. */
+  authorities: z.array(z.string()).default([]),
+  /** The stage that each server has reached, by server name. */
+  servers: z.record(z.string(), z.enum(STAGES)).default({}),
+  /** When each user last authenticated with a certificate from the old CA. */
+  clients: z.record(z.string(), z.string()).default({}),
+})
+export type CaRotation = Readonly<z.output<typeof CaRotation>>
+export const NEW_CA_ROTATION: CaRotation = CaRotation.parse({ stage: 'wanted' })
+
+export const hasReached = (stage: Stage | undefined, wanted: Stage): boolean =>
+  stage !== undefined && STAGES.indexOf(stage) >= STAGES.indexOf(wanted)
+
+/** Throws if the Secret does not hold a valid rotation state. */
+export function readCaRotation({ data }: ApiObject): CaRotation {
+  const { replacement = '' } = (data ?? {}) as Record<string, string>
+  try {
+    return CaRotation.parse(JSON.parse(Buffer.from(replacement, 'base64').toString()))
+  } catch (cause) {
+    const secret = `secret/${AUTHORITY_SECRET}`
+    throw new Error(
+      `${secret} cannot be read; run "kubectl delete -n ${AUTHORITY_NAMESPACE} ${secret}" and start again`,
+      {
+        cause,
+      },
+    )
+  }
+}
+
+export const encodeCaRotation = (replacement: CaRotation) => ({
+  replacement: Buffer.from(JSON.stringify(replacement)).toString('base64'),
+})
+
+export function buildCaRotationSecret(replacement: CaRotation): ApiObject {
+  return {
+    apiVersion: 'v1',
+    kind: 'Secret',
+    metadata: { name: AUTHORITY_SECRET, namespace: AUTHORITY_NAMESPACE },
+    type: TYPE,
+    data: encodeCaRotation(replacement),
+  }
+}

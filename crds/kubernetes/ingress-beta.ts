@@ -1,0 +1,83 @@
+/** A view of Ingress in the API version that kubectl 1.20 and earlier request when pruning. */
+import * as z from 'zod'
+import { ALL_VERBS, type ApiObject, type Kind } from '../kind/kind.ts'
+import { Ingress } from './network.ts'
+import { defineBuiltIn, isRecord, recordAt, recordsAt } from './shared/built-in.ts'
+import { atomicList } from './shared/lists.ts'
+import { PortNumberOrName } from './shared/references.ts'
+
+type Json = Record<string, unknown>
+
+const text = z.string().optional()
+const Backend = z.strictObject({ serviceName: text, servicePort: PortNumberOrName.optional() })
+
+export const IngressBeta = defineBuiltIn({
+  group: 'extensions',
+  version: 'v1beta1',
+  kind: 'Ingress',
+  plural: 'ingresses',
+  scope: 'Namespaced',
+  description: 'The Ingresses of networking.k8s.io/v1, in the legacy format.',
+  // Clients that watch all kinds should use only the current version.
+  verbs: ALL_VERBS.filter((verb) => verb !== 'watch'),
+  view: { of: Ingress as unknown as Kind, creates: true, project, absorb },
+  fields: {
+    spec: z
+      .strictObject({
+        ingressClassName: text,
+        backend: Backend.optional(),
+        tls: atomicList(z.strictObject({ hosts: atomicList(z.string()).optional(), secretName: text })).optional(),
+        rules: atomicList(
+          z.strictObject({
+            host: text,
+            http: z
+              .strictObject({
+                paths: atomicList(z.strictObject({ path: text, pathType: text, backend: Backend })),
+              })
+              .optional(),
+          }),
+        ).optional(),
+      })
+      .optional(),
+    status: z.record(z.string(), z.unknown()).optional(),
+  },
+  columns: Ingress.columns,
+})
+
+function project(ingress: ApiObject): ApiObject {
+  const { defaultBackend, ...spec } = withBackends(recordAt(ingress, 'spec') ?? {}, olderBackend)
+  const backend = isRecord(defaultBackend) ? { backend: olderBackend(defaultBackend) } : {}
+  return { ...ingress, apiVersion: 'extensions/v1beta1', spec: { ...spec, ...backend } }
+}
+
+function absorb(source: ApiObject, changed: ApiObject): ApiObject {
+  const { backend, ...spec } = withBackends(recordAt(changed, 'spec') ?? {}, newerBackend)
+  const defaultBackend = isRecord(backend) ? { defaultBackend: newerBackend(backend) } : {}
+  return { ...source, metadata: changed.metadata, spec: { ...spec, ...defaultBackend } }
+}
+
+function withBackends(spec: Json, turn: (backend: Json) => Json): Json {
+  if (!Array.isArray(spec.rules)) return spec
+  const rules = recordsAt(spec, 'rules').map((rule) => {
+    const http = recordAt(rule, 'http')
+    if (http === undefined) return rule
+    const paths = recordsAt(http, 'paths').map((path) => ({
+      pathType: 'ImplementationSpecific',
+      ...path,
+      backend: turn(recordAt(path, 'backend') ?? {}),
+    }))
+    return { ...rule, http: { ...http, paths } }
+  })
+  return { ...spec, rules }
+}
+
+function olderBackend(backend: Json): Json {
+  const service = recordAt(backend, 'service')
+  const { name, number } = recordAt(service, 'port') ?? {}
+  return { serviceName: service?.name, servicePort: name ?? number }
+}
+
+function newerBackend({ serviceName, servicePort }: Json): Json {
+  const port = typeof servicePort === 'number' ? { number: servicePort } : { name: servicePort }
+  return { service: { name: serviceName ?? '', port } }
+}

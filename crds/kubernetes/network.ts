@@ -1,0 +1,409 @@
+/** NetworkPolicy, Ingress, IngressClass and Endpoints. */
+import * as z from 'zod'
+import type { ApiObject, Kind, ObjectOf, Violation } from '../kind/kind.ts'
+import { LabelSelector } from '../kind/metadata.ts'
+import { type AddressField, checkSpecialAddresses } from '../subnet/endpoint-address.ts'
+import { checkLabelSelector } from './label-rules.ts'
+import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
+import { AGE, NONE, selectorText } from './shared/columns.ts'
+import { atomic, atomicList } from './shared/lists.ts'
+import { checkSubdomain, dnsLabel, portName } from './shared/names.ts'
+import { ObjectReference, PortNumberOrName } from './shared/references.ts'
+import { checkOptional, checkPortNumber, oneOf, required, violationIf } from './shared/violations.ts'
+
+type Json = Record<string, unknown>
+type Path = Violation['path']
+
+const text = z.string().optional()
+const PROTOCOLS = ['SCTP', 'TCP', 'UDP']
+const shared = { group: 'networking.k8s.io', version: 'v1', generation: true } as const
+
+const Peers = atomicList(
+  z.strictObject({
+    podSelector: atomic(LabelSelector).optional(),
+    namespaceSelector: atomic(LabelSelector).optional(),
+    ipBlock: z.strictObject({ cidr: z.string(), except: atomicList(z.string()).optional() }).optional(),
+  }),
+).optional()
+const PolicyPorts = atomicList(
+  z.strictObject({ protocol: text, port: PortNumberOrName.optional(), endPort: z.int().optional() }),
+).optional()
+
+export const NetworkPolicy = defineBuiltIn({
+  ...shared,
+  kind: 'NetworkPolicy',
+  plural: 'networkpolicies',
+  shortNames: ['netpol'],
+  scope: 'Namespaced',
+  description: 'Restricts the traffic that pods may receive and send.',
+  fields: {
+    spec: z
+      .strictObject({
+        podSelector: atomic(LabelSelector).default({}),
+        policyTypes: atomicList(z.string()).optional(),
+        ingress: atomicList(z.strictObject({ from: Peers, ports: PolicyPorts })).optional(),
+        egress: atomicList(z.strictObject({ to: Peers, ports: PolicyPorts })).optional(),
+      })
+      .optional(),
+  },
+  columns: [
+    {
+      name: 'Pod-Selector',
+      type: 'string',
+      jsonPath: '.spec.podSelector',
+      description: 'Pods that the policy applies to.',
+      cell: ({ spec }) => selectorText(recordAt(spec, 'podSelector')),
+    },
+    AGE,
+  ],
+  complete: (object) => {
+    const spec = recordAt(object, 'spec')
+    if (spec === undefined) return
+    fill(spec, {
+      podSelector: {},
+      policyTypes: recordsAt(spec, 'egress').length > 0 ? ['Ingress', 'Egress'] : ['Ingress'],
+    })
+    for (const rule of [...recordsAt(spec, 'ingress'), ...recordsAt(spec, 'egress')])
+      for (const port of recordsAt(rule, 'ports')) fill(port, { protocol: 'TCP' })
+  },
+  ratcheted: checkPolicySelectors,
+  check: (object) => {
+    const spec = recordAt(object, 'spec') ?? {}
+    const types = Array.isArray(spec.policyTypes) ? spec.policyTypes : []
+    return [
+      ...checkPolicyRules(spec, 'ingress', 'from'),
+      ...checkPolicyRules(spec, 'egress', 'to'),
+      ...types.flatMap((type, at) => oneOf(['spec', 'policyTypes', at], type, ['Egress', 'Ingress'])),
+    ]
+  },
+})
+
+export type NetworkPolicy = ObjectOf<typeof NetworkPolicy>
+
+function checkPolicySelectors({ spec }: ApiObject): Violation[] {
+  const ofPeer = (peer: Json, path: Path) =>
+    ['podSelector', 'namespaceSelector'].flatMap((field) => checkLabelSelector([...path, field], recordAt(peer, field)))
+  const ofRules = (direction: string, peers: string) =>
+    recordsAt(spec, direction).flatMap((rule, at) =>
+      recordsAt(rule, peers).flatMap((peer, index) => ofPeer(peer, ['spec', direction, at, peers, index])),
+    )
+  const own = checkLabelSelector(['spec', 'podSelector'], recordAt(spec, 'podSelector'))
+  return [...own, ...ofRules('ingress', 'from'), ...ofRules('egress', 'to')]
+}
+
+function checkPolicyRules(spec: Json, direction: string, peers: string): Violation[] {
+  return recordsAt(spec, direction).flatMap((rule, at) => {
+    const path = ['spec', direction, at]
+    return [
+      ...recordsAt(rule, 'ports').flatMap((port, index) => checkPolicyPort(port, [...path, 'ports', index])),
+      ...recordsAt(rule, peers).flatMap((peer, index) => checkPeer(peer, [...path, peers, index])),
+    ]
+  })
+}
+
+function checkPolicyPort({ protocol, port, endPort }: Json, path: Path): Violation[] {
+  const violations = oneOf([...path, 'protocol'], protocol, PROTOCOLS)
+  if (typeof port === 'number') violations.push(...checkPortNumber([...path, 'port'], port))
+  else if (port !== undefined) violations.push(...violationIf([...path, 'port'], portName(String(port))))
+  if (endPort !== undefined && Number(endPort) < Number(port))
+    violations.push({ path: [...path, 'endPort'], message: 'must be greater than or equal to `port`' })
+  return violations
+}
+
+const CIDR = /^(\d{1,3}(\.\d{1,3}){3}\/([12]?\d|3[0-2])|[0-9a-fA-F.]*:[0-9a-fA-F:.]*\/(\d{1,2}|1[01]\d|12[0-8]))$/
+
+function checkPeer(peer: Json, path: Path): Violation[] {
+  const block = recordAt(peer, 'ipBlock')
+  if (Object.keys(peer).length === 0) return [{ ...required(...path), message: 'must specify a peer' }]
+  if (block === undefined) return []
+  if ('podSelector' in peer || 'namespaceSelector' in peer)
+    return [{ path, message: 'may not specify both ipBlock and another peer', reason: 'FieldValueForbidden' }]
+  const message = 'must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)'
+  return CIDR.test(String(block.cidr)) ? [] : [{ path: [...path, 'ipBlock', 'cidr'], message }]
+}
+
+const Backend = z.strictObject({
+  service: z
+    .strictObject({
+      name: z.string(),
+      port: z.strictObject({ name: text, number: z.int().optional() }).optional(),
+    })
+    .optional(),
+  resource: atomic(z.strictObject({ apiGroup: text, kind: z.string(), name: z.string() })).optional(),
+})
+
+export const Ingress = defineBuiltIn({
+  ...shared,
+  kind: 'Ingress',
+  plural: 'ingresses',
+  shortNames: ['ing'],
+  scope: 'Namespaced',
+  status: true,
+  description: 'Rules for routing external HTTP requests to Services.',
+  storedOnly: 'is stored, but Flotilla has no built-in ingress controller to route its requests',
+  fields: {
+    spec: z
+      .strictObject({
+        ingressClassName: text,
+        defaultBackend: Backend.optional(),
+        tls: atomicList(z.strictObject({ hosts: atomicList(z.string()).optional(), secretName: text })).optional(),
+        rules: atomicList(
+          z.strictObject({
+            host: text,
+            http: z
+              .strictObject({
+                paths: atomicList(z.strictObject({ path: text, pathType: text, backend: Backend })),
+              })
+              .optional(),
+          }),
+        ).optional(),
+      })
+      .optional(),
+    status: z
+      .strictObject({
+        loadBalancer: z
+          .strictObject({
+            ingress: atomicList(
+              z.strictObject({
+                ip: text,
+                hostname: text,
+                ports: atomicList(z.strictObject({ port: z.int(), protocol: z.string(), error: text })).optional(),
+              }),
+            ).optional(),
+          })
+          .optional(),
+      })
+      .optional(),
+  },
+  columns: [
+    {
+      name: 'Class',
+      type: 'string',
+      jsonPath: '.spec.ingressClassName',
+      description: 'Name of the IngressClass.',
+      cell: ({ spec, metadata }) =>
+        String(
+          recordAt({ spec }, 'spec')?.ingressClassName ?? metadata.annotations?.['kubernetes.io/ingress.class'] ?? NONE,
+        ),
+    },
+    {
+      name: 'Hosts',
+      type: 'string',
+      jsonPath: '.spec.rules',
+      description: 'Host names of the rules.',
+      cell: hostsText,
+    },
+    {
+      name: 'Address',
+      type: 'string',
+      jsonPath: '.status.loadBalancer.ingress',
+      description: 'Address of the load balancer.',
+      cell: ({ status }) =>
+        recordsAt(recordAt(status, 'loadBalancer'), 'ingress')
+          .map(({ ip, hostname }) => String(ip ?? hostname))
+          .join(','),
+    },
+    {
+      name: 'Ports',
+      type: 'string',
+      jsonPath: '.spec.tls',
+      description: 'Ports that accept requests.',
+      cell: ({ spec }) => (recordsAt(spec, 'tls').length > 0 ? '80, 443' : '80'),
+    },
+    AGE,
+  ],
+  complete: (object) => {
+    object.status ??= { loadBalancer: {} }
+  },
+  check: checkIngress,
+  ratcheted: ({ spec }) =>
+    recordsAt(spec, 'rules').flatMap(({ host }, at) =>
+      host ? violationIf(['spec', 'rules', at, 'host'], checkSubdomain(String(host).replace(/^\*\./, ''))) : [],
+    ),
+})
+
+function hostsText({ spec }: ApiObject): string {
+  const hosts = recordsAt(spec, 'rules').flatMap(({ host }) => (host ? [String(host)] : []))
+  return hosts.length === 0
+    ? '*'
+    : hosts.length > 3
+      ? `${hosts.slice(0, 3).join(',')} + ${hosts.length - 3} more...`
+      : hosts.join(',')
+}
+
+function checkIngress(object: ApiObject): Violation[] {
+  const spec = recordAt(object, 'spec') ?? {}
+  const rules = recordsAt(spec, 'rules')
+  const backend = recordAt(spec, 'defaultBackend')
+  if (rules.length === 0 && backend === undefined)
+    return [{ path: ['spec'], message: 'either `defaultBackend` or `rules` must be specified' }]
+  return [
+    ...(backend ? checkBackend(backend, ['spec', 'defaultBackend']) : []),
+    ...rules.flatMap((rule, at) =>
+      recordsAt(recordAt(rule, 'http'), 'paths').flatMap((one, index) =>
+        checkPath(one, ['spec', 'rules', at, 'http', 'paths', index]),
+      ),
+    ),
+  ]
+}
+
+const PATH_TYPES = ['Exact', 'ImplementationSpecific', 'Prefix']
+
+function checkPath(rule: Json, path: Path): Violation[] {
+  const violations = checkBackend(recordAt(rule, 'backend') ?? {}, [...path, 'backend'])
+  if (rule.pathType === undefined)
+    return [{ ...required(...path, 'pathType'), message: 'pathType must be specified' }, ...violations]
+  violations.push(...oneOf([...path, 'pathType'], rule.pathType, PATH_TYPES))
+  const isFree = rule.pathType === 'ImplementationSpecific' && !rule.path
+  if (!isFree && !String(rule.path ?? '').startsWith('/'))
+    violations.push({ path: [...path, 'path'], value: rule.path ?? '', message: 'must be an absolute path' })
+  return violations
+}
+
+function checkBackend(backend: Json, path: Path): Violation[] {
+  const service = recordAt(backend, 'service')
+  const resource = recordAt(backend, 'resource')
+  if (service && resource) return [{ path, message: 'cannot set both resource and service backends' }]
+  if (resource) return []
+  if (service === undefined) return [{ ...required(...path), message: 'must specify a backend' }]
+  const { name, number } = recordAt(service, 'port') ?? {}
+  const at = [...path, 'service', 'port']
+  if (name && number) return [{ path: at, message: 'cannot set both port name & port number' }]
+  if (name) return violationIf([...at, 'name'], portName(String(name)))
+  return number
+    ? checkPortNumber([...at, 'number'], number)
+    : [{ ...required(...at), message: 'port name or number is required' }]
+}
+
+export const IngressClass = defineBuiltIn({
+  ...shared,
+  kind: 'IngressClass',
+  plural: 'ingressclasses',
+  scope: 'Cluster',
+  description: 'Names the controller that implements a class of Ingresses.',
+  storedOnly: 'is stored, but Flotilla has no built-in ingress controller',
+  fields: {
+    spec: z
+      .strictObject({
+        controller: text,
+        parameters: z
+          .strictObject({ apiGroup: text, kind: z.string(), name: z.string(), scope: text, namespace: text })
+          .optional(),
+      })
+      .optional(),
+  },
+  columns: [
+    {
+      name: 'Controller',
+      type: 'string',
+      jsonPath: '.spec.controller',
+      description: 'Controller that implements the class.',
+    },
+    {
+      name: 'Parameters',
+      type: 'string',
+      jsonPath: '.spec.parameters',
+      description: 'Object with additional configuration.',
+      cell: ({ spec }) => {
+        const { apiGroup, kind, name } = recordAt(spec, 'parameters') ?? {}
+        return kind === undefined ? NONE : `${String(kind)}${apiGroup ? `.${String(apiGroup)}` : ''}/${String(name)}`
+      },
+    },
+    AGE,
+  ],
+  complete: (object) => fill(recordAt(recordAt(object, 'spec'), 'parameters'), { scope: 'Cluster' }),
+})
+
+const Addresses = atomicList(
+  z.strictObject({ ip: z.string(), hostname: text, nodeName: text, targetRef: ObjectReference.optional() }),
+).optional()
+
+export const Endpoints = defineBuiltIn({
+  group: '',
+  version: 'v1',
+  kind: 'Endpoints',
+  plural: 'endpoints',
+  singular: 'endpoints',
+  shortNames: ['ep'],
+  scope: 'Namespaced',
+  description: 'Network endpoints of a Service. The predecessor of EndpointSlice.',
+  fields: {
+    subsets: atomicList(
+      z.strictObject({
+        addresses: Addresses,
+        notReadyAddresses: Addresses,
+        ports: atomicList(
+          z.strictObject({ name: text, port: z.int(), protocol: z.string().default('TCP'), appProtocol: text }),
+        ).optional(),
+      }),
+    ).optional(),
+  },
+  columns: [
+    {
+      name: 'Endpoints',
+      type: 'string',
+      jsonPath: '.subsets',
+      description: 'Addresses of the endpoints.',
+      cell: endpointsText,
+    },
+    AGE,
+  ],
+  check: (object, previous) => [...checkSubsets(object), ...checkEndpointIPs(object, previous)],
+  ratcheted: checkSubsetNames,
+})
+
+function checkSubsets(object: ApiObject): Violation[] {
+  return recordsAt(object, 'subsets').flatMap((subset, at) => {
+    const path = ['subsets', at]
+    const isEmpty = recordsAt(subset, 'addresses').length + recordsAt(subset, 'notReadyAddresses').length === 0
+    return [
+      ...(isEmpty ? [{ ...required(...path), message: 'must specify `addresses` or `notReadyAddresses`' }] : []),
+      ...recordsAt(subset, 'ports').flatMap(({ port }, index) =>
+        checkPortNumber([...path, 'ports', index, 'port'], port),
+      ),
+    ]
+  })
+}
+
+function addressesOf(endpoints: ApiObject): { readonly path: Path; readonly address: Json }[] {
+  return recordsAt(endpoints, 'subsets').flatMap((subset, at) =>
+    ['addresses', 'notReadyAddresses'].flatMap((field) =>
+      recordsAt(subset, field).map((address, index) => ({ path: ['subsets', at, field, index], address })),
+    ),
+  )
+}
+
+function checkEndpointIPs(object: ApiObject, previous: ApiObject | undefined): readonly Violation[] {
+  // An API server may listen on loopback.
+  if (object.metadata.namespace === 'default' && object.metadata.name === 'kubernetes') return []
+  const ipsOf = (endpoints: ApiObject): AddressField[] =>
+    addressesOf(endpoints).map(({ path, address }) => ({ path: [...path, 'ip'], value: String(address.ip) }))
+  return checkSpecialAddresses(ipsOf, object, previous)
+}
+
+function checkSubsetNames(endpoints: ApiObject): Violation[] {
+  return [
+    ...addressesOf(endpoints).flatMap(({ path, address }) =>
+      checkOptional([...path, 'hostname'], address.hostname, dnsLabel),
+    ),
+    ...recordsAt(endpoints, 'subsets').flatMap((subset, at) =>
+      recordsAt(subset, 'ports').flatMap(({ name }, index) =>
+        checkOptional(['subsets', at, 'ports', index, 'name'], name, dnsLabel),
+      ),
+    ),
+  ]
+}
+
+export type Endpoints = ObjectOf<typeof Endpoints>
+
+function endpointsText(object: ApiObject): string {
+  const all = recordsAt(object, 'subsets').flatMap((subset) => {
+    const ips = recordsAt(subset, 'addresses').map(({ ip }) => String(ip))
+    const ports = recordsAt(subset, 'ports').map(({ port }) => String(port))
+    return ports.length === 0 ? ips : ports.flatMap((port) => ips.map((ip) => `${ip}:${port}`))
+  })
+  const more = all.length > 3 ? ` + ${all.length - 3} more...` : ''
+  return all.length === 0 ? NONE : all.slice(0, 3).join(',') + more
+}
+
+export const NETWORK: readonly Kind[] = [NetworkPolicy, Ingress, IngressClass, Endpoints]

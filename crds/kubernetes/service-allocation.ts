@@ -1,0 +1,166 @@
+/** Allocates unique cluster IPs and node ports to Services. */
+
+import type { AllocationState, Allocator, ApiObject, Kind, Violation } from '../kind/kind.ts'
+import { addressText, contains, parseAddress, rangeText, sizeOf } from '../subnet/ipv4-range.ts'
+import { FIRST_NODE_PORT, LAST_NODE_PORT, RESERVED, SERVICE_RANGE } from '../subnet/service-range.ts'
+import { Unit } from '../unit/unit.ts'
+import { Pod } from './pod/index.ts'
+import { isRecord, recordAt, recordsAt } from './shared/built-in.ts'
+
+type Spec = Record<string, unknown>
+
+/** Low values are allocated last, because users tend to choose them explicitly. */
+const LOW_ADDRESSES = 256
+const LOW_PORTS = 86
+
+export const SERVICE_ALLOCATOR: Allocator = {
+  claims: ({ spec }) => {
+    if (!isRecord(spec)) return []
+    const { clusterIP, type } = spec
+    const address =
+      type === 'ExternalName' || !clusterIP || clusterIP === 'None' ? [] : [addressClaim(String(clusterIP))]
+    return [...new Set([...address, ...(hasNodePorts(spec) ? recordsAt(spec, 'ports').flatMap(portClaims) : [])])]
+  },
+  users: [
+    { kind: Pod as Kind, mark: '"hostPort"', uses: portsOfPod },
+    { kind: Unit as Kind, mark: '"ports"', uses: ({ spec }) => recordsAt(spec, 'ports').map(portUsed) },
+  ],
+  allot: (object, market) => {
+    const spec = recordAt(object, 'spec')
+    if (spec === undefined || spec.type === 'ExternalName') return []
+    const wrong = resolveIpFamilies(spec)
+    return wrong.length > 0 ? wrong : [...allocateClusterIp(object, spec, market), ...allocateNodePorts(spec, market)]
+  },
+}
+
+export function hasNodePorts({ type }: Spec): boolean {
+  return type === 'NodePort' || type === 'LoadBalancer'
+}
+
+const addressClaim = (address: string) => `address/${address}`
+const portClaim = (protocol: unknown, port: unknown) => `port/${protocol}/${port}`
+const portClaims = ({ protocol, nodePort }: Spec) => (nodePort ? [portClaim(protocol, nodePort)] : [])
+
+const portUsed = ({ protocol, port }: Spec) => portClaim(protocol, port)
+
+/** The host ports that the pod uses. */
+function portsOfPod({ spec, status }: ApiObject): string[] {
+  const phase = recordAt({ status }, 'status')?.phase
+  if (phase === 'Succeeded' || phase === 'Failed') return []
+  const ports = recordsAt(spec, 'containers').flatMap((container) => recordsAt(container, 'ports'))
+  return ports.flatMap(({ protocol, hostPort }) => (hostPort ? [portClaim(protocol, hostPort)] : []))
+}
+
+/** A headless Service without a selector may use both IP families, because it needs no cluster addresses. */
+function resolveIpFamilies(spec: Spec): Violation[] {
+  const isFree = spec.clusterIP === 'None' && Object.keys(recordAt(spec, 'selector') ?? {}).length === 0
+  spec.ipFamilyPolicy ??= isFree ? 'RequireDualStack' : 'SingleStack'
+  const families = Array.isArray(spec.ipFamilies) ? spec.ipFamilies : []
+  if (isFree) {
+    if (families.length === 0) spec.ipFamilies = spec.ipFamilyPolicy === 'SingleStack' ? ['IPv4'] : ['IPv4', 'IPv6']
+    return []
+  }
+  if (spec.ipFamilyPolicy === 'RequireDualStack')
+    return [{ path: ['spec', 'ipFamilyPolicy'], message: 'this cluster is not configured for dual-stack services' }]
+  const other = families.findIndex((family) => family !== 'IPv4')
+  if (other >= 0) return [{ path: ['spec', 'ipFamilies', other], message: 'not configured on this cluster' }]
+  spec.ipFamilies = ['IPv4']
+  return []
+}
+
+function allocateClusterIp({ metadata }: ApiObject, spec: Spec, { isTaken, dice }: AllocationState): Violation[] {
+  const path = ['spec', 'clusterIPs']
+  const wanted = String(spec.clusterIP ?? '')
+  if (wanted === 'None') return []
+  if (wanted !== '') {
+    const why = checkRequestedIp(wanted, `${metadata.namespace}/${metadata.name}`, isTaken)
+    if (why !== undefined) return [{ path, message: `failed to allocate IP ${wanted}: ${why}` }]
+    spec.clusterIPs = [wanted]
+    return []
+  }
+  const isFree = (at: number) => {
+    const address = addressText(SERVICE_RANGE.first + at)
+    return !RESERVED.has(address) && !isTaken(addressClaim(address))
+  }
+  // The first and last address of the range are reserved.
+  const found = findFree({ first: 1, low: LOW_ADDRESSES, end: sizeOf(SERVICE_RANGE) - 1 }, isFree, dice)
+  if (found === undefined) return [{ path, message: 'failed to allocate a serviceIP: range is full' }]
+  spec.clusterIP = addressText(SERVICE_RANGE.first + found)
+  spec.clusterIPs = [spec.clusterIP]
+  return []
+}
+
+function checkRequestedIp(wanted: string, who: string, isTaken: AllocationState['isTaken']): string | undefined {
+  const first = parseAddress(wanted)
+  const at = first === undefined ? -1 : first - SERVICE_RANGE.first
+  if (
+    first === undefined ||
+    !contains(SERVICE_RANGE, { first, length: 32 }) ||
+    at === 0 ||
+    at === sizeOf(SERVICE_RANGE) - 1
+  )
+    return `the provided IP (${wanted}) is not in the valid range. The range of valid IPs is ${rangeText(SERVICE_RANGE)}`
+  const isReserved = (RESERVED.get(wanted) ?? who) !== who
+  return isReserved || isTaken(addressClaim(wanted)) ? 'provided IP is already allocated' : undefined
+}
+
+function allocateNodePorts(spec: Spec, market: AllocationState): Violation[] {
+  if (!hasNodePorts(spec)) return []
+  const ports = recordsAt(spec, 'ports')
+  const own = new Set<string>()
+  const isFree = (port: Spec, nodePort: number) => {
+    const claim = portClaim(port.protocol, nodePort)
+    return !own.has(claim) && !market.isTaken(claim)
+  }
+  const wrong = ports.flatMap((port, at): Violation[] => {
+    if (!port.nodePort) return []
+    const why = checkRequestedNodePort(Number(port.nodePort), (nodePort) => isFree(port, nodePort))
+    for (const claim of portClaims(port)) own.add(claim)
+    return why === undefined ? [] : [{ path: ['spec', 'ports', at, 'nodePort'], message: why }]
+  })
+  if (wrong.length > 0 || (spec.type === 'LoadBalancer' && spec.allocateLoadBalancerNodePorts === false)) return wrong
+  for (const [at, port] of ports.entries()) {
+    if (port.nodePort) continue
+    // The same port with two protocols shares one node port.
+    const twin = Number(ports.find(({ port: number, nodePort }) => number === port.port && nodePort)?.nodePort)
+    const range = { first: FIRST_NODE_PORT, low: FIRST_NODE_PORT + LOW_PORTS, end: LAST_NODE_PORT + 1 }
+    const found = twin && isFree(port, twin) ? twin : findFree(range, (nodePort) => isFree(port, nodePort), market.dice)
+    if (found === undefined)
+      return [{ path: ['spec', 'ports', at, 'nodePort'], message: 'failed to allocate a nodePort: range is full' }]
+    port.nodePort = found
+    own.add(portClaim(port.protocol, found))
+  }
+  return []
+}
+
+function checkRequestedNodePort(nodePort: number, isFree: (nodePort: number) => boolean): string | undefined {
+  if (nodePort < FIRST_NODE_PORT || nodePort > LAST_NODE_PORT)
+    return `provided port is not in the valid range. The range of valid ports is ${FIRST_NODE_PORT}-${LAST_NODE_PORT}`
+  return isFree(nodePort) ? undefined : 'provided port is already allocated'
+}
+
+interface Choice {
+  readonly first: number
+  /** Values below this are allocated last. */
+  readonly low: number
+  readonly end: number
+}
+
+/** Starts at a random offset, so that concurrent allocations rarely collide. */
+function findFree(
+  { first, low, end }: Choice,
+  isFree: (one: number) => boolean,
+  dice: () => number,
+): number | undefined {
+  for (const [from, to] of [
+    [low, end],
+    [first, low],
+  ] as const) {
+    const start = Math.floor(dice() * (to - from))
+    for (let step = 0; step < to - from; step++) {
+      const one = from + ((start + step) % (to - from))
+      if (isFree(one)) return one
+    }
+  }
+  return undefined
+}

@@ -1,0 +1,66 @@
+/** Defines Kubernetes' built-in kinds. Unlike other kinds, they accept a PUT without a resourceVersion. */
+import type * as z from 'zod'
+import type { JsonSchema } from '../../kind/json-schema.ts'
+import { type ApiObject, defineKind, type Kind, type KindOptions } from '../../kind/kind.ts'
+
+export type BuiltInOptions<Shape extends z.ZodRawShape> = Omit<KindOptions, 'fields' | 'builtIn'> & {
+  readonly fields: Shape
+  /** For a kind that is stored but not acted on: the warning that follows the kind's name. */
+  readonly storedOnly?: string
+}
+
+/** Omits `metadata.generation` by default, because most of these kinds are not reconciled. */
+export function defineBuiltIn<const Shape extends z.ZodRawShape>(options: BuiltInOptions<Shape>): Kind<Shape> {
+  const { storedOnly, ...rest } = options
+  const warn = storedOnly === undefined ? {} : { warn: () => [`${options.kind} ${storedOnly}`] }
+  return defineKind({ generation: false, unconditionalUpdate: true, ...warn, ...rest, builtIn: true })
+}
+
+/**
+ * Removes null fields, which mean absent in Go types and in non-nullable custom resource fields. Templates emit them
+ * for empty values. In a map or list of strings, null becomes the empty string.
+ */
+export function dropNulls(value: unknown, schema: JsonSchema = {}): void {
+  if (Array.isArray(value)) for (const [at, element] of value.entries()) settle(value, at, element, schema.items)
+  else if (isRecord(value)) {
+    const { properties = {}, additionalProperties: free } = schema
+    for (const field of Object.keys(value)) {
+      const inner = value[field]
+      if (!Object.hasOwn(properties, field)) settle(value, field, inner, typeof free === 'object' ? free : undefined)
+      else if (inner === null) delete value[field]
+      else dropNulls(inner, properties[field])
+    }
+  }
+}
+
+function settle(owner: object, key: string | number, inner: unknown, schema: JsonSchema | undefined): void {
+  if (inner !== null) dropNulls(inner, schema)
+  else if (schema?.type === 'string') Object.assign(owner, { [key]: '' })
+  else if (!Array.isArray(owner)) Reflect.deleteProperty(owner, key)
+}
+
+/**
+ * `complete` runs before schema validation, so these helpers skip malformed values and leave the errors to the schema.
+ */
+export function isRecord(value: unknown): value is Record<string, unknown> {
+  return value !== null && typeof value === 'object' && !Array.isArray(value)
+}
+
+export function recordAt(owner: unknown, field: string): Record<string, unknown> | undefined {
+  const value = isRecord(owner) ? owner[field] : undefined
+  return isRecord(value) ? value : undefined
+}
+
+/** Skips elements that are not objects. */
+export function recordsAt(owner: unknown, field: string): Record<string, unknown>[] {
+  const value = isRecord(owner) ? owner[field] : undefined
+  return Array.isArray(value) ? value.filter(isRecord) : []
+}
+
+/** Sets the fields that are undefined. */
+export function fill(target: Record<string, unknown> | undefined, defaults: Readonly<Record<string, unknown>>): void {
+  if (target === undefined) return
+  for (const [field, value] of Object.entries(defaults)) if (target[field] === undefined) target[field] = value
+}
+
+export type Complete = (object: ApiObject, previous: ApiObject | undefined) => void

@@ -1,0 +1,155 @@
+/**
+ * Reproduces how Kubernetes' Go types decode and encode built-in kinds, which clients can observe. Decoding gives
+ * missing required fields their zero value, for validation to report, and canonicalizes quantities. Encoding omits
+ * empty optional fields. Custom resources are unaffected.
+ */
+import type * as z from 'zod'
+import type { ApiObject, Kind } from '../../kind/kind.ts'
+import { Quantity, StringMap } from '../../kind/metadata.ts'
+import { canonicalQuantity } from '../../kind/quantity.ts'
+import { isRecord } from './built-in.ts'
+
+interface Shape {
+  readonly fields?: readonly Field[]
+  /** The shape of list elements or map values. */
+  readonly elements?: Shape
+  readonly zero?: unknown
+  readonly isQuantity?: boolean
+}
+
+interface Field extends Shape {
+  readonly name: string
+  readonly isRequired: boolean
+  /** The default replaces an empty value, and the field is always encoded once it is set. */
+  readonly hasDefault: boolean
+}
+
+const compiled = new WeakMap<Kind, readonly Field[]>()
+
+/** The decoded form, which still distinguishes empty from absent lists and maps. Copy-on-write. */
+export function toDecodedForm(kind: Kind, object: ApiObject): ApiObject {
+  return structForm(object, fieldsOfKind(kind), false) as ApiObject
+}
+
+/** The encoded form. Copy-on-write. */
+export function toEncodedForm(kind: Kind, object: ApiObject): ApiObject {
+  return structForm(object, fieldsOfKind(kind), true) as ApiObject
+}
+
+function fieldsOfKind(kind: Kind): readonly Field[] {
+  let fields = compiled.get(kind)
+  if (fields === undefined) {
+    const { apiVersion: _version, kind: _kind, metadata: _metadata, ...shape } = kind.schema.shape
+    fields = fieldsOf(shape)
+    compiled.set(kind, fields)
+  }
+  return fields
+}
+
+function fieldsOf(shape: z.ZodRawShape): readonly Field[] {
+  return Object.entries(shape).map(([name, field]) => fieldOf(field as z.ZodType, name))
+}
+
+function fieldOf(schema: z.ZodType, name = ''): Field {
+  const { type, innerType } = schema.def as { type: string; innerType?: z.ZodType }
+  if (innerType === undefined) return { name, ...shapeOf(schema), isRequired: true, hasDefault: false }
+  return { ...fieldOf(innerType, name), isRequired: false, hasDefault: type === 'default' }
+}
+
+function shapeOf(schema: z.ZodType): Shape {
+  // `describe` copies a schema, but the copies share one definition.
+  if (schema.def === Quantity.def) return { isQuantity: true }
+  if (schema.def === StringMap.def) return { elements: {} }
+  const { type, element, valueType } = schema.def as { type: string; element?: z.ZodType; valueType?: z.ZodType }
+  switch (type) {
+    case 'object':
+      return { fields: fieldsOf((schema as z.ZodObject).shape), zero: {} }
+    case 'array':
+      return { elements: fieldOf(element as z.ZodType), zero: [] }
+    case 'record':
+      return { elements: fieldOf(valueType as z.ZodType) }
+    case 'string':
+      return { zero: '' }
+    case 'number':
+      return { zero: 0 }
+    case 'boolean':
+      return { zero: false }
+    default:
+      return {}
+  }
+}
+
+function formOf(value: unknown, shape: Shape, isWritten: boolean): unknown {
+  if (shape.isQuantity) return canonicalQuantity(value)
+  if (Array.isArray(value)) return shape.elements ? listForm(value, shape.elements, isWritten) : value
+  if (!isRecord(value)) return value
+  if (shape.fields) return structForm(value, shape.fields, isWritten)
+  return shape.elements ? mapForm(value, shape.elements, isWritten) : value
+}
+
+function listForm(list: unknown[], elements: Shape, isWritten: boolean): unknown[] {
+  const result = list.map((element) => formOf(element, elements, isWritten))
+  return result.every((element, at) => element === list[at]) ? list : result
+}
+
+function mapForm(map: Record<string, unknown>, elements: Shape, isWritten: boolean): Record<string, unknown> {
+  let result = map
+  for (const key of Object.keys(map)) {
+    const formed = formOf(map[key], elements, isWritten)
+    if (formed === map[key]) continue
+    if (result === map) result = { ...map }
+    result[key] = formed
+  }
+  return result
+}
+
+function structForm(
+  struct: Record<string, unknown>,
+  fields: readonly Field[],
+  isWritten: boolean,
+): Record<string, unknown> {
+  let result = struct
+  for (const field of fields) {
+    const { name } = field
+    const before = struct[name]
+    const formed = before === undefined ? missing(field) : formOf(before, field, isWritten)
+    const after = isOmitted(formed, field, isWritten) ? undefined : formed
+    if (after === before) continue
+    if (result === struct) result = { ...struct }
+    if (after === undefined) delete result[name]
+    else result[name] = after
+  }
+  return result
+}
+
+function missing({ isRequired, zero, fields }: Field): unknown {
+  if (!isRequired) return undefined
+  return fields ? structForm({}, fields, false) : structuredClone(zero)
+}
+
+/** Optional fields for which Go distinguishes empty from absent. */
+const PRESERVED_WHEN_EMPTY = new Set([
+  ...['appProtocol', 'holderIdentity', 'localhostProfile', 'preemptionPolicy', 'runtimeClassName', 'storageClassName'],
+  ...['ingressClassName', 'loadBalancerClass', 'preferredHolder', 'strategy', 'volumeAttributesClassName', 'zone'],
+])
+
+/** Numbers and booleans whose zero value Go omits. For all others, zero differs from absent. */
+const OMITTED_WHEN_ZERO = new Set([
+  ...['count', 'healthCheckNodePort', 'hostPort', 'initialDelaySeconds', 'nodePort', 'observedGeneration'],
+  ...['deprecated', 'hostIPC', 'hostNetwork', 'hostPID', 'publishNotReadyAddresses', 'readOnly', 'stdin', 'stdinOnce'],
+  ...['tty', 'unschedulable'],
+])
+
+function isOmitted(value: unknown, field: Field, isWritten: boolean): boolean {
+  const { name } = field
+  if (field.isRequired || (isWritten && field.hasDefault) || typeof value !== typeof (field.zero ?? {})) return false
+  if (value === '') return !PRESERVED_WHEN_EMPTY.has(name)
+  if (value === 0 || value === false) return OMITTED_WHEN_ZERO.has(name)
+  if (!isWritten || field.elements === undefined) return false
+  return Array.isArray(field.zero) ? Array.isArray(value) && value.length === 0 : isRecord(value) && isEmpty(value)
+}
+
+function isEmpty(map: Record<string, unknown>): boolean {
+  for (const _key in map) return false
+  return true
+}

@@ -1,0 +1,62 @@
+/** Volumes that Flotilla provisions: directories on the machine where their first pod runs. */
+import { isDeepStrictEqual } from 'node:util'
+import type { Metadata } from '../kind/kind.ts'
+
+/** The provisioner's name in StorageClasses, claims and volumes. */
+export const DIRECTORY_PROVISIONER = 'flotilla.dev/folders'
+/** Claim annotation: the provisioner that is responsible for it. */
+export const PROVISIONER = 'volume.kubernetes.io/storage-provisioner'
+/** Volume annotation: the machine that stores the directory. */
+export const DIRECTORY_MACHINE = 'flotilla.dev/folder-on'
+/** Volume annotation: a `DirectoryState`. The controller sets `Pending`, the agent all others. Release 0.1.0 sets none. */
+export const DIRECTORY_STATE = 'flotilla.dev/directory'
+
+export type DirectoryState = 'Pending' | 'Created' | 'Missing' | 'Removed'
+
+/** The fields of a PersistentVolume that are read here. Importing its type would be a cycle: its schema uses this file. */
+interface Volume {
+  readonly metadata: Readonly<Metadata>
+  readonly spec: {
+    readonly csi?: { readonly driver?: unknown } | undefined
+    readonly persistentVolumeReclaimPolicy?: string | undefined
+  }
+  readonly status?: { readonly phase?: string | undefined } | undefined
+}
+
+/** Undefined for a volume that Flotilla did not provision. */
+export function directoryMachine({ metadata, spec }: Volume): string | undefined {
+  return spec.csi?.driver === DIRECTORY_PROVISIONER ? metadata.annotations?.[DIRECTORY_MACHINE] : undefined
+}
+
+export function directoryState({ metadata }: Volume): DirectoryState | undefined {
+  return metadata.annotations?.[DIRECTORY_STATE] as DirectoryState | undefined
+}
+
+/** Whether the agent has reported a directory and has not removed it since. */
+export function hasHeldData(volume: Volume): boolean {
+  const state = directoryState(volume)
+  return state === 'Created' || state === 'Missing'
+}
+
+/** Its claim is gone and its reclaim policy is Delete. */
+export function isToBeRemoved({ spec, status }: Volume): boolean {
+  return status?.phase === 'Released' && spec.persistentVolumeReclaimPolicy === 'Delete'
+}
+
+interface Annotated {
+  readonly metadata?: { readonly annotations?: Record<string, string> } | undefined
+}
+
+/** Whether a write changes nothing but the directory state, which is all that a machine may change in a volume. */
+export function changesOnlyDirectoryState(current: Annotated, next: Annotated): boolean {
+  const rest = ({ metadata, ...object }: Annotated) => ({
+    ...object,
+    metadata: {
+      ...metadata,
+      annotations: { ...metadata?.annotations, [DIRECTORY_STATE]: '' },
+      managedFields: undefined,
+      resourceVersion: undefined,
+    },
+  })
+  return isDeepStrictEqual(rest(current), rest(next))
+}

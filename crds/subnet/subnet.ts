@@ -1,0 +1,84 @@
+import * as z from 'zod'
+import { FLOTILLA } from '../group.ts'
+import { defineKind, type ObjectOf } from '../kind/kind.ts'
+import { Conditions } from '../kind/metadata.ts'
+
+export const Subnet = defineKind({
+  ...FLOTILLA,
+  kind: 'Subnet',
+  plural: 'subnets',
+  shortNames: ['sn'],
+  scope: 'Cluster',
+  status: true,
+  description:
+    'An IP address range: either the root range of the pod network, or a part of it that is leased to one machine.',
+  selectableFields: ['spec.machineName', 'spec.parent'],
+  fields: {
+    spec: z.strictObject({
+      cidr: z.string().min(1).describe('Address range in CIDR notation, for example 10.244.0.0/16.'),
+      prefixLength: z.int().min(1).max(128).optional().describe('Prefix length of each lease. Root Subnet only.'),
+      min: z.string().optional().describe('First address of the lowest range to lease. Root Subnet only.'),
+      max: z.string().optional().describe('First address of the highest range to lease. Root Subnet only.'),
+      backend: z
+        .strictObject({
+          type: z
+            .enum(['vxlan', 'host-gw', 'alloc'])
+            .default('vxlan')
+            .describe(
+              'vxlan tunnels packets, host-gw routes them directly between machines on one link, and alloc only allocates ranges.',
+            ),
+          vni: z.int().min(1).max(16_777_215).optional().describe('VXLAN network identifier. Defaults to 1.'),
+          port: z.int().min(1).max(65_535).optional().describe('UDP port for VXLAN. Defaults to 8472.'),
+          directRouting: z
+            .boolean()
+            .optional()
+            .describe('If true, the vxlan backend routes directly between machines on the same link.'),
+        })
+        .optional()
+        .describe('How packets are forwarded between machines. Root Subnet only.'),
+      parent: z.string().optional().describe('Name of the root Subnet that the lease is allocated from. Leases only.'),
+      machineName: z.string().optional().describe('Name of the machine that holds the lease. Leases only.'),
+      publicIP: z
+        .string()
+        .optional()
+        .describe('Address to which other machines send packets for this range. Leases only.'),
+      vtepMAC: z.string().optional().describe("MAC address of the machine's VXLAN device. Leases only."),
+      reservation: z.boolean().optional().describe('If true, the lease never expires. Leases only.'),
+    }),
+    status: z
+      .strictObject({
+        expiry: z.string().optional().describe('Time at which the lease expires unless it is renewed.'),
+        programmedGeneration: z
+          .int()
+          .optional()
+          .describe('Generation of the lease that the machine has applied to its network.'),
+        free: z.int().optional().describe('Number of ranges that can still be leased. Root Subnet only.'),
+        used: z.int().optional().describe('Number of leased ranges. Root Subnet only.'),
+        ranges: z
+          .array(z.string())
+          .optional()
+          .describe('The current range, and previous ranges that still contain leases. Root Subnet only.'),
+        conditions: Conditions.optional().describe('Conditions of the Subnet, such as Ready.'),
+        observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
+      })
+      .optional(),
+  },
+  columns: [
+    { name: 'CIDR', type: 'string', jsonPath: '.spec.cidr', description: 'Address range.' },
+    {
+      name: 'Backend',
+      type: 'string',
+      jsonPath: '.spec.backend.type',
+      description: 'How packets are forwarded between machines.',
+    },
+    { name: 'Machine', type: 'string', jsonPath: '.spec.machineName', description: 'Machine that holds the lease.' },
+    {
+      name: 'Ready',
+      type: 'string',
+      jsonPath: '.status.conditions[?(@.type=="Ready")].status',
+      description: 'Whether the range is in use.',
+    },
+    { name: 'Age', type: 'date', jsonPath: '.metadata.creationTimestamp', description: 'Time since creation.' },
+  ],
+})
+export type Subnet = ObjectOf<typeof Subnet>

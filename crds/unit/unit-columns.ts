@@ -1,0 +1,159 @@
+/** The columns of `kubectl get units`. */
+
+import { age } from '../kind/age.ts'
+import type { ApiObject, Column } from '../kind/kind.ts'
+import type { Condition } from '../kind/metadata.ts'
+import type { UnitListens } from '../machine/listening-sockets.ts'
+import { ACTIVE, type ActiveReason, PROGRESSING, READY, SCHEDULED } from './unit-conditions.ts'
+import { INSTANCE_OF } from './unit-set.ts'
+
+export const UNIT_COLUMNS: readonly Column[] = [
+  { name: 'Desired', type: 'string', jsonPath: '.spec.desiredState', description: 'Desired state.' },
+  {
+    name: 'Machine',
+    type: 'string',
+    jsonPath: '.spec.machineName',
+    description: 'Machine that the unit is assigned to.',
+  },
+  {
+    name: 'Active',
+    type: 'string',
+    jsonPath: '.status.systemd.activeState',
+    description: 'Active state in systemd, or ready and desired instances of a replicated or Global unit.',
+    cell: activeCell,
+  },
+  { name: 'Sub', type: 'string', jsonPath: '.status.systemd.subState', description: 'Sub-state in systemd.' },
+  {
+    name: 'Restarts',
+    type: 'integer',
+    jsonPath: '.status.systemd.restarts',
+    description: 'Number of automatic restarts.',
+  },
+  {
+    name: 'Scheduled',
+    type: 'string',
+    jsonPath: `.status.conditions[?(@.type=="${SCHEDULED}")].reason`,
+    description: 'Reason of the Scheduled condition.',
+    priority: 1,
+  },
+  {
+    name: 'PID',
+    type: 'integer',
+    jsonPath: '.status.systemd.mainPID',
+    description: 'ID of the main process.',
+    priority: 1,
+  },
+  {
+    name: 'Hash',
+    type: 'string',
+    jsonPath: '.status.hash',
+    description: 'Hash of the unit file on the machine.',
+    priority: 1,
+  },
+  { name: 'Age', type: 'date', jsonPath: '.metadata.creationTimestamp', description: 'Time since creation.' },
+  {
+    name: 'Reason',
+    type: 'string',
+    jsonPath: `.status.conditions[?(@.type=="${ACTIVE}")].reason`,
+    description: 'Reason for the current state, with the result if the unit failed.',
+    priority: 1,
+    cell: reasonCell,
+  },
+  {
+    name: 'Since',
+    type: 'date',
+    jsonPath: `.status.conditions[?(@.type=="${ACTIVE}")].lastTransitionTime`,
+    description: 'Time since the state last changed.',
+    priority: 1,
+    cell: sinceCell,
+  },
+  {
+    name: 'Holder',
+    type: 'string',
+    jsonPath: '.status.machineName',
+    description: 'Machine that currently holds the unit. Differs from Machine while the unit is being moved.',
+    priority: 1,
+  },
+  {
+    name: 'Set',
+    type: 'string',
+    jsonPath: `.metadata.annotations.${INSTANCE_OF.replaceAll('.', String.raw`\.`)}`,
+    description: 'Unit that this unit is an instance of.',
+    priority: 1,
+  },
+  {
+    name: 'Replicas',
+    type: 'integer',
+    jsonPath: '.spec.replicas',
+    description: 'Desired number of instances. A Global unit has one per machine instead.',
+    priority: 1,
+  },
+  {
+    name: 'Listens',
+    type: 'string',
+    jsonPath: '.status.listens[*].port',
+    description: 'Ports that the unit is listening on.',
+    priority: 1,
+    cell: (unit) => listensText(statusOf(unit).listens ?? []) || null,
+  },
+]
+
+interface Status {
+  readonly listens?: UnitListens
+  readonly machineName?: string
+  readonly systemd?: { readonly activeState?: string; readonly result?: string; readonly exitStatus?: number }
+  readonly conditions?: readonly Condition[]
+  readonly readyReplicas?: number
+  readonly desiredReplicas?: number
+}
+
+function statusOf({ status }: ApiObject): Status {
+  return (status ?? {}) as Status
+}
+
+/** `3/3` for a set, which has no state of its own. */
+function activeCell(unit: ApiObject): string | null {
+  const { systemd, readyReplicas, desiredReplicas } = statusOf(unit)
+  return desiredReplicas === undefined ? (systemd?.activeState ?? null) : `${readyReplicas ?? 0}/${desiredReplicas}`
+}
+
+/** `Failed: exit-code 1` */
+function reasonCell(unit: ApiObject): string | null {
+  const telling = summaryCondition(unit)
+  if (telling === undefined) return null
+  const ending = telling.type === ACTIVE && ENDED.has(telling.reason) ? formatExitResult(statusOf(unit)) : ''
+  return ending === '' ? telling.reason : `${telling.reason}: ${ending}`
+}
+
+function sinceCell(unit: ApiObject, now: Date): string | null {
+  const telling = summaryCondition(unit)
+  return telling ? age(telling.lastTransitionTime, now) : null
+}
+
+/** Includes Starting, which is the reason of a unit in a restart loop. */
+const ENDED: ReadonlySet<string> = new Set<ActiveReason>(['Failed', 'Starting'])
+/** Results that come with an exit status or signal number. */
+const NUMBERED: ReadonlySet<string> = new Set(['exit-code', 'signal', 'core-dump'])
+
+function formatExitResult({ systemd: { result = '', exitStatus } = {} }: Status): string {
+  if (result === 'success') return ''
+  return NUMBERED.has(result) && exitStatus ? `${result} ${exitStatus}` : result
+}
+
+/** The condition that best summarizes the unit: the one that blocks it, if any. */
+function summaryCondition(unit: ApiObject): Condition | undefined {
+  const { machineName, conditions, desiredReplicas } = statusOf(unit)
+  const find = (type: string) => conditions?.find((condition) => condition.type === type)
+  if (desiredReplicas !== undefined) return find(PROGRESSING)
+  const [scheduled, active, ready] = [find(SCHEDULED), find(ACTIVE), find(READY)]
+  const isPlaced = Boolean((unit.spec as { machineName?: string }).machineName || machineName)
+  const isCurrent = scheduled?.observedGeneration === unit.metadata.generation
+  if (!isPlaced && scheduled?.status === 'False' && isCurrent) return scheduled
+  if (active?.status === 'True' && ready?.status === 'False') return ready
+  return active ?? scheduled
+}
+
+/** `8080/tcp,53/udp`, each port once. */
+function listensText(listens: UnitListens): string {
+  return [...new Set(listens.map(({ port, protocol }) => `${port}/${protocol.toLowerCase()}`))].join(',')
+}

@@ -1,0 +1,52 @@
+/** A unit set is a Unit that has `replicas` or is Global. Its instances are Units that it owns. */
+import type { Metadata } from '../kind/kind.ts'
+import { isMirror } from '../machine/mirror.ts'
+import { readXFleet } from './x-fleet.ts'
+
+interface SpecLike {
+  readonly content?: string
+  readonly replicas?: number | undefined
+  readonly placement?: { readonly global?: boolean | undefined } | undefined
+}
+interface UnitLike {
+  readonly metadata: Readonly<Metadata>
+  readonly spec: SpecLike
+}
+
+/**
+ * Instance annotation: the name of the parent. It keeps an orphaned instance of a Global unit from becoming a set
+ * itself.
+ */
+export const INSTANCE_OF = 'flotilla.dev/instance-of'
+
+const memo = new WeakMap<SpecLike, boolean>()
+
+/** Checks both the unit file and the fields. Cached by spec object, which informers never modify in place. */
+export function isGlobal(spec: SpecLike): boolean {
+  let known = memo.get(spec)
+  if (known === undefined) {
+    known = spec.placement?.global === true || readXFleet(spec.content ?? '').global
+    memo.set(spec, known)
+  }
+  return known
+}
+
+export function parentUid({ metadata }: Pick<UnitLike, 'metadata'>): string | undefined {
+  return metadata.ownerReferences?.find(
+    ({ controller, kind, apiVersion }) => controller && kind === 'Unit' && apiVersion.startsWith('flotilla.dev/'),
+  )?.uid
+}
+
+/**
+ * A parent is never bound to a machine. An instance is never a parent, although it inherits its parent's Global
+ * setting.
+ */
+export function isParent(unit: UnitLike): boolean {
+  const isInstance = parentUid(unit) !== undefined || unit.metadata.annotations?.[INSTANCE_OF] !== undefined
+  return !isInstance && !isMirror(unit) && (unit.spec.replicas !== undefined || isGlobal(unit.spec))
+}
+
+/** Only the unit-set controller binds an instance of a Global unit, and only its own machine binds a mirror. */
+export function isBoundByOwner(unit: UnitLike): boolean {
+  return isMirror(unit) || (parentUid(unit) !== undefined && isGlobal(unit.spec))
+}

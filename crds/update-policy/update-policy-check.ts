@@ -1,0 +1,114 @@
+/** Validation of an UpdatePolicy that does not depend on the state of machines. Pure. */
+import { parseDurationMs } from '../kind/duration.ts'
+import type { ApiObject, Violation } from '../kind/kind.ts'
+import { quantityNumber } from '../kind/quantity.ts'
+import { type RebootSchedule, validateBlackout, validateWindow } from './reboot-windows.ts'
+
+interface Spec extends RebootSchedule {
+  readonly release?: object | undefined
+  readonly groups?: readonly { readonly label: string }[] | undefined
+  readonly healthGates?: readonly object[] | undefined
+  readonly stages?: readonly Stage[] | undefined
+  readonly approvals?: readonly string[] | undefined
+}
+
+interface Stage {
+  readonly name: string
+  readonly machineSelector?: object | undefined
+  readonly percent?: number | undefined
+  readonly machines?: number | undefined
+}
+
+type Path = readonly (string | number)[]
+
+/** Ratcheted: errors that the stored object already has are accepted, so that it stays updatable. */
+export function checkUpdatePolicy(object: ApiObject, previous: ApiObject | undefined): Violation[] {
+  const known = new Set(previous && validatePolicySpec(previous.spec as Spec).map(formatViolation))
+  return validatePolicySpec(object.spec as Spec).filter((fault) => !known.has(formatViolation(fault)))
+}
+
+function formatViolation({ path, message }: Violation): string {
+  return `${path.join('.')}: ${message}`
+}
+
+export function validatePolicySpec(spec: Spec): Violation[] {
+  const { windows = [], blackouts = [], groups = [], healthGates = [] } = spec
+  const faults = [
+    ...windows.map((window, at) => fault(['windows', at], validateWindow(window))),
+    ...blackouts.map((blackout, at) => fault(['blackouts', at], validateBlackout(blackout))),
+    ...[['soak'], ['probation'], ['drain', 'timeout']].map((path) => validateDuration(spec, path)),
+    ...healthGates.flatMap((gate, at) => [
+      validateDuration(spec, ['healthGates', at, 'timeout']),
+      fault(
+        ['healthGates', at],
+        Object.keys(gate).every((key) => key === 'timeout') && 'must specify at least one check',
+      ),
+    ]),
+    ...[
+      ['limits', 'bandwidth'],
+      ['limits', 'diskWrite'],
+    ].map((path) => validateRate(spec, path)),
+    ...groups.map(({ label }, at) =>
+      fault(['groups', at, 'label'], isRepeated(groups, 'label', at) && duplicateMessage(label)),
+    ),
+  ]
+  return [...faults.flat(), ...validateStages(spec)]
+}
+
+function fault(path: Path, message: string | false | undefined): Violation[] {
+  return message ? [{ path: ['spec', ...path], message }] : []
+}
+
+function isRepeated<Key extends string>(list: readonly Readonly<Record<Key, unknown>>[], key: Key, at: number) {
+  return list.findIndex((each) => each[key] === list[at]?.[key]) < at
+}
+
+function duplicateMessage(name: string): string {
+  return `${name} is specified more than once`
+}
+
+function textAt(spec: Spec, path: Path): string | undefined {
+  let value: unknown = spec
+  for (const step of path) value = (value as Record<string | number, unknown> | undefined)?.[step]
+  return value as string | undefined
+}
+
+function validateDuration(spec: Spec, path: Path): Violation[] {
+  const text = textAt(spec, path)
+  try {
+    if (text !== undefined) parseDurationMs(text)
+    return []
+  } catch (error) {
+    return fault(path, (error as Error).message)
+  }
+}
+
+function validateRate(spec: Spec, path: Path): Violation[] {
+  const text = textAt(spec, path)
+  return fault(
+    path,
+    text !== undefined && !(quantityNumber(text) > 0) && 'must be a positive number of bytes per second, such as 8M',
+  )
+}
+
+function validateStages({ stages = [], release, approvals = [] }: Spec): Violation[] {
+  // Packages differ between machines, so there is no common release for a stage to test.
+  if (stages.length > 0 && release === undefined)
+    return fault(['stages'], 'stages require spec.release: package updates cannot be rolled out in stages')
+  let reached = 0
+  const faults = stages.flatMap((stage, at) => {
+    const path: Path = ['stages', at]
+    const { percent, machines, machineSelector, name } = stage
+    const share = machineSelector === undefined ? (percent ?? (machines === undefined ? 100 : 0)) : 0
+    const isLess = share > 0 && share < reached
+    const message = `${name} would cover ${share}% of the machines, fewer than the stages before it (${reached}%)`
+    reached = Math.max(reached, share)
+    return [
+      ...fault([...path, 'name'], isRepeated(stages, 'name', at) && duplicateMessage(name)),
+      ...fault(path, percent !== undefined && machines !== undefined && 'percent and machines are mutually exclusive'),
+      ...fault([...path, 'percent'], isLess && message),
+      ...validateDuration({ stages }, [...path, 'pause']),
+    ]
+  })
+  return [...faults, ...approvals.flatMap((word, at) => fault(['approvals', at], word === '' && 'must not be empty'))]
+}

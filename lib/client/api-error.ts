@@ -1,0 +1,82 @@
+/** API errors and their user-facing explanations. */
+import { DeadlineError } from '../time/deadline.ts'
+
+/** An error response, normally a Kubernetes `Status`. Branch on `code` or `reason`. */
+export class ApiError extends Error {
+  readonly code: number
+  /** NotFound, AlreadyExists, Conflict, Expired, Invalid, …; '' when the server gave none. */
+  readonly reason: string
+  /** The response body. */
+  readonly status: unknown
+  /** From the Retry-After header (429, 503). */
+  readonly retryAfterMs: number | undefined
+
+  constructor(code: number, status: unknown, retryAfterMs?: number) {
+    const { message, reason } = (isObject(status) ? status : {}) as { message?: unknown; reason?: unknown }
+    super(typeof message === 'string' ? message : `HTTP ${code}`)
+    this.name = 'ApiError'
+    this.code = code
+    this.reason = typeof reason === 'string' ? reason : ''
+    this.status = status
+    this.retryAfterMs = retryAfterMs
+  }
+}
+
+/** True for an answer with one of these codes (any code when none is named). */
+export function isApiError(error: unknown, ...codes: readonly number[]): error is ApiError {
+  return error instanceof ApiError && (codes.length === 0 || codes.includes(error.code))
+}
+
+/**
+ * Runs a write with a version precondition. Returns false if the object changed or was deleted; the next reconcile
+ * retries.
+ */
+export async function writeUnlessChanged(write: () => Promise<void>): Promise<boolean> {
+  try {
+    await write()
+    return true
+  } catch (error) {
+    if (isApiError(error, 404, 409)) return false
+    throw error
+  }
+}
+
+/** Explains why a request to `server` (a URL or address) failed, with the next step. */
+export function explainApiFailure(server: string, error: unknown): string {
+  // A machine gets its instructions from the server; it must not use the admin kubeconfig.
+  if (error instanceof ApiError && error.code === 401 && !error.message.includes('flotilla token create'))
+    return `The API server at ${server} does not accept the certificate of this kubeconfig (${error.message}). Use a new kubeconfig from the server's data directory; for a machine, join again with "flotilla token create".`
+  if (error instanceof ApiError) return `The API server at ${server} rejected the request: ${error.message}`
+  if (error instanceof DeadlineError)
+    return `The API server at ${server} does not answer: ${error.message}. Check that it is running.`
+  return explainUnreachable(server, error)
+}
+
+/** Whether authentication or TLS verification failed. The request had no effect and can be retried. */
+export function isAuthenticationFailure(error: unknown): boolean {
+  return isApiError(error, 401) || UNTRUSTED.test(innermost(error).code)
+}
+
+const UNTRUSTED = /CERT|SIGNATURE|ERR_TLS|SELF_SIGNED/
+
+export function explainUnreachable(server: string, cause: unknown): string {
+  const { code, message } = innermost(cause)
+  if (code === 'CERT_HAS_EXPIRED')
+    return `The certificate of the API server at ${server} has expired. Restart the server to renew it.`
+  if (UNTRUSTED.test(code))
+    return `The server at ${server} is not the one this kubeconfig is for (${code}). Its CA may have been rotated or its data directory recreated. Use its current kubeconfig; for a machine, join again with "flotilla token create".`
+  const why = code === 'ECONNREFUSED' ? 'connection refused' : message || code || 'no answer'
+  return `The API server at ${server} does not answer: ${why}. Is "flotilla up" running?`
+}
+
+/** Unwraps causes, including the message-less AggregateError of a multi-address connect. */
+function innermost(error: unknown): { readonly code: string; readonly message: string } {
+  const { code, message, cause, errors } = (error ?? {}) as Record<string, unknown>
+  const inner = cause ?? (Array.isArray(errors) ? errors[0] : undefined)
+  if (inner !== undefined && typeof code !== 'string') return innermost(inner)
+  return { code: typeof code === 'string' ? code : '', message: typeof message === 'string' ? message : '' }
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null
+}

@@ -1,0 +1,293 @@
+/**
+ * The typed API client of controllers and agents. `MetadataClient` covers arbitrary kinds by their metadata.
+ *
+ * Credentials and TLS settings come from client-node's KubeConfig, but requests use undici directly. client-node's REST
+ * layer performs a TLS handshake for every call, converts timestamps on lists but not on watches, and sends every patch
+ * as JSON Patch.
+ */
+import * as z from 'zod'
+import type { ApiObject, Kind, Metadata, ObjectOf } from '../../crds/kind/kind.ts'
+import { ServiceAccount } from '../../crds/kubernetes/index.ts'
+import { scaledTimeout } from '../time/timeouts.ts'
+import { type Credentials, type CredentialsSource, createCredentials } from './credentials.ts'
+import { createTransport, type Query, type Transport } from './transport.ts'
+import { type WatchOptions, watchOnce } from './watch.ts'
+
+export interface CallOptions {
+  /** Default 5 000 (lists: 30 000), scaled by the lease. */
+  readonly timeoutMs?: number
+  readonly signal?: AbortSignal
+}
+export interface ObjectOptions extends CallOptions {
+  readonly namespace?: string
+}
+export interface ListOptions extends ObjectOptions {
+  readonly fieldSelector?: string
+  readonly labelSelector?: string
+  /** '0' accepts any cached version; absent means the newest. */
+  readonly resourceVersion?: string
+}
+export interface WriteOptions extends ObjectOptions {
+  readonly subresource?: string
+}
+export interface PostOptions extends ObjectOptions {
+  readonly subresource: string
+  readonly body: unknown
+}
+export interface PatchOptions extends WriteOptions {
+  /** merge: RFC 7386; json: RFC 6902, where a failing `test` comes back as ApiError 422. */
+  readonly type: 'merge' | 'json'
+  readonly body: unknown
+}
+export interface DeleteOptions extends ObjectOptions {
+  /** Defaults to the object's own grace period; 0 deletes immediately. */
+  readonly graceSeconds?: number
+  /** A precondition; a mismatch is a 409. */
+  readonly uid?: string
+  readonly resourceVersion?: string
+}
+
+export interface List<T> {
+  readonly metadata: { readonly resourceVersion: string; readonly continue?: string }
+  readonly items: readonly T[]
+}
+
+/** What create accepts: fields with defaults may be left out, apiVersion and kind are filled in. */
+export type Draft<K extends Kind> = Omit<z.input<K['schema']>, 'apiVersion' | 'kind' | 'metadata'> & {
+  metadata: Partial<Metadata>
+}
+
+/** Calls reject with `ApiError`, `DeadlineError`, or an Error that names the request. */
+export interface ApiReader {
+  get<K extends Kind>(kind: K, name: string, options?: ObjectOptions): Promise<ObjectOf<K>>
+  list<K extends Kind>(kind: K, options?: ListOptions): Promise<List<ObjectOf<K>>>
+  /** A single watch. Most callers should use an informer. */
+  watch<K extends Kind>(kind: K, options: ListOptions & WatchOptions): Promise<void>
+}
+export interface ApiWriter {
+  create<K extends Kind>(kind: K, object: Draft<K>, options?: ObjectOptions): Promise<ObjectOf<K>>
+  /** Posts to an action subresource, such as `binding` or `eviction`. */
+  post(kind: Kind, name: string, options: PostOptions): Promise<void>
+  /** Replaces the object. Fails with 409 if metadata.resourceVersion is stale. */
+  update<K extends Kind>(kind: K, object: ObjectOf<K>, options?: WriteOptions): Promise<ObjectOf<K>>
+  patch<K extends Kind>(kind: K, name: string, options: PatchOptions): Promise<ObjectOf<K>>
+  delete(kind: Kind, name: string, options?: DeleteOptions): Promise<void>
+}
+/** The fields of a kind that determine its paths. */
+export type Addressed = Pick<Kind, 'group' | 'version' | 'plural' | 'scope'>
+
+export interface Resource extends Addressed {
+  readonly kind: string
+  readonly verbs: readonly string[]
+}
+
+export interface MetadataPatch extends ObjectOptions {
+  /** A merge patch of the metadata. `uid` and `resourceVersion` act as preconditions. */
+  readonly metadata: Readonly<Record<string, unknown>>
+}
+export interface Removal extends DeleteOptions {
+  readonly propagationPolicy?: 'Background' | 'Foreground' | 'Orphan'
+}
+
+/** Accesses only names, owners and finalizers. Calls reject like those of `ApiReader`. */
+export interface MetadataClient {
+  /** Every resource the server has, each once, in the version it prefers. */
+  resources(options?: Pick<ObjectOptions, 'signal'>): Promise<Resource[]>
+  get(resource: Resource, name: string, options?: ObjectOptions): Promise<{ readonly metadata: Metadata }>
+  /** Lists in pages and retains only the result of `keep` for each object. */
+  list(resource: Resource, options: ListOptions & { readonly keep: Keep }): Promise<List<ApiObject>>
+  watch(resource: Resource, options: Pick<ListOptions, 'fieldSelector'> & WatchOptions): Promise<void>
+  patch(resource: Resource, name: string, options: MetadataPatch): Promise<{ readonly metadata: Metadata }>
+  delete(resource: Resource, name: string, options: Removal): Promise<void>
+}
+
+export type Keep = (object: ApiObject) => ApiObject
+
+export interface TokenOptions extends ObjectOptions {
+  /** Defaults to the API server's audiences if empty. */
+  readonly audiences: readonly string[]
+  readonly expirationSeconds: number
+  /** The token is invalidated when this object is deleted. */
+  readonly boundObjectRef: Readonly<Record<'apiVersion' | 'kind' | 'name' | 'uid', string>>
+}
+
+export interface IssuedToken {
+  readonly token: string
+  readonly expirationTimestamp: string
+}
+
+export interface ApiClient extends ApiReader, ApiWriter {
+  /** A token of a ServiceAccount. */
+  createToken(account: string, options: TokenOptions): Promise<IssuedToken>
+  readonly metadata: MetadataClient
+  /** Aborts in-flight requests and closes the connections. */
+  close(): Promise<void>
+}
+
+export type ConnectOptions = CredentialsSource & {
+  readonly userAgent?: string
+  /** Replaces the default timeout of a call. */
+  readonly timeoutMs?: number
+  /** After an outage of this length, open watches are reconnected. Default 4 000. */
+  readonly silenceMs?: number
+}
+
+const LIST_TIMEOUT_MS = 30_000
+const PATCH_TYPES = { merge: 'application/merge-patch+json', json: 'application/json-patch+json' } as const
+
+/** Reads the kubeconfig, throwing if it is unreadable. Connects on the first call. */
+export function connect(options: ConnectOptions): ApiClient {
+  const credentials = createCredentials(options)
+  const { request } = createTransport(credentials, options.userAgent ?? 'flotilla', options)
+  return {
+    metadata: createMetadataClient(request, credentials),
+    get: (kind, name, o) => request('GET', objectPath(kind, name, o), { ...o }),
+    list: (kind, o) =>
+      request('GET', collectionPath(kind, o), { timeoutMs: scaledTimeout(LIST_TIMEOUT_MS), ...o, query: selectors(o) }),
+    watch: (kind, o) => watchOnce(credentials, collectionPath(kind, o), { ...o, query: selectors(o) }),
+    create: (kind, object, o) =>
+      request('POST', collectionPath(kind, { ...object.metadata, ...o }), {
+        ...o,
+        body: { apiVersion: kind.apiVersion, kind: kind.kind, ...object },
+      }),
+    post: (kind, name, { subresource, body, ...o }) =>
+      request<unknown>('POST', objectPath(kind, name, { ...o, subresource }), { ...o, body }).then(() => undefined),
+    update: (kind, object, o) =>
+      request('PUT', objectPath(kind, object.metadata.name, { ...object.metadata, ...o }), { ...o, body: object }),
+    patch: (kind, name, { type, ...o }) =>
+      request('PATCH', objectPath(kind, name, o), { ...o, contentType: PATCH_TYPES[type] }),
+    delete: (kind, name, { uid, resourceVersion, graceSeconds, ...o } = {}) =>
+      request<unknown>('DELETE', objectPath(kind, name, o), {
+        ...o,
+        ...preconditions(uid, resourceVersion),
+        ...(graceSeconds !== undefined && { query: { gracePeriodSeconds: String(graceSeconds) } }),
+      }).then(() => undefined),
+    createToken: async (account, { audiences, expirationSeconds, boundObjectRef, ...o }) => {
+      const path = objectPath(ServiceAccount, account, { ...o, subresource: 'token' })
+      const body = { ...TOKEN_REQUEST, spec: { audiences, expirationSeconds, boundObjectRef } }
+      const { status } = await request<{ readonly status: IssuedToken }>('POST', path, { ...o, body })
+      return status
+    },
+    close: () => credentials.close(),
+  }
+}
+
+function selectors({ fieldSelector, labelSelector, resourceVersion }: ListOptions = {}): Query {
+  return { fieldSelector, labelSelector, resourceVersion }
+}
+
+function preconditions(uid: string | undefined, resourceVersion: string | undefined): { readonly body?: unknown } {
+  if (uid === undefined && resourceVersion === undefined) return {}
+  return { body: { apiVersion: 'v1', kind: 'DeleteOptions', preconditions: { uid, resourceVersion } } }
+}
+
+const TOKEN_REQUEST = { apiVersion: 'authentication.k8s.io/v1', kind: 'TokenRequest' }
+
+const PAGE = 500
+const PARTIAL = 'g=meta.k8s.io;v=v1,application/json'
+const ONE = { accept: `application/json;as=PartialObjectMetadata;${PARTIAL}` } as const
+const MANY = { accept: `application/json;as=PartialObjectMetadataList;${PARTIAL}` } as const
+
+function createMetadataClient(request: Transport['request'], credentials: Credentials): MetadataClient {
+  return {
+    resources: async (options) => {
+      const ask = (path: string) => request('GET', path, { ...options, accept: DISCOVERY_TYPES })
+      return (await Promise.all([ask('/api'), ask('/apis')])).flatMap(resourcesIn)
+    },
+    get: (resource, name, o) => request('GET', objectPath(resource, name, o), { ...o, ...ONE }),
+    list: (resource, o) => listAll(request, resource, o),
+    watch: (resource, { fieldSelector, ...o }) =>
+      watchOnce(credentials, collectionPath(resource), { ...o, ...ONE, query: { fieldSelector } }),
+    patch: (resource, name, { metadata, ...o }) =>
+      request('PATCH', objectPath(resource, name, o), {
+        ...o,
+        ...ONE,
+        contentType: 'application/merge-patch+json',
+        body: { metadata },
+      }),
+    delete: async (resource, name, { uid, resourceVersion, propagationPolicy, ...o }) => {
+      const preconditions = { uid, resourceVersion }
+      const body = { apiVersion: 'v1', kind: 'DeleteOptions', preconditions, propagationPolicy }
+      await request<unknown>('DELETE', objectPath(resource, name, o), { ...o, ...ONE, body })
+    },
+  }
+}
+
+async function listAll(
+  request: Transport['request'],
+  resource: Resource,
+  { keep, fieldSelector, namespace, signal }: ListOptions & { readonly keep: Keep },
+): Promise<List<ApiObject>> {
+  const items: ApiObject[] = []
+  const query: Query = { fieldSelector, limit: String(PAGE) }
+  const path = collectionPath(resource, namespace === undefined ? {} : { namespace })
+  for (let next: string | undefined; ; ) {
+    const page = await request<List<ApiObject>>('GET', path, {
+      ...MANY,
+      timeoutMs: scaledTimeout(LIST_TIMEOUT_MS),
+      query: { ...query, continue: next },
+      ...(signal && { signal }),
+    })
+    for (const object of page.items ?? []) items.push(keep(object))
+    next = page.metadata.continue
+    if (!next) return { metadata: page.metadata, items }
+  }
+}
+
+const GROUP = 'apidiscovery.k8s.io'
+const DISCOVERY_TYPES = `application/json;g=${GROUP};v=v2;as=APIGroupDiscoveryList,application/json`
+
+const Discovery = z.object({
+  kind: z.literal('APIGroupDiscoveryList'),
+  items: z.array(
+    z.object({
+      metadata: z.object({ name: z.string().optional() }).optional(),
+      versions: z.array(
+        z.object({
+          version: z.string(),
+          resources: z
+            .array(
+              z.object({
+                resource: z.string(),
+                responseKind: z.object({ kind: z.string() }).nullish(),
+                scope: z.enum(['Cluster', 'Namespaced']),
+                verbs: z.array(z.string()).nullish(),
+              }),
+            )
+            .nullish(),
+        }),
+      ),
+    }),
+  ),
+})
+
+/** Throws unless given a discovery document. Each resource is listed once, in its first version. */
+function resourcesIn(document: unknown): Resource[] {
+  const found = new Map<string, Resource>()
+  for (const { metadata, versions } of Discovery.parse(document).items)
+    for (const { version, resources } of versions)
+      for (const { resource: plural, responseKind, scope, verbs } of resources ?? []) {
+        const group = metadata?.name ?? ''
+        const key = `${group}/${plural}`
+        if (responseKind && !found.has(key))
+          found.set(key, { group, version, plural, scope, kind: responseKind.kind, verbs: verbs ?? [] })
+      }
+  return [...found.values()]
+}
+
+interface Place {
+  readonly namespace?: string
+  readonly subresource?: string
+}
+
+/** Without a namespace, the path covers all namespaces. */
+export function collectionPath(kind: Addressed, { namespace }: Place = {}): string {
+  const root = kind.group === '' ? `/api/${kind.version}` : `/apis/${kind.group}/${kind.version}`
+  const inside = kind.scope === 'Namespaced' && namespace !== undefined
+  return `${root}${inside ? `/namespaces/${encodeURIComponent(namespace)}` : ''}/${kind.plural}`
+}
+
+export function objectPath(kind: Addressed, name: string, place: Place = {}): string {
+  const path = `${collectionPath(kind, place)}/${encodeURIComponent(name)}`
+  return place.subresource === undefined ? path : `${path}/${place.subresource}`
+}

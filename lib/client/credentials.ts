@@ -1,0 +1,168 @@
+/**
+ * Client credentials. client-node's KubeConfig supports every method (certificates, tokens, exec plugins, proxies) but
+ * creates a connection pool per request, so it is wrapped to use our pools.
+ */
+import { createSecureContext, type SecureContextOptions } from 'node:tls'
+import { type DispatcherOptions, HttpMethod, KubeConfig, RequestContext } from '@kubernetes/client-node'
+import { Agent, buildConnector, type Dispatcher } from 'undici'
+import { trimEnd } from '../encoding/trim.ts'
+import { scaledTimeout } from '../time/timeouts.ts'
+import { failOver, type ServerList } from './server-list.ts'
+
+export interface Access {
+  readonly dispatcher: Dispatcher
+  readonly headers: Readonly<Record<string, string>>
+}
+
+export interface Credentials {
+  /** Scheme, host, port and path prefix, without a slash at the end. */
+  readonly server: string
+  /** The dispatcher and headers for requests. Credential files are reread after `maxAgeMs`. */
+  access(): Promise<Access>
+  /** Reports an authentication failure, so that the next call rereads the credentials. */
+  refused(): void
+  /** Uses a separate pool, because each watch holds a connection. Rereads the credentials every time. */
+  watchAccess(): Promise<Access>
+  /** Reports a timeout on `dispatcher`, so that calls fail over to another server if one is known. */
+  silent(dispatcher: Dispatcher): void
+  /** Closes open watches and uses new connections for later calls. In-flight calls may complete. */
+  reconnect(): void
+  close(): Promise<void>
+}
+
+export type CredentialsSource = ({ readonly kubeconfigPath: string } | { readonly kubeconfig: KubeConfig }) & {
+  /** Connections for requests, not counting watches. Default 16. */
+  readonly maxConnections?: number
+  /** How long credential files are cached. Default 60 000. */
+  readonly maxAgeMs?: number
+  /** Servers to fail over to. Defaults to the kubeconfig's server alone. */
+  readonly servers?: ServerList
+  /** For the TCP and TLS handshakes together. Default 3 000, scaled by the lease. */
+  readonly connectTimeoutMs?: number
+}
+
+const MAX_AGE_MS = 60_000
+const MAX_RESPONSE_BYTES = 512 * 1024 * 1024
+const CONNECT_TIMEOUT_MS = 3_000
+const KEEP_ALIVE_MS = 5_000
+
+export function createCredentials(source: CredentialsSource): Credentials {
+  const kubeconfig = 'kubeconfig' in source ? source.kubeconfig : load(source.kubeconfigPath)
+  const cluster = kubeconfig.getCurrentCluster()
+  if (!cluster) throw new Error('the kubeconfig names no current cluster')
+  const server = trimEnd(cluster.server, '/')
+  const { servers, maxConnections = 16, maxAgeMs = MAX_AGE_MS } = source
+  const dialing = { servers, timeoutMs: source.connectTimeoutMs ?? scaledTimeout(CONNECT_TIMEOUT_MS) }
+  const calls = pooled(kubeconfig, { connections: maxConnections, maxResponseSize: MAX_RESPONSE_BYTES }, dialing)
+  const watches = pooled(kubeconfig, { bodyTimeout: 0 }, dialing)
+  let known: { readonly access: Promise<Access>; readonly readAtMs: number } | undefined
+  return {
+    server,
+    access: () => {
+      if (!known || performance.now() - known.readAtMs > maxAgeMs)
+        known = { access: readAccess(calls.kubeconfig, server), readAtMs: performance.now() }
+      return known.access
+    },
+    refused: () => {
+      known = undefined
+    },
+    watchAccess: () => readAccess(watches.kubeconfig, server),
+    silent: (dispatcher) => {
+      const [first, second] = servers?.inOrder() ?? []
+      if (first === undefined || second === undefined || !calls.isCurrent(dispatcher)) return
+      servers?.failed(first)
+      known = undefined
+      // Each of its idle connections would otherwise time out another call.
+      calls
+        .leave()
+        ?.close()
+        .catch(() => {})
+    },
+    reconnect: () => {
+      known = undefined
+      // Calls end by response or deadline, but watches must be destroyed.
+      calls
+        .leave()
+        ?.close()
+        .catch(() => {})
+      watches
+        .leave()
+        ?.destroy()
+        .catch(() => {})
+    },
+    close: async () => {
+      await Promise.all([calls.destroy(), watches.destroy()])
+    },
+  }
+}
+
+function load(path: string): KubeConfig {
+  const kubeconfig = new KubeConfig()
+  kubeconfig.loadFromFile(path)
+  return kubeconfig
+}
+
+async function readAccess(kubeconfig: KubeConfig, server: string): Promise<Access> {
+  const context = new RequestContext(server, HttpMethod.GET)
+  await kubeconfig.applySecurityAuthentication(context)
+  const dispatcher = context.getDispatcher()
+  if (!dispatcher) throw new Error('the kubeconfig does not specify how to connect')
+  return { dispatcher, headers: context.getHeaders() }
+}
+
+/** The part of KubeConfig that is replaced; private in its typings only. */
+interface Factory {
+  createDispatcherOptions(cluster: unknown, tls: object): DispatcherOptions
+  createDispatcher(cluster: unknown, tls: object): Dispatcher | undefined
+}
+
+interface Dialing {
+  readonly servers: ServerList | undefined
+  readonly timeoutMs: number
+}
+
+/** A view of `kubeconfig`, which stays untouched, that keeps one pool until certificates or proxy change. */
+function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: Dialing) {
+  const original = kubeconfig as unknown as Factory
+  let pool: { readonly key: string; readonly dispatcher: Dispatcher } | undefined
+  const createDispatcher: Factory['createDispatcher'] = (cluster, tls) => {
+    const options = original.createDispatcherOptions(cluster, tls)
+    const key = JSON.stringify(options)
+    if (pool?.key === key) return pool.dispatcher
+    // The old pool closes after its in-flight requests finish.
+    pool?.dispatcher.close().catch(() => {})
+    pool = {
+      key,
+      dispatcher: open(options, limits, dialing) ?? original.createDispatcher(cluster, tls) ?? new Agent(limits),
+    }
+    return pool.dispatcher
+  }
+  return {
+    kubeconfig: Object.assign(Object.create(kubeconfig), { createDispatcher }) as KubeConfig,
+    isCurrent: (dispatcher: Dispatcher) => pool?.dispatcher === dispatcher,
+    /** Detaches the pool, which the caller must close. The next use opens a new one. */
+    leave: (): Dispatcher | undefined => {
+      const left = pool?.dispatcher
+      pool = undefined
+      return left
+    },
+    destroy: async (): Promise<void> => pool?.dispatcher.destroy(),
+  }
+}
+
+/** Creates the pool for direct connections. Undefined for proxies, which client-node handles. */
+function open(
+  options: DispatcherOptions,
+  limits: Agent.Options,
+  { servers, timeoutMs }: Dialing,
+): Dispatcher | undefined {
+  if (options.type !== 'agent' && options.type !== 'none') return undefined
+  const tls = options.type === 'agent' ? options.connect : {}
+  // Shared, because a context per connection dominates the handshake cost and the memory of each watch.
+  const secureContext = createSecureContext(tls as SecureContextOptions)
+  const connect = { ...tls, secureContext, timeout: timeoutMs } as buildConnector.BuildOptions
+  if (servers === undefined) return new Agent({ ...limits, keepAliveTimeout: 30_000, connect })
+  // A watch sends nothing, so only TCP keepalive detects a server that lost power.
+  const dial = buildConnector({ ...connect, keepAliveInitialDelay: KEEP_ALIVE_MS })
+  return new Agent({ ...limits, keepAliveTimeout: 30_000, connect: failOver(dial, servers) })
+}

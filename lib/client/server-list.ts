@@ -1,0 +1,129 @@
+/**
+ * Orders API servers for failover: the last one that responded first, recently failed ones last. No server is ever
+ * excluded.
+ */
+
+import type { buildConnector } from 'undici'
+import { type Clock, systemClock } from '../time/clock.ts'
+
+export interface ServerAddress {
+  readonly host: string
+  readonly port: number
+  /** The TLS server name, if different from `host`. */
+  readonly serverName?: string
+}
+
+export interface ServerList {
+  /** What is there now, in order. A snapshot: at most `MAX_SERVERS`. */
+  inOrder(): readonly ServerAddress[]
+  /** Replaces the list and keeps the state of the remaining servers. */
+  replace(servers: readonly ServerAddress[]): void
+  answered(server: ServerAddress): void
+  failed(server: ServerAddress): void
+}
+
+/** How long a failed server is tried last. */
+const PENALTY_MS = 5_000
+const MAX_SERVERS = 16
+/** Longer than a LAN handshake, but much shorter than a heartbeat. */
+const NEXT_AFTER_MS = 300
+
+type Connector = buildConnector.connector
+type Target = buildConnector.Options
+type Callback = buildConnector.Callback
+
+export function createServerList(servers: readonly ServerAddress[], clock: Clock = systemClock): ServerList {
+  let known = unique(servers)
+  let preferred: string | undefined
+  const failures = new Map<string, number>()
+  const rank = (server: ServerAddress): number => {
+    const key = keyOf(server)
+    const isShunned = clock.monotonicMs() - (failures.get(key) ?? Number.NEGATIVE_INFINITY) < PENALTY_MS
+    if (isShunned) return 2
+    return key === preferred ? 0 : 1
+  }
+  return {
+    inOrder: () => known.toSorted((one, other) => rank(one) - rank(other)),
+    replace: (found) => {
+      known = unique(found)
+      const kept = new Set(known.map(keyOf))
+      for (const key of failures.keys()) if (!kept.has(key)) failures.delete(key)
+    },
+    answered: (server) => {
+      preferred = keyOf(server)
+      failures.delete(preferred)
+    },
+    failed: (server) => void failures.set(keyOf(server), clock.monotonicMs()),
+  }
+}
+
+function keyOf({ host, port }: ServerAddress): string {
+  return `${host} ${port}`
+}
+
+function unique(servers: readonly ServerAddress[]): ServerAddress[] {
+  return [...new Map(servers.map((server) => [keyOf(server), server])).values()].slice(0, MAX_SERVERS)
+}
+
+/**
+ * Connects to the first reachable server. Attempts are staggered rather than sequential, because a host that lost power
+ * never refuses the connection.
+ */
+export function failOver(dial: Connector, servers: ServerList): Connector {
+  return (target, callback) => new Race(dial, servers, target, callback).next()
+}
+
+class Race {
+  readonly #dial: Connector
+  readonly #servers: ServerList
+  readonly #target: Target
+  readonly #callback: Callback
+  readonly #waiting: ServerAddress[]
+  #underWay = 0
+  #isOver = false
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(dial: Connector, servers: ServerList, target: Target, callback: Callback) {
+    this.#dial = dial
+    this.#servers = servers
+    this.#target = target
+    this.#callback = callback
+    this.#waiting = [...servers.inOrder()]
+  }
+
+  next(): void {
+    clearTimeout(this.#timer)
+    const server = this.#waiting.shift()
+    if (server === undefined) return
+    this.#underWay += 1
+    this.#dial(at(server, this.#target), (...[error, socket]: Parameters<Callback>) => {
+      this.#underWay -= 1
+      if (error) this.#failed(server, error)
+      else this.#answered(server, socket)
+    })
+    if (!this.#isOver && this.#waiting.length > 0) this.#timer = setTimeout(() => this.next(), NEXT_AFTER_MS)
+  }
+
+  #failed(server: ServerAddress, error: Error): void {
+    this.#servers.failed(server)
+    if (this.#isOver) return
+    if (this.#waiting.length > 0) this.next()
+    else if (this.#underWay === 0) this.#callback(error, null)
+  }
+
+  #answered(server: ServerAddress, socket: NonNullable<Parameters<Callback>[1]>): void {
+    if (this.#isOver) {
+      socket.on('error', () => undefined).destroy()
+      return
+    }
+    this.#isOver = true
+    clearTimeout(this.#timer)
+    this.#servers.answered(server)
+    this.#callback(null, socket)
+  }
+}
+
+/** Overrides the TLS server name only if the address has one. */
+function at({ host, port, serverName }: ServerAddress, target: Target): Target {
+  return { ...target, hostname: host, port: String(port), ...(serverName !== undefined && { servername: serverName }) }
+}

@@ -1,0 +1,200 @@
+/** HTTP requests to the API server: deadlines, connection reuse, and error responses as `ApiError`. */
+import { type Dispatcher, request as send } from 'undici'
+import { withDeadline } from '../time/deadline.ts'
+import { scaledTimeout } from '../time/timeouts.ts'
+import { ApiError, isAuthenticationFailure } from './api-error.ts'
+import type { Access, Credentials } from './credentials.ts'
+
+export type Query = Readonly<Record<string, string | undefined>>
+
+export interface RequestOptions {
+  readonly query?: Query
+  readonly body?: unknown
+  readonly contentType?: string
+  /** Defaults to application/json. */
+  readonly accept?: string
+  readonly timeoutMs?: number
+  readonly signal?: AbortSignal
+}
+export interface StreamOptions extends Pick<RequestOptions, 'query' | 'accept' | 'signal'> {
+  /** Fails the stream after this long without data; 0 means no limit. */
+  readonly silenceMs: number
+}
+export interface ApiResponse {
+  readonly code: number
+  readonly value: unknown
+  /** The text of the `Warning` headers. */
+  readonly warnings: readonly string[]
+}
+export interface Transport {
+  /** Resolves to the response body. */
+  request<T>(method: Dispatcher.HttpMethod, path: string, options?: RequestOptions): Promise<T>
+  /** Like `request`, with the status code and warnings. */
+  exchange(method: Dispatcher.HttpMethod, path: string, options?: RequestOptions): Promise<ApiResponse>
+  /** Resolves once the server has accepted a GET. The body is read as the caller iterates. */
+  stream(path: string, options: StreamOptions): Promise<AsyncIterable<Uint8Array>>
+}
+
+export interface JsonCodec {
+  parse(text: string): unknown
+  stringify(value: unknown): string
+}
+
+interface TransportOptions {
+  readonly silenceMs?: number | undefined
+  readonly timeoutMs?: number | undefined
+  readonly json?: JsonCodec
+}
+
+const TIMEOUT_MS = 5_000
+/** More than two agent heartbeats, so that a one-second server stall does not make every client reconnect. */
+const SILENCE_MS = 4_000
+
+/**
+ * When a response arrives after `silenceMs` without any, open watches are reconnected. TCP would otherwise retransmit
+ * their pending data only after a backoff as long as the outage itself.
+ */
+export function createTransport(
+  credentials: Credentials,
+  userAgent: string,
+  { silenceMs = scaledTimeout(SILENCE_MS), timeoutMs = scaledTimeout(TIMEOUT_MS), json = JSON }: TransportOptions = {},
+): Transport {
+  const silence = createOutageDetector(silenceMs, credentials.reconnect)
+  const dispatch = (
+    { dispatcher, headers }: Access,
+    method: Dispatcher.HttpMethod,
+    path: string,
+    { query, body, accept = 'application/json', contentType = 'application/json' }: RequestOptions,
+    limits: Pick<Dispatcher.RequestOptions, 'signal' | 'bodyTimeout' | 'headersTimeout'>,
+  ) =>
+    send(`${credentials.server}${path}${queryString(query)}`, {
+      ...limits,
+      dispatcher,
+      method,
+      headers: {
+        ...headers,
+        accept,
+        'user-agent': userAgent,
+        ...(body !== undefined && { 'content-type': contentType }),
+      },
+      body: body === undefined ? null : json.stringify(body),
+      // Otherwise undici closes the connection after a DELETE with a body, which costs a TLS handshake.
+      reset: false,
+    })
+  const attempt = retryWithFreshCredentials(credentials, async (access, method, path, options, signal) => {
+    const { dispatcher } = access
+    try {
+      const response = await dispatch(access, method, path, options, { signal })
+      silence.answered()
+      if (response.statusCode === 401) credentials.refused()
+      // A server that has lost its store responds with 503.
+      if (response.statusCode === 503) credentials.silent(dispatcher)
+      if (response.statusCode >= 300) throw await readApiError(response)
+      const value = parseBody(await response.body.text(), json)
+      return { code: response.statusCode, value, warnings: parseWarnings(response.headers.warning) }
+    } catch (error) {
+      if (signal.aborted && !options.signal?.aborted) credentials.silent(dispatcher)
+      throw error
+    }
+  })
+  const exchange: Transport['exchange'] = (method, path, options = {}) =>
+    withDeadline(options.signal, options.timeoutMs ?? timeoutMs, async (signal) => {
+      try {
+        return await attempt(method, path, options, signal)
+      } catch (error) {
+        if (signal.aborted && !options.signal?.aborted) silence.missed()
+        if (error instanceof ApiError || signal.aborted) throw error
+        // The server may close an idle connection just as it is reused; a GET is safe to retry.
+        if (method === 'GET' && isClosedSocket(error)) return await attempt(method, path, options, signal)
+        throw new Error(`${method} ${path}: ${messageOf(error)}`, { cause: error })
+      }
+    })
+  return {
+    exchange,
+    request: async <T>(...call: Parameters<Transport['exchange']>) => (await exchange(...call)).value as T,
+    stream: async (path, options) => {
+      const limits = { signal: options.signal, bodyTimeout: options.silenceMs, headersTimeout: timeoutMs }
+      const response = await dispatch(await credentials.access(), 'GET', path, options, limits)
+      if (response.statusCode >= 300) throw await readApiError(response)
+      return response.body
+    },
+  }
+}
+
+type Attempt = [method: Dispatcher.HttpMethod, path: string, options: RequestOptions, signal: AbortSignal]
+
+/** Certificate files are reread only periodically, so after an authentication or TLS failure, reread them and retry. */
+function retryWithFreshCredentials(
+  credentials: Credentials,
+  attempt: (access: Access, ...call: Attempt) => Promise<ApiResponse>,
+) {
+  return async (...call: Attempt): Promise<ApiResponse> => {
+    const access = await credentials.access()
+    try {
+      return await attempt(access, ...call)
+    } catch (error) {
+      if (!isAuthenticationFailure(error)) throw error
+      credentials.refused()
+      const newest = await credentials.access()
+      if (newest.dispatcher === access.dispatcher) throw error
+      return attempt(newest, ...call)
+    }
+  }
+}
+
+/** Calls `onEnd` on the first response after `longMs` in which requests timed out and none was answered. */
+function createOutageDetector(longMs: number, onEnd: () => void) {
+  let answeredMs = performance.now()
+  let hasMissed = false
+  return {
+    missed: (): void => {
+      hasMissed = true
+    },
+    answered: (): void => {
+      const nowMs = performance.now()
+      const isOver = hasMissed && nowMs - answeredMs >= longMs
+      answeredMs = nowMs
+      hasMissed = false
+      if (isOver) onEnd()
+    },
+  }
+}
+
+export async function readApiError(response: Dispatcher.ResponseData): Promise<ApiError> {
+  const status = parseBody(await response.body.text(), JSON)
+  const retryAfter = Number(response.headers['retry-after'])
+  return new ApiError(response.statusCode, status, retryAfter > 0 ? retryAfter * 1_000 : undefined)
+}
+
+function parseBody(text: string, json: JsonCodec): unknown {
+  try {
+    return json.parse(text)
+  } catch {
+    // Plain text, or a proxy's error page.
+    return { message: text.slice(0, 1_000) }
+  }
+}
+
+function parseWarnings(header: string | string[] | undefined): string[] {
+  if (header === undefined) return []
+  return [...String(header).matchAll(/299 \S+ "((?:[^"\\]|\\.)*)"/g)].map(([, text = '']) =>
+    text.replace(/\\(.)/g, '$1'),
+  )
+}
+
+function isClosedSocket(error: unknown): boolean {
+  const { code } = (error ?? {}) as { code?: unknown }
+  return code === 'UND_ERR_SOCKET' || code === 'ECONNRESET' || code === 'EPIPE'
+}
+
+function messageOf(error: unknown): string {
+  const { message, code } = (error ?? {}) as { message?: unknown; code?: unknown }
+  return String(message || code || error)
+}
+
+export function queryString(query: Query = {}): string {
+  const parts = Object.entries(query).flatMap(([key, value]) =>
+    value === undefined ? [] : [`${key}=${encodeURIComponent(value)}`],
+  )
+  return parts.length === 0 ? '' : `?${parts.join('&')}`
+}

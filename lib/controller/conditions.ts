@@ -1,0 +1,24 @@
+import type { Condition } from '../../crds/kind/metadata.ts'
+
+export type NewCondition = Omit<Condition, 'lastTransitionTime'>
+
+/** The list with `condition` in it. `lastTransitionTime` moves only when the status does; other types stay as they are. */
+export function setCondition(list: readonly Condition[] | undefined, condition: NewCondition, now: Date): Condition[] {
+  const before = findCondition(list, condition.type)
+  const lastTransitionTime =
+    before?.status === condition.status ? before.lastTransitionTime : now.toISOString().replace(/\.\d+Z$/, 'Z')
+  const after: Condition = { ...condition, lastTransitionTime }
+  return before ? (list ?? []).map((c) => (c === before ? after : c)) : [...(list ?? []), after]
+}
+
+export function findCondition(list: readonly Condition[] | undefined, type: string): Condition | undefined {
+  return list?.find((condition) => condition.type === type)
+}
+
+/** True if setting `condition` would not change its status, reason or message. */
+export function hasSameCondition(list: readonly Condition[] | undefined, condition: NewCondition): boolean {
+  const before = findCondition(list, condition.type)
+  return (
+    before?.status === condition.status && before.reason === condition.reason && before.message === condition.message
+  )
+}

@@ -1,0 +1,233 @@
+/**
+ * The building blocks of a controller: workers that reconcile the keys of a queue and count, log, report and retry each
+ * failure, and a trigger that coalesces changes.
+ */
+import { randomBytes } from 'node:crypto'
+import { setMaxListeners } from 'node:events'
+import type { Logger } from 'pino'
+import { isApiError } from '../client/api-error.ts'
+import { aborted, systemClock } from '../time/clock.ts'
+import { withDeadline } from '../time/deadline.ts'
+import { scaledTimeout } from '../time/timeouts.ts'
+import type { EventRecorder, Subject } from './events.ts'
+import { createQueue, type QueueOptions, type WorkQueue } from './queue.ts'
+import type { Runnable } from './runnable.ts'
+
+/** Nothing more to do until something changes. */
+export const DONE = { requeueAfterMs: undefined } as const
+export type Result = typeof DONE | { readonly requeueAfterMs: number }
+
+/** A failure that a retry cannot fix. The key is not reconciled again until its object changes. */
+export class TerminalError extends Error {
+  constructor(message: string, options?: ErrorOptions) {
+    super(message, options)
+    this.name = 'TerminalError'
+  }
+}
+
+export interface ReconcileContext {
+  readonly signal: AbortSignal
+  readonly log: Logger
+}
+/**
+ * Drives the actual state toward the named object's spec. Must be idempotent. A thrown error is retried with backoff; a
+ * deleted object is DONE.
+ */
+export type Reconcile = (request: { readonly name: string }, context: ReconcileContext) => Promise<Result>
+
+export interface ControllerOptions extends QueueOptions {
+  readonly name: string
+  readonly reconcile: Reconcile
+  readonly log: Logger
+  /** Number of keys reconciled concurrently. Defaults to 1. */
+  readonly workers?: number
+  /** Deadline of one reconcile. Defaults to 30 000. */
+  readonly timeoutMs?: number
+  /** Records a Warning Event on the object of a key that keeps failing. Omit it if keys do not name objects. */
+  readonly warnings?: {
+    readonly events: Pick<EventRecorder, 'record'>
+    readonly objectOf: (key: string) => Subject | undefined
+  }
+}
+
+/** The wall clock can be adjusted during a long delay, and timers overflow after 24 days. */
+const MAX_REQUEUE_MS = 3_600_000
+/** A failure is persistent after this many consecutive attempts that span at least this long. */
+const PERSISTENT = { attempts: 5, ms: 5_000 }
+
+export interface ControllerStats {
+  runs: number
+  /** Writes based on a stale cache. They are expected, and count as failures only once they persist. */
+  conflicts: number
+  failures: number
+}
+
+export interface Controller extends Runnable {
+  /** Schedules a reconcile of the named object. */
+  enqueue(name: string): void
+  readonly stats: Readonly<ControllerStats>
+}
+
+type Outcome = 'success' | 'requeue_after' | 'error'
+
+/** Receives the events of all controllers in this process. Injected so that the agent does not load prom-client. */
+interface ControllerObserver {
+  added(controller: string): void
+  taken(controller: string, waitedMs: number): void
+  retried(controller: string): void
+  reconciled(controller: string, outcome: Outcome, durationMs: number): void
+}
+
+let observer: ControllerObserver | undefined
+const runningQueues = new Map<WorkQueue, string>()
+
+export function setControllerObserver(next: ControllerObserver): void {
+  observer = next
+}
+
+/** The number of waiting keys of each running controller. */
+export function queueDepths(): (readonly [controller: string, depth: number])[] {
+  return [...runningQueues].map(([queue, name]) => [name, queue.size])
+}
+
+export function createController(options: ControllerOptions): Controller {
+  const queue = createQueue(options, {
+    added: () => observer?.added(options.name),
+    taken: (waitedMs) => observer?.taken(options.name, waitedMs),
+  })
+  const stats: ControllerStats = { runs: 0, conflicts: 0, failures: 0 }
+  const failing: Run['failing'] = new Map()
+  const work = async (signal: AbortSignal): Promise<void> => {
+    for (let key = await queue.take(signal); key !== undefined; key = await queue.take(signal)) {
+      const startedMs = performance.now()
+      const outcome = await runOnce(key, { options, queue, stats, failing, signal })
+      if (!signal.aborted) observer?.reconciled(options.name, outcome, performance.now() - startedMs)
+      queue.done(key)
+    }
+  }
+  return {
+    name: options.name,
+    enqueue: (name) => queue.add(name),
+    stats,
+    start: async (signal) => {
+      runningQueues.set(queue, options.name)
+      await Promise.all(Array.from({ length: options.workers ?? 1 }, () => work(signal)))
+      runningQueues.delete(queue)
+      // Pending timers would keep the process alive. A restarted controller enqueues its keys again.
+      queue.clear()
+      failing.clear()
+    },
+  }
+}
+
+interface Run {
+  readonly options: ControllerOptions
+  readonly queue: WorkQueue
+  readonly stats: ControllerStats
+  /** Consecutive failures by key. */
+  readonly failing: Map<string, { readonly attempts: number; readonly sinceMs: number }>
+  readonly signal: AbortSignal
+}
+
+async function runOnce(name: string, run: Run): Promise<Outcome> {
+  const { options, queue, stats, failing, signal } = run
+  const log = options.log.child({ controller: options.name, reconcileId: randomBytes(4).toString('hex') })
+  stats.runs++
+  try {
+    const { requeueAfterMs } = await withDeadline(signal, scaledTimeout(options.timeoutMs ?? 30_000), (s) => {
+      // Each concurrent request of a reconcile listens to the signal.
+      setMaxListeners(0, s)
+      return options.reconcile({ name }, { signal: s, log })
+    })
+    queue.forget(name)
+    failing.delete(name)
+    if (requeueAfterMs !== undefined) queue.add(name, { afterMs: Math.min(requeueAfterMs, MAX_REQUEUE_MS) })
+    return requeueAfterMs === undefined ? 'success' : 'requeue_after'
+  } catch (error) {
+    if (!signal.aborted) handleFailure(name, error, run, log)
+    return 'error'
+  }
+}
+
+function handleFailure(name: string, error: unknown, { options, queue, stats, failing }: Run, log: Logger): void {
+  const warn = (outcome: string): void => {
+    const object = options.warnings?.objectOf(name)
+    const message = `The ${options.name} controller ${outcome}: ${error instanceof Error ? error.message : error}`
+    if (object) options.warnings?.events.record(object, { type: 'Warning', reason: 'ReconcileFailed', message })
+  }
+  if (error instanceof TerminalError) {
+    stats.failures++
+    queue.forget(name)
+    failing.delete(name)
+    log.error({ name, err: error }, 'reconcile gave up')
+    warn('will not retry until this object changes')
+    return
+  }
+  const nowMs = (options.clock ?? systemClock).monotonicMs()
+  const { attempts: earlier = 0, sinceMs = nowMs } = failing.get(name) ?? {}
+  const attempts = earlier + 1
+  failing.set(name, { attempts, sinceMs })
+  const isPersistent = attempts >= PERSISTENT.attempts && nowMs - sinceMs >= scaledTimeout(PERSISTENT.ms)
+  const afterMs = queue.retry(name)
+  observer?.retried(options.name)
+  if (isStaleWrite(error) && !isPersistent) {
+    stats.conflicts++
+    log.debug({ name, afterMs }, 'object changed concurrently')
+    return
+  }
+  stats.failures++
+  log.warn({ name, attempts, afterMs, err: error }, 'reconcile failed')
+  if (isPersistent) warn('keeps failing and will retry')
+}
+
+/** The target of a write was created, modified or deleted after the cache last saw it. */
+export function isStaleWrite(error: unknown): boolean {
+  return isApiError(error, 404, 409)
+}
+
+/** A source of change notifications, such as an informer. */
+export interface Source {
+  readonly subscribe: (onChange: (key: string) => void) => () => void
+  /** Filters the changes that fire the trigger. By default, all do. */
+  readonly matters?: (key: string) => boolean
+}
+
+/** Calls `fire` once at the start and once for all changes of one turn of the event loop; no delay is added. */
+export function createTrigger(name: string, sources: readonly Source[], fire: () => void): Runnable {
+  return {
+    name,
+    start: async (signal) => {
+      let due: NodeJS.Immediate | undefined
+      const soon = (): void => {
+        due ??= setImmediate(() => {
+          due = undefined
+          fire()
+        })
+      }
+      const unsubscribes = sources.map(({ subscribe, matters = () => true }) =>
+        subscribe((key) => {
+          if (matters(key)) soon()
+        }),
+      )
+      soon()
+      await aborted(signal)
+      for (const unsubscribe of unsubscribes) unsubscribe()
+      clearImmediate(due)
+    },
+  }
+}
+
+/** Runs `fn` over `items`, at most `limit` at once. All are tried; the first error is thrown at the end. */
+export async function forEachConcurrently<T>(
+  items: readonly T[],
+  limit: number,
+  fn: (item: T) => Promise<void>,
+): Promise<void> {
+  const rest = items.values()
+  const errors: unknown[] = []
+  const work = async (): Promise<void> => {
+    for (const item of rest) await fn(item).catch((error: unknown) => errors.push(error))
+  }
+  await Promise.all(Array.from({ length: Math.min(limit, items.length) }, work))
+  if (errors.length > 0) throw errors[0]
+}

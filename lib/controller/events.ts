@@ -1,0 +1,199 @@
+/**
+ * Records Events without blocking or failing the caller. Repeats increment an Event's count; excess Events are
+ * rate-limited per object, dropped and counted.
+ */
+import { randomBytes } from 'node:crypto'
+import type { Logger } from 'pino'
+import { EVENT_NAMESPACE } from '../../crds/group.ts'
+import type { Metadata } from '../../crds/kind/kind.ts'
+import { Event } from '../../crds/kubernetes/index.ts'
+import { isApiError } from '../client/api-error.ts'
+import type { ApiWriter } from '../client/client.ts'
+import { trimEnd } from '../encoding/trim.ts'
+import { type Clock, systemClock } from '../time/clock.ts'
+import { createQueue } from './queue.ts'
+import type { Runnable } from './runnable.ts'
+
+export interface Subject {
+  readonly apiVersion: string
+  readonly kind: string
+  readonly metadata: Pick<Metadata, 'name' | 'namespace' | 'uid' | 'resourceVersion'>
+}
+export interface EventDetails {
+  readonly type: 'Normal' | 'Warning'
+  /** One CamelCase word. */
+  readonly reason: string
+  readonly message: string
+  /** The user's action, if any. */
+  readonly action?: string
+  readonly annotations?: Readonly<Record<string, string>>
+}
+
+export interface EventRecorder extends Runnable {
+  record(subject: Subject, saying: EventDetails): void
+  /** The number of Events dropped by the queue limit or the rate limit. */
+  readonly dropped: number
+}
+
+export interface RecorderOptions {
+  readonly client: Pick<ApiWriter, 'create' | 'patch'>
+  /** The reporting component, such as `scheduler`. */
+  readonly component: string
+  readonly host?: string
+  readonly log: Logger
+  readonly clock?: Clock
+}
+
+/** Distinct Events remembered for deduplication; the oldest is evicted first. */
+const MAX_KNOWN = 2_048
+const MAX_WAITING = 1_000
+const SENDERS = 4
+/** Per-object burst, refilled by one every `REFILL_MS` (client-go: 25 and 5 minutes). */
+const BURST = 25
+const REFILL_MS = 30_000
+const MAX_MESSAGE_LENGTH = 1_024
+
+interface RecordedEvent {
+  readonly subject: Subject
+  readonly saying: EventDetails
+  readonly firstTimestamp: string
+  lastTimestamp: string
+  count: number
+  /** Name of the Event object, once created. */
+  name: string | undefined
+}
+
+export function createRecorder(options: RecorderOptions): EventRecorder {
+  const { log, component, clock = systemClock } = options
+  const queue = createQueue({ clock })
+  const known = createBounded<RecordedEvent>(MAX_KNOWN)
+  const allowed = createLimiter(clock)
+  let dropped = 0
+
+  const record = (subject: Subject, saying: EventDetails): void => {
+    const key = JSON.stringify([subject.kind, subject.metadata.name, subject.metadata.uid, saying])
+    const now = timestamp(clock)
+    const before = known.get(key)
+    if (!allowed(`${subject.kind}/${subject.metadata.name}`) || (queue.size >= MAX_WAITING && !before)) {
+      dropped++
+      return
+    }
+    const event = before ?? { subject, saying, firstTimestamp: now, lastTimestamp: now, count: 0, name: undefined }
+    event.count++
+    event.lastTimestamp = now
+    known.set(key, event)
+    queue.add(key)
+  }
+  const send = async (signal: AbortSignal): Promise<void> => {
+    for (let key = await queue.take(signal); key !== undefined; key = await queue.take(signal)) {
+      const event = known.get(key)
+      try {
+        if (event) await sendEvent(options, event, signal)
+      } catch (error) {
+        // Events are best effort, and retries would add load during an outage.
+        if (!signal.aborted) log.debug({ component, err: error }, 'event not sent')
+      }
+      queue.done(key)
+    }
+  }
+  return {
+    name: `events of ${component}`,
+    record,
+    get dropped() {
+      return dropped
+    },
+    start: async (signal) => {
+      await Promise.all(Array.from({ length: SENDERS }, () => send(signal)))
+    },
+  }
+}
+
+async function sendEvent(options: RecorderOptions, event: RecordedEvent, signal: AbortSignal): Promise<void> {
+  const { client } = options
+  const namespace = namespaceOf(event.subject)
+  if (event.name !== undefined) {
+    const body = { count: event.count, lastTimestamp: event.lastTimestamp }
+    try {
+      await client.patch(Event, event.name, { type: 'merge', body, namespace, signal })
+      return
+    } catch (error) {
+      // Events expire; the next one starts a new object.
+      if (!isApiError(error, 404)) throw error
+    }
+  }
+  const created = await client.create(Event, eventObject(options, event, namespace), { namespace, signal })
+  event.name = created.metadata.name
+}
+
+function eventObject({ component, host }: RecorderOptions, event: RecordedEvent, namespace: string) {
+  const { subject, firstTimestamp, lastTimestamp, count } = event
+  const { annotations, ...saying } = event.saying
+  const { name, uid, resourceVersion } = subject.metadata
+  return {
+    metadata: { name: eventName(name), namespace, ...(annotations && { annotations: { ...annotations } }) },
+    involvedObject: {
+      apiVersion: subject.apiVersion,
+      kind: subject.kind,
+      name,
+      ...(subject.metadata.namespace === undefined ? {} : { namespace }),
+      ...(uid === undefined ? {} : { uid }),
+      ...(resourceVersion === undefined ? {} : { resourceVersion }),
+    },
+    ...saying,
+    message: saying.message.slice(0, MAX_MESSAGE_LENGTH),
+    source: { component, ...(host === undefined ? {} : { host }) },
+    reportingComponent: component,
+    reportingInstance: host ?? '',
+    firstTimestamp,
+    lastTimestamp,
+    count,
+  }
+}
+
+/** Unit names allow characters that Event names do not. */
+function eventName(name: string): string {
+  const legal = name
+    .toLowerCase()
+    .replace(/[^a-z0-9.-]+/g, '-')
+    .replace(/^[.-]+|(?<![.-])[.-]+(?=\.)/g, '')
+  return `${trimEnd(legal.slice(0, 200), '.-') || 'object'}.${randomBytes(8).toString('hex')}`
+}
+
+function namespaceOf({ metadata }: Subject): string {
+  return metadata.namespace ?? EVENT_NAMESPACE
+}
+
+function timestamp(clock: Clock): string {
+  return clock
+    .now()
+    .toISOString()
+    .replace(/\.\d+Z$/, 'Z')
+}
+
+/** A Map that forgets its least recently set entry when it is full. */
+function createBounded<T>(max: number) {
+  const entries = new Map<string, T>()
+  return {
+    get: (key: string) => entries.get(key),
+    set: (key: string, value: T): void => {
+      entries.delete(key)
+      entries.set(key, value)
+      for (const oldest of entries.keys()) {
+        if (entries.size <= max) return
+        entries.delete(oldest)
+      }
+    },
+  }
+}
+
+/** A token bucket per subject. */
+export function createLimiter(clock: Clock, burst = BURST, refillMs = REFILL_MS): (subject: string) => boolean {
+  const buckets = createBounded<{ tokens: number; atMs: number }>(MAX_KNOWN)
+  return (subject) => {
+    const nowMs = clock.monotonicMs()
+    const bucket = buckets.get(subject) ?? { tokens: burst, atMs: nowMs }
+    const tokens = Math.min(burst, bucket.tokens + (nowMs - bucket.atMs) / refillMs)
+    buckets.set(subject, { tokens: tokens < 1 ? tokens : tokens - 1, atMs: nowMs })
+    return tokens >= 1
+  }
+}

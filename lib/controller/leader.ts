@@ -1,0 +1,276 @@
+/**
+ * Leader election on a Lease object. A candidate judges the holder by its own monotonic clock since it last saw the lease
+ * change, never by the timestamps in it, so the clocks of two hosts need not agree.
+ *
+ * The leader may write until `renewDeadlineMs` after it *sent* its last successful renewal, which is before any candidate
+ * can take over. Past that it is paused: its controllers keep their state, and their requests wait (`leader-gate.ts`).
+ * A renewal is a compare-and-swap, so one that succeeds proves that there was no other leader, and the term resumes.
+ * Only another holder, or a failure of the controllers, ends the term; the process then continues as a candidate.
+ */
+import type { Logger } from 'pino'
+import { Lease } from '../../crds/kubernetes/index.ts'
+import { isApiError } from '../client/api-error.ts'
+import type { ApiReader, ApiWriter } from '../client/client.ts'
+import { type Clock, sleep, systemClock } from '../time/clock.ts'
+import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from '../time/timeouts.ts'
+import { createLeaderGate, type LeaderGate } from './leader-gate.ts'
+import type { Runnable } from './runnable.ts'
+
+export interface LeaderTiming {
+  /** Silence after which a candidate may take over. Written into the lease, rounded up to seconds. */
+  readonly leaseDurationMs: number
+  readonly renewEveryMs: number
+  /** The leader pauses when its last successful renewal was sent this long ago. */
+  readonly renewDeadlineMs: number
+  /** How often a candidate polls, and a failed renewal is retried. */
+  readonly retryEveryMs: number
+  readonly callTimeoutMs: number
+}
+
+const MAX_RETRY_MS = 2_000
+
+/** With the default machine lease, a clean handover takes 0.5 s plus one write, and a takeover after kill -9 at most 4 s. */
+export function leaderTiming(machineLeaseMs = DEFAULT_LEASE_DURATION_MS): LeaderTiming {
+  const scaled = (baseMs: number) => scaledTimeout(baseMs, machineLeaseMs)
+  return {
+    leaseDurationMs: scaled(3_000),
+    renewEveryMs: scaled(1_000),
+    renewDeadlineMs: scaled(2_000),
+    retryEveryMs: Math.min(scaled(500), MAX_RETRY_MS),
+    callTimeoutMs: scaled(1_000),
+  }
+}
+
+export interface LeaderOptions {
+  readonly client: Pick<ApiReader, 'get'> & Pick<ApiWriter, 'create' | 'update'>
+  /** Name of the lease. */
+  readonly name: string
+  readonly namespace: string
+  /** Unique among the processes that contend; one that has it takes its own lease back at once. */
+  readonly identity: string
+  /** Creates the controllers; called once for each term. */
+  readonly lead: () => Runnable
+  readonly log: Logger
+  readonly timing?: LeaderTiming
+  readonly clock?: Clock
+}
+
+export interface Election extends Runnable {
+  /** False while paused. */
+  isLeader(): boolean
+  /** Every request of the controllers must go through this; see `gatedClient`. */
+  readonly whileLeading: LeaderGate['run']
+}
+
+export function createElection(options: LeaderOptions): Election {
+  const { name, lead, timing = leaderTiming(), clock = systemClock } = options
+  const log = options.log.child({ lease: name })
+  const lease = createLeaderLease({ ...options, timing, clock })
+  const gate = createLeaderGate(clock, () =>
+    log.warn('leader lease renewal is overdue; controllers are paused. If this host is slow, raise --lease-duration'),
+  )
+
+  const serve = async (signal: AbortSignal): Promise<void> => {
+    log.info({ identity: options.identity }, 'became leader')
+    gate.openUntil(lease.renewedAtMs() + timing.renewDeadlineMs)
+    try {
+      await leadUntilLost(lead(), { lease, gate, timing, clock, signal, log })
+    } catch (error) {
+      log.error({ err: error }, 'the controllers failed')
+    } finally {
+      gate.close()
+      await lease.release()
+      log.info('stopped leading')
+    }
+  }
+  return {
+    name: `election ${name}`,
+    isLeader: gate.isOpen,
+    whileLeading: gate.run,
+    start: async (signal) => {
+      do {
+        if (await lease.acquire(signal)) await serve(signal)
+      } while (await sleep(clock, timing.retryEveryMs, signal))
+    },
+  }
+}
+
+interface Term {
+  readonly lease: LeaderLease
+  readonly gate: LeaderGate
+  readonly timing: LeaderTiming
+  readonly clock: Clock
+  readonly signal: AbortSignal
+  readonly log: Logger
+}
+
+/** Runs `controllers` and the renewals side by side; whichever ends first stops the other. */
+async function leadUntilLost(controllers: Runnable, term: Term): Promise<void> {
+  const { signal, gate } = term
+  const stopping = new AbortController()
+  const stop = () => stopping.abort()
+  signal.addEventListener('abort', stop, { once: true })
+  if (signal.aborted) stop()
+  const running = controllers.start(stopping.signal).finally(stop)
+  const renewing = renewUntilLost({ ...term, signal: stopping.signal }).finally(() => {
+    // A group stops its members one by one; after a takeover, none of them may write meanwhile.
+    if (!stopping.signal.aborted) gate.close()
+    stop()
+  })
+  try {
+    await Promise.all([running, renewing])
+  } finally {
+    signal.removeEventListener('abort', stop)
+    // A failed group rejects first; the renewals must have stopped too before the lease is released.
+    await Promise.allSettled([running, renewing])
+  }
+}
+
+async function renewUntilLost({ lease, gate, timing, clock, signal, log }: Term): Promise<void> {
+  const untilDueMs = () => Math.max(0, lease.renewedAtMs() + timing.renewEveryMs - clock.monotonicMs())
+  let delayMs = untilDueMs()
+  while (await sleep(clock, delayMs, signal)) {
+    // A paused leader has nothing left to lose by waiting for any answer that is still of use.
+    const outcome = await lease.renew(signal, gate.isOpen() ? timing.callTimeoutMs : timing.renewDeadlineMs)
+    if (signal.aborted) return
+    if (outcome === 'taken') return log.warn('lost the leader lease to another process')
+    if (outcome === 'renewed') {
+      const wasPaused = !gate.isOpen()
+      gate.openUntil(lease.renewedAtMs() + timing.renewDeadlineMs)
+      if (wasPaused && gate.isOpen()) log.info('leader lease renewed; controllers resume')
+    }
+    delayMs = outcome === 'unanswered' ? timing.retryEveryMs : untilDueMs()
+  }
+}
+
+type LeaseSettings = Pick<LeaderOptions, 'client' | 'name' | 'namespace' | 'identity' | 'log'> & {
+  readonly timing: LeaderTiming
+  readonly clock: Clock
+}
+
+/** The Lease object behind an election. */
+interface LeaderLease {
+  /** Reads the lease, and tries once to take it if it is free. Never rejects. */
+  acquire(signal: AbortSignal): Promise<boolean>
+  /** `outdated`: the lease is still ours, at a newer version; renew again. Never rejects. */
+  renew(signal: AbortSignal, timeoutMs: number): Promise<'renewed' | 'unanswered' | 'outdated' | 'taken'>
+  /** Gives it back so that the next leader need not wait; a failure only costs that wait. */
+  release(): Promise<void>
+  /** Monotonic time at which the last acknowledged write was sent. */
+  renewedAtMs(): number
+}
+
+interface LeaseState {
+  readonly settings: LeaseSettings
+  held: Lease | undefined
+  sentAtMs: number
+  /** The version a candidate saw last, and since when. */
+  seen: { readonly version: string | undefined; readonly atMs: number } | undefined
+}
+
+function createLeaderLease(settings: LeaseSettings): LeaderLease {
+  const state: LeaseState = { settings, held: undefined, sentAtMs: Number.NEGATIVE_INFINITY, seen: undefined }
+  return {
+    acquire: (signal) => acquire(state, signal),
+    renew: (signal, timeoutMs) => renew(state, signal, timeoutMs),
+    release: () => release(state),
+    renewedAtMs: () => state.sentAtMs,
+  }
+}
+
+async function acquire(state: LeaseState, signal: AbortSignal): Promise<boolean> {
+  const { name, log, timing } = state.settings
+  try {
+    const current = await read(state, signal, timing.callTimeoutMs)
+    if (current && !isFree(state, current)) return false
+    await write(state, current, signal, timing.callTimeoutMs)
+    return true
+  } catch (error) {
+    if (!signal.aborted) log.debug({ lease: name, err: error }, 'could not take the leader lease')
+    return false
+  }
+}
+
+async function renew(state: LeaseState, signal: AbortSignal, timeoutMs: number) {
+  const { name, log, identity } = state.settings
+  try {
+    await write(state, state.held, signal, timeoutMs)
+    return 'renewed'
+  } catch (error) {
+    if (!signal.aborted) log.debug({ lease: name, err: error }, 'could not renew the leader lease')
+    if (!isApiError(error, 404, 409)) return 'unanswered'
+  }
+  // The conflict may come from a write of our own whose response was lost.
+  try {
+    const current = await read(state, signal, timeoutMs)
+    if (current?.spec?.holderIdentity !== identity) return 'taken'
+    state.held = current
+    return 'outdated'
+  } catch {
+    return 'unanswered'
+  }
+}
+
+async function release(state: LeaseState): Promise<void> {
+  const { client, name, log, clock, timing } = state.settings
+  if (!state.held) return
+  const spec = { ...state.held.spec, holderIdentity: '', renewTime: microTime(clock) }
+  try {
+    await client.update(Lease, { ...state.held, spec }, { timeoutMs: timing.callTimeoutMs })
+  } catch (error) {
+    log.debug({ lease: name, err: error }, 'could not give the leader lease back')
+  }
+  state.held = undefined
+}
+
+async function read(state: LeaseState, signal: AbortSignal, timeoutMs: number): Promise<Lease | undefined> {
+  const { client, name, namespace } = state.settings
+  try {
+    return await client.get(Lease, name, { namespace, timeoutMs, signal })
+  } catch (error) {
+    if (isApiError(error, 404)) return undefined
+    throw error
+  }
+}
+
+async function write(
+  state: LeaseState,
+  current: Lease | undefined,
+  signal: AbortSignal,
+  timeoutMs: number,
+): Promise<void> {
+  const { client, name, namespace, clock } = state.settings
+  const startedMs = clock.monotonicMs()
+  const spec = claim(current, state.settings)
+  state.held = current
+    ? await client.update(Lease, { ...current, spec }, { timeoutMs, signal })
+    : await client.create(Lease, { metadata: { name, namespace }, spec }, { timeoutMs, signal })
+  state.sentAtMs = startedMs
+}
+
+/** True if the lease was released, is ours, or was observed unchanged for its whole duration. */
+function isFree(state: LeaseState, { spec, metadata }: Lease): boolean {
+  const { clock, identity } = state.settings
+  const nowMs = clock.monotonicMs()
+  if (state.seen?.version !== metadata.resourceVersion) state.seen = { version: metadata.resourceVersion, atMs: nowMs }
+  if (!spec?.holderIdentity || spec.holderIdentity === identity) return true
+  return nowMs - (state.seen?.atMs ?? nowMs) > (spec.leaseDurationSeconds ?? 0) * 1_000
+}
+
+function claim(current: Lease | undefined, { identity, timing, clock }: LeaseSettings): Lease['spec'] {
+  const now = microTime(clock)
+  const before = current?.spec
+  const mine = before?.holderIdentity === identity
+  return {
+    holderIdentity: identity,
+    leaseDurationSeconds: Math.max(1, Math.ceil(timing.leaseDurationMs / 1_000)),
+    acquireTime: mine ? (before?.acquireTime ?? now) : now,
+    renewTime: now,
+    leaseTransitions: (before?.leaseTransitions ?? 0) + (mine || !current ? 0 : 1),
+  }
+}
+
+/** Kubernetes' MicroTime wants six digits of a second. */
+function microTime(clock: Clock): string {
+  return clock.now().toISOString().replace('Z', '000Z')
+}

@@ -1,0 +1,180 @@
+/**
+ * A work queue with client-go's semantics, and exponential backoff. A key is never processed concurrently. Adding a
+ * waiting key has no effect; adding a key that is being processed queues it again afterward. The queue holds only keys,
+ * so the number of objects bounds its size.
+ */
+import { type Clock, systemClock } from '../time/clock.ts'
+
+export interface BackoffOptions {
+  readonly firstMs: number
+  readonly maxMs: number
+  /** Random fraction of the delay, from 0 to 1, which keeps clients from retrying in lockstep. */
+  readonly jitter?: number
+  /** Between 0 and 1; injected by tests. */
+  readonly random?: () => number
+}
+
+/** Delays that double: firstMs, 2 × firstMs, … maxMs, each shortened by up to `jitter` of itself. */
+interface Backoff {
+  nextMs(): number
+  reset(): void
+}
+
+export interface WorkQueue {
+  /** Queues `key`, optionally after a delay. An earlier add overrides the delay. */
+  add(key: string, options?: { readonly afterMs?: number }): void
+  /** Requeues `key` with its own backoff, which doubles until `forget`. Returns the delay. */
+  retry(key: string): number
+  /** Resets the backoff of `key`. */
+  forget(key: string): void
+  /**
+   * Waits for the next key, or resolves to undefined when `signal` aborts. The caller must call `done` for each key.
+   */
+  take(signal: AbortSignal): Promise<string | undefined>
+  done(key: string): void
+  /** Number of waiting keys, excluding delayed ones. */
+  readonly size: number
+  /** Drops all waiting and delayed keys. */
+  clear(): void
+}
+
+/** Receives the events of a queue, for metrics. */
+export interface QueueObserver {
+  added(): void
+  taken(waitedMs: number): void
+}
+
+export interface QueueOptions {
+  readonly clock?: Clock
+  readonly backoff?: BackoffOptions
+}
+
+interface Delayed {
+  readonly dueMs: number
+  readonly cancel: () => void
+}
+
+interface State {
+  readonly clock: Clock
+  readonly observer: QueueObserver | undefined
+  /** Keys in insertion order, with the time each was added. Combines client-go's queue and dirty set. */
+  readonly waiting: Map<string, number>
+  readonly working: Set<string>
+  /** Keys that were added while being processed. */
+  readonly again: Set<string>
+  readonly delayed: Map<string, Delayed>
+  /** Wake-up callbacks of the idle workers. */
+  readonly takers: Set<() => void>
+}
+
+export function createQueue(
+  { clock = systemClock, backoff = { firstMs: 10, maxMs: 30_000 } }: QueueOptions = {},
+  observer?: QueueObserver,
+): WorkQueue {
+  const state: State = {
+    clock,
+    observer,
+    waiting: new Map(),
+    working: new Set(),
+    again: new Set(),
+    delayed: new Map(),
+    takers: new Set(),
+  }
+  const failures = new Map<string, number>()
+  return {
+    add: (key, { afterMs = 0 } = {}) => (afterMs > 0 ? addLater(state, key, afterMs) : addNow(state, key)),
+    retry: (key) => {
+      const count = failures.get(key) ?? 0
+      failures.set(key, count + 1)
+      const afterMs = backoffMs(backoff, count)
+      addLater(state, key, afterMs)
+      return afterMs
+    },
+    forget: (key) => void failures.delete(key),
+    take: (signal) => take(state, signal),
+    done: (key) => {
+      state.working.delete(key)
+      if (state.again.delete(key)) addNow(state, key)
+    },
+    get size() {
+      return state.waiting.size
+    },
+    clear: () => {
+      for (const { cancel } of state.delayed.values()) cancel()
+      for (const keys of [state.waiting, state.again, state.delayed, failures]) keys.clear()
+    },
+  }
+}
+
+function addNow({ clock, observer, delayed, working, again, waiting, takers }: State, key: string): void {
+  delayed.get(key)?.cancel()
+  delayed.delete(key)
+  if (working.has(key)) {
+    again.add(key)
+    return
+  }
+  if (!waiting.has(key)) {
+    waiting.set(key, clock.monotonicMs())
+    observer?.added()
+  }
+  const [wake] = takers
+  if (!wake) return
+  takers.delete(wake)
+  wake()
+}
+
+function addLater(state: State, key: string, afterMs: number): void {
+  const dueMs = state.clock.monotonicMs() + afterMs
+  const earlier = state.delayed.get(key)
+  if (earlier && earlier.dueMs <= dueMs) return
+  earlier?.cancel()
+  state.delayed.set(key, { dueMs, cancel: state.clock.timer(afterMs, () => addNow(state, key)) })
+}
+
+async function take(state: State, signal: AbortSignal): Promise<string | undefined> {
+  while (!signal.aborted) {
+    const [first] = state.waiting
+    if (first !== undefined) {
+      const [key, addedMs] = first
+      state.observer?.taken(state.clock.monotonicMs() - addedMs)
+      state.waiting.delete(key)
+      state.working.add(key)
+      return key
+    }
+    await wakeUp(state.takers, signal)
+  }
+  return undefined
+}
+
+/** Resolves when a key was added for this taker, or when `signal` fires. */
+function wakeUp(takers: Set<() => void>, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const wake = () => {
+      signal.removeEventListener('abort', stop)
+      resolve()
+    }
+    const stop = () => {
+      takers.delete(wake)
+      resolve()
+    }
+    takers.add(wake)
+    signal.addEventListener('abort', stop, { once: true })
+  })
+}
+
+export function createBackoff(options: BackoffOptions): Backoff {
+  let failures = 0
+  return {
+    nextMs: () => backoffMs(options, failures++),
+    reset: () => {
+      failures = 0
+    },
+  }
+}
+
+/** The delay after `failures` earlier failures. */
+export function backoffMs({ firstMs, maxMs, jitter = 0.2, random = Math.random }: BackoffOptions, failures: number) {
+  // 2^30 is beyond any maxMs; without the bound a long outage would overflow to Infinity × 0.
+  const fullMs = Math.min(maxMs, firstMs * 2 ** Math.min(failures, 30))
+  return fullMs * (1 - jitter * random())
+}

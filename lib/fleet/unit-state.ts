@@ -1,0 +1,92 @@
+/** Predicates over a Unit's status: health, and the progress of a move. */
+import { MOVED_FROM } from '../../crds/machine/drain.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { ACTIVE, type ActiveReason, READY, SCHEDULED } from '../../crds/unit/unit-conditions.ts'
+import { findCondition } from '../controller/conditions.ts'
+
+/** Reasons for a unit that is neither running nor failed, and will stay so. */
+const AT_REST = new Set<string>(['Skipped', 'Exited'] satisfies ActiveReason[])
+const BROKEN = new Set<string>(['Failed', 'Refused', 'NotSupported'] satisfies ActiveReason[])
+
+/**
+ * Marks an instance that was already skipped or exited before its update, for example on a machine without a required
+ * disk. The same result afterward does not block the rollout.
+ */
+export const RESTED_BEFORE = 'flotilla.dev/rested-before'
+
+export function isAtRest({ status }: Readonly<Unit>): boolean {
+  const active = findCondition(status?.conditions, ACTIVE)
+  return active?.status === 'False' && AT_REST.has(active.reason)
+}
+
+function restsAsBefore(unit: Readonly<Unit>): boolean {
+  return isAtRest(unit) && unit.metadata.annotations?.[RESTED_BEFORE] === 'true'
+}
+
+/** Whether the unit is in its desired state, in any generation. */
+export function isUp({ spec, status }: Readonly<Unit>): boolean {
+  if (spec.desiredState === 'inactive') return true
+  if (spec.desiredState === 'loaded') return status?.currentState === 'loaded'
+  const active = findCondition(status?.conditions, ACTIVE)
+  return active?.status === 'True' || (active?.status === 'False' && active.reason === 'Completed')
+}
+
+/** Whether the status describes the current generation. */
+function isCurrent({ metadata, status }: Readonly<Unit>): boolean {
+  const said = findCondition(status?.conditions, ACTIVE)?.observedGeneration ?? status?.observedGeneration
+  return said === metadata.generation
+}
+
+/** Whether the unit is in its desired state in the current generation. */
+export function isSettled(unit: Readonly<Unit>): boolean {
+  return unit.spec.desiredState === 'inactive' || (isCurrent(unit) && (isUp(unit) || restsAsBefore(unit)))
+}
+
+/** The message of a persistent failure in the current generation, if any. */
+export function failure(unit: Readonly<Unit>): string | undefined {
+  const active = findCondition(unit.status?.conditions, ACTIVE)
+  if (unit.spec.desiredState === 'inactive' || active?.status !== 'False' || !isCurrent(unit)) return undefined
+  if (restsAsBefore(unit)) return undefined
+  // A crash-looping service never reaches the failed state.
+  const isRestarting = unit.status?.systemd?.subState === 'auto-restart'
+  return BROKEN.has(active.reason) || AT_REST.has(active.reason) || isRestarting ? active.message : undefined
+}
+
+export function isActive({ status }: Readonly<Unit>): boolean {
+  return findCondition(status?.conditions, ACTIVE)?.status === 'True'
+}
+
+/** Whether the unit should receive traffic: active, and ready if it has a probe. */
+export function isServing(unit: Readonly<Unit>): boolean {
+  const isProbed = unit.spec.readinessProbe !== undefined
+  return isActive(unit) && (!isProbed || findCondition(unit.status?.conditions, READY)?.status === 'True')
+}
+
+/** Whether the unit is settled on its scheduled machine. */
+export function isUnitHealthy(unit: Readonly<Unit>): boolean {
+  return isOnScheduledMachine(unit) && isSettled(unit)
+}
+
+/** Whether the unit has settled or failed on its new machine. */
+export function isMoveOver(unit: Readonly<Unit>): boolean {
+  if (unit.metadata.deletionTimestamp || unit.spec.desiredState === 'inactive') return true
+  return isOnScheduledMachine(unit) && (isSettled(unit) || failure(unit) !== undefined)
+}
+
+function isOnScheduledMachine({ spec, status }: Readonly<Unit>): boolean {
+  return Boolean(spec.machineName) && status?.machineName === spec.machineName
+}
+
+/** The scheduler's reason why the current generation is unschedulable, if it is. */
+export function unschedulableReason({ metadata, spec, status }: Readonly<Unit>): string | undefined {
+  if (spec.machineName || status?.machineName) return undefined
+  const scheduled = findCondition(status?.conditions, SCHEDULED)
+  if (scheduled?.status !== 'False' || scheduled.observedGeneration !== metadata.generation) return undefined
+  return scheduled.message
+}
+
+export function isMovingFrom(unit: Readonly<Unit>, from: string): boolean {
+  return (
+    unit.metadata.annotations?.[MOVED_FROM] === from && !isMoveOver(unit) && unschedulableReason(unit) === undefined
+  )
+}

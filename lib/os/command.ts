@@ -1,0 +1,147 @@
+/** Runs system tools (ip, nsenter, systemctl) with a deadline, an output limit and cancellation. */
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
+import { setTimeout as delay } from 'node:timers/promises'
+import { scaledTimeout } from '../time/timeouts.ts'
+
+export interface CommandResult {
+  /** The exit status, or 128 + n for signal n. */
+  readonly code: number
+  readonly stdout: string
+  readonly stderr: string
+}
+
+export interface CommandOptions {
+  /** For a host of normal speed; it is scaled by the lease. */
+  readonly timeoutMs?: number
+  /** Written to standard input, which is then closed. */
+  readonly input?: string
+  /** Bound of stdout and stderr together; beyond it the command is killed and the call rejects. */
+  readonly maxOutputBytes?: number
+  readonly env?: NodeJS.ProcessEnv
+  readonly cwd?: string
+  /** The name to use in errors. Defaults to the program's path. */
+  readonly what?: string
+  readonly signal?: AbortSignal
+}
+
+const DEFAULT_TIMEOUT_MS = 10_000
+const DEFAULT_MAX_OUTPUT_BYTES = 4 * 1024 * 1024
+const SYSTEM_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
+
+/** A minimal environment that inherits nothing from the caller. */
+export const toolEnv: NodeJS.ProcessEnv = { PATH: SYSTEM_PATH, LANG: 'C.UTF-8' }
+
+/**
+ * Resolves with any exit status. Rejects if the command cannot start, times out, exceeds the output limit or is
+ * aborted; its process group is then killed.
+ */
+export function run(file: string, args: readonly string[], options: CommandOptions = {}): Promise<CommandResult> {
+  const timeoutMs = scaledTimeout(options.timeoutMs ?? DEFAULT_TIMEOUT_MS)
+  const { signal, input = '', cwd = '/', env = toolEnv, what = file } = options
+  return new Promise((resolve, reject) => {
+    if (signal?.aborted) return reject(signal.reason)
+    // Its own process group, so that what it forked (nsenter does) is killed with it.
+    const child = spawn(file, [...args], { env, cwd, detached: true, stdio: 'pipe' })
+    const output = collect(child, options.maxOutputBytes ?? DEFAULT_MAX_OUTPUT_BYTES, () =>
+      stop(new Error(`${what} exceeded its output limit`)),
+    )
+    const timer = setTimeout(() => stop(new Error(`${what}: timed out after ${Math.round(timeoutMs)} ms`)), timeoutMs)
+    const onAbort = (): void => stop(signal?.reason)
+    const stopWaiting = (): void => {
+      clearTimeout(timer)
+      signal?.removeEventListener('abort', onAbort)
+    }
+    // Settles without waiting for the death: a process in a frozen cgroup dies only when thawed.
+    const stop = (reason: unknown): void => {
+      stopWaiting()
+      abandon(child)
+      reject(reason)
+    }
+    signal?.addEventListener('abort', onAbort, { once: true })
+    child.once('error', (cause) => {
+      stopWaiting()
+      reject(new Error(`cannot run ${what}`, { cause }))
+    })
+    child.once('close', (code, signalName) => {
+      stopWaiting()
+      resolve({ code: code ?? 128 + signalNumber(signalName), ...output() })
+    })
+    child.stdin.on('error', () => {}) // EPIPE: the exit status reports the cause
+    child.stdin.end(input)
+  })
+}
+
+/** Like `run`, but rejects on a nonzero exit status. Resolves with stdout. */
+export async function runOrThrow(file: string, args: readonly string[], options: CommandOptions = {}): Promise<string> {
+  const { code, stdout, stderr } = await run(file, args, options)
+  if (code !== 0) throw new Error(`${file} ${args.join(' ')} failed (${code}): ${(stderr || stdout).trim()}`)
+  return stdout
+}
+
+function collect(child: ChildProcessWithoutNullStreams, maxBytes: number, onTooMuch: () => void) {
+  const chunks = { stdout: [] as Buffer[], stderr: [] as Buffer[] }
+  let bytes = 0
+  for (const stream of ['stdout', 'stderr'] as const) {
+    child[stream].on('data', (chunk: Buffer) => {
+      bytes += chunk.length
+      if (bytes <= maxBytes) chunks[stream].push(chunk)
+      else if (bytes - chunk.length <= maxBytes) onTooMuch()
+    })
+  }
+  return () => ({ stdout: Buffer.concat(chunks.stdout).toString(), stderr: Buffer.concat(chunks.stderr).toString() })
+}
+
+function abandon(child: ChildProcessWithoutNullStreams): void {
+  killGroup(child.pid)
+  for (const stream of [child.stdin, child.stdout, child.stderr]) stream.destroy()
+  child.unref()
+}
+
+function killGroup(pid: number | undefined): void {
+  if (pid === undefined) return
+  try {
+    process.kill(-pid, 'SIGKILL')
+  } catch {
+    // ESRCH: already gone
+  }
+}
+
+function signalNumber(name: NodeJS.Signals | null): number {
+  return { SIGHUP: 1, SIGINT: 2, SIGKILL: 9, SIGTERM: 15 }[name as string] ?? 0
+}
+
+/** Options for polling a condition that has no notification, such as a frozen cgroup or a new socket. */
+interface WaitOptions {
+  readonly timeoutMs: number
+  /** What is awaited, for the error. */
+  readonly what: string
+  readonly everyMs?: number
+  readonly signal?: AbortSignal | undefined
+}
+
+/** Resolves with the first value that is not undefined. Rejects at the deadline, on abort, or when `look` throws. */
+export async function waitFor<T>(
+  look: () => T | undefined | Promise<T | undefined>,
+  { timeoutMs, what, everyMs = 10, signal }: WaitOptions,
+): Promise<T> {
+  const deadline = performance.now() + timeoutMs
+  for (;;) {
+    signal?.throwIfAborted()
+    const seen = await look()
+    if (seen !== undefined) return seen
+    if (performance.now() >= deadline) throw new Error(`${what}: timed out after ${timeoutMs} ms`)
+    await delay(everyMs, undefined, { signal })
+  }
+}
+
+/** Runs jobs one after another in the order they were given; a failed job does not stop those behind it. */
+export type Serializer = <T>(job: () => Promise<T>) => Promise<T>
+
+export function createSerializer(): Serializer {
+  let last: Promise<unknown> = Promise.resolve()
+  return (job) => {
+    const result = last.then(job)
+    last = result.catch(() => {}) // the job's own caller gets the error
+    return result
+  }
+}

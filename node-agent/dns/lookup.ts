@@ -1,0 +1,103 @@
+/** Looks up names in the machine's own DNS records. Pure. */
+import type { Answer } from 'dns-packet'
+import { addressText, parseAddress } from '../../crds/subnet/ipv4-range.ts'
+import { CLUSTER_DOMAIN, type DnsRecord, MACHINES_DOMAIN, type Records } from './records.ts'
+
+/** Short, because endpoints change often. */
+export const TTL_S = 5
+
+export const RCODE = { NOERROR: 0, FORMERR: 1, SERVFAIL: 2, NXDOMAIN: 3, NOTIMP: 4, REFUSED: 5 } as const
+
+export interface DnsZone {
+  readonly records: Records
+  /** Empty non-terminals: parent domains exist even without records of their own. */
+  readonly parents: ReadonlySet<string>
+}
+
+export interface LookupResult {
+  readonly rcode: number
+  readonly answers: readonly Answer[]
+  /** The SOA record of a negative response. */
+  readonly authorities?: readonly Answer[]
+  /** The addresses of SRV targets. */
+  readonly additionals?: readonly Answer[]
+  /** A CNAME target that must be resolved upstream. */
+  readonly next?: string
+}
+
+/** Zones that are never forwarded. The third is the reverse zone of Service addresses. */
+const DOMAINS = [CLUSTER_DOMAIN, MACHINES_DOMAIN, '96.10.in-addr.arpa']
+const POD = new RegExp(`^(\\d+)-(\\d+)-(\\d+)-(\\d+)\\.[^.]+\\.pod\\.${CLUSTER_DOMAIN.replace('.', '\\.')}$`)
+/** ExternalName Services can form a loop. */
+const MAX_HOPS = 8
+
+export function buildZone(records: Records): DnsZone {
+  const parents = new Set<string>(DOMAINS)
+  for (const name of records.keys())
+    for (let at = name.indexOf('.'); at >= 0; at = name.indexOf('.', at + 1)) parents.add(name.slice(at + 1))
+  return { records, parents }
+}
+
+/**
+ * Returns undefined for a name that must be forwarded. `name` is lowercase. `turn` rotates the answers, which spreads
+ * clients that use only the first.
+ */
+export function lookUp(names: DnsZone, name: string, type: string, turn = 0): LookupResult | undefined {
+  const answers: Answer[] = []
+  let at = name
+  for (let hops = 0; hops < MAX_HOPS; hops++) {
+    const records = recordsAt(names, at)
+    if (records === undefined && !isAuthoritative(at))
+      return hops === 0 ? undefined : { rcode: RCODE.NOERROR, answers, next: at }
+    if (records === undefined) {
+      const rcode = names.parents.has(at) ? RCODE.NOERROR : RCODE.NXDOMAIN
+      return { rcode, answers, authorities: [soaRecord(at)] }
+    }
+    const [alias] = records
+    if (alias?.type !== 'CNAME' || type === 'CNAME') {
+      const fitting = records.filter((record) => record.type === type || type === 'ANY')
+      answers.push(...rotate(fitting, turn).map((record) => answerOf(at, record)))
+      const authorities = fitting.length === 0 ? [soaRecord(at)] : []
+      return { rcode: RCODE.NOERROR, answers, authorities, additionals: targetsOf(names, fitting) }
+    }
+    answers.push(answerOf(at, alias))
+    at = alias.data.toLowerCase()
+  }
+  return { rcode: RCODE.SERVFAIL, answers: [] }
+}
+
+function recordsAt({ records }: DnsZone, name: string): readonly DnsRecord[] | undefined {
+  const found = records.get(name)
+  if (found) return found
+  const address = parseAddress(POD.exec(name)?.slice(1).join('.') ?? '')
+  return address === undefined ? undefined : [{ type: 'A', data: addressText(address) }]
+}
+
+/** Single-label names are not forwarded: upstream servers refuse or ignore them. */
+function isAuthoritative(name: string): boolean {
+  return !name.includes('.') || DOMAINS.some((domain) => name === domain || name.endsWith(`.${domain}`))
+}
+
+function rotate<T>(list: readonly T[], turn: number): T[] {
+  const at = list.length === 0 ? 0 : turn % list.length
+  return [...list.slice(at), ...list.slice(0, at)]
+}
+
+const answerOf = (name: string, record: DnsRecord): Answer => ({ name, ttl: TTL_S, ...record })
+
+function targetsOf(names: DnsZone, records: readonly DnsRecord[]): Answer[] {
+  const targets = new Set(records.flatMap((record) => (record.type === 'SRV' ? record.data.target : [])))
+  return [...targets].flatMap((target) =>
+    (names.records.get(target.toLowerCase()) ?? [])
+      .filter(({ type }) => type === 'A')
+      .map((record) => answerOf(target, record)),
+  )
+}
+
+/** The SOA record, which sets the negative caching TTL. */
+function soaRecord(name: string): Answer {
+  const domain = DOMAINS.find((each) => name === each || name.endsWith(`.${each}`)) ?? '.'
+  const times = { serial: 1, refresh: 7_200, retry: 1_800, expire: 86_400, minimum: TTL_S }
+  const data = { mname: `ns.dns.${CLUSTER_DOMAIN}`, rname: `hostmaster.${CLUSTER_DOMAIN}`, ...times }
+  return { name: domain, type: 'SOA', ttl: TTL_S, data }
+}

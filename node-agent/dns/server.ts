@@ -1,0 +1,144 @@
+/**
+ * The cluster DNS server of this machine. It serves the records that the agent last wrote, so it keeps working without
+ * the agent or an API server.
+ */
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
+import { watch } from 'node:fs'
+import { mkdir } from 'node:fs/promises'
+import { createServer, type Socket } from 'node:net'
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import { DNS_ADDRESS } from '../../crds/subnet/service-range.ts'
+import { createSerializer } from '../../lib/os/command.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { lastKnown } from '../last-known.ts'
+import { createWaker } from '../waker.ts'
+import { ensureDnsAddress } from './address.ts'
+import { framed } from './exchange.ts'
+import { createForwarder } from './forward.ts'
+import { buildZone, type DnsZone } from './lookup.ts'
+import type { DnsState } from './name-servers.ts'
+import type { Records } from './records.ts'
+import { createResolver, type Resolve } from './resolver.ts'
+
+export interface DnsServerOptions {
+  /** The agent's data directory. */
+  readonly dataDir: string
+  /** Lists the upstream servers. Default: /etc/resolv.conf. */
+  readonly resolvConf?: string | undefined
+  readonly log: Logger
+}
+
+/** The entries of `Records`, written by the agent and read by this server. */
+export type StoredRecords = readonly (readonly [name: string, records: NonNullable<ReturnType<Records['get']>>])[]
+export const RECORDS_FILE = 'names'
+/** Written by this server and read by the agent; exists only while there is a problem to report. */
+export const STATE_FILE = 'names-state'
+
+const PORT = 53
+const RETRY_MS = 1_000
+/** A fallback for missed file system events. */
+const READ_EVERY_MS = 600_000
+const MAX_CLIENTS = 256
+const IDLE_TIMEOUT_MS = 10_000
+const LENGTH_BYTES = 2
+
+/** Runs until `signal` fires. Retries while another process holds the address. */
+export async function serveDns(
+  { dataDir, resolvConf = '/etc/resolv.conf', log }: DnsServerOptions,
+  signal: AbortSignal,
+): Promise<void> {
+  let names = buildZone(new Map())
+  const following = followRecords(dataDir, signal, (next) => {
+    names = next
+  })
+  const forwarder = createForwarder({ resolvConf, onState: createStateWriter(dataDir, log), log })
+  const resolve = createResolver(() => names, forwarder)
+  let said: string | undefined
+  do {
+    try {
+      await listen(resolve, forwarder.prepare, signal)
+    } catch (error) {
+      const why = (error as Error).message
+      if (why !== said) log.warn({ err: error }, 'the DNS server cannot listen; retrying')
+      said = why
+    }
+  } while (await sleep(systemClock, RETRY_MS, signal))
+  await following
+}
+
+function createStateWriter(dataDir: string, log: Logger): (state: DnsState | undefined) => void {
+  const told = lastKnown<DnsState>(dataDir, STATE_FILE, systemClock.monotonicMs)
+  const inTurn = createSerializer()
+  return (state) => {
+    const telling = inTurn<unknown>(() => (state ? told.keep(state, true) : told.remove()))
+    telling.catch((error: unknown) => log.warn({ err: error }, 'failed to write the DNS state for the agent'))
+  }
+}
+
+async function followRecords(dataDir: string, signal: AbortSignal, tell: (names: DnsZone) => void): Promise<void> {
+  const kept = lastKnown<StoredRecords>(dataDir, RECORDS_FILE, systemClock.monotonicMs)
+  const folder = join(dataDir, 'agent')
+  const waker = createWaker()
+  await mkdir(folder, { recursive: true, mode: 0o700 })
+  const watcher = watch(folder, (_, name) => {
+    if (name === `${RECORDS_FILE}.json`) waker.wake()
+  })
+  watcher.on('error', waker.wake)
+  while (!signal.aborted) {
+    const found = await kept.read()
+    if (found) tell(buildZone(new Map(found)))
+    await waker.wait(READ_EVERY_MS, signal)
+  }
+  watcher.close()
+}
+
+/** Runs until `signal` fires; rejects if a listener fails. */
+async function listen(resolve: Resolve, onListening: () => void, signal: AbortSignal): Promise<void> {
+  await ensureDnsAddress()
+  const clients = new Set<Socket>()
+  let isOpen = true
+  const tcp = createServer({ allowHalfOpen: true }, (client) => {
+    clients.add(client)
+    client.setTimeout(IDLE_TIMEOUT_MS, () => client.destroy()).once('close', () => clients.delete(client))
+    serveTcpClient(client, resolve).catch(() => client.destroy())
+  })
+  tcp.maxConnections = MAX_CLIENTS
+  const udp = createSocket('udp4', (packet, { address, port }) => {
+    // Send errors are ignored, and no reply is sent after the socket has closed.
+    const reply = (answer: Buffer) => isOpen && udp.send(answer, port, address, () => undefined)
+    const answer = resolve(packet, 'udp')
+    if (answer instanceof Promise) void answer.then(reply)
+    else if (answer !== undefined) reply(answer)
+  })
+  try {
+    await Promise.all([
+      once(udp.bind(PORT, DNS_ADDRESS), 'listening', { signal }),
+      once(tcp.listen(PORT, DNS_ADDRESS), 'listening', { signal }),
+    ])
+    onListening()
+    await Promise.race([once(udp, 'close', { signal }), once(tcp, 'close', { signal })])
+  } catch (error) {
+    if (!signal.aborted) throw error
+  } finally {
+    isOpen = false
+    udp.on('error', () => undefined).close()
+    tcp.on('error', () => undefined).close()
+    for (const client of clients) client.destroy()
+  }
+}
+
+async function serveTcpClient(client: Socket, resolve: Resolve): Promise<void> {
+  let text = Buffer.alloc(0)
+  for await (const chunk of client) {
+    text = Buffer.concat([text, chunk])
+    while (text.length >= LENGTH_BYTES && text.length >= LENGTH_BYTES + text.readUInt16BE(0)) {
+      const end = LENGTH_BYTES + text.readUInt16BE(0)
+      const answer = await resolve(text.subarray(LENGTH_BYTES, end), 'tcp')
+      if (answer) client.write(framed(answer))
+      text = text.subarray(end)
+    }
+  }
+  client.end()
+}

@@ -1,0 +1,224 @@
+/**
+ * Enforces NetworkPolicies on this machine with an nftables table. Without policies there is no table, and no other
+ * objects are watched.
+ */
+import type { Logger } from 'pino'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { ApiReader } from '../../lib/client/client.ts'
+import { createBackoff } from '../../lib/controller/queue.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { ensureBridgeFilter, hasBridgeFilter } from '../network/bridge-filter.ts'
+import type { MachineNetwork } from '../network/index.ts'
+import { ContainerError } from '../pods/start-failure.ts'
+import { createWaker, type Waker } from '../waker.ts'
+import { createWarnOnce } from '../warn-once.ts'
+import { fetchPolicies, followPolicies, type KnownPolicies } from './known-policies.ts'
+import { type PolicySnapshot, plan, policiesSelecting, type Rules } from './plan.ts'
+import { createPolicyTable, type PolicyTable } from './table.ts'
+import { podWorkload, type Workload } from './workloads.ts'
+
+export interface PoliciesOptions {
+  readonly client: ApiReader
+  readonly machineName: string
+  readonly dataDir: string
+  readonly network: Pick<MachineNetwork, 'own' | 'subscribe' | 'subnets' | 'hearRules' | 'reportPolicyError'>
+  /** Removes the table on stop. */
+  readonly isTemporary?: boolean | undefined
+  readonly serverWaitMs?: number | undefined
+  readonly log: Logger
+}
+
+export interface Policies extends Runnable {
+  /**
+   * Call before starting a container. Resolves when the pod's policies are in force at its address. Rejects if a policy
+   * selects the pod and this machine cannot enforce it.
+   */
+  guard(pod: Readonly<Pod>, address: string): Promise<void>
+}
+
+/** Resync interval, which picks up changed machine addresses. */
+const RESYNC_MS = 10_000
+const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
+/** Changes are batched for this long, or for a multiple of the last round's duration. */
+const COALESCE_MS = 20
+const REST = 4
+/** For the first list of the fleet's pods, after which the container's start is retried. */
+const CATCH_UP_MS = 30_000
+
+/** The rules stay when the agent stops, so traffic is still filtered. */
+export function createPolicies(options: PoliciesOptions): Policies {
+  const { network } = options
+  const waker = createWaker()
+  const keeper = createPolicySyncer(options)
+  return {
+    name: 'policies',
+    start: async (signal) => {
+      const ends = [network.subscribe(waker.wake), network.hearRules(createMonitorHandler(keeper.table, waker))]
+      while (!signal.aborted) {
+        if (network.own()) await serve(options, keeper, waker, signal)
+        else await waker.wait(RESYNC_MS, signal)
+      }
+      keeper.follow(undefined)
+      for (const end of ends) end()
+    },
+    guard: async (pod, address) => {
+      if (!pod.spec.hostNetwork) await guard(options, keeper, pod, address)
+    },
+  }
+}
+
+async function guard(
+  options: PoliciesOptions,
+  keeper: PolicySyncer,
+  pod: Readonly<Pod>,
+  address: string,
+): Promise<void> {
+  const { network } = options
+  const hasNetwork = network.own() !== undefined
+  if (hasNetwork) {
+    keeper.starting.add(pod, address)
+    await keeper.begun
+    await keeper.known()?.ready
+  }
+  const policies = keeper.known()?.policies() ?? (await fetchPolicies(options, pod.metadata.namespace ?? ''))
+  const [policy] = policiesSelecting(policies, pod.metadata)
+  // The table must also forget a previous pod with this address. A failure is reported by the next round.
+  if (policy === undefined) return hasNetwork ? keeper.settle().catch(() => undefined) : undefined
+  const observe = () => [network.own(), hasBridgeFilter(), keeper.known()?.policies()?.length].join()
+  const before = observe()
+  try {
+    if (!hasNetwork) throw new Error('it is not in the pod network; see the condition NetworkReady of the Machine')
+    await ensureBridgeFilter()
+    await withDeadline(undefined, CATCH_UP_MS, async () => keeper.known()?.caughtUp())
+    await keeper.settle()
+    if (policiesSelecting(keeper.known()?.scene()?.policies ?? [], pod.metadata).length === 0)
+      throw new Error('the agent has not received it yet')
+  } catch (error) {
+    const message = `this machine cannot enforce NetworkPolicy ${policy.metadata.name}: ${(error as Error).message}`
+    throw new ContainerError('NetworkPolicyNotEnforced', message, () => observe() !== before)
+  }
+}
+
+type PolicySyncer = ReturnType<typeof createPolicySyncer>
+
+/** Syncs the table with the known policies, for both the reconcile loop and container starts. */
+function createPolicySyncer({ log, network }: PoliciesOptions) {
+  const table = createPolicyTable()
+  const starting = trackStartingPods()
+  const complain = createWarnOnce(log)
+  let known: KnownPolicies | undefined
+  /** The last plan, memoized by its input. */
+  let last: { readonly scene: PolicySnapshot; readonly rules: Rules | undefined } | undefined
+  let markBegun = (): void => {}
+  const begun = new Promise<void>((resolve) => {
+    markBegun = resolve
+  })
+  return {
+    table,
+    starting,
+    complain,
+    known: () => known,
+    /** Reports the outcome of a round; undefined means success. */
+    report: (error: unknown): void => {
+      if (error !== undefined) complain('cannot apply NetworkPolicies', error)
+      network.reportPolicyError(error)
+    },
+    /** Resolves once the first watch has been set up. */
+    begun,
+    /** Undefined means that the watch has stopped. */
+    follow: (next: KnownPolicies | undefined): void => {
+      known = next
+      markBegun()
+    },
+    settle: async (): Promise<void> => {
+      await known?.ready
+      const scene = known?.scene()
+      if (scene === undefined) return
+      const joined = starting.join(scene)
+      if (last?.scene !== joined) last = { scene: joined, rules: plan(joined) }
+      const { rules } = last
+      await table.keep(rules)
+      if (rules) await ensureBridgeFilter().catch(() => undefined) // the network probe reports this
+    },
+  }
+}
+
+/** Runs until the machine leaves the pod network. */
+async function serve(options: PoliciesOptions, keeper: PolicySyncer, waker: Waker, signal: AbortSignal): Promise<void> {
+  const { network, isTemporary } = options
+  const leaving = new AbortController()
+  const leave = () => leaving.abort()
+  signal.addEventListener('abort', leave, { once: true })
+  const known = followPolicies({ ...options, subnets: network.subnets, onChange: waker.wake }, leaving.signal)
+  keeper.follow(known)
+  await known.ready
+  const pause = createBackoff(RETRY)
+  while (network.own() && !signal.aborted) {
+    const begunMs = systemClock.monotonicMs()
+    const afterMs = await round(keeper, known, pause)
+    const tookMs = systemClock.monotonicMs() - begunMs
+    await waker.wait(afterMs, signal)
+    await sleep(systemClock, Math.max(COALESCE_MS, REST * tookMs), signal)
+  }
+  signal.removeEventListener('abort', leave)
+  leave()
+  await known.ended
+  if (!signal.aborted) keeper.report(undefined)
+  keeper.follow(undefined)
+  if (!signal.aborted || isTemporary) await keeper.table.keep(undefined).catch(() => undefined) // removed with the network
+  await (signal.aborted ? known.keep(true) : known.forget()).catch(() => undefined) // the API server is the source of truth
+}
+
+/** Resolves with the delay until the next round. */
+async function round(
+  keeper: PolicySyncer,
+  known: KnownPolicies,
+  pause: ReturnType<typeof createBackoff>,
+): Promise<number> {
+  try {
+    await keeper.settle()
+    keeper.report(undefined)
+    await known.keep().catch((error: unknown) => keeper.complain('cannot save NetworkPolicies to disk', error))
+    pause.reset()
+    return RESYNC_MS
+  } catch (error) {
+    keeper.report(error)
+    return pause.nextMs()
+  }
+}
+
+function createMonitorHandler(table: PolicyTable, waker: Waker): PolicyTable['hear'] {
+  return (line) => {
+    if (table.hear(line)) waker.wake()
+    return false // the network's own table is unaffected
+  }
+}
+
+/** Local pods whose addresses are not in the API yet, as while they start or the server is unreachable. */
+function trackStartingPods() {
+  const byAddress = new Map<string, Workload>()
+  return {
+    add: (pod: Readonly<Pod>, address: string): void => {
+      const party = podWorkload(pod, new Map(), address)
+      if (party) byAddress.set(address, party)
+    },
+    join: (scene: PolicySnapshot): PolicySnapshot => {
+      for (const {
+        uid,
+        addresses: [address = ''],
+      } of scene.own)
+        if (byAddress.get(address)?.uid === uid) byAddress.delete(address)
+      if (byAddress.size === 0) return scene
+      const starting = [...byAddress.values()]
+      const uids = new Set(starting.map(({ uid }) => uid))
+      const isLeft = ({ uid, addresses }: Workload) => !uids.has(uid) && !addresses.some((each) => byAddress.has(each))
+      return {
+        ...scene,
+        parties: [...scene.parties.filter(isLeft), ...starting],
+        own: [...scene.own.filter(isLeft), ...starting],
+      }
+    },
+  }
+}

@@ -1,0 +1,35 @@
+/** Removes the pod network's kernel state, and nothing else. */
+
+import { removeDnsAddress } from '../dns/address.ts'
+import { lastKnown } from '../last-known.ts'
+import { syncAcceptRules } from './firewall.ts'
+import { syncTrustedZone } from './firewalld.ts'
+import { allowLoopback, apply, observe } from './kernel.ts'
+import { NO_MESH } from './mesh.ts'
+import { POLICIES_TABLE } from './names.ts'
+import { plan } from './plan.ts'
+import { removeSubnetEnv } from './subnet-env.ts'
+import { createTable, removeTable, type Table } from './table.ts'
+
+/** The agent's checkpoint of Subnets. */
+export const SUBNETS_FILE = 'subnets'
+
+export async function tearDownNetwork(table: Table): Promise<void> {
+  await allowLoopback(false)
+  await apply(plan(NO_MESH, await observe('lo')))
+  await table.keepRules(undefined)
+  await removeTable(POLICIES_TABLE)
+  await syncAcceptRules(NO_MESH)
+  await syncTrustedZone([]).catch(() => undefined) // firewalld forgets the sources at its next reload anyway
+  await removeSubnetEnv()
+  await removeDnsAddress()
+}
+
+/** For a machine whose agent has stopped. Returns false if it was not in a pod network. */
+export async function leaveNetwork(dataDir: string): Promise<boolean> {
+  const copies = lastKnown(dataDir, SUBNETS_FILE, () => 0)
+  if ((await copies.read()) === undefined) return false
+  await tearDownNetwork(createTable())
+  await copies.remove()
+  return true
+}

@@ -1,0 +1,70 @@
+/**
+ * Caches this machine's objects on disk, one file each, so that it can start them without a server.
+ *
+ * A copy is durable before it is acted on: it is written to a temporary file, fsynced and renamed, and the directory is
+ * fsynced once per batch. A file truncated by a power loss never has the final name.
+ */
+import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { ApiObject } from '../crds/kind/kind.ts'
+import { replaceSynced, syncDirectory } from '../lib/os/durable-file.ts'
+
+export interface ObjectCache<T extends ApiObject> {
+  /** Returns all objects by UID. Unreadable files are reported to `onDamaged` and left in place. */
+  load(onDamaged: (file: string, error: unknown) => void): Promise<ReadonlyMap<string, T>>
+  /** Resolves once all objects are durable. If it rejects, none of them may be acted on. */
+  keep(objects: readonly T[]): Promise<void>
+  forget(uids: readonly string[]): Promise<void>
+}
+
+const UID = /^[0-9A-Za-z-]{1,64}$/
+
+/** Copies of one kind in `<dataDir>/agent/objects/<kind>`. */
+export function openObjectCache<T extends ApiObject>(dataDir: string, kind: string): ObjectCache<T> {
+  const folder = join(dataDir, 'agent', 'objects', kind)
+  return {
+    load: (onDamaged) => load<T>(folder, onDamaged),
+    keep: async (objects) => {
+      if (objects.length === 0) return
+      await mkdir(folder, { recursive: true, mode: 0o700 })
+      await Promise.all(
+        objects.map((object) => replaceSynced(fileOf(folder, object.metadata.uid), JSON.stringify(object))),
+      )
+      await syncDirectory(folder)
+    },
+    forget: async (uids) => {
+      await Promise.all(uids.map((uid) => rm(fileOf(folder, uid), { force: true })))
+    },
+  }
+}
+
+async function load<T extends ApiObject>(
+  folder: string,
+  onDamaged: (file: string, error: unknown) => void,
+): Promise<ReadonlyMap<string, T>> {
+  const copies = new Map<string, T>()
+  for (const file of await listJson(folder)) {
+    try {
+      const object = JSON.parse(await readFile(join(folder, file), 'utf8')) as T
+      if (object.metadata.uid !== undefined) copies.set(object.metadata.uid, object)
+    } catch (error) {
+      onDamaged(join(folder, file), error)
+    }
+  }
+  return copies
+}
+
+async function listJson(folder: string): Promise<string[]> {
+  try {
+    return (await readdir(folder)).filter((file) => file.endsWith('.json')).toSorted()
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
+    throw new Error(`cannot read the cached objects in ${folder}`, { cause: error })
+  }
+}
+
+/** The UID comes from the server and becomes a file name, so it is validated. */
+function fileOf(folder: string, uid: string | undefined): string {
+  if (uid === undefined || !UID.test(uid)) throw new Error(`not a uid: ${JSON.stringify(uid)}`)
+  return join(folder, `${uid}.json`)
+}

@@ -1,0 +1,143 @@
+/**
+ * Tracks the listening sockets of units and of other processes on the machine. A server may be slow to bind, so the
+ * sockets are scanned a few times after the running processes change, then rarely: each scan costs 20 ms of CPU time.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import {
+  MAX_MACHINE_LISTENS,
+  MAX_UNIT_LISTENS,
+  type MachineListens,
+  type UnitListens,
+} from '../../crds/machine/listening-sockets.ts'
+import type { AgentState } from './agent-state.ts'
+import type { ListeningSocket, UnitDriver } from './driver.ts'
+import { isActive } from './observed-unit.ts'
+import type { DesiredUnit } from './plan.ts'
+
+export interface ListenerTracker {
+  /** Sets the units to track. */
+  follow(desired: readonly DesiredUnit[]): void
+  /** Empty until the first scan. */
+  of(unitName: string): { readonly listens?: UnitListens | undefined }
+}
+
+export interface ListenerTrackerOptions {
+  readonly driver: Pick<UnitDriver, 'listening'>
+  readonly machineName: string
+  readonly state: Pick<AgentState, 'observed'>
+  /** Pods declare their own ports, so their sockets are excluded. */
+  readonly isOfPod: (container: string) => boolean
+  /** Called when the sockets outside the units change. */
+  readonly onOthers: (others: MachineListens) => void
+  /** Called when the sockets of a unit change. */
+  readonly onChange: (uid: string) => void
+  readonly signal: AbortSignal
+}
+
+const SCAN_DELAYS_MS = [2_000, 15_000, 60_000]
+const IDLE_SCAN_INTERVAL_MS = 300_000
+/** Keeps crash-looping units from causing constant scans. */
+const MIN_SCAN_INTERVAL_MS = 10_000
+
+export function createListenerTracker(options: ListenerTrackerOptions): ListenerTracker {
+  const { driver, machineName, signal } = options
+  const uids = new Map<string, string>()
+  let known: Listening | undefined
+  let before: readonly ListeningSocket[] = []
+  let running: string | undefined
+  let looks = 0
+  let lookedMs = Number.NEGATIVE_INFINITY
+  let due: { readonly atMs: number; readonly timer: NodeJS.Timeout } | undefined
+  const lookIn = (afterMs: number): void => {
+    const atMs = performance.now() + afterMs
+    if (signal.aborted || driver.listening === undefined || (due && due.atMs <= atMs)) return
+    clearTimeout(due?.timer)
+    due = { atMs, timer: setTimeout(() => void look(), afterMs).unref() }
+  }
+  const look = async (): Promise<void> => {
+    due = undefined
+    lookedMs = performance.now()
+    const sockets = await driver.listening?.(signal)
+    if (sockets && !signal.aborted) {
+      const now = groupSockets(filterTransientSockets(sockets, before), new Set(uids.keys()), options.isOfPod)
+      before = sockets
+      tell(now, known)
+    }
+    lookIn(SCAN_DELAYS_MS[++looks] ?? IDLE_SCAN_INTERVAL_MS)
+  }
+  const tell = (now: Listening, last: Listening | undefined): void => {
+    known = now
+    for (const [name, uid] of uids)
+      if (last === undefined || !isDeepStrictEqual(now.units.get(name), last.units.get(name))) options.onChange(uid)
+    if (!isDeepStrictEqual(now.others, last?.others)) options.onOthers(now.others)
+  }
+  return {
+    follow: (desired) => {
+      uids.clear()
+      for (const { holder, unitName, uid } of desired) if (holder === machineName) uids.set(unitName, uid)
+      const last = running
+      running = runningUnitsKey([...uids.keys()], options.state)
+      if (running === last) return
+      looks = 0
+      lookIn(Math.max(SCAN_DELAYS_MS[0] ?? 0, lookedMs + MIN_SCAN_INTERVAL_MS - performance.now()))
+    },
+    of: (unitName) => (known ? { listens: known.units.get(unitName) } : {}),
+  }
+}
+
+/** Excludes oneshot services, which timers may start constantly. */
+function runningUnitsKey(names: readonly string[], { observed }: ListenerTrackerOptions['state']): string {
+  return names
+    .flatMap((name) => {
+      const seen = observed.get(name)
+      return seen && isActive(seen) ? `${name} ${seen.mainPID}` : []
+    })
+    .join()
+}
+
+interface Listening {
+  readonly units: ReadonlyMap<string, UnitListens>
+  readonly others: MachineListens
+}
+
+/** Start of the kernel's ephemeral port range. */
+const FIRST_EPHEMERAL_PORT = 32_768
+
+/** A UDP client listens briefly for its response, so an ephemeral UDP port is reported only when seen twice. */
+export function filterTransientSockets(
+  now: readonly ListeningSocket[],
+  before: readonly ListeningSocket[],
+): ListeningSocket[] {
+  return now.filter(
+    (one) =>
+      one.protocol === 'TCP' ||
+      one.port < FIRST_EPHEMERAL_PORT ||
+      before.some((other) => isDeepStrictEqual(one, other)),
+  )
+}
+
+/** `names`: the units that report sockets in their own status. */
+export function groupSockets(
+  sockets: readonly ListeningSocket[],
+  names: ReadonlySet<string>,
+  isOfPod: (container: string) => boolean,
+): Listening {
+  const units = new Map<string, UnitListens>()
+  const others: MachineListens = []
+  const keys = new Set<string>()
+  for (const { container, unit, port, protocol, address } of sockets.toSorted(compareSockets)) {
+    const key = `${unit} ${port} ${protocol} ${address}`
+    // Several processes may share a port.
+    if (keys.has(key) || (container !== undefined && isOfPod(container))) continue
+    keys.add(key)
+    const listen = { port, protocol, address }
+    if (unit === undefined || !names.has(unit)) others.push(unit === undefined ? listen : { ...listen, unit })
+    else units.set(unit, [...(units.get(unit) ?? []), listen].slice(0, MAX_UNIT_LISTENS))
+  }
+  return { units, others: others.slice(0, MAX_MACHINE_LISTENS) }
+}
+
+function compareSockets(a: ListeningSocket, b: ListeningSocket): number {
+  const [one, other] = [a, b].map(({ protocol, address, unit }) => `${protocol} ${address} ${unit}`) as [string, string]
+  return a.port - b.port || (one < other ? -1 : Number(one > other))
+}

@@ -1,0 +1,43 @@
+/** All benchmarks, in the order in which they run. */
+import { console } from './console.ts'
+import { creates } from './creates.ts'
+import { etcdV2 } from './etcd-v2.ts'
+import { failover } from './failover.ts'
+import { fleet } from './fleet.ts'
+import { gets } from './gets.ts'
+import type { Benchmark } from './harness/figure.ts'
+import { rest } from './idle.ts'
+import { join } from './join.ts'
+import { journal } from './journal.ts'
+import { list } from './list.ts'
+import { memory } from './memory.ts'
+import { network } from './network.ts'
+import { pods } from './pods.ts'
+import { scheduler } from './scheduler.ts'
+import { services } from './services.ts'
+import { start } from './start.ts'
+import { store } from './store.ts'
+import { unitLatency } from './unit-latency.ts'
+import { watch } from './watch.ts'
+
+export const BENCHMARKS: readonly Benchmark[] = [
+  start,
+  join,
+  unitLatency,
+  pods,
+  failover,
+  creates,
+  gets,
+  etcdV2,
+  list,
+  watch,
+  store,
+  scheduler,
+  fleet,
+  console,
+  journal,
+  memory,
+  network,
+  services,
+  rest,
+]

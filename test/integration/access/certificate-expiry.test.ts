@@ -1,0 +1,85 @@
+// ci
+/** The end of a client's certificate counts at each endpoint: on streams that are open, and on sessions that are resumed. */
+import { once } from 'node:events'
+import type { IncomingMessage } from 'node:http'
+import { Agent, request } from 'node:https'
+import { text } from 'node:stream/consumers'
+import type { TLSSocket } from 'node:tls'
+import pino from 'pino'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { openPki } from '../../../api-server/auth/pki.ts'
+import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
+import { machineLoad } from '../../../node-agent/load/index.ts'
+import { type AgentEndpoint, serveAgent } from '../../../node-agent/serve/server.ts'
+import { type FakeUnitDriver, openFakeDriver } from '../../support/fakes/fake-driver.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { within } from '../../support/within.ts'
+
+const test = suite('client certificate expiry')
+const log = pino({ level: 'silent' })
+const LIFE_SECONDS = 3
+const stopping = new AbortController()
+let server: ApiServer
+let driver: FakeUnitDriver
+let agentEndpoint: AgentEndpoint
+
+test.before(async () => {
+  const dataDir = tempDir()
+  const any = '127.0.0.1:0'
+  const pki = await openPki(dataDir)
+  const own = await pki.serverCredentials(['flotilla'])
+  const tls = { cert: own.certificate, key: own.key, ca: pki.caCertificate }
+  server = await startApiServer({ dataDir, listen: any, legacyListen: any, etcdV2: { tls }, store: 'memory', log })
+  driver = await openFakeDriver()
+  await driver.install([{ name: 'a.service', content: '[Service]\nExecStart=/bin/sleep infinity\n' }])
+  const load = machineLoad({ machineName: 'm1', driver, pods: () => [], dataDir: tempDir() })
+  agentEndpoint = await serveAgent({ host: '127.0.0.1', port: 0, tls, driver, load, log, signal: stopping.signal })
+})
+test.after(async () => {
+  stopping.abort()
+  await agentEndpoint.closed
+  await driver.close({ stopUnits: true })
+  await server.close()
+})
+
+const portOf = (url = '') => Number(new URL(url).port)
+
+const ENDPOINTS: readonly (readonly [endpoint: string, port: () => number, stream: string, refusal: number])[] = [
+  ['the API', () => portOf(server.url), '/api/v1/namespaces?watch=true', 401],
+  ['etcd v2 on the same port', () => portOf(server.url), '/v2/keys/x?wait=true', 401],
+  ['etcd v2 with TLS of its own', () => portOf(server.etcdV2Url), '/v2/keys/x?wait=true', 403],
+  ["a machine's agent", () => agentEndpoint.port, '/units/a.service/log?follow=true', 403],
+]
+
+async function get(agent: Agent, port: number, path: string): Promise<{ answer: IncomingMessage; resumed: boolean }> {
+  const asked = request({ host: '127.0.0.1', port, servername: 'flotilla', agent, path }).end()
+  const [answer] = (await within(5_000, once(asked, 'response'), `an answer to ${path}`)) as [IncomingMessage]
+  return { answer, resumed: (answer.socket as TLSSocket).isSessionReused() }
+}
+
+/** Who may do everything everywhere, for a few seconds. */
+async function shortLived(): Promise<Agent> {
+  const days = LIFE_SECONDS / 86_400
+  const who = { commonName: 'flotilla:api-server', organizations: ['system:masters'], days }
+  const { certificate: cert, key } = await server.pki.issueClient(who)
+  return new Agent({ cert, key, ca: server.pki.caCertificate })
+}
+
+for (const [endpoint, port, stream, refusal] of ENDPOINTS)
+  test(`${endpoint}: expiry closes an open stream and prevents session resumption`, async () => {
+    const agent = await shortLived()
+    const { answer } = await get(agent, port(), stream)
+    assert.is(answer.statusCode, 200)
+    await within(
+      (LIFE_SECONDS + 5) * 1_000,
+      text(answer).catch(() => undefined),
+      'the end of the stream',
+    )
+    const after = await get(agent, port(), stream)
+    assert.ok(after.resumed, 'the session is resumed, so that TLS does not look at the certificate again')
+    assert.is(after.answer.statusCode, refusal)
+    agent.destroy()
+  })
+
+test.run()

@@ -1,0 +1,41 @@
+/** Run in network and mount namespaces of its own, see join-ipv6.test.ts: a host that has IPv6 alone, and a disk that is full. */
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { runProcess } from '../../support/process.ts'
+import { flotilla, startFlotilla, startProduct } from '../../support/product.ts'
+import { smallTmpfs } from '../../support/small-disk.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+
+const ADDRESS = '2001:db8::1'
+const NETWORK = `ip link set lo up
+ip link add out0 type veth peer name out1
+ip address add ${ADDRESS}/64 dev out0 nodad
+ip link set out0 up && ip link set out1 up
+ip -6 route add default dev out0`
+
+const made = await runProcess(['sh', '-ec', NETWORK])
+assert.is(made.code, 0, made.stderr)
+await using server = await startProduct(['server', '--store', 'memory', '--listen', '[::]:6443'])
+const { stdout: url } = await flotilla(['token', 'create', '--url'], server)
+assert.ok(url.startsWith(`https://[${ADDRESS}]:6443/#machine:`), url)
+
+const configDir = tempDir()
+const joined = await flotilla(['join', url, '--name', 'six', '--config-dir', configDir], server)
+assert.is(joined.code, 0, joined.stderr)
+const place = ['--data-dir', tempDir(), '--driver', 'process', '--listen', '[::]:0', '--etcd-v2-listen', '']
+const kubeconfig = join(configDir, 'kubeconfig')
+await using _agent = await startFlotilla(['agent', '--kubeconfig', kubeconfig, ...place], kubeconfig)
+const addressOf = async () => (await server.admin.get(Machine, 'six')).status?.agent?.address
+assert.is(await until(addressOf, { what: "the agent's address" }), ADDRESS)
+assert.is((await flotilla(['exec', 'six', '--', 'echo', 'reached'], server)).stdout, 'reached\n')
+
+await using disk = await smallTmpfs(1)
+disk.fill()
+const line = ['join', url, '--name', 'full', '--config-dir', join(disk.folder, 'flotilla')]
+const refused = await flotilla(line, server)
+assert.match(refused.stderr, /the disk is full\. Fix that and run the same command again\n$/)
+disk.free()
+const again = await flotilla(line, server)
+assert.is(again.code, 0, again.stderr)

@@ -1,0 +1,239 @@
+/** Through each API, a machine can write only its own objects and those of its workloads. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { MACHINES_GROUP } from '../../../api-server/auth/identity.ts'
+import { type Api, type Caller, MACHINES, MERGE, RBAC, startApi, UNITS, unitBody } from '../api/raw.ts'
+
+const test = suite('write permissions of machines')
+
+const FLOTILLA = '/apis/flotilla.dev/v1'
+const SUBNETS = `${FLOTILLA}/subnets`
+const LEASES = '/apis/coordination.k8s.io/v1/namespaces/flotilla-machines/leases'
+const CORE = '/api/v1/namespaces/default'
+const KEYS = '/v2/keys'
+const NETWORK = `${KEYS}/coreos.com/network`
+const TURNS = `${KEYS}/coreos.com/updateengine/rebootlock`
+const FLEET = '/fleet/v1'
+
+const ID = { m1: '1'.repeat(32), m2: '2'.repeat(32) } as const
+
+let api: Api
+let m1: Caller
+
+async function join(name: keyof typeof ID): Promise<Caller> {
+  const pair = await api.server.pki.issueClient({ commonName: `machine:${name}`, organizations: [MACHINES_GROUP] })
+  await api.ask('POST', MACHINES, { body: { metadata: { name } } })
+  const status = { keyHashes: [pair.keyHash], machineID: ID[name] }
+  assert.is((await api.ask('PATCH', `${MACHINES}/${name}/status`, { type: MERGE, body: { status } })).code, 200)
+  return api.caller(pair)
+}
+
+const leased = (cidr: string, machineName: string) => ({
+  metadata: { name: cidr.replace('/', '-') },
+  spec: { cidr, parent: 'flannel', machineName },
+})
+
+test.before(async () => {
+  api = await startApi()
+  m1 = await join('m1')
+  await join('m2')
+  for (const name of ['m1', 'm2']) {
+    const body = unitBody(`on-${name}.service`, { machineName: name })
+    assert.is((await api.ask('POST', UNITS, { body })).code, 201)
+    const pod = { metadata: { name: `on-${name}` }, spec: { nodeName: name, containers: [{ name: 'c', image: 'i' }] } }
+    assert.is((await api.ask('POST', `${CORE}/pods`, { body: pod })).code, 201)
+  }
+  for (const body of [
+    { metadata: { name: 'flannel' }, spec: { cidr: '10.1.0.0/16', prefixLength: 24 } },
+    leased('10.1.2.0/24', 'm2'),
+  ])
+    assert.is((await api.ask('POST', SUBNETS, { body })).code, 201)
+})
+test.after(async () => api[Symbol.asyncDispose]())
+
+type Row = readonly [what: string, request: string, body: unknown, code: number]
+
+async function ask(request: string, body: unknown) {
+  const [method = '', path = ''] = request.split(' ')
+  const isKeys = path.startsWith(KEYS)
+  const type = isKeys ? 'application/x-www-form-urlencoded' : method === 'PATCH' ? MERGE : 'application/json'
+  const sent = isKeys ? new URLSearchParams(body as Record<string, string>).toString() : body
+  return api.ask(method, path, { as: m1, type: path.startsWith(FLEET) ? 'application/json' : type, body: sent })
+}
+
+function rows(door: string, table: readonly Row[]): void {
+  for (const [what, request, body, code] of table)
+    test(`${door}: ${what}: ${code < 300 ? 'yes' : 'no'}`, async () => {
+      const answer = await ask(request, body)
+      assert.is(answer.code, code, answer.text)
+    })
+}
+
+const labels = { metadata: { labels: { a: 'b' } } }
+const event = { metadata: { name: 'e' }, involvedObject: { kind: 'Machine', name: 'm1' }, reason: 'R', message: 'm' }
+const masters = [{ kind: 'Group', name: MACHINES_GROUP }]
+const clusterAdmin = { kind: 'ClusterRole', name: 'cluster-admin' }
+
+/** What it runs from a file of its own, and how it is shown. */
+const MARK = { annotations: { 'kubernetes.io/config.mirror': 'file-1' } }
+const shown = (name: string, spec: object = {}, metadata: object = {}) =>
+  unitBody(name, { machineName: 'm1', ...spec }, { ...MARK, ...metadata })
+const shownPod = (name: string, spec: object = {}) => ({
+  metadata: { name, ...MARK },
+  spec: { nodeName: 'm1', containers: [{ name: 'c', image: 'i' }], ...spec },
+})
+const secretRef = { name: 's', key: 'k' }
+const ofAnother = {
+  ownerReferences: [{ apiVersion: 'apps/v1', kind: 'ReplicaSet', name: 'r', uid: '1', controller: true }],
+}
+
+rows('Kubernetes', [
+  ['its own Machine', `PATCH ${MACHINES}/m1`, labels, 200],
+  ['its own status', `PATCH ${MACHINES}/m1/status`, { status: { os: 'x' } }, 200],
+  ["another's Machine", `PATCH ${MACHINES}/m2`, labels, 403],
+  ["another's status", `PATCH ${MACHINES}/m2/status`, { status: { os: 'x' } }, 403],
+  ['a new Machine', `POST ${MACHINES}`, { metadata: { name: 'm3' } }, 403],
+  ['an end of its own Machine', `DELETE ${MACHINES}/m1`, undefined, 403],
+  ['its own Lease', `POST ${LEASES}`, { metadata: { name: 'm1' }, spec: {} }, 201],
+  ['a renewal of it', `PATCH ${LEASES}/m1`, { spec: { leaseDurationSeconds: 9 } }, 200],
+  ["another's Lease", `POST ${LEASES}`, { metadata: { name: 'm2' }, spec: {} }, 403],
+  ["a renewal of another's", `PATCH ${LEASES}/m2`, { spec: { leaseDurationSeconds: 9 } }, 403],
+  ['the status of a unit here', `PATCH ${UNITS}/on-m1.service/status`, { status: { machineName: 'm1' } }, 200],
+  ['the status of a unit elsewhere', `PATCH ${UNITS}/on-m2.service/status`, { status: { machineName: 'm1' } }, 403],
+  ['what a unit here runs', `PATCH ${UNITS}/on-m1.service`, { spec: { desiredState: 'inactive' } }, 403],
+  ['a unit', `POST ${UNITS}`, unitBody('new.service'), 403],
+  ['an end of a unit here', `DELETE ${UNITS}/on-m1.service`, undefined, 403],
+  ['a mirror of its own unit', `POST ${UNITS}`, shown('web.m1.service'), 201],
+  ['an end of it', `DELETE ${UNITS}/web.m1.service`, undefined, 200],
+  ['a mirror on another machine', `POST ${UNITS}`, shown('web.m1.service', { machineName: 'm2' }), 403],
+  ['a mirror under a name that others look for', `POST ${UNITS}`, shown('web@.service'), 403],
+  [
+    'a mirror that names a Secret',
+    `POST ${UNITS}`,
+    shown('web.m1.service', { credentials: [{ name: 'c', secretKeyRef: secretRef }] }),
+    403,
+  ],
+  [
+    'a mirror that names a ConfigMap',
+    `POST ${UNITS}`,
+    shown('web.m1.service', { environment: [{ name: 'A', configMapKeyRef: secretRef }] }),
+    403,
+  ],
+  ["a mirror as another's own", `POST ${UNITS}`, shown('web.m1.service', {}, ofAnother), 403],
+  ['a pod', `POST ${CORE}/pods`, { ...shownPod('web-m1'), metadata: { name: 'web-m1' } }, 403],
+  ['a mirror of its own pod', `POST ${CORE}/pods`, shownPod('web-m1'), 201],
+  ['a token of an account there', `POST ${CORE}/serviceaccounts/default/token`, { spec: {} }, 403],
+  ['an end of its mirror', `DELETE ${CORE}/pods/web-m1`, { gracePeriodSeconds: 0 }, 200],
+  ['a mirror of a pod on another machine', `POST ${CORE}/pods`, shownPod('web-m1', { nodeName: 'm2' }), 403],
+  ['a mirror with an account', `POST ${CORE}/pods`, shownPod('web-m1', { serviceAccountName: 'default' }), 403],
+  [
+    'a mirror of a pod that names a Secret',
+    `POST ${CORE}/pods`,
+    shownPod('web-m1', { volumes: [{ name: 'v', secret: { secretName: 's' } }] }),
+    403,
+  ],
+  ['the status of a pod here', `PATCH ${CORE}/pods/on-m1/status`, { status: { phase: 'Running' } }, 200],
+  ['the status of a pod elsewhere', `PATCH ${CORE}/pods/on-m2/status`, { status: { phase: 'Running' } }, 403],
+  ['an end of a pod that nobody ends', `DELETE ${CORE}/pods/on-m1`, { gracePeriodSeconds: 0 }, 403],
+  ['its own subnet', `POST ${SUBNETS}`, leased('10.1.1.0/24', 'm1'), 201],
+  ['what it says of it', `PATCH ${SUBNETS}/10.1.1.0-24/status`, { status: { programmedGeneration: 1 } }, 200],
+  ['its subnet given away', `PATCH ${SUBNETS}/10.1.1.0-24`, { spec: { machineName: 'm2' } }, 403],
+  ['its subnet given back', `DELETE ${SUBNETS}/10.1.1.0-24`, undefined, 200],
+  ['a subnet for another', `POST ${SUBNETS}`, leased('10.1.3.0/24', 'm2'), 403],
+  ["another's subnet", `PATCH ${SUBNETS}/10.1.2.0-24`, { spec: { machineName: 'm1' } }, 403],
+  [
+    "another's subnet under a new name",
+    `POST ${SUBNETS}`,
+    { ...leased('10.1.2.0/24', 'm1'), metadata: { name: 'x' } },
+    403,
+  ],
+  ["an end of another's subnet", `DELETE ${SUBNETS}/10.1.2.0-24`, undefined, 403],
+  ['the whole network', `PATCH ${SUBNETS}/flannel`, { spec: { prefixLength: 25 } }, 403],
+  ['an event', `POST ${CORE}/events`, event, 201],
+  ['a ConfigMap', `POST ${CORE}/configmaps`, { metadata: { name: 'c' } }, 403],
+  ['a Secret', `POST ${CORE}/secrets`, { metadata: { name: 's' } }, 403],
+  ['more rights', `POST ${RBAC}/clusterrolebindings`, { ...labels, roleRef: clusterAdmin, subjects: masters }, 403],
+])
+
+const LEASE = { value: '{"PublicIP":"192.0.2.1"}', ttl: '86400' }
+const turns = (max: number, ...holders: string[]) => ({
+  value: JSON.stringify({ semaphore: max - holders.length, max, holders: holders.length === 0 ? null : holders }),
+})
+
+rows('etcd v2', [
+  ['a plain key', `PUT ${KEYS}/plain`, { value: 'x' }, 201],
+  ['an end of it', `DELETE ${KEYS}/plain`, {}, 200],
+  ['a free subnet', `PUT ${NETWORK}/subnets/10.1.4.0-24?prevExist=false`, LEASE, 201],
+  ['a renewal of it', `PUT ${NETWORK}/subnets/10.1.4.0-24?prevExist=true`, LEASE, 200],
+  ['an end of it', `DELETE ${NETWORK}/subnets/10.1.4.0-24`, {}, 200],
+  ["another's subnet", `PUT ${NETWORK}/subnets/10.1.2.0-24`, LEASE, 401],
+  ["an end of another's subnet", `DELETE ${NETWORK}/subnets/10.1.2.0-24`, {}, 401],
+  ['an end of all subnets', `DELETE ${NETWORK}?recursive=true`, {}, 401],
+  ['the whole network', `PUT ${NETWORK}/config`, { value: '{"Network":"10.2.0.0/16"}' }, 401],
+  ['the first semaphore', `PUT ${TURNS}/semaphore?prevExist=false`, turns(1), 201],
+  ['its own turn to reboot', `PUT ${TURNS}/semaphore`, turns(1, ID.m1), 200],
+  ['its turn given back', `PUT ${TURNS}/semaphore`, turns(1), 200],
+  ["another's turn", `PUT ${TURNS}/semaphore`, turns(1, ID.m2), 401],
+  ['more turns', `PUT ${TURNS}/semaphore`, turns(2, ID.m1), 401],
+  ['no semaphore', `DELETE ${TURNS}/semaphore`, {}, 401],
+  ['no semaphores at all', `DELETE ${KEYS}/coreos.com/updateengine?recursive=true`, {}, 401],
+  ['semaphores for a second', `PUT ${TURNS}?prevExist=true`, { dir: 'true', ttl: '1' }, 401],
+  ['a group of its own', `PUT ${TURNS}/groups/db/semaphore?prevExist=false`, turns(1, ID.m1), 201],
+  ['who was overtaken tries again', `PUT ${TURNS}/semaphore?prevIndex=1`, turns(1, ID.m2), 412],
+])
+
+const OPTIONS = [{ section: 'Service', name: 'ExecStart', value: '/bin/true' }]
+
+rows('fleet', [
+  ['a unit', `PUT ${FLEET}/units/f.service`, { desiredState: 'launched', options: OPTIONS }, 403],
+  ['a state of a unit here', `PUT ${FLEET}/units/on-m1.service`, { desiredState: 'inactive' }, 403],
+  ['an end of a unit', `DELETE ${FLEET}/units/on-m2.service`, undefined, 403],
+])
+
+test('a denial through etcd v2 uses the etcd format and gives the reason', async () => {
+  const lease = await ask(`PUT ${NETWORK}/subnets/10.1.2.0-24`, LEASE)
+  const { cause, ...rest } = lease.body
+  assert.equal(rest, { errorCode: 110, message: 'The request requires user authentication', index: 0 })
+  assert.match(cause, /^subnets\.flotilla\.dev "10\.1\.2\.0-24" is forbidden: User "machine:m1" cannot update/)
+  const turn = await ask(`PUT ${TURNS}/semaphore`, turns(1, ID.m2))
+  assert.is(turn.body.cause, 'machine m1 may only acquire and release its own reboot lock')
+})
+
+test('a machine can confirm the deletion of its own pod', async () => {
+  assert.is((await api.ask('DELETE', `${CORE}/pods/on-m1`)).code, 200)
+  assert.is((await ask(`DELETE ${CORE}/pods/on-m1`, { gracePeriodSeconds: 0 })).code, 200)
+  assert.is((await api.ask('GET', `${CORE}/pods/on-m1`)).code, 404)
+})
+
+test('a subnet leased through an etcd key is attributed to the machine', async () => {
+  await ask(`PUT ${NETWORK}/subnets/10.1.5.0-24?prevExist=false`, LEASE)
+  const { spec } = (await api.ask('GET', `${SUBNETS}/10.1.5.0-24`)).body
+  assert.equal(spec, { cidr: '10.1.5.0/24', parent: 'flannel', publicIP: '192.0.2.1', machineName: 'm1' })
+})
+
+test('a role bound to all machines applies through every API', async () => {
+  const role = (name: string, resource: string) => ({
+    metadata: { name },
+    rules: [{ verbs: ['create', 'update', 'delete', 'list'], apiGroups: ['flotilla.dev'], resources: [resource] }],
+  })
+  for (const [name, resource] of Object.entries({ ranges: 'subnets', turns: 'updatepolicies/status' })) {
+    const bound = { metadata: { name }, roleRef: { kind: 'ClusterRole', name }, subjects: masters }
+    assert.is((await api.ask('POST', `${RBAC}/clusterroles`, { body: role(name, resource) })).code, 201)
+    assert.is((await api.ask('POST', `${RBAC}/clusterrolebindings`, { body: bound })).code, 201)
+  }
+  assert.is((await ask(`PUT ${NETWORK}/subnets/10.1.2.0-24`, LEASE)).code, 200)
+  assert.is((await ask(`DELETE ${SUBNETS}/10.1.2.0-24`, undefined)).code, 200)
+  assert.is((await ask(`PUT ${TURNS}/semaphore`, turns(2, ID.m2))).code, 200)
+})
+
+test('plain keys are open until etcd has users of its own', async () => {
+  const asAdmin = (path: string, body: object) => api.ask('PUT', `/v2/auth/${path}`, { body })
+  assert.is((await asAdmin('users/root', { user: 'root', password: 'secret' })).code, 201)
+  assert.is((await asAdmin('enable', {})).code, 200)
+  const everything = { kv: { read: ['/*'], write: ['/*'] } }
+  assert.is((await asAdmin('roles/guest', { role: 'guest', revoke: everything })).code, 200)
+  const { code, body } = await ask(`PUT ${KEYS}/plain`, { value: 'x' })
+  assert.equal([code, body.cause], [401, 'Insufficient credentials'])
+})
+
+test.run()

@@ -1,0 +1,153 @@
+/** The status of a two-slot machine during an update, with one agent before the reboot and another after it. */
+import { createHash } from 'node:crypto'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import pino from 'pino'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import { group } from '../../../lib/controller/runnable.ts'
+import { aborted } from '../../../lib/time/clock.ts'
+import { registration } from '../../../node-agent/machine/registration.ts'
+import { machineUpdates } from '../../../node-agent/update/index.ts'
+import type { Phase } from '../../../node-agent/update/plan.ts'
+import type { UpdateState } from '../../../node-agent/update/status.ts'
+import { FakeTwoSlots } from '../../support/fakes/fake-update-engine.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+
+const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
+const IMAGE = Buffer.alloc(300_000, 'release 2.0 ')
+const RELEASE = { version: '2.0', sha256: createHash('sha256').update(IMAGE).digest('hex') }
+const images = createServer((_, response) => response.end(IMAGE))
+const dataDir = tempDir()
+const machine = new FakeTwoSlots()
+let server: ApiServer
+let admin: ApiClient
+/** What the machine suffers from after its reboot. */
+let illness: { readonly why: string; readonly withinMs: number } | undefined
+
+const test = suite('the update of a machine')
+
+test.before(async () => {
+  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
+  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  await new Promise<void>((resolve) => images.listen(0, '127.0.0.1', resolve))
+  await admin.create(UpdatePolicy, { metadata: { name: 'all' }, spec: { soak: '1s' } as UpdatePolicy['spec'] })
+})
+test.after(async () => {
+  images.close()
+  await admin.close()
+  await server.close()
+})
+
+interface Boot {
+  /** Resolves once the agent has asked for the reboot. */
+  readonly ended: Promise<void>
+  stop(): Promise<void>
+}
+
+function boot(bootID: string): Boot {
+  const stopping = new AbortController()
+  let state: UpdateState | undefined
+  let end = (): void => {}
+  const ended = new Promise<void>((resolve) => {
+    end = resolve
+  })
+  const health = {
+    before: async () => ({ failedUnits: [], running: [] }),
+    illness: async () => illness,
+    lastWords: async () => '',
+  }
+  const reboot = (signal: AbortSignal): Promise<void> => {
+    end()
+    return aborted(signal)
+  }
+  const updates = machineUpdates({
+    client: admin,
+    dataDir,
+    bootID,
+    log,
+    pods: () => [],
+    conditions: async () => [],
+    driver: { kind: 'system', observe: async () => new Map() },
+    parts: { engine: machine.engine, health, power: { obstacle: async () => undefined, reboot } },
+    onState: (next) => {
+      state = next
+      register.wake()
+    },
+  })
+  const look = async () => ({
+    facts: { bootID },
+    agentVersion: '1',
+    driver: 'system' as const,
+    trouble: undefined,
+    endpoint: undefined,
+    update: state,
+  })
+  const register = registration({ client: admin, machineName: 'm1', log, look, onMachine: updates.heed })
+  const running = group('agent', [register, updates]).start(stopping.signal)
+  return {
+    ended,
+    stop: async () => {
+      stopping.abort()
+      await running
+    },
+  }
+}
+
+const update = async () => (await admin.get(Machine, 'm1')).status?.update
+const reaches = (phase: Phase) =>
+  until(async () => ((await update())?.phase === phase ? update() : undefined), { what: `the machine is ${phase}` })
+
+/** As the update controller does it. */
+async function want(turn: { allowReboot?: boolean; bootID?: string }): Promise<void> {
+  const url = `http://127.0.0.1:${(images.address() as AddressInfo).port}/2.0`
+  const body = { spec: { desiredUpdate: { ...RELEASE, url, policy: 'all', ...turn } } }
+  await admin.patch(Machine, 'm1', { type: 'merge', body })
+}
+
+test('a release is staged, waits for a reboot slot, boots and is confirmed', async () => {
+  const first = boot('first')
+  assert.is((await reaches('Idle'))?.version, '1.0')
+  await want({})
+  assert.equal((await reaches('Staged'))?.staged, RELEASE)
+  assert.is(machine.next, machine.booted, 'a power cut would boot the old release')
+  await want({ allowReboot: true, bootID: 'first' })
+  await first.ended
+  await reaches('Rebooting')
+  await first.stop()
+
+  machine.boot()
+  illness = { why: 'web is not back', withinMs: 60_000 }
+  const second = boot('second')
+  const trial = await reaches('Trial')
+  assert.equal([trial?.version, trial?.bootTry, trial?.bootID], ['2.0', 1, 'second'])
+  assert.match(trial?.message ?? '', 'web is not back')
+  illness = undefined
+  await reaches('Soaking')
+  const { status } = await until(
+    async () => {
+      const seen = await admin.get(Machine, 'm1')
+      return seen.status?.update?.phase === 'Confirmed' && seen
+    },
+    { what: 'the machine is Confirmed' },
+  )
+  assert.equal(
+    status?.updateSlots?.map(({ version, booted }) => [version, booted]),
+    [
+      ['2.0', true],
+      ['1.0', false],
+    ],
+  )
+  assert.is(status?.update?.staged, undefined)
+  assert.is(status?.update?.bootTry, undefined)
+  await second.stop()
+  machine.boot()
+  assert.is(machine.booted.version, '2.0', 'it stays')
+})
+
+test.run()

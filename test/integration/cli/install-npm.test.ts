@@ -1,0 +1,63 @@
+// ci, deadline: 180 s
+/** An npm installation from an archive or a git URL is complete enough to run units. */
+import { readdirSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { Unit } from '../../../crds/unit/unit.ts'
+import { runProcess, startProcess } from '../../support/process.ts'
+import { startProduct } from '../../support/product.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+
+const ROOT = resolve(import.meta.dirname, '../../..')
+const NPM_TIMEOUT_MS = 120_000
+const test = suite('installed by npm')
+
+/** npm as in a shell of its own: the `npm test` around this one sets variables for its children. */
+async function npm(cwd: string, ...args: readonly string[]): Promise<string> {
+  const inherited = Object.keys(process.env).filter((name) => /^npm_(?!config_registry)/i.test(name))
+  const env = Object.fromEntries(inherited.map((name) => [name, undefined]))
+  const { code, stdout, stderr } = await runProcess(['npm', ...args], { cwd, env, timeoutMs: NPM_TIMEOUT_MS })
+  assert.is(code, 0, `npm ${args.join(' ')}: ${stderr}`)
+  return stdout
+}
+
+/** Server, controllers and an agent of the installed command, and a unit that they are to run. */
+async function runsAUnit(command: string): Promise<void> {
+  await using server = await startProduct(['server'], { program: [command] })
+  const kubeconfig = ['--kubeconfig', server.kubeconfig]
+  await using _controllers = await startProcess([command, 'controllers', ...kubeconfig])
+  const place = ['--name', 'box', '--driver', 'process', '--listen', '127.0.0.1:0', '--etcd-v2-listen', '']
+  await using agent = await startProcess([command, 'agent', ...kubeconfig, ...place, '--data-dir', tempDir()])
+  const spec = { content: '[Service]\nExecStart=/bin/sleep infinity\n' }
+  await server.admin.create(Unit, { metadata: { name: 'rest.service' }, spec })
+  const state = async () => (await server.admin.get(Unit, 'rest.service')).status?.systemd?.activeState
+  await until(async () => (await state()) === 'active', { what: 'the unit to run', timeoutMs: 20_000 })
+  await server.admin.delete(Unit, 'rest.service')
+  await until(async () => (await server.admin.list(Unit)).items.length === 0, { what: 'the unit to go' })
+  await agent.stop()
+}
+
+test('a packed archive, as a command and as a dependency: without install scripts, other packages or the network', async () => {
+  const folder = tempDir()
+  // What is built already is packed; a build now would take it away from tests that run beside.
+  await npm(ROOT, 'pack', '--ignore-scripts', '--pack-destination', folder)
+  const [archive = ''] = readdirSync(folder)
+  const alone = ['--offline', '--ignore-scripts', join(folder, archive)]
+  await npm(folder, 'install', '--global', '--prefix', folder, ...alone)
+  assert.equal(readdirSync(join(folder, 'lib/node_modules')), ['flotilla'])
+  await runsAUnit(join(folder, 'bin/flotilla'))
+  const project = tempDir()
+  await npm(project, 'install', '--prefix', project, ...alone)
+  const { stdout } = await runProcess([join(project, 'node_modules/.bin/flotilla'), '--version'])
+  assert.match(stdout, /^\d+\.\d+\.\d+\n$/)
+})
+
+test('a git URL', async () => {
+  const folder = tempDir()
+  await npm(folder, 'install', '--global', '--prefix', folder, `git+file://${ROOT}`)
+  await runsAUnit(join(folder, 'bin/flotilla'))
+})
+
+test.run()

@@ -1,0 +1,50 @@
+/** Every YAML example in the manual and in manifests/ is accepted: objects by a dry run, cloud-configs by the validator. */
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { parse } from 'yaml'
+import { runProcess } from '../../support/process.ts'
+import { BUNDLE } from '../../support/product.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { type Api, startApi } from '../api/raw.ts'
+
+const test = suite('examples in the manual')
+const ROOT = resolve(import.meta.dirname, '../../..')
+const YAML_BLOCK = /^```yaml\n([\s\S]*?)^```$/gm
+
+let api: Api
+test.before(async () => {
+  api = await startApi()
+})
+test.after(async () => api[Symbol.asyncDispose]())
+
+async function succeeds(...args: string[]): Promise<void> {
+  const env = { KUBECONFIG: api.server.kubeconfigPath }
+  const { code, stdout, stderr } = await runProcess([process.execPath, BUNDLE, ...args], { env, timeoutMs: 30_000 })
+  assert.is(code, 0, stdout + stderr)
+  assert.not.match(stderr, /unknown field/)
+}
+
+const pages = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).filter((name) =>
+  name.endsWith('.md'),
+)
+
+for (const page of ['README.md', ...pages.map((name) => `docs/${name}`)]) {
+  const text = readFileSync(join(ROOT, page), 'utf8')
+  for (const { 1: example = '', index } of text.matchAll(YAML_BLOCK))
+    test(`${page}:${text.slice(0, index).split('\n').length}`, async () => {
+      const file = join(tempDir(), 'example.yaml')
+      writeFileSync(file, example)
+      if (example.startsWith('#cloud-config')) await succeeds('cloud-config', 'validate', file)
+      // A fragment of a kubeconfig is not an API object.
+      else if (example.startsWith('users:')) assert.ok(parse(example).users[0].user)
+      else await succeeds('apply', '--dry-run=server', '-f', file)
+    })
+}
+
+for (const directory of ['quickstart', 'tutorial', 'examples'])
+  test(`manifests/${directory}`, () =>
+    succeeds('apply', '--dry-run=server', '-R', '-f', join(ROOT, 'manifests', directory)))
+
+test.run()

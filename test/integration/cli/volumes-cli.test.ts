@@ -1,0 +1,91 @@
+// deadline: 120 s
+/** What users are told about volumes that depend on one machine. */
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER } from '../../../crds/machine/volume-directories.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+import { startFleet, type TestFleet } from './fleet.ts'
+import { runCommand } from './run.ts'
+
+const test = suite('volumes that depend on one machine')
+const SIZE = { storage: '1Mi' }
+const COMMON = { accessModes: ['ReadWriteOnce'], storageClassName: 'manual' }
+let fleet: TestFleet
+
+const flotilla = (args: string, stdin = '') => runCommand(args.split(' '), { kubeconfig: fleet.kubeconfig, stdin })
+const volumeWhere = (name: string, holds: (volume: PersistentVolume) => boolean) =>
+  until(async () => holds(await fleet.client.get(PersistentVolume, name)), {
+    what: `${name}: ${holds}`,
+    timeoutMs: 30_000,
+  })
+
+/** Creates a machine with the bound volumes NAME-directory and NAME-disk. */
+async function machineWithVolumes(machine: string): Promise<void> {
+  const { client } = fleet
+  await client.create(Machine, { metadata: { name: machine } })
+  const matchExpressions = [{ key: 'kubernetes.io/hostname', operator: 'In' as const, values: [machine] }]
+  const sources = {
+    directory: { csi: { driver: DIRECTORY_PROVISIONER, volumeHandle: machine } },
+    disk: { local: { path: '/disk' }, nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions }] } } },
+  }
+  for (const [type, source] of Object.entries(sources)) {
+    const name = `${machine}-${type}`
+    const metadata = { name, annotations: { [DIRECTORY_MACHINE]: machine } }
+    await client.create(PersistentVolume, { metadata, spec: { ...COMMON, capacity: SIZE, ...source } })
+    const spec = { ...COMMON, volumeName: name, resources: { requests: SIZE } }
+    await client.create(PersistentVolumeClaim, { metadata: { name }, spec }, { namespace: 'default' })
+    await volumeWhere(name, ({ status }) => status?.phase === 'Bound')
+  }
+}
+
+test.before(async () => {
+  fleet = await startFleet()
+  await fleet.startControllers()
+  for (const name of ['a', 'b', 'c']) await machineWithVolumes(name)
+})
+test.after(() => fleet.close())
+
+for (const [command, machine] of [
+  ['drain a', 'a'],
+  ['machine remove b', 'b'],
+  ['machine remove c --force', 'c'],
+] as const)
+  test(`${command} names the volumes of that machine, and succeeds`, async () => {
+    const { code, stderr } = await flotilla(command)
+    assert.is(code, 0, stderr)
+    const expected = ['directory', 'disk'].map(
+      (type) => `persistentvolume/${machine}-${type} (claim default/${machine}-${type})`,
+    )
+    assert.equal([...(stderr.match(/persistentvolume\/.*/g) ?? [])], expected)
+    if (command.includes('remove'))
+      await volumeWhere(`${machine}-directory`, ({ status }) => status?.reason === 'MachineRemoved')
+  })
+
+test('a claim with a dataSource is stored with a warning', async () => {
+  const spec = {
+    ...COMMON,
+    resources: { requests: SIZE },
+    dataSource: { kind: 'PersistentVolumeClaim', name: 'a-disk' },
+  }
+  const claim = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name: 'copy' }, spec }
+  assert.match((await flotilla('apply -f -', JSON.stringify(claim))).stderr, /spec\.dataSource is not supported/)
+})
+
+test('a purge names the volumes that it deletes', async () => {
+  const root = tempDir()
+  const agent = join(root, 'var/lib/flotilla/agent')
+  for (const directory of ['volumes/pvc-1', 'volumes/pvc-2', 'volume-claims'])
+    mkdirSync(join(agent, directory), { recursive: true })
+  writeFileSync(join(agent, 'volume-claims/pvc-1'), 'shop/data')
+  const script = readFileSync(join(import.meta.dirname, '../../../manifests/install/deb/postrm'), 'utf8')
+  const said = await runOrThrow('sh', ['-c', script.replace(/\/(var|etc|run)\//g, `${root}$&`), 'postrm', 'purge'])
+  assert.match(said, /only copy.*\n.*\/pvc-1 \(claim shop\/data\)\n.*\/pvc-2\n$/)
+})
+
+test.run()

@@ -1,0 +1,30 @@
+// ci, deadline: 90 s
+/** The API stays linearizable while servers are killed and partitioned. The long form is in test/faults. */
+import { embeddedRun, etcdRun } from '../../suites/linearizable.ts'
+import { NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
+import { suiteOf } from '../../support/requirements.ts'
+
+/** Twice what etcd should need: the boxes of CI are busy, and votes split. */
+
+const alone = suiteOf('the API is linearizable: one server', { needs: [] })
+
+alone(
+  'through kill -9 nothing acknowledged is lost, nothing stale is read, watchers miss and repeat nothing',
+  async () => {
+    console.log(await embeddedRun(1_200, 2))
+  },
+)
+
+alone.run()
+
+const shared = suiteOf('the API is linearizable: two servers over three etcd members', {
+  needs: ['etcd', ...NAMESPACE_REQUIREMENTS],
+})
+
+shared('stays linearizable through a leader crash, an isolated leader and a server crash', async () => {
+  const faults = ['kill', 'part', 'kill-server'] as const
+  const { text } = await etcdRun({ operations: 800, rounds: 1, faults, timeoutMs: 90_000 })
+  console.log(text)
+})
+
+shared.run()

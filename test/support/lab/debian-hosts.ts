@@ -1,0 +1,147 @@
+/**
+ * Hosts as an administrator gets them: a plain Debian each, with its own systemd, disk and address, that share nothing but
+ * the network between them.
+ */
+import { mkdirSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { type Lab, type Machine, openLab } from '../../../bin/up/lab/index.ts'
+import type { Answer, Shell } from '../manual.ts'
+import { runProcess } from '../process.ts'
+import { tempDir } from '../temp-dir.ts'
+import { TIMEOUT_FACTOR } from '../timeouts.ts'
+
+const ROOT = resolve(import.meta.dirname, '../../..')
+const BOOT_TIMEOUT_MS = 30_000 * TIMEOUT_FACTOR
+const COMMAND_TIMEOUT_MS = 60_000 * TIMEOUT_FACTOR
+const TREE_TIMEOUT_MS = 120_000 * TIMEOUT_FACTOR
+/** Where the folder of packages is seen on each host. */
+const PACKAGES = '/opt/packages'
+const silent = () => undefined
+const log = { debug: silent, info: silent, warn: silent }
+
+export interface DebianHosts extends AsyncDisposable {
+  /** A new host of that name, with the packages of now in /root, where its shells begin. */
+  create(name: string): Promise<Machine>
+  /** Its disk, too. */
+  destroy(name: string): Promise<void>
+  /** The TCP ports of a host that answer to a neighbour on its network, which has no part in anything. */
+  openPorts(name: string): Promise<number[]>
+  machine(name: string): Machine
+  /** What a script prints on both streams, trimmed. Rejects where it fails. */
+  on(name: string, script: string): Promise<string>
+  shell(name: string): Shell
+  /** This clone, as far as it makes packages: they go to the hosts. */
+  readonly clone: Shell
+  /** The package once more, under another version. */
+  repack(version: string): Promise<void>
+}
+
+/** The folder of the tree; it is made where there is none yet. */
+async function debianTree(): Promise<string> {
+  const { code, stdout, stderr } = await runProcess([join(ROOT, 'test/support/lab/debian-tree.sh')], {
+    timeoutMs: TREE_TIMEOUT_MS,
+  })
+  if (code !== 0) throw new Error(`no Debian for the hosts: ${stderr}`)
+  return stdout.trim()
+}
+
+const FILES = [
+  // Who sits at a host says yes to apt.
+  { path: '/etc/apt/apt.conf.d/yes', content: 'APT::Get::Assume-Yes "true";\n' },
+  // Six hosts on one busy box may be silent for longer than real ones, and are not lost.
+  { path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="2m"\n' },
+]
+
+export async function openDebianHosts(): Promise<DebianHosts> {
+  const system = await debianTree()
+  const packages = tempDir()
+  const lab = await openLab({ dataDir: tempDir(), log })
+  const binds = [{ source: packages, target: PACKAGES }]
+  const copyPackages = (machine: Machine) => machine.exec(['sh', '-c', `cp --update ${PACKAGES}/*.deb /root/`])
+  const create = async (name: string): Promise<Machine> => {
+    const machine = await lab.create(name, { system, binds, files: FILES })
+    await machine.waitRunning(BOOT_TIMEOUT_MS)
+    await copyPackages(machine)
+    return machine
+  }
+  const copyToAll = () => Promise.all(lab.machines().map(copyPackages))
+  let neighbour: Promise<Machine> | undefined
+  const shell = (name: string): Shell => shellOn(() => machineOf(lab, name))
+  return {
+    create,
+    shell,
+    machine: (name) => machineOf(lab, name),
+    destroy: (name) => machineOf(lab, name).destroy(),
+    openPorts: async (name) => {
+      neighbour ??= create('neighbour')
+      return portsSeenBy(await neighbour, machineOf(lab, name).address)
+    },
+    on: async (name, script) => {
+      const { code, output } = await shell(name)(script)
+      if (code !== 0) throw new Error(`${name}$ ${script}\n${output}(exit code ${code})`)
+      return output.trim()
+    },
+    clone: async (command) => {
+      const answer = await runInClone(command, packages)
+      await copyToAll()
+      return answer
+    },
+    repack: async (version) => {
+      await repack(packages, version)
+      await copyToAll()
+    },
+    [Symbol.asyncDispose]: () => lab.close({ removeData: true }),
+  }
+}
+
+/** Tries every TCP port: a closed one refuses at once. */
+const SCAN = `use Socket;
+for my $port (1 .. 65535) {
+  socket my $socket, PF_INET, SOCK_STREAM, 0 or die $!;
+  print "$port\\n" if connect $socket, sockaddr_in($port, inet_aton($ARGV[0]));
+}`
+
+async function portsSeenBy(neighbour: Machine, address: string): Promise<number[]> {
+  const { code, stdout, stderr } = await neighbour.exec(['perl', '-e', SCAN, address], {
+    timeoutMs: COMMAND_TIMEOUT_MS,
+  })
+  if (code !== 0) throw new Error(`the neighbour cannot look for ports: ${stderr}`)
+  return stdout.split('\n').filter(Boolean).map(Number)
+}
+
+function machineOf(lab: Lab, name: string): Machine {
+  const machine = lab.machines().find((one) => one.name === name)
+  if (!machine) throw new Error(`there is no host ${name}`)
+  return machine
+}
+
+function shellOn(machine: () => Machine): Shell {
+  return async (command) => {
+    const script = `exec 2>&1; cd /root; export KUBECONFIG=/var/lib/flotilla/kubeconfig\n${command}`
+    const { code, stdout } = await machine().exec(['bash', '-c', script], { timeoutMs: COMMAND_TIMEOUT_MS })
+    return { code, output: stdout }
+  }
+}
+
+/** Quick where a user's packages are small, and into a folder of the test's. */
+async function runInClone(command: string, packages: string): Promise<Answer> {
+  const env = { FAST: '1', OUT: packages, NODE_LICENSE: join(ROOT, 'LICENSE'), npm_config_loglevel: 'silent' }
+  const argv = ['bash', '-c', `exec 2>&1; ${command}`]
+  const { code, stdout } = await runProcess(argv, { cwd: ROOT, env, timeoutMs: COMMAND_TIMEOUT_MS })
+  // Without PACKAGE_NODE the package embeds the Node.js of the tests, which may be past its end of life.
+  const output = process.env.PACKAGE_NODE ? stdout : stdout.replace(/^warning: Node\.js .*\n/m, '')
+  return { code: code ?? 1, output: output.replaceAll(packages, 'dist/package') }
+}
+
+async function repack(packages: string, version: string): Promise<void> {
+  const folder = tempDir()
+  mkdirSync(join(folder, 'tree'))
+  const script = `set -e
+old=$(ls "$PACKAGES"/*.deb)
+dpkg-deb --raw-extract "$old" tree
+sed -i "s/^Version: .*/Version: $VERSION/" tree/DEBIAN/control
+dpkg-deb --build --root-owner-group -Zzstd -z1 tree "$PACKAGES" >/dev/null`
+  const env = { PACKAGES: packages, VERSION: version }
+  const { code, stderr } = await runProcess(['bash', '-c', script], { cwd: folder, env, timeoutMs: COMMAND_TIMEOUT_MS })
+  if (code !== 0) throw new Error(`no package ${version}: ${stderr}`)
+}

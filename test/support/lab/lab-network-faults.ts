@@ -1,0 +1,72 @@
+/**
+ * Network partitions for a lab. Frames are dropped at the bridge, so the machine sees only packet loss and a partition
+ * survives reboots. The rules are in the lab's network namespace and are removed with it.
+ */
+
+import { type LabNames, machineNetns, machinePort } from '../../../bin/up/lab/names.ts'
+import { createSerializer, runOrThrow } from '../../../lib/os/command.ts'
+
+/** `in`: nothing reaches the machine. `out`: nothing that it sends arrives. */
+export type Cut = 'in' | 'out' | 'both'
+
+export interface NetworkFaults {
+  /** Replaces an earlier cut of this machine. */
+  cut(machine: string, way: Cut): Promise<void>
+  heal(machine: string): Promise<void>
+  /** Partitions the control plane from all machines. The machines still reach each other. */
+  cutControlPlane(way?: Cut): Promise<void>
+  healAll(): Promise<void>
+}
+
+export function networkFaults(names: Promise<LabNames>): NetworkFaults {
+  const cuts = new Map<string, Cut>()
+  const ports = new Map<string, string>()
+  const portOf = async (machine: string): Promise<string> => {
+    const port = ports.get(machine) ?? machinePort(await names, await hostNumber(await names, machine))
+    ports.set(machine, port)
+    return port
+  }
+  /** Serialized, so that an older ruleset cannot overwrite a newer one. */
+  const inTurn = createSerializer()
+  const apply = () => inTurn(async () => void (await runOrThrow('ip', inBridge(await names), { input: ruleset(cuts) })))
+  return {
+    cut: async (machine, way) => {
+      cuts.set(await portOf(machine), way)
+      await apply()
+    },
+    heal: async (machine) => {
+      if (cuts.delete(await portOf(machine))) await apply()
+    },
+    cutControlPlane: async (way = 'both') => {
+      cuts.set((await names).rootPort, way)
+      await apply()
+    },
+    healAll: async () => {
+      if (cuts.size === 0) return
+      cuts.clear()
+      await apply()
+    },
+  }
+}
+
+function inBridge({ prefix }: LabNames): string[] {
+  return ['netns', 'exec', prefix, 'nft', '--file', '-']
+}
+
+/** The last byte of the machine's address, which also names its bridge port. */
+async function hostNumber(names: LabNames, machine: string): Promise<number> {
+  const text = await runOrThrow('ip', ['-n', machineNetns(names, machine), '-4', '-oneline', 'address', 'show', 'eth0'])
+  const number = /inet \d+\.\d+\.\d+\.(\d+)\//.exec(text)?.[1]
+  if (number === undefined) throw new Error(`${machine} has no address: ${text}`)
+  return Number(number)
+}
+
+/** Replaces all previous rules in one transaction. */
+function ruleset(cuts: ReadonlyMap<string, Cut>): string {
+  const rules = [...cuts].flatMap(([port, way]) => [
+    ...(way === 'in' ? [] : [`iifname "${port}" drop`]),
+    ...(way === 'out' ? [] : [`oifname "${port}" drop`]),
+  ])
+  const chain = ['type filter hook forward priority 0; policy accept;', ...rules].join('\n')
+  return `add table bridge faults\ndelete table bridge faults\ntable bridge faults {\nchain forward {\n${chain}\n}\n}\n`
+}

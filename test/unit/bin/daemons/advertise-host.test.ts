@@ -1,0 +1,27 @@
+/** What --advertise-host takes. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { parseAdvertiseHost } from '../../../../bin/daemons/server-flags.ts'
+import { findExternalAddress } from '../../../../lib/os/external-address.ts'
+
+const test = suite('--advertise-host')
+
+for (const [given, host] of [
+  ['fleet.example.com', 'fleet.example.com'],
+  ['10.0.0.1', '10.0.0.1'],
+  ['2001:db8::1', '2001:db8::1'],
+  ['[2001:db8::1]', '2001:db8::1'],
+] as const)
+  test(`${given} is taken`, () => assert.is(parseAdvertiseHost(given), host))
+
+for (const [given, said] of [
+  ['fe80::1%eth0', /is a link-local address; use another address/],
+  ['https://10.0.0.1', /expected a name or an address of this host, without scheme/],
+  ['10.0.0.1:6443', /without scheme or port/],
+] as const)
+  test(`${given} is refused`, () => assert.throws(() => parseAdvertiseHost(given), said))
+
+test('0.0.0.0 means the address that others reach', () =>
+  assert.is(parseAdvertiseHost('0.0.0.0'), findExternalAddress() ?? '0.0.0.0'))
+
+test.run()

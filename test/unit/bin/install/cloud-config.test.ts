@@ -1,0 +1,44 @@
+/** What `flotilla cloud-config validate` prints, and which discovery URLs admit a machine. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { processIo } from '../../../../bin/cli/terminal/io.ts'
+import { validateCloudConfig } from '../../../../bin/install/cloud-config.ts'
+import { tempDir } from '../../../support/temp-dir.ts'
+
+const test = suite('flotilla cloud-config')
+
+/** All lines, the one of a refusal included. */
+async function validated(discovery: string): Promise<string[]> {
+  const file = join(tempDir(), 'user-data')
+  writeFileSync(file, `#cloud-config\ncoreos:\n  etcd:\n    discovery: ${discovery}\n    addr: $private_ipv4:4001\n`)
+  const said: string[] = []
+  const say = async (line: string) => void said.push(line)
+  const { signal } = new AbortController()
+  await validateCloudConfig(file, processIo, { say, signal, env: {}, note: () => undefined }).catch(({ message }) =>
+    say(message),
+  )
+  return said.map((line) => line.replace(file, 'FILE'))
+}
+
+test("a token's URL admits a machine", async () => {
+  const hash = `sha256:${'0123456789abcdef'.repeat(4)}`
+  assert.equal(await validated(`https://10.0.0.1:6443/#machine:abc123.0123456789abcdef:${hash}`), [
+    'FILE:5:11: warning: addr of etcd has no effect here: every machine already serves etcd clients at http://127.0.0.1:4001',
+    'FILE can be applied, with 1 warning',
+  ])
+})
+
+test('a foreign or truncated discovery URL is an error with its line number', async () => {
+  for (const [url, says] of [
+    ['https://discovery.etcd.io/3e86b59982e49066c5d813af1c2e2579cbf573de', /cannot join a fleet .*token create --url/],
+    ['https://10.0.0.1:6443/#machine:abc123.0123456789abcdef:sha256:0123', /hash has 4 digits/],
+  ] as const) {
+    const said = await validated(url)
+    assert.match(said[0] ?? '', new RegExp(`^FILE:4:16: error: .*${says.source}`))
+    assert.is(said.at(-1), 'FILE has 1 error; nothing is applied until the file is fixed')
+  }
+})
+
+test.run()

@@ -1,0 +1,41 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { MachineMetrics } from '../../../bin/console/page/data/machine-metrics.ts'
+import { silentMachines, unitState } from '../../../bin/console/page/format/states.ts'
+import { describeMachine, summarizeMachine } from '../../../bin/console/page/machines/machine-summary.ts'
+import { type Cells, pageList } from './page-list.ts'
+
+const test = suite('machine summary')
+
+const LISTED = {
+  machines: pageList('machines', [{ Name: 'm1', Ready: 'True' }]),
+  units: pageList('units', [
+    { Name: 'a', Active: 'active', Machine: 'm1' },
+    { Name: 'b', Active: 'failed', Machine: 'm1' },
+  ]),
+  pods: pageList('pods', []),
+}
+
+test('reports workload counts and the higher of CPU and memory usage', () => {
+  const load: MachineMetrics = {
+    used: { cpu: 1, memoryBytes: 8 },
+    setAside: { cpu: 3, memoryBytes: 2 },
+    capacity: { cpu: 4, memoryBytes: 10 },
+  }
+  const words = describeMachine(summarizeMachine('m1', LISTED, new Map([['m1', load]])))
+  assert.is(words, 'm1: ready; 80 % used, 75 % requested; 2 units, 1 of them broken')
+})
+
+test('omits usage if there are no metrics', () => {
+  assert.is(describeMachine(summarizeMachine('m1', LISTED, new Map())), 'm1: ready; 2 units, 1 of them broken')
+})
+
+test('units on a silent machine have an unknown state, regardless of their last status', () => {
+  const unit: Cells = { Active: 'active', Machine: 'm9' }
+  assert.is(unitState((column) => unit[column]).word, 'running')
+  silentMachines.add('m9')
+  assert.is(unitState((column) => unit[column]).word, 'unknown')
+  silentMachines.delete('m9')
+})
+
+test.run()

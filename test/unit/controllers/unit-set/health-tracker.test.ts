@@ -1,0 +1,53 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { createHealthTracker } from '../../../../controllers/unit-set/health-tracker.ts'
+import { untilSteadyMs } from '../../../../controllers/unit-set/plan.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
+import { unit } from '../../../support/objects.ts'
+
+const test = suite('healthy time of instances')
+const PARENT = unit('web@.service', { spec: { replicas: 1 } })
+
+function child(mainPID: number, active: 'True' | 'False' = 'True'): Unit {
+  const condition = {
+    type: 'Active',
+    status: active,
+    reason: active === 'True' ? 'Running' : 'Failed',
+    message: '',
+    lastTransitionTime: '2031-01-01T00:00:00Z',
+    observedGeneration: 1,
+  }
+  return unit('web@1.service', {
+    metadata: { uid: 'u', generation: 1 },
+    status: { currentState: 'launched', systemd: { mainPID }, conditions: [condition] },
+  })
+}
+
+test('the time starts when an instance is first seen healthy, and resets on each restart', async () => {
+  const clock = createFakeClock()
+  const steady = createHealthTracker(clock)
+  const wellForMs = (now: Unit) => steady.look('web@.service', [now])(now)
+  const seen = [wellForMs(child(1))]
+  for (const [afterMs, now] of [
+    [300, child(1)],
+    [300, child(1)],
+    [100, child(2)],
+    [100, child(2)],
+    [100, child(2, 'False')],
+    [100, child(2)],
+  ] as const) {
+    await clock.advance(afterMs)
+    seen.push(wellForMs(now))
+  }
+  assert.equal(seen, [0, 300, 600, 0, 100, 0, 0])
+})
+
+test('a reconcile is due when the next instance reaches minReadySeconds', () => {
+  const children = [child(1)]
+  const due = (ms: number) => untilSteadyMs({ parent: PARENT, children, wellForMs: () => ms })
+  assert.equal([due(0), due(400), due(500), due(9_000)], [500, 100, undefined, undefined])
+  assert.is(untilSteadyMs({ parent: PARENT, children: [child(1, 'False')], wellForMs: () => 0 }), undefined)
+})
+
+test.run()

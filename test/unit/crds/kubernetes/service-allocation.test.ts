@@ -1,0 +1,135 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { SERVICE_ALLOCATOR as allotment } from '../../../../crds/kubernetes/service-allocation.ts'
+
+const test = suite('allocation of cluster IPs and node ports')
+
+type Spec = Record<string, unknown>
+
+/** Allocates for the Service `default/web` while `taken` is in use, and returns the result and errors. */
+function give(spec: Spec, taken: readonly string[] = [], dice = 0, name = 'web') {
+  const object: ApiObject = { apiVersion: 'v1', kind: 'Service', metadata: { name, namespace: 'default' }, spec }
+  const wrong = allotment.allot(object, { isTaken: (claim) => taken.includes(claim), dice: () => dice })
+  return {
+    spec,
+    claims: allotment.claims(object),
+    refused: wrong.map(({ path, message }) => `${path.join('.')}: ${message}`),
+  }
+}
+
+const port = (fields: Spec = {}) => ({ port: 80, protocol: 'TCP', ...fields })
+const nodePort = (fields: Spec = {}) => ({ type: 'NodePort', clusterIP: '10.96.9.9', ports: [port(fields)] })
+
+const CLAIMS: readonly [what: string, spec: Spec, taken: readonly string[], claims: readonly string[]][] = [
+  ['an address above those that people choose', {}, [], ['address/10.96.1.0']],
+  ['the next one, where that is taken', {}, ['address/10.96.1.0'], ['address/10.96.1.1']],
+  ['the one it names', { clusterIP: '10.96.0.7' }, [], ['address/10.96.0.7']],
+  ['nothing, where it is headless', { clusterIP: 'None' }, [], []],
+  ['nothing, where it is an alias', { type: 'ExternalName', externalName: 'a.b' }, [], []],
+  ['a port on every machine', nodePort(), [], ['address/10.96.9.9', 'port/TCP/30086']],
+  ['the port it names', nodePort({ nodePort: 30_001 }), [], ['address/10.96.9.9', 'port/TCP/30001']],
+  [
+    'the port it names, where the other protocol has it',
+    nodePort({ nodePort: 30_001 }),
+    ['port/UDP/30001'],
+    ['address/10.96.9.9', 'port/TCP/30001'],
+  ],
+  [
+    'one number for one port of two protocols',
+    { ...nodePort(), ports: [port(), port({ protocol: 'UDP' })] },
+    [],
+    ['address/10.96.9.9', 'port/TCP/30086', 'port/UDP/30086'],
+  ],
+  [
+    'no ports, where a load balancer wants none',
+    { ...nodePort(), type: 'LoadBalancer', allocateLoadBalancerNodePorts: false },
+    [],
+    ['address/10.96.9.9'],
+  ],
+]
+
+for (const [what, spec, taken, claims] of CLAIMS)
+  test(`a Service is given ${what}`, () => {
+    const given = give(spec, taken)
+    assert.equal(given.refused, [])
+    assert.equal(given.claims, claims)
+  })
+
+const NOT_IN_RANGE = 'is not in the valid range. The range of valid IPs is 10.96.0.0/16'
+const REFUSED: readonly [what: string, spec: Spec, taken: readonly string[], refused: string][] = [
+  [
+    'an address that another one has',
+    { clusterIP: '10.96.3.3' },
+    ['address/10.96.3.3'],
+    'spec.clusterIPs: failed to allocate IP 10.96.3.3: provided IP is already allocated',
+  ],
+  [
+    "the API's address",
+    { clusterIP: '10.96.0.1' },
+    [],
+    'spec.clusterIPs: failed to allocate IP 10.96.0.1: provided IP is already allocated',
+  ],
+  [
+    'an address elsewhere',
+    { clusterIP: '10.0.0.1' },
+    [],
+    `spec.clusterIPs: failed to allocate IP 10.0.0.1: the provided IP (10.0.0.1) ${NOT_IN_RANGE}`,
+  ],
+  [
+    'an address of IPv6',
+    { clusterIP: 'fd00::1' },
+    [],
+    `spec.clusterIPs: failed to allocate IP fd00::1: the provided IP (fd00::1) ${NOT_IN_RANGE}`,
+  ],
+  [
+    'a port that another one has',
+    nodePort({ nodePort: 30_001 }),
+    ['port/TCP/30001'],
+    'spec.ports.0.nodePort: provided port is already allocated',
+  ],
+  [
+    'a port that is no node port',
+    nodePort({ nodePort: 80 }),
+    [],
+    'spec.ports.0.nodePort: provided port is not in the valid range. The range of valid ports is 30000-32767',
+  ],
+  ['IPv6', { ipFamilies: ['IPv6'] }, [], 'spec.ipFamilies.0: not configured on this cluster'],
+  [
+    'both families',
+    { ipFamilyPolicy: 'RequireDualStack' },
+    [],
+    'spec.ipFamilyPolicy: this cluster is not configured for dual-stack services',
+  ],
+]
+
+for (const [what, spec, taken, refused] of REFUSED)
+  test(`a Service is refused ${what}`, () => assert.equal(give(spec, taken).refused, [refused]))
+
+test("the API's address is the Service kubernetes' own, and no other is given it", () => {
+  assert.equal(give({ clusterIP: '10.96.0.1' }, [], 0, 'kubernetes').refused, [])
+  const all = Array.from({ length: 65_536 }, (_, at) => `address/10.96.${at >> 8}.${at & 255}`)
+  const reserved = ['address/10.96.0.1', 'address/10.96.0.53', 'address/10.96.0.0', 'address/10.96.255.255']
+  const taken = new Set(all.filter((claim) => !reserved.includes(claim)))
+  const object: ApiObject = {
+    apiVersion: 'v1',
+    kind: 'Service',
+    metadata: { name: 'web', namespace: 'default' },
+    spec: {},
+  }
+  const wrong = allotment.allot(object, { isTaken: (claim) => taken.has(claim), dice: () => 0.5 })
+  assert.equal(
+    wrong.map(({ message }) => message),
+    ['failed to allocate a serviceIP: range is full'],
+  )
+})
+
+test('IP families are set as in Kubernetes', () => {
+  const families = (spec: Spec) => [give(spec).spec.ipFamilyPolicy, give(spec).spec.ipFamilies]
+  assert.equal(families({}), ['SingleStack', ['IPv4']])
+  assert.equal(families({ ipFamilyPolicy: 'PreferDualStack' }), ['PreferDualStack', ['IPv4']])
+  assert.equal(families({ clusterIP: 'None' }), ['RequireDualStack', ['IPv4', 'IPv6']])
+  assert.equal(families({ clusterIP: 'None', selector: { app: 'a' } }), ['SingleStack', ['IPv4']])
+})
+
+test.run()

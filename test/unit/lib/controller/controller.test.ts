@@ -1,0 +1,117 @@
+import pino from 'pino'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { ApiError } from '../../../../lib/client/api-error.ts'
+import { createController, DONE, type Reconcile, TerminalError } from '../../../../lib/controller/controller.ts'
+import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
+import { until } from '../../../support/until.ts'
+
+const test = suite('controller')
+const log = pino({ level: 'silent' })
+const backoff = { firstMs: 1, maxMs: 2 }
+
+async function withController(reconcile: Reconcile, use: (c: ReturnType<typeof createController>) => Promise<void>) {
+  const controller = createController({ name: 'test', reconcile, log, backoff, timeoutMs: 50 })
+  const stop = new AbortController()
+  const running = controller.start(stop.signal)
+  try {
+    await use(controller)
+  } finally {
+    stop.abort()
+    await running
+  }
+}
+
+test('a failed run is tried again until it goes well', async () => {
+  let runs = 0
+  const flaky: Reconcile = async () => {
+    if (++runs < 3) throw new Error('not yet')
+    return DONE
+  }
+  await withController(flaky, async ({ enqueue, stats }) => {
+    enqueue('a')
+    await until(() => runs === 3, { what: 'third run' })
+    assert.equal({ ...stats }, { runs: 3, conflicts: 0, failures: 2 })
+  })
+})
+
+test('a lost compare-and-set is tried again and is no failure', async () => {
+  let runs = 0
+  const loser: Reconcile = async () => {
+    if (++runs === 1) throw new ApiError(409, { reason: 'Conflict' })
+    return DONE
+  }
+  await withController(loser, async ({ enqueue, stats }) => {
+    enqueue('a')
+    await until(() => runs === 2, { what: 'second run' })
+    assert.equal({ ...stats }, { runs: 2, conflicts: 1, failures: 0 })
+  })
+})
+
+for (const error of [new ApiError(409, { message: 'it is taken' }), new Error('it is taken')])
+  test(`a persistent ${error.name} is logged as a warning and raises an Event until the key recovers`, async () => {
+    const clock = createFakeClock()
+    const [events, levels]: [string[], string[]] = [[], []]
+    let isBroken = true
+    const controller = createController({
+      name: 'test',
+      reconcile: () => (isBroken ? Promise.reject(error) : Promise.resolve(DONE)),
+      clock,
+      backoff: { firstMs: 500, maxMs: 500, jitter: 0 },
+      log: pino({ level: 'warn' }, { write: (line) => levels.push(JSON.parse(line).level) }),
+      warnings: {
+        objectOf: (name) => ({ apiVersion: 'v1', kind: 'Pod', metadata: { name } }),
+        events: { record: ({ metadata }, event) => events.push(`${metadata.name} ${Object.values(event).join(' ')}`) },
+      },
+    })
+    const stop = new AbortController()
+    const running = controller.start(stop.signal)
+    try {
+      controller.enqueue('a')
+      await clock.advance(0)
+      await clock.advance(4_000)
+      assert.equal([events, levels.length > 0], [[], !(error instanceof ApiError)])
+      await clock.advance(2_000)
+      assert.is(events[0], 'a Warning ReconcileFailed The test controller keeps failing and will retry: it is taken')
+      assert.is(levels.at(-1), pino.levels.values.warn)
+      isBroken = false
+      await clock.advance(1_000)
+      events.length = 0
+      isBroken = true
+      controller.enqueue('a')
+      await clock.advance(0)
+      await clock.advance(2_000)
+      assert.equal(events, [], 'a success restarts the count')
+    } finally {
+      stop.abort()
+      await running
+    }
+  })
+
+test('a terminal error rests until the object changes', async () => {
+  let runs = 0
+  const hopeless: Reconcile = async ({ name }) => {
+    if (name === 'other') return DONE
+    runs++
+    throw new TerminalError('the spec is wrong')
+  }
+  await withController(hopeless, async ({ enqueue, stats }) => {
+    enqueue('a')
+    await until(() => stats.failures === 1, { what: 'the failure' })
+    enqueue('other')
+    await until(() => stats.runs === 2, { what: 'another key' })
+    enqueue('a')
+    await until(() => runs === 2, { what: 'the run after a change' })
+  })
+})
+
+test('a run that hangs is cut off by its deadline', async () => {
+  let runs = 0
+  const hanging: Reconcile = () => (++runs === 1 ? new Promise(() => {}) : Promise.resolve(DONE))
+  await withController(hanging, async ({ enqueue }) => {
+    enqueue('a')
+    await until(() => runs === 2, { what: 'the run after the hanging one' })
+  })
+})
+
+test.run()

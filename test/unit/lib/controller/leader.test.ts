@@ -1,0 +1,106 @@
+/** Elections on a simulated clock and Lease, so that pauses and takeovers happen at exact moments. */
+import pino from 'pino'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { Lease } from '../../../../crds/kubernetes/index.ts'
+import { ApiError } from '../../../../lib/client/api-error.ts'
+import { createElection, type LeaderOptions, leaderTiming } from '../../../../lib/controller/leader.ts'
+import { createLeaderGate } from '../../../../lib/controller/leader-gate.ts'
+import { aborted } from '../../../../lib/time/clock.ts'
+import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
+
+const test = suite('leader election')
+const log = pino({ level: 'silent' })
+
+type Link = 'up' | 'down' | 'losing responses'
+
+function createWorld(machineLeaseMs?: number) {
+  const clock = createFakeClock()
+  const stop = new AbortController()
+  const running: Promise<void>[] = []
+  let stored: Lease | undefined
+  const store = (lease: Lease): Lease => {
+    const version = stored?.metadata.resourceVersion
+    if (lease.metadata.resourceVersion !== version) throw new ApiError(409, {})
+    stored = { ...lease, metadata: { ...lease.metadata, resourceVersion: String(Number(version ?? 0) + 1) } }
+    return stored
+  }
+  const contend = (identity: string) => {
+    const state = { link: 'up' as Link, terms: 0 }
+    const overLink = async (request: () => Lease | undefined): Promise<Lease> => {
+      const response = state.link === 'down' ? undefined : request()
+      if (state.link !== 'up') throw new Error('no response')
+      return response ?? Promise.reject(new ApiError(404, {}))
+    }
+    const write = (_: unknown, lease: Lease) => overLink(() => store(lease))
+    const client = { get: () => overLink(() => stored), create: write, update: write } as LeaderOptions['client']
+    const lead = () => ({ name: `term ${++state.terms}`, start: aborted })
+    const timing = leaderTiming(machineLeaseMs)
+    const election = createElection({ client, identity, lead, log, clock, timing, name: 'test', namespace: 'default' })
+    running.push(election.start(stop.signal))
+    return Object.assign(state, election)
+  }
+  const close = async () => {
+    stop.abort()
+    await Promise.all(running)
+  }
+  return { clock, contend, [Symbol.asyncDispose]: close }
+}
+
+for (const link of ['down', 'losing responses'] as const)
+  test(`an uncontested leader whose link is ${link} holds its writes, then resumes the same term`, async () => {
+    await using world = createWorld()
+    const leader = world.contend('a')
+    await world.clock.advance(0)
+    leader.link = link
+    await world.clock.advance(60_000)
+    let writes = 0
+    const writing = leader.whileLeading(undefined, async () => writes++)
+    await world.clock.advance(1_000)
+    assert.equal([leader.isLeader(), writes], [false, 0])
+    leader.link = 'up'
+    await world.clock.advance(500)
+    await writing
+    assert.equal([leader.isLeader(), writes, leader.terms], [true, 1, 1])
+  })
+
+test('a leader that was replaced while paused never sends the writes that it held', async () => {
+  await using world = createWorld()
+  const first = world.contend('a')
+  await world.clock.advance(0)
+  const second = world.contend('b')
+  const inFlight = first.whileLeading(undefined, (signal) => aborted(signal).then(() => second.isLeader()))
+  first.link = 'down'
+  for (let step = 0; step < 40; step++) {
+    await world.clock.advance(100)
+    assert.not.ok(first.isLeader() && second.isLeader())
+  }
+  assert.ok(second.isLeader(), 'takeover within 4 s')
+  assert.is(await inFlight, false, 'aborted before the takeover')
+  const held = first.whileLeading(undefined, async () => 'sent').catch((error: Error) => error.message)
+  first.link = 'up'
+  await world.clock.advance(10_000)
+  assert.match(await held, /no longer the leader/)
+  assert.equal([first.isLeader(), second.isLeader()], [false, true])
+})
+
+test('with a 60 s machine lease, a leader keeps working through 10 s without a renewal', async () => {
+  await using world = createWorld(60_000)
+  const first = world.contend('a')
+  await world.clock.advance(0)
+  const second = world.contend('b')
+  first.link = 'down'
+  await world.clock.advance(10_000)
+  assert.equal([first.isLeader(), second.isLeader()], [true, false])
+})
+
+test('after a freeze the gate is shut even before its timer fires', () => {
+  let nowMs = 0
+  const gate = createLeaderGate({ ...createFakeClock(), monotonicMs: () => nowMs }, () => {})
+  gate.openUntil(2_000)
+  assert.ok(gate.isOpen())
+  nowMs = 2_000
+  assert.not.ok(gate.isOpen())
+})
+
+test.run()
