@@ -23,19 +23,19 @@ spec:
         - name: Ready
           type: string
           jsonPath: .status.conditions[?(@.type=="Ready")].status
-          description: The agent answers and can run units.
+          description: Whether the agent is responding and can run units.
         - name: Address
           type: string
           jsonPath: .status.addresses[0].address
-          description: Where the machine is reached.
+          description: Primary address of the machine.
         - name: Driver
           type: string
           jsonPath: .status.unitDriver
-          description: What runs units there.
+          description: Driver that runs units on the machine.
         - name: Cordoned
           type: boolean
           jsonPath: .spec.unschedulable
-          description: Nothing new is placed there.
+          description: Whether scheduling on the machine is disabled.
           priority: 1
         - name: OS
           type: string
@@ -50,7 +50,7 @@ spec:
         - name: Machine-ID
           type: string
           jsonPath: .status.machineID
-          description: Identity of the installation.
+          description: Contents of /etc/machine-id.
           priority: 1
         - name: Version
           type: string
@@ -59,36 +59,36 @@ spec:
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
-          description: Time since it joined.
+          description: Time since the machine joined.
         - name: Update
           type: string
           jsonPath: .status.update.phase
-          description: How far its update is.
+          description: Phase of the system update.
         - name: Release
           type: string
           jsonPath: .status.update.version
-          description: The system release that runs.
+          description: System release that the machine is running.
           priority: 1
         - name: Reason
           type: string
           jsonPath: .status.conditions[?(@.type=="Ready")].reason
-          description: Why it is or is not ready.
+          description: Reason of the Ready condition.
           priority: 1
         - name: Since
           type: date
           jsonPath: .status.conditions[?(@.type=="Ready")].lastTransitionTime
-          description: How long it has been ready, or has not.
+          description: Time since the Ready condition last changed.
           priority: 1
         - name: Zone
           type: string
           jsonPath: .metadata.labels.zone
-          description: Its label zone, or Kubernetes’ topology.kubernetes.io/zone.
+          description: Value of the label zone or topology.kubernetes.io/zone.
           priority: 1
       subresources:
         status: {}
       schema:
         openAPIV3Schema:
-          description: A Linux machine of the fleet. Its agent registers it and reports what it sees; users label, taint and
+          description: A Linux machine in the cluster. Its agent registers it and reports its status. Users can label, taint and
             cordon it.
           type: object
           properties:
@@ -99,14 +99,14 @@ spec:
             metadata:
               type: object
             spec:
-              description: What is wanted.
+              description: Desired state of the object.
               type: object
               properties:
                 unschedulable:
-                  description: "True: nothing new is placed here (kubectl cordon)."
+                  description: If true, no new units or pods are scheduled on the machine (kubectl cordon).
                   type: boolean
                 taints:
-                  description: Keep away what does not tolerate them.
+                  description: Taints that repel units and pods without a matching toleration.
                   type: array
                   items:
                     type: object
@@ -114,7 +114,9 @@ spec:
                       key:
                         type: string
                         minLength: 1
+                        description: Key of the taint.
                       value:
+                        description: Value of the taint.
                         type: string
                       effect:
                         type: string
@@ -122,53 +124,62 @@ spec:
                           - NoSchedule
                           - PreferNoSchedule
                           - NoExecute
+                        description: Effect on units and pods that do not tolerate the taint. NoSchedule blocks scheduling, PreferNoSchedule
+                          discourages it, and NoExecute also evicts them.
                       timeAdded:
+                        description: Time at which the taint was added. tolerationSeconds is counted from it.
                         type: string
                     required:
                       - key
                       - effect
                 desiredUpdate:
-                  description: The system release this machine should run; written by the update controller.
+                  description: System release that the machine should run. Set by the update controller.
                   type: object
                   properties:
                     version:
                       type: string
+                      description: Version of the release to install.
                     url:
+                      description: URL of the release bundle.
                       type: string
                     sha256:
+                      description: Expected SHA-256 digest of the release bundle.
                       type: string
                     compatible:
+                      description: RAUC compatible string of the release. The machine rejects the release if its own differs.
                       type: string
                     allowDowngrade:
+                      description: If true, the machine installs the release even if it runs a newer version.
                       type: boolean
                     allowReboot:
-                      description: It is the turn of the machine.
+                      description: True while the machine holds a reboot lock.
                       type: boolean
                     bootID:
-                      description: The boot that may be ended; without it none may.
+                      description: Boot for which the reboot lock is valid. The machine does not reboot if this is unset.
                       type: string
                     until:
-                      description: When the turn ends unless the reboot has begun.
+                      description: Time at which the reboot lock expires unless the reboot has begun.
                       type: string
                     rollback:
-                      description: Return to the previous release.
+                      description: If true, the machine rolls back to its previous release.
                       type: boolean
                     policy:
-                      description: The UpdatePolicy that says how.
+                      description: Name of the UpdatePolicy that governs the update.
                       type: string
                   required:
                     - version
             status:
-              description: What was last seen to be so.
+              description: Most recently observed state of the object.
               type: object
               properties:
                 machineID:
-                  description: 32 hex digits of /etc/machine-id.
+                  description: "Contents of /etc/machine-id: 32 hexadecimal digits."
                   type: string
                 bootID:
-                  description: Changes with every boot.
+                  description: Identifier of the current boot. It changes on every reboot.
                   type: string
                 addresses:
+                  description: Addresses at which the machine is reachable.
                   type: array
                   items:
                     type: object
@@ -179,27 +190,30 @@ spec:
                           - InternalIP
                           - ExternalIP
                           - Hostname
+                        description: Type of the address.
                       address:
                         type: string
+                        description: IP address or host name.
                     required:
                       - type
                       - address
                 networks:
-                  description: IPv4 ranges that the machine is in beside the network of the fleet.
+                  description: IPv4 ranges that the machine is attached to, other than the pod network.
                   type: array
                   items:
                     type: string
                 capacity:
-                  description: "What the machine has: cpu, memory, units."
+                  description: "Total resources of the machine: cpu, memory and units."
                   type: object
                   additionalProperties:
                     x-kubernetes-int-or-string: true
                 allocatable:
-                  description: What units may use of it.
+                  description: Resources that are available to units and pods.
                   type: object
                   additionalProperties:
                     x-kubernetes-int-or-string: true
                 conditions:
+                  description: Conditions of the machine, such as Ready.
                   type: array
                   items:
                     type: object
@@ -207,24 +221,25 @@ spec:
                       type:
                         type: string
                         minLength: 1
-                        description: What the condition is about, for example Ready.
+                        description: Type of the condition, for example Ready.
                       status:
                         type: string
                         enum:
                           - "True"
                           - "False"
                           - Unknown
+                        description: Whether the condition currently applies.
                       reason:
                         type: string
-                        description: One CamelCase word for machines.
+                        description: Machine-readable cause of the status, in CamelCase.
                       message:
                         type: string
-                        description: One sentence for people.
+                        description: Human-readable explanation of the status.
                       lastTransitionTime:
                         type: string
-                        description: When status last changed.
+                        description: Time at which the status last changed.
                       observedGeneration:
-                        description: Generation of the spec this was said about.
+                        description: Generation of the spec that the condition refers to.
                         type: integer
                         format: int64
                     required:
@@ -237,36 +252,44 @@ spec:
                   x-kubernetes-list-map-keys:
                     - type
                 osImage:
+                  description: Name of the operating system, from os-release.
                   type: string
                 osVersion:
+                  description: Version of the operating system, from os-release.
                   type: string
                 kernelVersion:
+                  description: Kernel release.
                   type: string
                 architecture:
+                  description: CPU architecture.
                   type: string
                 agentVersion:
+                  description: Version of the Flotilla agent.
                   type: string
                 systemdVersion:
+                  description: Version of systemd.
                   type: string
                 unitDriver:
-                  description: "What runs units here: system, user or process."
+                  description: "Driver that runs units on the machine: system, user or process."
                   type: string
                 agent:
-                  description: Where the API server reaches the agent for logs and exec.
+                  description: Endpoint at which the API server connects to the agent for logs and exec.
                   type: object
                   properties:
                     address:
                       type: string
+                      description: Address of the agent.
                     port:
                       type: integer
                       minimum: 1
                       maximum: 65535
+                      description: TCP port of the agent.
                       format: int32
                   required:
                     - address
                     - port
                 listens:
-                  description: What answers on its ports and is no Unit and no Pod.
+                  description: Listening sockets on the machine that do not belong to a Unit or Pod.
                   maxItems: 64
                   type: array
                   items:
@@ -276,49 +299,56 @@ spec:
                         type: integer
                         minimum: 1
                         maximum: 65535
+                        description: Port number.
                         format: int32
                       protocol:
                         type: string
                         enum:
                           - TCP
                           - UDP
+                        description: Transport protocol.
                       address:
                         type: string
-                        description: "Where it is reached: 0.0.0.0 and :: are every address of the machine."
+                        description: "Local address of the socket. 0.0.0.0 and :: stand for all addresses of the machine."
                       unit:
-                        description: The systemd unit that has it.
+                        description: The systemd unit that owns the socket.
                         type: string
                     required:
                       - port
                       - protocol
                       - address
                 keyHashes:
-                  description: sha256 of the public keys this machine may authenticate with; removing one revokes it.
+                  description: SHA-256 hashes of the public keys that the machine may authenticate with. Removing a hash revokes the key.
                   type: array
                   items:
                     type: string
                 authorities:
-                  description: sha256 of the keys of the authorities that the agent trusts; the first signed its certificate.
+                  description: SHA-256 hashes of the keys of the CAs that the agent trusts. The first CA signed its certificate.
                   type: array
                   items:
                     type: string
                 updateSlots:
+                  description: System image slots of a machine that is updated by RAUC.
                   type: array
                   items:
                     type: object
                     properties:
                       name:
                         type: string
+                        description: Name of the slot.
                       version:
+                        description: Version of the system image in the slot.
                         type: string
                       state:
+                        description: good or bad, as recorded for the boot loader.
                         type: string
                       booted:
+                        description: True for the slot that the machine booted from.
                         type: boolean
                     required:
                       - name
                 update:
-                  description: How far the update of the machine is.
+                  description: Progress of the system update.
                   type: object
                   properties:
                     phase:
@@ -345,62 +375,72 @@ spec:
                         - Held
                         - Blocked
                         - Unable
+                      description: Current phase of the update.
                     engine:
-                      description: "What updates the machine: rauc or packages."
+                      description: "Update engine of the machine: rauc or packages."
                       type: string
                     version:
-                      description: What runs.
+                      description: Version that the machine is running.
                       type: string
                     staged:
-                      description: What the next boot in turn brings.
+                      description: Release that the next coordinated reboot activates.
                       type: object
                       properties:
                         version:
                           type: string
+                          description: Version of the release.
                         sha256:
+                          description: SHA-256 digest of the release bundle.
                           type: string
                       required:
                         - version
                     progressPercent:
+                      description: Progress of the current phase, in percent.
                       type: integer
                       minimum: 0
                       maximum: 100
                       format: int32
                     bootTry:
-                      description: Of a new image, counted from 1.
+                      description: Number of the current attempt to boot a new image, starting at 1.
                       type: integer
                       format: int64
                     message:
+                      description: Human-readable details of the phase.
                       type: string
                     since:
-                      description: When the phase began.
+                      description: Time at which the phase began.
                       type: string
                     bootID:
-                      description: The boot in which this was said; that before it may have said otherwise.
+                      description: Boot during which the agent reported this status.
                       type: string
                     rejected:
-                      description: What was refused or has failed here; it is not tried again.
+                      description: Releases that were rejected or failed on this machine. They are not retried.
                       type: array
                       items:
                         type: object
                         properties:
                           version:
                             type: string
+                            description: Version of the release.
                           sha256:
+                            description: SHA-256 digest of the release bundle.
                             type: string
                           reason:
                             type: string
+                            description: Why the release was rejected.
                         required:
                           - version
                           - reason
                     failedBootLog:
-                      description: The end of the journal of the last boot that failed.
+                      description: Last lines of the journal of the most recent failed boot.
                       type: string
                     observedGeneration:
-                      description: "Of the Machine: a turn that this one took back is not used any more."
+                      description: Generation of the Machine that the agent has observed. The agent no longer uses a reboot lock that this
+                        generation revoked.
                       type: integer
                       format: int64
                     conditions:
+                      description: Conditions of the update.
                       type: array
                       items:
                         type: object
@@ -408,24 +448,25 @@ spec:
                           type:
                             type: string
                             minLength: 1
-                            description: What the condition is about, for example Ready.
+                            description: Type of the condition, for example Ready.
                           status:
                             type: string
                             enum:
                               - "True"
                               - "False"
                               - Unknown
+                            description: Whether the condition currently applies.
                           reason:
                             type: string
-                            description: One CamelCase word for machines.
+                            description: Machine-readable cause of the status, in CamelCase.
                           message:
                             type: string
-                            description: One sentence for people.
+                            description: Human-readable explanation of the status.
                           lastTransitionTime:
                             type: string
-                            description: When status last changed.
+                            description: Time at which the status last changed.
                           observedGeneration:
-                            description: Generation of the spec this was said about.
+                            description: Generation of the spec that the condition refers to.
                             type: integer
                             format: int64
                         required:
@@ -440,26 +481,29 @@ spec:
                   required:
                     - phase
                 cloudConfig:
-                  description: The cloud-config that was applied last.
+                  description: The most recently applied cloud-config.
                   type: object
                   properties:
                     source:
                       type: string
-                      description: Its path or URL.
+                      description: Path or URL of the cloud-config.
                     sha256:
                       type: string
+                      description: SHA-256 digest of the cloud-config.
                     appliedAt:
                       type: string
+                      description: Time at which the cloud-config was applied.
                     drifted:
                       type: array
                       items:
                         type: string
-                      description: What is no longer as it says.
+                      description: Items on the machine that no longer match the cloud-config.
                   required:
                     - source
                     - sha256
                     - appliedAt
                     - drifted
                 observedGeneration:
+                  description: Generation of the spec that this status refers to.
                   type: integer
                   format: int64

@@ -26,19 +26,19 @@ spec:
         - name: CIDR
           type: string
           jsonPath: .spec.cidr
-          description: The range.
+          description: Address range.
         - name: Backend
           type: string
           jsonPath: .spec.backend.type
-          description: How packets travel.
+          description: How packets are forwarded between machines.
         - name: Machine
           type: string
           jsonPath: .spec.machineName
-          description: Who holds it.
+          description: Machine that holds the lease.
         - name: Ready
           type: string
           jsonPath: .status.conditions[?(@.type=="Ready")].status
-          description: In use.
+          description: Whether the range is in use.
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
@@ -47,7 +47,8 @@ spec:
         status: {}
       schema:
         openAPIV3Schema:
-          description: "An address range: a root range that machines lease from, or the part of it that one machine holds."
+          description: "An IP address range: either the root range of the pod network, or a part of it that is leased to one
+            machine."
           type: object
           required:
             - spec
@@ -59,84 +60,96 @@ spec:
             metadata:
               type: object
             spec:
-              description: What is wanted.
+              description: Desired state of the object.
               type: object
               properties:
                 cidr:
                   type: string
                   minLength: 1
-                  description: The range, for example 10.244.0.0/16.
+                  description: Address range in CIDR notation, for example 10.244.0.0/16.
                 prefixLength:
-                  description: "Root: size of each lease."
+                  description: Prefix length of each lease. Root Subnet only.
                   type: integer
                   minimum: 1
                   maximum: 128
                   format: int32
                 min:
-                  description: "Root: first range to lease."
+                  description: First address of the lowest range to lease. Root Subnet only.
                   type: string
                 max:
-                  description: "Root: last range to lease."
+                  description: First address of the highest range to lease. Root Subnet only.
                   type: string
                 backend:
-                  description: "Root: how packets travel between machines."
+                  description: How packets are forwarded between machines. Root Subnet only.
                   type: object
                   properties:
                     type:
                       default: vxlan
+                      description: vxlan tunnels packets, host-gw routes them directly between machines on one link, and alloc only allocates
+                        ranges.
                       type: string
                       enum:
                         - vxlan
                         - host-gw
                         - alloc
                     vni:
+                      description: VXLAN network identifier. Defaults to 1.
                       type: integer
                       minimum: 1
                       maximum: 16777215
                       format: int32
                     port:
+                      description: UDP port for VXLAN. Defaults to 8472.
                       type: integer
                       minimum: 1
                       maximum: 65535
                       format: int32
                     directRouting:
+                      description: If true, the vxlan backend routes directly between machines on the same link.
                       type: boolean
                 parent:
-                  description: "Leased: the root range it comes from."
+                  description: Name of the root Subnet that the lease is allocated from. Leases only.
                   type: string
                 machineName:
-                  description: "Leased: who holds it."
+                  description: Name of the machine that holds the lease. Leases only.
                   type: string
                 publicIP:
+                  description: Address to which other machines send packets for this range. Leases only.
                   type: string
                 vtepMAC:
+                  description: MAC address of the machine's VXLAN device. Leases only.
                   type: string
                 reservation:
-                  description: "Leased: never expires."
+                  description: If true, the lease never expires. Leases only.
                   type: boolean
               required:
                 - cidr
             status:
-              description: What was last seen to be so.
+              description: Most recently observed state of the object.
               type: object
               properties:
                 expiry:
+                  description: Time at which the lease expires unless it is renewed.
                   type: string
                 programmedGeneration:
+                  description: Generation of the lease that the machine has applied to its network.
                   type: integer
                   format: int64
                 free:
+                  description: Number of ranges that can still be leased. Root Subnet only.
                   type: integer
                   format: int64
                 used:
+                  description: Number of leased ranges. Root Subnet only.
                   type: integer
                   format: int64
                 ranges:
-                  description: "Root: its range, and former ones in which somebody still holds a lease."
+                  description: The current range, and previous ranges that still contain leases. Root Subnet only.
                   type: array
                   items:
                     type: string
                 conditions:
+                  description: Conditions of the Subnet, such as Ready.
                   type: array
                   items:
                     type: object
@@ -144,24 +157,25 @@ spec:
                       type:
                         type: string
                         minLength: 1
-                        description: What the condition is about, for example Ready.
+                        description: Type of the condition, for example Ready.
                       status:
                         type: string
                         enum:
                           - "True"
                           - "False"
                           - Unknown
+                        description: Whether the condition currently applies.
                       reason:
                         type: string
-                        description: One CamelCase word for machines.
+                        description: Machine-readable cause of the status, in CamelCase.
                       message:
                         type: string
-                        description: One sentence for people.
+                        description: Human-readable explanation of the status.
                       lastTransitionTime:
                         type: string
-                        description: When status last changed.
+                        description: Time at which the status last changed.
                       observedGeneration:
-                        description: Generation of the spec this was said about.
+                        description: Generation of the spec that the condition refers to.
                         type: integer
                         format: int64
                     required:
@@ -174,5 +188,6 @@ spec:
                   x-kubernetes-list-map-keys:
                     - type
                 observedGeneration:
+                  description: Generation of the spec that this status refers to.
                   type: integer
                   format: int64

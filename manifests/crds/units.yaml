@@ -29,37 +29,37 @@ spec:
         - name: Desired
           type: string
           jsonPath: .spec.desiredState
-          description: What was asked for.
+          description: Desired state.
         - name: Machine
           type: string
           jsonPath: .spec.machineName
-          description: Where it is placed.
+          description: Machine that the unit is assigned to.
         - name: Active
           type: string
           jsonPath: .status.systemd.activeState
-          description: systemd's active state; of a set how many of its instances are ready.
+          description: Active state in systemd, or ready and desired instances of a replicated or Global unit.
         - name: Sub
           type: string
           jsonPath: .status.systemd.subState
-          description: systemd's sub state.
+          description: Sub-state in systemd.
         - name: Restarts
           type: integer
           jsonPath: .status.systemd.restarts
-          description: Automatic restarts.
+          description: Number of automatic restarts.
         - name: Scheduled
           type: string
           jsonPath: .status.conditions[?(@.type=="Scheduled")].reason
-          description: Why it is or is not placed.
+          description: Reason of the Scheduled condition.
           priority: 1
         - name: PID
           type: integer
           jsonPath: .status.systemd.mainPID
-          description: Main process.
+          description: ID of the main process.
           priority: 1
         - name: Hash
           type: string
           jsonPath: .status.hash
-          description: Content that runs.
+          description: Hash of the unit file on the machine.
           priority: 1
         - name: Age
           type: date
@@ -68,32 +68,32 @@ spec:
         - name: Reason
           type: string
           jsonPath: .status.conditions[?(@.type=="Active")].reason
-          description: Why it is as it is; of what has failed also how it ended.
+          description: Reason for the current state, with the result if the unit failed.
           priority: 1
         - name: Since
           type: date
           jsonPath: .status.conditions[?(@.type=="Active")].lastTransitionTime
-          description: How long it has run, or has not.
+          description: Time since the state last changed.
           priority: 1
         - name: Holder
           type: string
           jsonPath: .status.machineName
-          description: The machine that holds it now; another than Machine while it moves.
+          description: Machine that currently holds the unit. Differs from Machine while the unit is being moved.
           priority: 1
         - name: Set
           type: string
           jsonPath: .metadata.annotations.flotilla\.dev/instance-of
-          description: The unit that it is an instance of.
+          description: Unit that this unit is an instance of.
           priority: 1
         - name: Replicas
           type: integer
           jsonPath: .spec.replicas
-          description: How many instances are asked for; a Global unit has one on each machine instead.
+          description: Desired number of instances. A Global unit has one per machine instead.
           priority: 1
         - name: Listens
           type: string
           jsonPath: .status.listens[*].port
-          description: The ports on which it answers.
+          description: Ports that the unit is listening on.
           priority: 1
       subresources:
         status: {}
@@ -102,7 +102,7 @@ spec:
           statusReplicasPath: .status.replicas
       schema:
         openAPIV3Schema:
-          description: A systemd unit that runs on one machine of the fleet, on all that match, or in several instances.
+          description: A systemd unit that runs on one machine, on every matching machine, or as several replicas.
           type: object
           required:
             - spec
@@ -114,12 +114,12 @@ spec:
             metadata:
               type: object
             spec:
-              description: What is wanted.
+              description: Desired state of the object.
               type: object
               properties:
                 desiredState:
                   default: launched
-                  description: "inactive: stored only; loaded: placed, file written, not started; launched: started."
+                  description: "inactive: only stored. loaded: scheduled and installed on a machine, but not started. launched: started."
                   type: string
                   enum:
                     - inactive
@@ -128,54 +128,56 @@ spec:
                 content:
                   type: string
                   maxLength: 262144
-                  description: A systemd unit file; [X-Fleet] options are honoured.
+                  description: Text of the systemd unit file. [X-Fleet] options are honored.
                 unitName:
-                  description: Name on the machine; metadata.name unless given.
+                  description: Name of the systemd unit on the machine. Defaults to metadata.name.
                   type: string
                 machineName:
-                  description: The machine that should run it; the scheduler sets it.
+                  description: Machine that the unit is assigned to. Normally set by the scheduler.
                   type: string
                 placement:
-                  description: Where it may run.
+                  description: Constraints and preferences for scheduling the unit.
                   type: object
                   properties:
                     machineID:
-                      description: "[X-Fleet] MachineID: only this machine."
+                      description: Run only on the machine with this ID. Equivalent to [X-Fleet] MachineID.
                       type: string
                     machineOf:
-                      description: "[X-Fleet] MachineOf: where all of these units are."
+                      description: Run on the same machine as all of these units. Equivalent to [X-Fleet] MachineOf.
                       type: array
                       items:
                         type: string
                     machineMetadata:
-                      description: "[X-Fleet] MachineMetadata: key=value pairs; same key: any of them."
+                      description: key=value labels that the machine must have. Values for the same key are alternatives. Equivalent to
+                        [X-Fleet] MachineMetadata.
                       type: array
                       items:
                         type: string
                     conflicts:
-                      description: "[X-Fleet] Conflicts: name patterns never to share a machine with."
+                      description: Never share a machine with units that match these glob patterns. Equivalent to [X-Fleet] Conflicts.
                       type: array
                       items:
                         type: string
                     replaces:
-                      description: "[X-Fleet] Replaces: name patterns that move away when this comes."
+                      description: Units that match these glob patterns are moved off the machine that this unit is scheduled on. Equivalent
+                        to [X-Fleet] Replaces.
                       type: array
                       items:
                         type: string
                     global:
-                      description: "[X-Fleet] Global: on every machine that matches."
+                      description: Run one instance on every matching machine. Equivalent to [X-Fleet] Global.
                       type: boolean
                     machineSelector:
-                      description: Labels the machine must have.
+                      description: Labels that the machine must have.
                       type: object
                       properties:
                         matchLabels:
-                          description: Labels that must all be there with these values.
+                          description: Labels that must all be present with these values.
                           type: object
                           additionalProperties:
                             type: string
                         matchExpressions:
-                          description: Rules that must all hold.
+                          description: Label requirements that must all be met.
                           type: array
                           items:
                             type: object
@@ -183,6 +185,7 @@ spec:
                               key:
                                 type: string
                                 minLength: 1
+                                description: Label key that the requirement applies to.
                               operator:
                                 type: string
                                 enum:
@@ -192,7 +195,9 @@ spec:
                                   - DoesNotExist
                                   - Gt
                                   - Lt
+                                description: How the label is compared with values.
                               values:
+                                description: "Values to compare with: at least one for In and NotIn, one integer for Gt and Lt, otherwise none."
                                 type: array
                                 items:
                                   type: string
@@ -200,7 +205,7 @@ spec:
                               - key
                               - operator
                     preferred:
-                      description: Labels the machine should have, by weight.
+                      description: Weighted preferences for machine labels.
                       type: array
                       items:
                         type: object
@@ -209,18 +214,18 @@ spec:
                             type: integer
                             minimum: 1
                             maximum: 100
-                            description: How much the term counts.
+                            description: Weight of this preference relative to the others, from 1 to 100.
                             format: int32
                           machineSelector:
                             type: object
                             properties:
                               matchLabels:
-                                description: Labels that must all be there with these values.
+                                description: Labels that must all be present with these values.
                                 type: object
                                 additionalProperties:
                                   type: string
                               matchExpressions:
-                                description: Rules that must all hold.
+                                description: Label requirements that must all be met.
                                 type: array
                                 items:
                                   type: object
@@ -228,6 +233,7 @@ spec:
                                     key:
                                       type: string
                                       minLength: 1
+                                      description: Label key that the requirement applies to.
                                     operator:
                                       type: string
                                       enum:
@@ -237,18 +243,21 @@ spec:
                                         - DoesNotExist
                                         - Gt
                                         - Lt
+                                      description: How the label is compared with values.
                                     values:
+                                      description: "Values to compare with: at least one for In and NotIn, one integer for Gt and Lt, otherwise none."
                                       type: array
                                       items:
                                         type: string
                                   required:
                                     - key
                                     - operator
+                            description: Labels of the preferred machines.
                         required:
                           - weight
                           - machineSelector
                     spread:
-                      description: Spread units that count together evenly over the values of a label.
+                      description: Spreads the units of a group (see countBy) evenly across topology domains.
                       type: array
                       items:
                         type: object
@@ -256,16 +265,17 @@ spec:
                           topologyKey:
                             type: string
                             minLength: 1
-                            description: A label of machines, for example zone.
+                            description: Machine label whose values define the topology domains, for example zone.
                           maxSkew:
                             default: 1
-                            description: How many more one value may have than the value with fewest.
+                            description: Maximum difference between the number of units in a domain and in the least populated domain.
                             type: integer
                             minimum: 1
                             format: int64
                           whenUnsatisfiable:
                             default: DoNotSchedule
-                            description: "DoNotSchedule: wait; ScheduleAnyway: only prefer what is even."
+                            description: DoNotSchedule leaves the unit pending if maxSkew would be exceeded. ScheduleAnyway treats it as a
+                              preference.
                             type: string
                             enum:
                               - DoNotSchedule
@@ -273,48 +283,56 @@ spec:
                         required:
                           - topologyKey
                     maxPerMachine:
-                      description: At most so many units that count together on one machine.
+                      description: Maximum number of units of a group (see countBy) on one machine.
                       type: integer
                       minimum: 1
                       format: int64
                     countBy:
-                      description: "Label of units: those with the same value count together; instances of one template unless given."
+                      description: "Unit label that defines the groups for spread and maxPerMachine: units with the same value form a group.
+                        By default, the instances of one template do."
                       type: string
                       minLength: 1
                     tolerations:
+                      description: Machine taints that the unit tolerates.
                       type: array
                       items:
                         type: object
                         properties:
                           key:
+                            description: Taint key to tolerate. An empty key with the operator Exists tolerates all taints.
                             type: string
                           operator:
+                            description: Equal (the default) compares the value of the taint. Exists accepts any value.
                             type: string
                             enum:
                               - Exists
                               - Equal
                           value:
+                            description: Taint value to tolerate with the operator Equal.
                             type: string
                           effect:
+                            description: Taint effect to tolerate. Defaults to all effects.
                             type: string
                             enum:
                               - NoSchedule
                               - PreferNoSchedule
                               - NoExecute
                           tolerationSeconds:
+                            description: How long a NoExecute taint is tolerated before eviction. Defaults to no limit.
                             type: integer
                             format: int64
                 replicas:
-                  description: Number of instances.
+                  description: Number of instances to run. Each instance is a Unit owned by this one.
                   type: integer
                   minimum: 0
                   maximum: 10000
                   format: int32
                 maxUnavailable:
-                  description: How many instances a rollout may have down at once; 1 unless given, 0 holds it.
+                  description: Maximum number or percentage of instances that may be unavailable during a rollout. Defaults to 1. 0 pauses
+                    the rollout.
                   x-kubernetes-int-or-string: true
                 minReadySeconds:
-                  description: How long an instance must be well before a rollout goes on; half a second unless given.
+                  description: How long an instance must be ready before a rollout continues. Defaults to 0.5.
                   type: number
                   minimum: 0
                   maximum: 3600
@@ -323,37 +341,39 @@ spec:
                   type: object
                   properties:
                     labels:
+                      description: Labels to set on each instance.
                       type: object
                       additionalProperties:
                         type: string
                     annotations:
+                      description: Annotations to set on each instance.
                       type: object
                       additionalProperties:
                         type: string
                 resources:
-                  description: Requests for placement, limits for systemd.
+                  description: Resource requests for the scheduler and resource limits for systemd.
                   type: object
                   properties:
                     requests:
-                      description: "What placement sets aside: cpu, memory."
+                      description: "Resources that the scheduler reserves for the unit: cpu and memory."
                       type: object
                       additionalProperties:
                         x-kubernetes-int-or-string: true
                     limits:
-                      description: What systemd enforces; changed while the unit runs.
+                      description: Limits that systemd enforces. Changes apply without restarting the unit.
                       type: object
                       properties:
                         cpu:
-                          description: "Processors it may use at a time: 500m is half of one."
+                          description: Maximum CPU usage in cores. 500m is half a core.
                           x-kubernetes-int-or-string: true
                         memory:
-                          description: Bytes of memory; beyond them it is killed.
+                          description: Maximum memory in bytes. The unit is killed if it exceeds the limit.
                           x-kubernetes-int-or-string: true
                         tasks:
-                          description: Processes and threads.
+                          description: Maximum number of processes and threads.
                           x-kubernetes-int-or-string: true
                 environment:
-                  description: Environment, also from ConfigMaps of namespace default.
+                  description: Environment variables, set literally or from ConfigMaps in the default namespace.
                   type: array
                   items:
                     type: object
@@ -361,18 +381,24 @@ spec:
                       name:
                         type: string
                         pattern: ^[A-Za-z_][A-Za-z0-9_]*$
+                        description: Name of the variable.
                       value:
+                        description: Literal value of the variable.
                         type: string
                       configMapKeyRef:
+                        description: ConfigMap key that provides the value.
                         type: object
                         properties:
                           name:
                             type: string
                             minLength: 1
+                            description: Name of the object in the default namespace.
                           key:
                             type: string
                             minLength: 1
+                            description: Key to read from the object.
                           optional:
+                            description: If true, the unit starts even if the object or key does not exist.
                             type: boolean
                         required:
                           - name
@@ -383,7 +409,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 credentials:
-                  description: LoadCredential= from Secrets of namespace default.
+                  description: systemd credentials (LoadCredential=) from Secrets in the default namespace.
                   type: array
                   items:
                     type: object
@@ -391,20 +417,25 @@ spec:
                       name:
                         type: string
                         pattern: ^[0-9A-Za-z_-][0-9A-Za-z_.-]{0,254}$
+                        description: Name of the file in $CREDENTIALS_DIRECTORY.
                       secretKeyRef:
                         type: object
                         properties:
                           name:
                             type: string
                             minLength: 1
+                            description: Name of the object in the default namespace.
                           key:
                             type: string
                             minLength: 1
+                            description: Key to read from the object.
                           optional:
+                            description: If true, the unit starts even if the object or key does not exist.
                             type: boolean
                         required:
                           - name
                           - key
+                        description: Secret key that provides the contents.
                     required:
                       - name
                       - secretKeyRef
@@ -412,7 +443,7 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 dropIns:
-                  description: Drop-in files of the unit.
+                  description: Drop-in files that extend or override the unit file.
                   type: array
                   items:
                     type: object
@@ -420,9 +451,11 @@ spec:
                       name:
                         type: string
                         pattern: ^[0-9A-Za-z:_.-]+\.conf$
+                        description: File name of the drop-in, ending in .conf.
                       content:
                         type: string
                         maxLength: 262144
+                        description: Text of the drop-in.
                     required:
                       - name
                       - content
@@ -430,21 +463,23 @@ spec:
                   x-kubernetes-list-map-keys:
                     - name
                 ports:
-                  description: Where it listens; Services that select its labels lead there.
+                  description: Ports that the unit listens on. Services that select its labels route to them.
                   type: array
                   items:
                     type: object
                     properties:
                       name:
-                        description: By which a Service may ask for it.
+                        description: Name that a Service can use as its targetPort.
                         type: string
                       port:
                         type: integer
                         minimum: 1
                         maximum: 65535
+                        description: Port number on the machine.
                         format: int32
                       protocol:
                         default: TCP
+                        description: Transport protocol.
                         type: string
                         enum:
                           - TCP
@@ -453,42 +488,51 @@ spec:
                     required:
                       - port
                 readinessProbe:
-                  description: Services lead to it only while this succeeds; while it runs unless given.
+                  description: Services route to the unit only while this probe succeeds. Without a probe, the unit is ready while it is
+                    active.
                   type: object
                   properties:
                     exec:
-                      description: A command in the container; 0 is success.
+                      description: Runs a command. Exit status 0 means success.
                       type: object
                       properties:
                         command:
+                          description: Program and arguments. No shell is used.
                           type: array
                           items:
                             type: string
                           x-kubernetes-list-type: atomic
                     httpGet:
-                      description: An HTTP request; 200 to 399 is success.
+                      description: Sends an HTTP GET request. A status from 200 to 399 means success.
                       type: object
                       properties:
                         host:
+                          description: Host to connect to. Defaults to the address of the pod or unit.
                           type: string
                         path:
+                          description: Path to request. Defaults to /.
                           type: string
                         port:
                           x-kubernetes-int-or-string: true
+                          description: Port number or name.
                         scheme:
+                          description: HTTP (the default) or HTTPS.
                           type: string
                           enum:
                             - HTTP
                             - HTTPS
                         httpHeaders:
+                          description: Additional request headers.
                           type: array
                           items:
                             type: object
                             properties:
                               name:
                                 type: string
+                                description: Header name.
                               value:
                                 type: string
+                                description: Header value.
                             required:
                               - name
                               - value
@@ -496,46 +540,58 @@ spec:
                       required:
                         - port
                     tcpSocket:
-                      description: A connection; that it opens is success.
+                      description: Opens a TCP connection. An accepted connection means success.
                       type: object
                       properties:
                         host:
+                          description: Host to connect to. Defaults to the address of the pod or unit.
                           type: string
                         port:
                           x-kubernetes-int-or-string: true
+                          description: Port number or name.
                       required:
                         - port
                     grpc:
+                      description: Calls the standard gRPC health check.
                       type: object
                       properties:
                         port:
                           type: integer
+                          description: Port number.
                           format: int64
                         service:
+                          description: Service name to send in the health check.
                           type: string
                       required:
                         - port
                     initialDelaySeconds:
+                      description: Delay between the start and the first probe.
                       type: integer
                       format: int64
                     timeoutSeconds:
+                      description: Time after which an attempt fails. Defaults to 1.
                       type: integer
                       format: int64
                     periodSeconds:
+                      description: Interval between attempts. Defaults to 10.
                       type: integer
                       format: int64
                     successThreshold:
+                      description: Consecutive successes that are required after a failure. Defaults to 1.
                       type: integer
                       format: int64
                     failureThreshold:
+                      description: Consecutive failures after which the probe counts as failed. Defaults to 3.
                       type: integer
                       format: int64
                     terminationGracePeriodSeconds:
+                      description: Grace period for stopping a container whose liveness or startup probe failed. Not used by readiness probes.
                       type: integer
                       format: int64
                 failover:
                   default: reschedule
-                  description: "When its machine is lost: move it; move it but never run two; leave it."
+                  description: "Action when the machine is lost. reschedule: move the unit. exclusive: move it, but never run two copies
+                    at once. none: leave it assigned."
                   type: string
                   enum:
                     - reschedule
@@ -545,7 +601,7 @@ spec:
                 - content
               x-kubernetes-validations:
                 - rule: self.content.trim() != ''
-                  message: content must hold a systemd unit file
+                  message: content must contain a systemd unit file
                 - rule: "!has(self.placement) || !(has(self.placement.machineID) && self.placement.machineID != '' &&
                     has(self.placement.machineOf) && self.placement.machineOf.size() > 0)"
                   message: "placement: MachineID cannot be used with Peers"
@@ -568,47 +624,56 @@ spec:
                     has(self.placement.replaces) && self.placement.replaces.size() > 0)"
                   message: "placement: Conflicts cannot be used with Replaces"
             status:
-              description: What was last seen to be so.
+              description: Most recently observed state of the object.
               type: object
               properties:
                 currentState:
+                  description: State that the unit has reached, in the terms of spec.desiredState.
                   type: string
                   enum:
                     - inactive
                     - loaded
                     - launched
                 machineName:
-                  description: The machine that holds the unit now.
+                  description: Machine that currently holds the unit.
                   type: string
                 systemd:
-                  description: systemd's own words.
+                  description: State of the unit as reported by systemd.
                   type: object
                   properties:
                     loadState:
+                      description: Load state, such as loaded, not-found, bad-setting or masked.
                       type: string
                     activeState:
+                      description: Active state, such as active, activating, inactive or failed.
                       type: string
                     subState:
+                      description: State specific to the unit type, such as running, exited or dead.
                       type: string
                     result:
+                      description: Result of the last run, such as success, exit-code, signal or timeout.
                       type: string
                     mainPID:
+                      description: ID of the main process, or 0 if there is none.
                       type: integer
                       format: int64
                     restarts:
+                      description: Number of automatic restarts since the unit was last started explicitly.
                       type: integer
                       format: int64
                     exitStatus:
+                      description: Exit code of the main process, or the number of the signal that killed it.
                       type: integer
                       format: int64
                 hash:
-                  description: SHA-1 of the content the machine has.
+                  description: SHA-1 hash of the unit file on the machine.
                   type: string
                 fencingToken:
-                  description: "Of an exclusive unit: FLOTILLA_FENCING_TOKEN of its holder, greater than that of any holder before."
+                  description: For an exclusive unit, the FLOTILLA_FENCING_TOKEN of the current holder. It is greater than that of every
+                    previous holder.
                   type: string
                 listens:
-                  description: The ports on which its processes answer now.
+                  description: Sockets on which the processes of the unit are listening.
                   maxItems: 32
                   type: array
                   items:
@@ -618,40 +683,43 @@ spec:
                         type: integer
                         minimum: 1
                         maximum: 65535
+                        description: Port number.
                         format: int32
                       protocol:
                         type: string
                         enum:
                           - TCP
                           - UDP
+                        description: Transport protocol.
                       address:
                         type: string
-                        description: "Where it is reached: 0.0.0.0 and :: are every address of the machine."
+                        description: "Local address of the socket. 0.0.0.0 and :: stand for all addresses of the machine."
                     required:
                       - port
                       - protocol
                       - address
                 replicas:
-                  description: Instances that are there.
+                  description: Number of instances that exist.
                   type: integer
                   format: int64
                 activeReplicas:
-                  description: Instances that run, with whatever content.
+                  description: Number of active instances, whether or not they are up to date.
                   type: integer
                   format: int64
                 readyReplicas:
-                  description: Instances that run as they are asked to now.
+                  description: Number of instances that are running as currently specified.
                   type: integer
                   format: int64
                 updatedReplicas:
-                  description: Instances that have the newest content.
+                  description: Number of instances that have the latest content.
                   type: integer
                   format: int64
                 desiredReplicas:
-                  description: Instances that there should be.
+                  description: Number of instances that should exist.
                   type: integer
                   format: int64
                 conditions:
+                  description: Conditions of the unit, such as Scheduled, Active and Ready.
                   type: array
                   items:
                     type: object
@@ -659,24 +727,25 @@ spec:
                       type:
                         type: string
                         minLength: 1
-                        description: What the condition is about, for example Ready.
+                        description: Type of the condition, for example Ready.
                       status:
                         type: string
                         enum:
                           - "True"
                           - "False"
                           - Unknown
+                        description: Whether the condition currently applies.
                       reason:
                         type: string
-                        description: One CamelCase word for machines.
+                        description: Machine-readable cause of the status, in CamelCase.
                       message:
                         type: string
-                        description: One sentence for people.
+                        description: Human-readable explanation of the status.
                       lastTransitionTime:
                         type: string
-                        description: When status last changed.
+                        description: Time at which the status last changed.
                       observedGeneration:
-                        description: Generation of the spec this was said about.
+                        description: Generation of the spec that the condition refers to.
                         type: integer
                         format: int64
                     required:
@@ -689,5 +758,6 @@ spec:
                   x-kubernetes-list-map-keys:
                     - type
                 observedGeneration:
+                  description: Generation of the spec that this status refers to.
                   type: integer
                   format: int64

@@ -23,19 +23,19 @@ spec:
         - name: Strategy
           type: string
           jsonPath: .spec.strategy
-          description: How machines are let go.
+          description: How reboots are coordinated.
         - name: Release
           type: string
           jsonPath: .spec.release.version
-          description: What they should run.
+          description: Version that the machines should run.
         - name: Updated
           type: integer
           jsonPath: .status.updated
-          description: Machines there already.
+          description: Number of machines that are up to date.
         - name: Phase
           type: string
           jsonPath: .status.phase
-          description: Where the rollout stands.
+          description: Phase of the rollout.
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
@@ -43,26 +43,26 @@ spec:
         - name: Machines
           type: integer
           jsonPath: .status.total
-          description: All that it is about.
+          description: Number of machines that the policy applies to.
         - name: Failed
           type: integer
           jsonPath: .status.failed
-          description: Machines that did not get there.
+          description: Number of machines whose update failed.
         - name: Message
           type: string
           jsonPath: .status.conditions[?(@.type=="Progressing")].message
-          description: What it is about to do, or waits for.
+          description: Message of the Progressing condition.
           priority: 1
         - name: Since
           type: date
           jsonPath: .status.conditions[?(@.type=="Progressing")].lastTransitionTime
-          description: How long it has gone on, or has stood still.
+          description: Time since the Progressing condition last changed.
           priority: 1
       subresources:
         status: {}
       schema:
         openAPIV3Schema:
-          description: Which system release a group of machines should run, and how carefully they get there.
+          description: The system release that a group of machines should run, and the rules for rolling it out.
           type: object
           required:
             - spec
@@ -74,20 +74,20 @@ spec:
             metadata:
               type: object
             spec:
-              description: What is wanted.
+              description: Desired state of the object.
               type: object
               properties:
                 machineSelector:
-                  description: The machines it is about; all when absent.
+                  description: Machines that the policy applies to. Defaults to all machines.
                   type: object
                   properties:
                     matchLabels:
-                      description: Labels that must all be there with these values.
+                      description: Labels that must all be present with these values.
                       type: object
                       additionalProperties:
                         type: string
                     matchExpressions:
-                      description: Rules that must all hold.
+                      description: Label requirements that must all be met.
                       type: array
                       items:
                         type: object
@@ -95,6 +95,7 @@ spec:
                           key:
                             type: string
                             minLength: 1
+                            description: Label key that the requirement applies to.
                           operator:
                             type: string
                             enum:
@@ -104,7 +105,9 @@ spec:
                               - DoesNotExist
                               - Gt
                               - Lt
+                            description: How the label is compared with values.
                           values:
+                            description: "Values to compare with: at least one for In and NotIn, one integer for Gt and Lt, otherwise none."
                             type: array
                             items:
                               type: string
@@ -112,26 +115,33 @@ spec:
                           - key
                           - operator
                 release:
-                  description: "The image to run; absent: what the packages of the machines ask for."
+                  description: System image to run. If unset, machines reboot when their package updates require it.
                   type: object
                   properties:
                     version:
                       type: string
                       minLength: 1
+                      description: Version of the release.
                     url:
+                      description: URL of the release bundle.
                       type: string
                     sha256:
+                      description: Expected SHA-256 digest of the release bundle.
                       type: string
                       pattern: ^[0-9a-f]{64}$
                     compatible:
+                      description: RAUC compatible string of the release. A machine rejects the release if its own differs.
                       type: string
                     allowDowngrade:
-                      description: Machines with a newer version take it too.
+                      description: If true, machines that run a newer version also install the release.
                       type: boolean
                   required:
                     - version
                 strategy:
                   default: coordinated
+                  description: "coordinated: drain and reboot within the limits of the policy. immediate: reboot without draining or
+                    waiting for a lock. off: never reboot. The locksmith names etcd-lock and best-effort mean
+                    coordinated, and reboot means immediate."
                   type: string
                   enum:
                     - coordinated
@@ -142,10 +152,10 @@ spec:
                     - best-effort
                 maxUnavailable:
                   default: 1
-                  description: Machines that may be down for the update at once.
+                  description: Maximum number or percentage of machines that may be down at once.
                   x-kubernetes-int-or-string: true
                 groups:
-                  description: Limits for the machines that share a value of a label, such as a rack.
+                  description: Additional limits for machines that share a label value, such as a rack.
                   type: array
                   items:
                     type: object
@@ -153,28 +163,30 @@ spec:
                       label:
                         type: string
                         minLength: 1
+                        description: Machine label whose values define the groups.
                       maxUnavailable:
                         x-kubernetes-int-or-string: true
+                        description: Maximum number or percentage of machines in one group that may be down at once.
                     required:
                       - label
                       - maxUnavailable
                 spreadKey:
-                  description: "A label: two of its values are never down at once, such as two zones."
+                  description: Machine label, such as zone. Machines with different values are never down at the same time.
                   type: string
                 windows:
-                  description: When machines may reboot; always when absent.
+                  description: Maintenance windows in which machines may reboot. By default, they may reboot at any time.
                   type: array
                   items:
                     type: object
                     properties:
                       start:
                         type: string
-                        description: 'When it opens each day or week: "04:00" or "Thu 04:00".'
+                        description: Daily or weekly start time, for example "04:00" or "Thu 04:00".
                       length:
                         type: string
-                        description: Such as 1h30m.
+                        description: Duration of the window, for example 1h30m.
                       days:
-                        description: The days on which it opens; all when absent.
+                        description: Days on which the window opens. Defaults to every day.
                         type: array
                         items:
                           type: string
@@ -187,47 +199,49 @@ spec:
                             - Sat
                             - Sun
                       timezone:
-                        description: IANA name; UTC when absent.
+                        description: IANA time zone name. Defaults to UTC.
                         type: string
                     required:
                       - start
                       - length
                 blackouts:
-                  description: When no machine may, whatever the windows say.
+                  description: Periods in which no machine may reboot, even during a maintenance window.
                   type: array
                   items:
                     type: object
                     properties:
                       start:
                         type: string
-                        description: A date, or a date and time with its zone.
+                        description: First day of the blackout, or an RFC 3339 timestamp.
                       end:
                         type: string
-                        description: The last day, or the moment at which it ends.
+                        description: Last day of the blackout (inclusive), or an RFC 3339 timestamp.
                       timezone:
-                        description: Of dates; UTC when absent.
+                        description: IANA time zone for dates without a time. Defaults to UTC.
                         type: string
                     required:
                       - start
                       - end
                 stages:
-                  description: "Who goes first. Unless given: one machine, then 10 %, 50 % and all."
+                  description: Stages of the rollout, in order. Defaults to one machine, then 10%, 50% and all machines.
                   type: array
                   items:
                     type: object
                     properties:
                       name:
                         type: string
+                        description: Name of the stage, unique in the policy.
                       machineSelector:
+                        description: Labels of the machines in the stage.
                         type: object
                         properties:
                           matchLabels:
-                            description: Labels that must all be there with these values.
+                            description: Labels that must all be present with these values.
                             type: object
                             additionalProperties:
                               type: string
                           matchExpressions:
-                            description: Rules that must all hold.
+                            description: Label requirements that must all be met.
                             type: array
                             items:
                               type: object
@@ -235,6 +249,7 @@ spec:
                                 key:
                                   type: string
                                   minLength: 1
+                                  description: Label key that the requirement applies to.
                                 operator:
                                   type: string
                                   enum:
@@ -244,7 +259,9 @@ spec:
                                     - DoesNotExist
                                     - Gt
                                     - Lt
+                                  description: How the label is compared with values.
                                 values:
+                                  description: "Values to compare with: at least one for In and NotIn, one integer for Gt and Lt, otherwise none."
                                   type: array
                                   items:
                                     type: string
@@ -252,25 +269,26 @@ spec:
                                 - key
                                 - operator
                       percent:
+                        description: Size of the stage as a cumulative percentage of the machines.
                         type: integer
                         minimum: 1
                         maximum: 100
                         format: int32
                       machines:
-                        description: How many, where a percentage is too coarse.
+                        description: Size of the stage as a number of machines. Mutually exclusive with percent.
                         type: integer
                         minimum: 1
                         format: int64
                       pause:
-                        description: How long its machines must have been well before the next stage begins.
+                        description: How long the machines of the stage must be healthy before the next stage begins.
                         type: string
                       approval:
-                        description: Begins only when somebody approves it (flotilla update approve).
+                        description: If true, the stage begins only after it is approved (flotilla update approve).
                         type: boolean
                     required:
                       - name
                 healthGates:
-                  description: "When a machine counts as well. Unless given: no failed units, and its workloads are back."
+                  description: Health checks that a machine must pass after it reboots. Defaults to noFailedUnits and workloadsBack.
                   type: array
                   items:
                     type: object
@@ -282,34 +300,40 @@ spec:
                         description: A condition of the Machine that must be True.
                         type: string
                       noFailedUnits:
-                        description: No unit has failed that had not before.
+                        description: Requires that no unit is failed that was not failed before the update.
                         type: boolean
                       workloadsBack:
-                        description: Units and pods that stayed on the machine run again.
+                        description: Requires that the units and pods that stayed on the machine are running again.
                         type: boolean
                       http:
+                        description: An HTTP request to the machine that must succeed.
                         type: object
                         properties:
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: Port on the machine.
                             format: int32
                           path:
+                            description: Path to request.
                             type: string
                         required:
                           - port
                       tcp:
+                        description: A TCP port that must accept connections.
                         type: object
                         properties:
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: Port on the machine.
                             format: int32
                         required:
                           - port
                       exec:
+                        description: A command on the machine that must exit with status 0.
                         type: object
                         properties:
                           command:
@@ -317,160 +341,180 @@ spec:
                             type: array
                             items:
                               type: string
+                            description: Program and arguments.
                         required:
                           - command
                       timeout:
-                        description: How long after the boot it may take; 5m unless given.
+                        description: Time after boot within which the check must pass. Defaults to 5m.
                         type: string
                 bootTries:
-                  description: Boots of a new image before the machine falls back; 3 unless given.
+                  description: Number of attempts to boot a new image before the machine falls back to the previous one. Defaults to 3.
                   type: integer
                   minimum: 1
                   maximum: 9
                   format: int32
                 soak:
-                  description: How long a machine must be well before its turn ends; 1m unless given.
+                  description: How long a machine must be healthy before its reboot lock is released. Defaults to 1m.
                   type: string
                 probation:
-                  description: How long afterwards a machine may still be taken back; 24h unless given.
+                  description: How long after its update a machine can still be rolled back. Defaults to 24h.
                   type: string
                 failureBudget:
-                  description: Failed machines that are borne; none unless given.
+                  description: Number or percentage of machines that may fail before failureAction is taken. Defaults to 0.
                   x-kubernetes-int-or-string: true
                 failureAction:
                   default: halt
+                  description: "Action when failureBudget is exceeded: halt the rollout, roll back the updated machines, or continue."
                   type: string
                   enum:
                     - halt
                     - rollback
                     - continue
                 drain:
-                  description: How long units and pods may take to leave (10m), and what comes then (abort).
+                  description: How units and pods are drained from a machine before it reboots.
                   type: object
                   properties:
                     timeout:
+                      description: Time allowed for the drain. Defaults to 10m.
                       type: string
-                      description: Such as 90s, 10m or 1h30m.
                     onTimeout:
+                      description: "Action when the drain times out: abort (the default) cancels the reboot, and force reboots anyway."
                       type: string
                       enum:
                         - abort
                         - force
                 limits:
+                  description: Limits on the network and disk load that an update causes.
                   type: object
                   properties:
                     bandwidth:
-                      description: Bytes a second of a download, such as 8M.
+                      description: Maximum download rate in bytes per second, for example 8M.
                       type: string
                     concurrentDownloads:
-                      description: Machines that fetch a release at once; 10 unless given.
+                      description: Maximum number of machines that download a release at once. Defaults to 10.
                       type: integer
                       minimum: 1
                       format: int64
                     diskWrite:
-                      description: Bytes a second that are written to the spare slot.
+                      description: Maximum rate of writes to the inactive slot, in bytes per second.
                       type: string
                 approvals:
-                  description: What somebody has approved of what status.awaiting named.
+                  description: Approvals that have been given. Add the value of status.awaiting.approval to let the rollout continue.
                   type: array
                   items:
                     type: string
                 paused:
+                  description: If true, no more reboot locks are granted. Reboots in progress complete.
                   type: boolean
             status:
-              description: What was last seen to be so.
+              description: Most recently observed state of the object.
               type: object
               properties:
                 phase:
+                  description: Phase of the rollout, such as RollingOut, AwaitingApproval, Halted or Complete.
                   type: string
                 total:
+                  description: Number of machines that the policy applies to.
                   type: integer
                   format: int64
                 updated:
+                  description: Number of machines that are up to date.
                   type: integer
                   format: int64
                 failed:
+                  description: Number of machines whose update failed.
                   type: integer
                   format: int64
                 stage:
-                  description: The one that is open.
+                  description: Name of the current stage.
                   type: string
                 release:
-                  description: "What the open stage is about: version, and digest where there is one."
+                  description: "Release that the current stage rolls out: its version and, if specified, its digest."
                   type: string
                 wellSince:
-                  description: When all machines of the open stage were well.
+                  description: Time since which all machines of the current stage have been healthy.
                   type: string
                 holders:
-                  description: Who may be down now.
+                  description: Holders of the reboot locks.
                   type: array
                   items:
                     type: string
                 grants:
-                  description: What is known of each turn.
+                  description: Details of the reboot locks.
                   type: array
                   items:
                     type: object
                     properties:
                       holder:
                         type: string
-                        description: As in holders.
+                        description: Holder of the lock, as listed in status.holders.
                       machine:
-                        description: The Machine, where it is one of the fleet.
+                        description: Name of the Machine, if the holder is a member of the cluster.
                         type: string
                       bootID:
-                        description: The boot that may be ended; a later one needs a turn of its own.
+                        description: Boot for which the lock is valid. A later boot needs a new lock.
                         type: string
                       version:
+                        description: Version that the machine reboots into.
                         type: string
                       sha256:
+                        description: SHA-256 digest of the release bundle.
                         type: string
                       grantedAt:
                         type: string
+                        description: Time at which the lock was granted.
                       deadline:
-                        description: When the machine counts as failed unless it is well again.
+                        description: Time by which the machine must be healthy again, or its update counts as failed.
                         type: string
                       server:
-                        description: "An API server runs there: only one such machine is down at once."
+                        description: True if the machine runs an API server. Only one such machine is down at a time.
                         type: boolean
                     required:
                       - holder
                       - grantedAt
                 turnSeconds:
-                  description: How long the last turns took. No machine goes down later than that before its window closes.
+                  description: Durations of the most recent reboots. No lock is granted if a reboot that long would outlast the
+                    maintenance window.
                   type: array
                   items:
                     type: integer
                     format: int64
                 awaiting:
-                  description: What needs a person; it goes on when spec.approvals has the word.
+                  description: The approval that the rollout is waiting for.
                   type: object
                   properties:
                     approval:
                       type: string
+                      description: Value to add to spec.approvals.
                     message:
                       type: string
+                      description: Human-readable description of what needs approval.
                   required:
                     - approval
                     - message
                 blocked:
-                  description: Releases that no machine is given any more.
+                  description: Releases that are no longer assigned to any machine.
                   type: array
                   items:
                     type: object
                     properties:
                       version:
                         type: string
+                        description: Version of the release.
                       sha256:
+                        description: SHA-256 digest of the release bundle.
                         type: string
                       reason:
                         type: string
+                        description: Why the release is blocked.
                     required:
                       - version
                       - reason
                 haltedReason:
+                  description: Why the rollout is halted. Unset unless it is halted.
                   type: string
                 conditions:
+                  description: Conditions of the rollout, such as Progressing and Complete.
                   type: array
                   items:
                     type: object
@@ -478,24 +522,25 @@ spec:
                       type:
                         type: string
                         minLength: 1
-                        description: What the condition is about, for example Ready.
+                        description: Type of the condition, for example Ready.
                       status:
                         type: string
                         enum:
                           - "True"
                           - "False"
                           - Unknown
+                        description: Whether the condition currently applies.
                       reason:
                         type: string
-                        description: One CamelCase word for machines.
+                        description: Machine-readable cause of the status, in CamelCase.
                       message:
                         type: string
-                        description: One sentence for people.
+                        description: Human-readable explanation of the status.
                       lastTransitionTime:
                         type: string
-                        description: When status last changed.
+                        description: Time at which the status last changed.
                       observedGeneration:
-                        description: Generation of the spec this was said about.
+                        description: Generation of the spec that the condition refers to.
                         type: integer
                         format: int64
                     required:
@@ -508,5 +553,6 @@ spec:
                   x-kubernetes-list-map-keys:
                     - type
                 observedGeneration:
+                  description: Generation of the spec that this status refers to.
                   type: integer
                   format: int64

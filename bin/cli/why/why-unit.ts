@@ -340,7 +340,7 @@ export interface Explanation {
   readonly next: readonly string[]
 }
 
-/** `0 of 2 machines can take it: m1: not ready (X); m2: tainted Y` to a headline and a line a machine. */
+/** `0 of 2 machines are available: m1: not ready (X); m2: tainted Y` becomes a headline and one line per machine. */
 function splitReasons(message: string): string[] {
   const [, head, details] = /^(\d+ of \d+ machines [^:]*): (.*)$/s.exec(message) ?? []
   return head === undefined || details === undefined
