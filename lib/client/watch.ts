@@ -4,7 +4,7 @@
  */
 import { request as send } from 'undici'
 import type { ApiObject } from '../../crds/kind/kind.ts'
-import { lineBatches } from '../lines.ts'
+import { lineBatches } from '../encoding/lines.ts'
 import { DeadlineError, withDeadline } from '../time/deadline.ts'
 import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from '../time/timeouts.ts'
 import { ApiError } from './api-error.ts'

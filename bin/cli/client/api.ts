@@ -9,7 +9,7 @@ import { parseJson, toJson } from '../../../lib/encoding/json.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { type KubeconfigChoice, kubeconfigPaths } from './kubeconfig.ts'
 
-export { lineBatches } from '../../../lib/lines.ts'
+export { lineBatches } from '../../../lib/encoding/lines.ts'
 
 /** Calls reject with `ApiError`, `UnreachableError` or the signal's reason. */
 export interface Requests {

@@ -4,7 +4,7 @@
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { createBackoff } from '../../../lib/controller/queue.ts'
-import { lineBatches } from '../../../lib/lines.ts'
+import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { renderLine } from '../../../node-agent/serve/log-text.ts'
 import { type JournalEntry, parseEntry } from '../../../node-agent/units/journal-entry.ts'

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { createLiveMerge, mergeByTime, newestLines } from '../../../../../bin/cli/journal/journal-merge.ts'
 import { type JournalLine, lineRenderer } from '../../../../../bin/cli/journal/journal-source.ts'
 import { fileTexts } from '../../../../../bin/cli/units/cat.ts'
-import { lineBatches } from '../../../../../lib/lines.ts'
+import { lineBatches } from '../../../../../lib/encoding/lines.ts'
 import { formatJournalEntry, parseEntry } from '../../../../../node-agent/units/journal-entry.ts'
 import { unit } from '../../../../support/objects.ts'
 
