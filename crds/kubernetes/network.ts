@@ -1,15 +1,15 @@
-/** NetworkPolicy, Ingress, IngressClass and Endpoints. */
+/** NetworkPolicy, Ingress and IngressClass. */
 import * as z from 'zod'
 import type { ApiObject, Kind, ObjectOf, Violation } from '../kind/kind.ts'
 import { LabelSelector } from '../kind/metadata.ts'
-import { type AddressField, checkSpecialAddresses } from '../subnet/endpoint-address.ts'
+import { Endpoints } from './endpoints.ts'
 import { checkLabelSelector } from './label-rules.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, NONE, selectorText } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
-import { checkSubdomain, dnsLabel, portName } from './shared/names.ts'
-import { ObjectReference, PortNumberOrName } from './shared/references.ts'
-import { checkOptional, checkPortNumber, oneOf, required, violationIf } from './shared/violations.ts'
+import { checkSubdomain, portName } from './shared/names.ts'
+import { PortNumberOrName } from './shared/references.ts'
+import { checkPortNumber, oneOf, required, violationIf } from './shared/violations.ts'
 
 type Json = Record<string, unknown>
 type Path = Violation['path']
@@ -313,97 +313,5 @@ export const IngressClass = defineBuiltIn({
   ],
   complete: (object) => fill(recordAt(recordAt(object, 'spec'), 'parameters'), { scope: 'Cluster' }),
 })
-
-const Addresses = atomicList(
-  z.strictObject({ ip: z.string(), hostname: text, nodeName: text, targetRef: ObjectReference.optional() }),
-).optional()
-
-export const Endpoints = defineBuiltIn({
-  group: '',
-  version: 'v1',
-  kind: 'Endpoints',
-  plural: 'endpoints',
-  singular: 'endpoints',
-  shortNames: ['ep'],
-  scope: 'Namespaced',
-  description: 'Network endpoints of a Service. The predecessor of EndpointSlice.',
-  fields: {
-    subsets: atomicList(
-      z.strictObject({
-        addresses: Addresses,
-        notReadyAddresses: Addresses,
-        ports: atomicList(
-          z.strictObject({ name: text, port: z.int(), protocol: z.string().default('TCP'), appProtocol: text }),
-        ).optional(),
-      }),
-    ).optional(),
-  },
-  columns: [
-    {
-      name: 'Endpoints',
-      type: 'string',
-      jsonPath: '.subsets',
-      description: 'Addresses of the endpoints.',
-      cell: endpointsText,
-    },
-    AGE,
-  ],
-  check: (object, previous) => [...checkSubsets(object), ...checkEndpointIPs(object, previous)],
-  ratcheted: checkSubsetNames,
-})
-
-function checkSubsets(object: ApiObject): Violation[] {
-  return recordsAt(object, 'subsets').flatMap((subset, at) => {
-    const path = ['subsets', at]
-    const isEmpty = recordsAt(subset, 'addresses').length + recordsAt(subset, 'notReadyAddresses').length === 0
-    return [
-      ...(isEmpty ? [{ ...required(...path), message: 'must specify `addresses` or `notReadyAddresses`' }] : []),
-      ...recordsAt(subset, 'ports').flatMap(({ port }, index) =>
-        checkPortNumber([...path, 'ports', index, 'port'], port),
-      ),
-    ]
-  })
-}
-
-function addressesOf(endpoints: ApiObject): { readonly path: Path; readonly address: Json }[] {
-  return recordsAt(endpoints, 'subsets').flatMap((subset, at) =>
-    ['addresses', 'notReadyAddresses'].flatMap((field) =>
-      recordsAt(subset, field).map((address, index) => ({ path: ['subsets', at, field, index], address })),
-    ),
-  )
-}
-
-function checkEndpointIPs(object: ApiObject, previous: ApiObject | undefined): readonly Violation[] {
-  // An API server may listen on loopback.
-  if (object.metadata.namespace === 'default' && object.metadata.name === 'kubernetes') return []
-  const ipsOf = (endpoints: ApiObject): AddressField[] =>
-    addressesOf(endpoints).map(({ path, address }) => ({ path: [...path, 'ip'], value: String(address.ip) }))
-  return checkSpecialAddresses(ipsOf, object, previous)
-}
-
-function checkSubsetNames(endpoints: ApiObject): Violation[] {
-  return [
-    ...addressesOf(endpoints).flatMap(({ path, address }) =>
-      checkOptional([...path, 'hostname'], address.hostname, dnsLabel),
-    ),
-    ...recordsAt(endpoints, 'subsets').flatMap((subset, at) =>
-      recordsAt(subset, 'ports').flatMap(({ name }, index) =>
-        checkOptional(['subsets', at, 'ports', index, 'name'], name, dnsLabel),
-      ),
-    ),
-  ]
-}
-
-export type Endpoints = ObjectOf<typeof Endpoints>
-
-function endpointsText(object: ApiObject): string {
-  const all = recordsAt(object, 'subsets').flatMap((subset) => {
-    const ips = recordsAt(subset, 'addresses').map(({ ip }) => String(ip))
-    const ports = recordsAt(subset, 'ports').map(({ port }) => String(port))
-    return ports.length === 0 ? ips : ports.flatMap((port) => ips.map((ip) => `${ip}:${port}`))
-  })
-  const more = all.length > 3 ? ` + ${all.length - 3} more...` : ''
-  return all.length === 0 ? NONE : all.slice(0, 3).join(',') + more
-}
 
 export const NETWORK: readonly Kind[] = [NetworkPolicy, Ingress, IngressClass, Endpoints]
