@@ -17,11 +17,13 @@ import { lastKnown } from '../last-known.ts'
 import { createWaker } from '../waker.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createProbe, type ProbeOptions } from './probe/index.ts'
-import { createReconciler, type NetworkState, type OwnRange } from './reconciler.ts'
+import type { NetworkState } from './probe/verdict.ts'
+import { createReconciler, type OwnRange } from './reconciler.ts'
 import { createTable, type Table } from './table.ts'
 import { SUBNETS_FILE } from './teardown.ts'
 
-export type { NetworkState, OwnRange } from './reconciler.ts'
+export type { NetworkState } from './probe/verdict.ts'
+export type { OwnRange } from './reconciler.ts'
 
 export interface NetworkOptions extends Pick<ProbeOptions, 'leaseDurationMs' | 'isPodAddress'> {
   readonly client: ApiClient

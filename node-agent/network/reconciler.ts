@@ -21,6 +21,7 @@ import { buildMesh, findRangeConflict, type Mesh, mtuOf, tunnelOf, type Uplink, 
 import { reservedAddresses } from './names.ts'
 import { findDeviceConflict, plan } from './plan.ts'
 import type { ProbeTarget } from './probe/peers.ts'
+import type { NetworkState } from './probe/verdict.ts'
 import { parseSubnetEnvRange, readSubnetEnv, subnetEnvText, writeSubnetEnv } from './subnet-env.ts'
 import type { Table } from './table.ts'
 import { tearDownNetwork } from './teardown.ts'
@@ -32,13 +33,6 @@ export interface OwnRange {
   /** 10.244.34.1 */
   readonly gateway: string
   readonly mtu: number
-}
-
-export interface NetworkState {
-  readonly isReady: boolean
-  /** The reason of the NetworkReady condition. Default: InNetwork or NotInNetwork. */
-  readonly reason?: string
-  readonly message: string
 }
 
 export interface ReconcilerDeps extends LeaseDeps {

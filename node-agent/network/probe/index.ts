@@ -10,10 +10,10 @@ import { systemClock } from '../../../lib/time/clock.ts'
 import { createWaker } from '../../waker.ts'
 import { ensureBridgeFilter } from '../bridge-filter.ts'
 import { reservedAddresses } from '../names.ts'
-import type { NetworkState } from '../reconciler.ts'
 import { type Answer, type Exchange, openExchange, PROBED_NAME } from './exchange.ts'
 import { attach, hasBridge, removeLink, type Wiring } from './namespace.ts'
 import { createPeers, type Peer, type ProbeTarget } from './peers.ts'
+import type { NetworkState } from './verdict.ts'
 import { FAILURE_THRESHOLD, failed, verdictOf } from './verdict.ts'
 
 export interface ProbeOptions {

@@ -1,7 +1,13 @@
 /** What the results of consecutive probes mean for the condition NetworkReady. Pure. */
 import { DNS_ADDRESS } from '../../../crds/subnet/service-range.ts'
 import { BRIDGE } from '../names.ts'
-import type { NetworkState } from '../reconciler.ts'
+
+export interface NetworkState {
+  readonly isReady: boolean
+  /** The reason of the NetworkReady condition. Default: InNetwork or NotInNetwork. */
+  readonly reason?: string
+  readonly message: string
+}
 
 /** A check fails after this many consecutive probes without an answer. */
 export const FAILURE_THRESHOLD = 6
