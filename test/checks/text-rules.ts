@@ -37,6 +37,7 @@ const RULES: readonly TextRule[] = [
     forbidden: /^import \{[^}]*\bcreateServer\b[^}]*\} from 'node:http'/,
     why: 'web pages reach what has no TLS: serve it with createPlainServer of lib/http/serve.ts',
   },
+  { applies: isScript, forbidden: /^ *\.\.\.\{ /, why: 'write the properties into the enclosing object' },
   { applies: (path) => !isProse(path), forbidden: /(?:^|[^a-z])\/(?:work|root)\/[\w.]/, why: 'a path of one machine' },
   {
     applies: (path) => path === 'package-lock.json',

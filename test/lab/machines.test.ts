@@ -1,4 +1,4 @@
-/** Real lab machines on this host. The tests are in one file because they share a lab of three machines. */
+/** Real lab machines on this host. The file is long because its tests share a lab of three machines. */
 
 import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'

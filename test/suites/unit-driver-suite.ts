@@ -1,6 +1,6 @@
 /**
  * Contract tests for unit drivers, in the order of a unit's lifecycle. They run against the fake, the process driver
- * and systemd.
+ * and systemd. The file is long because it is one list of guarantees.
  */
 import { randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'

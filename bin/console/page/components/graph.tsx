@@ -32,7 +32,14 @@ export function Graphs({ path, marks = [] }: GraphsProps) {
             <br />
             {valuesText(chart, history, place)}
           </figcaption>
-          <Canvas {...{ chart, history, marks }} group={path} hasTimes={at === charts.length - 1} onPlace={setPlace} />
+          <Canvas
+            chart={chart}
+            history={history}
+            marks={marks}
+            group={path}
+            hasTimes={at === charts.length - 1}
+            onPlace={setPlace}
+          />
         </figure>
       ))}
     </section>

@@ -56,14 +56,21 @@ export function Listing({ title, feed, columns, narrowings, inWords, href, comma
             : `Loading: ${formatCount(feed.rows.size)} of ${formatCount(expected)}`}
         </span>
       </Title>
-      <Tools {...{ text, feed, narrowings }} />
+      <Tools text={text} feed={feed} narrowings={narrowings} />
       {keys.length === 0 && expected === undefined ? (
         <Empty commands={feed.rows.size === 0 ? [command] : []}>
           {feed.refusal.value?.message ?? (feed.rows.size === 0 ? 'None yet. To create one, run:' : 'No matches.')}
         </Empty>
       ) : (
         <div class="listing" ref={area}>
-          <Table label={title} keys={shown} {...{ columns, href, order }} onOrder={(by) => reorder(order, by)} />
+          <Table
+            label={title}
+            keys={shown}
+            columns={columns}
+            href={href}
+            order={order}
+            onOrder={(by) => reorder(order, by)}
+          />
         </div>
       )}
     </>
@@ -124,7 +131,7 @@ function Tools({ text, feed, narrowings }: { readonly text: string } & Pick<List
       />
       {narrowings.map(({ name, by, isOffered }) => {
         const chosen = query.get(name) ?? ''
-        if (isOffered) return <Choice key={name} {...{ name, by, feed, chosen }} />
+        if (isOffered) return <Choice key={name} name={name} by={by} feed={feed} chosen={chosen} />
         return (
           chosen !== '' && (
             <button type="button" key={name} onClick={() => setQueryParams({ [name]: undefined })}>

@@ -58,7 +58,9 @@ export function LogBox(props: LogBoxProps) {
               topPx={begin * ROW_PX}
               heightPx={(next - begin) * ROW_PX}
               name={nameOf(line)}
-              {...{ clock, finder, onNeighbours }}
+              clock={clock}
+              finder={finder}
+              onNeighbours={onNeighbours}
               isMarked={line === marked}
             />
           )

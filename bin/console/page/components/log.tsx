@@ -41,7 +41,7 @@ export function Log({ of, sources, onStarts }: LogProps) {
   }
   return (
     <div class={lines.length === 0 ? 'log-frame is-empty' : 'log-frame'}>
-      <LogTools {...{ follower, text, isUtc, from, top }}>
+      <LogTools follower={follower} text={text} isUtc={isUtc} from={from} top={top}>
         {marked && (
           <button type="button" onClick={() => setMarked(undefined)}>
             Back to search results
@@ -55,7 +55,13 @@ export function Log({ of, sources, onStarts }: LogProps) {
           key={from}
           label={`Log of ${of}`}
           isFromTop={from !== ''}
-          {...{ lines, clock, nameOf, finder, marked, jumps, onPlace }}
+          lines={lines}
+          clock={clock}
+          nameOf={nameOf}
+          finder={finder}
+          marked={marked}
+          jumps={jumps}
+          onPlace={onPlace}
           onNeighbours={finder && !marked ? setMarked : undefined}
         />
       )}

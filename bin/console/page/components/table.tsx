@@ -52,7 +52,7 @@ export function Table({ label, keys, columns, href, order, onOrder }: TableProps
   const lines = Array.from({ length: last - first + 1 }, (_, place) => first + place)
   return (
     <div role="table" aria-label={label} aria-rowcount={keys.length + 1} class="table" ref={box} onScroll={onScroll}>
-      <Head {...{ columns, order, onOrder }} />
+      <Head columns={columns} order={order} onOrder={onOrder} />
       <div role="rowgroup" class="lines" style={{ height: `${keys.length * rowPx}px` }} onKeyDown={move}>
         {lines.map((line) => {
           const key = keys[line] as string

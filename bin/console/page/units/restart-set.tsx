@@ -16,7 +16,7 @@ export function restartSet(
   return {
     title: 'Restart',
     of: name,
-    effect: <RestartProgress all={placed.length} {...{ atOnce, done }} />,
+    effect: <RestartProgress all={placed.length} atOnce={atOnce} done={done} />,
     wish: { verb: 'create', group: 'flotilla.dev', resource: 'units/action' },
     run: async () => {
       for (done.value = 0; done.value < placed.length; done.value += atOnce)

@@ -31,7 +31,7 @@ export function Machine({ name }: { readonly name: string }) {
   const units = useUnitsOn(name)
   const { items: pods } = useObjects<Pod>(selected('/api/v1/pods', 'spec.nodeName', name))
   // Waits for all lists, so that the machine does not briefly appear empty.
-  if (machine && units && pods) return <MachineView {...{ machine, units, pods }} />
+  if (machine && units && pods) return <MachineView machine={machine} units={units} pods={pods} />
   return (
     <>
       <Title title={name} />
@@ -60,7 +60,7 @@ function MachineView({ machine, units, pods }: MachineViewProps) {
         <TerminalLink of="machine" name={name} />
       </Title>
       <Explanation of={name} told={explainMachine({ machine, units, pods, policy })} />
-      <DrainPanel {...{ machine, units, pods }} />
+      <DrainPanel machine={machine} units={units} pods={pods} />
       <Graphs
         path={`/apis/metrics.k8s.io/v1beta1/nodes/${encodeURIComponent(name)}/history`}
         marks={marksOf(machine)}
@@ -69,9 +69,9 @@ function MachineView({ machine, units, pods }: MachineViewProps) {
       {show === 'journal' ? (
         <Log of={name} sources={[{ path: `${MACHINES}/${encodeURIComponent(name)}/log`, machine: name, name: '' }]} />
       ) : show === 'facts' ? (
-        <MachineDetails {...{ machine, policy }} />
+        <MachineDetails machine={machine} policy={policy} />
       ) : (
-        <MachineWorkloads {...{ name, units, pods }} />
+        <MachineWorkloads name={name} units={units} pods={pods} />
       )}
     </>
   )

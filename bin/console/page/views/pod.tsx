@@ -77,7 +77,7 @@ function PodView({ pod }: { readonly pod: Readonly<PodObject> }) {
       )}
       <details>
         <summary>Events</summary>
-        <Events kind="Pod" {...{ name, uid, namespace }} />
+        <Events kind="Pod" name={name} uid={uid} namespace={namespace} />
       </details>
     </>
   )
@@ -89,7 +89,7 @@ function Container({ pod, container }: { readonly pod: Readonly<PodObject>; read
   return (
     <li>
       <b>{container.name}</b> <StateMark state={containerState(container)} />{' '}
-      {state?.running && <TerminalLink of="pod" container={container.name} {...{ name, namespace }} />}
+      {state?.running && <TerminalLink of="pod" container={container.name} name={name} namespace={namespace} />}
       <div class="quiet">
         {image}
         {restartCount > 0 &&

@@ -48,7 +48,7 @@ export function Workload() {
           {known.kind} in {namespace}
         </span>
         <Actions actions={actionsOf(known, object)} />
-        <EditLink {...{ group, resource, name, namespace }} />
+        <EditLink group={group} resource={resource} name={name} namespace={namespace} />
       </Title>
       {problemConditions(object).map((trouble) => (
         <p class="failure" key={trouble}>
@@ -59,7 +59,7 @@ export function Workload() {
       <Log of={name} sources={pods?.flatMap((pod) => logsOf(pod, false))} />
       <details>
         <summary>Events</summary>
-        <Events kind={known.kind} uid={object.metadata.uid} {...{ name, namespace }} />
+        <Events kind={known.kind} uid={object.metadata.uid} name={name} namespace={namespace} />
       </details>
     </>
   )
