@@ -23,7 +23,7 @@ export function stopped(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }))
 }
 
-// Logs go to stderr, so that what a command prints can be piped.
+// Logs go to stderr, so that a command's output can be piped.
 
 export function createLog(level: string, name: string): Logger {
   const destination = pino.destination({ dest: 2, sync: true })

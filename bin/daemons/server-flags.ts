@@ -111,7 +111,7 @@ export function legacyListen(flags: ListenFlags): string | { readonly listen: st
   return flags.legacyListen ?? { listen: DEFAULT_LEGACY_LISTEN, isDefault: true }
 }
 
-/** As `legacyListen`. */
+/** Same format as `legacyListen`. */
 export function fleetListen(flags: ListenFlags): string | { readonly listen: string; readonly isDefault: true } {
   return flags.fleetListen ?? { listen: DEFAULT_FLEET_LISTEN, isDefault: true }
 }

@@ -1,9 +1,9 @@
 /**
- * Bundles the command into dist/: one entry, lazily loaded parts in chunks of their own.
+ * Bundles the CLI into dist/: one entry point, with lazily loaded modules in separate chunks.
  *
- * The bundle is what runs everywhere, without node_modules. Isolated machines see nothing but dist/ (bound at
- * /opt/flotilla), so whatever an agent needs is inside. The native addon of lmdb, which only the API server uses, lies in
- * prebuilds/ beside dist/, where lmdb looks for it.
+ * The bundle runs without node_modules. Isolated machines see only dist/ (mounted at /opt/flotilla), so it must contain
+ * everything that an agent needs. lmdb's native addon, which only the API server uses, is stored in prebuilds/ next to
+ * dist/, where lmdb searches for it.
  */
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
@@ -13,34 +13,34 @@ import { buildPage } from '../console/build.mjs'
 const root = resolve(import.meta.dirname, '../..')
 const entry = join(root, 'bin/flotilla.ts')
 const out = join(root, 'dist')
-const begun = performance.now()
+const startMs = performance.now()
 const startedAt = new Date()
 
 /** CommonJS packages call require(), which an ES module does not have. */
 const REQUIRE = `import { createRequire as flotillaCreateRequire } from 'node:module';
 const require = flotillaCreateRequire(import.meta.url);`
 
-/** Optional parts that are not installed with us: dbus-next's way to an X server, a native helper of lmdb's encoder. */
+/** Optional dependencies that are not installed: dbus-next's X11 client, and a native helper of lmdb's encoder. */
 const EXTERNAL = ['x11', 'msgpackr-extract']
 
-/** Builds images, which nothing here does, and would bring gRPC into every agent with pods. */
+/** Only needed to build images, and would load gRPC into every agent that runs pods. */
 const UNUSED = /dockerode\/lib\/session\.js$/
 
-/** What the bundled packages ask to be passed on with them. */
+/** The license notices that must be distributed with the bundled packages. */
 const LICENCES = 'packages.LEGAL.txt'
 
 function bannerOf(source) {
-  // esbuild keeps the entry's own first line and puts the banner after it.
+  // esbuild keeps the entry point's shebang and puts the banner after it.
   return source.startsWith('#!') ? REQUIRE : `#!/usr/bin/env node\n${REQUIRE}`
 }
 
-/** Chunks carry a hash in their name: those of earlier builds go. */
+/** Chunk names contain a hash, so a build does not overwrite the chunks of earlier builds. */
 function removeStale(written) {
   const kept = new Set([...written.map((path) => basename(path)), 'package.json', LICENCES, 'package', 'console'])
   for (const name of readdirSync(out)) if (!kept.has(name)) rmSync(join(out, name), { recursive: true })
 }
 
-/** The addon's build for Node 20 and the one that any later Node takes, for this processor and C library. */
+/** Copies the Node.js 20 build and the Node-API build (for later versions) for this architecture and C library. */
 function copyStoreAddon() {
   const system = `linux-${process.arch}`
   const libc = process.report.getReport().header.glibcVersionRuntime ? 'glibc' : 'musl'
@@ -55,18 +55,18 @@ function copyStoreAddon() {
 
 const IS_LICENCE = /^(?:licen[cs]e|copying|copyright|notice)\b/i
 
-/** The licence texts of every package that has a file in the bundle, and of what lmdb's addon is made of. */
+/** The license texts of every bundled package, and of the libraries in lmdb's addon. */
 function licencesOf(inputs) {
   const packages = inputs.flatMap((path) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path)?.[0] ?? [])
   const inAddon = ['lmdb/libraries/liblmdb', 'lz4/lib'].map((part) => `node_modules/lmdb/dependencies/${part}`)
-  const textsIn = (folder) => {
-    const texts = readdirSync(join(root, folder)).filter((name) => IS_LICENCE.test(name))
-    if (texts.length > 0) return texts.map((name) => readFileSync(join(root, folder, name), 'utf8').trim())
-    return [`License: ${JSON.parse(readFileSync(join(root, folder, 'package.json'), 'utf8')).license}`]
+  const textsIn = (directory) => {
+    const texts = readdirSync(join(root, directory)).filter((name) => IS_LICENCE.test(name))
+    if (texts.length > 0) return texts.map((name) => readFileSync(join(root, directory, name), 'utf8').trim())
+    return [`License: ${JSON.parse(readFileSync(join(root, directory, 'package.json'), 'utf8')).license}`]
   }
-  const folders = [...new Set([...packages, ...inAddon])].toSorted()
-  return folders
-    .map((folder) => [`== ${folder.replace('node_modules/', '')}`, ...textsIn(folder), ''].join('\n\n'))
+  const directories = [...new Set([...packages, ...inAddon])].toSorted()
+  return directories
+    .map((directory) => [`== ${directory.replace('node_modules/', '')}`, ...textsIn(directory), ''].join('\n\n'))
     .join('')
 }
 
@@ -80,7 +80,7 @@ const { metafile } = await build({
   platform: 'node',
   target: 'node20',
   chunkNames: '[name]-[hash]',
-  // The ES module build where a package has one: behind import() a CommonJS package has its default export only.
+  // Prefers ES module builds: a dynamic import() of a CommonJS package exposes only its default export.
   mainFields: ['module', 'main'],
   external: EXTERNAL,
   plugins: [
@@ -89,7 +89,7 @@ const { metafile } = await build({
       setup: ({ onLoad }) => onLoad({ filter: UNUSED }, () => ({ contents: 'module.exports = null' })),
     },
   ],
-  // A third of the size and a faster start; names stay as they are, for readable stack traces.
+  // Cuts the size to a third and speeds up startup. Identifiers are kept for readable stack traces.
   minifyWhitespace: true,
   minifySyntax: true,
   banner: { js: bannerOf(readFileSync(entry, 'utf8')) },
@@ -98,18 +98,18 @@ const { metafile } = await build({
   legalComments: 'linked',
   metafile: true,
   logLevel: 'warning',
-}).catch(() => process.exit(1)) // esbuild has printed what is wrong
+}).catch(() => process.exit(1)) // esbuild has printed the errors
 const page = await buildPage(root, out).catch(() => process.exit(1))
 const written = Object.keys(metafile.outputs)
-// dist/ stands alone on an isolated machine: there is no other package.json that says these are ES modules.
+// An isolated machine has only dist/, so no other package.json declares these files as ES modules.
 writeFileSync(join(out, 'package.json'), '{"type":"module"}\n')
 writeFileSync(join(out, LICENCES), licencesOf([metafile, page].flatMap(({ inputs }) => Object.keys(inputs))))
 removeStale(written)
 copyStoreAddon()
-// As old as what it was built from: a source saved during the build is then newer.
+// Backdated to the start of the build, so that a source file saved during the build triggers a rebuild.
 utimesSync(join(out, 'flotilla.js'), startedAt, startedAt)
 
 const scripts = written.filter((path) => path.endsWith('.js'))
 const kilobytes = scripts.reduce((sum, path) => sum + statSync(join(root, path)).size, 0) / 1024
-const seconds = (performance.now() - begun) / 1000
+const seconds = (performance.now() - startMs) / 1000
 console.error(`built dist/: ${scripts.length} files, ${kilobytes.toFixed(0)} KB, ${seconds.toFixed(2)} s`)

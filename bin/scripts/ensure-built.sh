@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
-# Makes a clone ready to run: installs the packages and builds dist/, each only where it is missing or outdated.
-# With --packages it stops before the build. Silent and quick when there is nothing to do; what it prints goes to stderr,
-# so that a command's output stays its own.
+# Installs the dependencies and builds dist/, each only if missing or outdated. --packages skips the build.
+# Silent and fast when both are current. Messages go to stderr, so that they do not mix with the calling command's output.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-# npm writes this file last, so an interrupted install counts as none.
+# npm writes this file last, so an interrupted install is repeated.
 installed() {
   [[ -f node_modules/.package-lock.json && ! package-lock.json -nt node_modules/.package-lock.json ]]
 }
 
-# Folders count too: their time changes when a file in them is removed.
+# Directories are compared too: removing a file updates its directory's mtime.
 built() {
   [[ ${1:-} == --packages ]] && return
   [[ -f dist/flotilla.js && -f dist/package.json && -d prebuilds ]] &&
@@ -27,11 +26,11 @@ check_node() {
 
 if installed && built "$@"; then exit 0; fi
 
-# Two commands started at once do the work once.
+# The lock keeps concurrent invocations from repeating the work.
 exec 9<bin/scripts/ensure-built.sh
 flock 9
 
-# Packages that another tree lends by a link are that tree's: an install would first remove all of them.
+# A symlinked node_modules belongs to another checkout, and npm ci would delete its contents.
 if ! installed && [[ ! -L node_modules ]]; then
   check_node
   echo 'installing packages (once, about half a minute)' >&2

@@ -48,7 +48,7 @@ chmod 755 "$root"
 lib=$root/usr/lib/flotilla
 
 # /usr/lib/flotilla is self-contained; the archive contains only this directory.
-fill_folder() {
+fill_lib_directory() {
   mkdir -p "$lib"/{dist,licences,manifests}
   cp -r dist/*.js dist/package.json dist/console "$lib/dist/"
   cp -r prebuilds "$lib/"
@@ -102,7 +102,7 @@ CONTROL
 }
 
 mkdir -p "$out"
-fill_folder
+fill_lib_directory
 tar -C "$root/usr/lib" --owner=0 --group=0 --sort=name -c flotilla | gzip "$gzip" >"$out/flotilla-$version-$arch.tar.gz"
 fill_package
 dpkg-deb --build --root-owner-group "${deb[@]}" "$root" "$out/flotilla_${version}_$arch.deb" >/dev/null

@@ -1,8 +1,9 @@
 /**
- * npm's `prepare`: builds dist/ wherever npm packs or installs from source, also from a git URL.
+ * npm's `prepare` script: builds dist/ when npm packs or installs from source, including from a git URL.
  *
- * `npm install --global GIT-URL` prepares a temporary clone as if that were global too: the clone gets no packages, and a
- * link to it takes the place of the package, which breaks when the clone is removed. Both are put right here.
+ * `npm install --global GIT-URL` applies the global setting to its temporary clone too: the clone gets no dependencies,
+ * and the package is installed as a link to the clone, which breaks when the clone is removed. This script works around
+ * both problems.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, lstatSync, mkdirSync, realpathSync, rmSync } from 'node:fs'
@@ -24,7 +25,7 @@ function installPackages() {
   execFileSync(process.execPath, argv, { env: local, stdio: ['ignore', 2, 2] })
 }
 
-/** npm then puts the packed files where the link was. */
+/** Leaves an empty directory, into which npm then extracts the package. */
 function removeLinkToThisClone() {
   const place = `${env.npm_config_global_prefix ?? env.npm_config_prefix}/lib/node_modules/flotilla`
   const isLink = lstatSync(place, { throwIfNoEntry: false })?.isSymbolicLink() === true

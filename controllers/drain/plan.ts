@@ -127,7 +127,6 @@ interface Held {
   readonly why: string
 }
 
-/** The state of one machine's drain. */
 interface Drain {
   readonly name: string
   readonly units: readonly Readonly<Unit>[]

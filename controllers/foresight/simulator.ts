@@ -94,7 +94,7 @@ export class PlacementSimulator {
     }
   }
 
-  /** Places `coming` as if the units named in `going` were gone. Bound units stay where the rules allow. */
+  /** Places `incoming` as if the units named in `leaving` were gone. Bound units stay where the rules allow. */
   find(coming: readonly Readonly<Unit>[], going: readonly string[] = []): ReadonlyMap<string, Place> {
     const units = coming.filter(isWanted)
     return this.#without([...going, ...units.map(({ metadata }) => metadata.name)], units, () => this.#findAll(units))

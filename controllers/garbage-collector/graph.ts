@@ -17,13 +17,12 @@ export interface Graph {
 }
 
 export interface GraphEvents {
-  /** The item, or what it depends on, has changed. */
+  /** Called when the item or one of its dependencies changes. */
   readonly changed: (id: string) => void
   /** The cached state of this owner is stale. */
   readonly doubted: (uid: string) => void
 }
 
-/** Strips an object to the metadata that the graph reads. */
 export function stripMetadata({ apiVersion, kind, metadata }: ApiObject): ApiObject {
   const { name, namespace, uid, resourceVersion, deletionTimestamp, finalizers, ownerReferences } = metadata
   const isKept = ownerReferences !== undefined || deletionTimestamp !== undefined
@@ -129,7 +128,6 @@ function isWaiting(item: Item | undefined): boolean {
   return item?.deleting === true && item.finalizers.includes(FOREGROUND)
 }
 
-/** An object as the garbage collector sees it. */
 export interface Item {
   /** Group, resource, namespace and name. */
   readonly id: string

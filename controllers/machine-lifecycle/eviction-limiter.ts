@@ -49,7 +49,7 @@ interface Limit {
 
 export function createEvictionLimiter(events: Pick<EventRecorder, 'record'>): EvictionLimiter {
   const limits = new Map<string, Limit>()
-  /** Machines whose turn has come; all their pods go. */
+  /** Machines that the rate limit has admitted; all their pods are evicted. */
   const admitted = new Set<string>()
   let held: ReadonlySet<string> = new Set()
   const admit = (name: string, limit: Limit, nowMs: number): boolean => {

@@ -1,10 +1,10 @@
 /**
- * Which machines have stopped renewing their lease, judged by this observer's monotonic clock since it last saw a change.
- * A machine states the duration of its own lease, because it stops its exclusive units by that duration.
+ * Detects machines that have stopped renewing their lease, by this observer's monotonic time since the last observed
+ * change. A machine declares its own lease duration, because it stops its exclusive units within that duration.
  *
- * A machine only counts as lost while others renew. When no machine has renewed for a while, it is the control plane (or
- * this observer) that was cut off or frozen. Then, when the first machine renews again, all get a full lease, because
- * none had a chance to renew.
+ * A machine is considered lost only while others renew. If no machine has renewed for a while, the control plane (or
+ * this observer) was partitioned or frozen. When the first machine then renews, all get a full lease, because none had
+ * a chance to renew.
  */
 import type { Verdict } from './plan.ts'
 
@@ -20,7 +20,10 @@ export interface LeaseMonitor {
   verdict(nowMs: number): Verdict
   /** No renewal for a whole lease. Unlike the verdict, this makes no allowance for an outage or a restart of the observer. */
   isExpired(machine: string, nowMs: number): boolean
-  /** It has missed two renewals. Machines that are cut off together are all silent when the first one's lease expires. */
+  /**
+   * The machine has missed two renewals. Machines that are cut off together are all silent when the first lease
+   * expires.
+   */
   isSilent(machine: string, nowMs: number): boolean
   leaseMsOf(machine: string): number
 }
@@ -29,7 +32,7 @@ interface LeaseRecord {
   readonly version: string | undefined
   readonly renewedAtMs: number
   readonly durationMs: number
-  /** Where the verdict counts from: the last renewal, or the end of an outage. */
+  /** The start of the expiry period: the last renewal, or the end of an outage. */
   countsFromMs: number
 }
 

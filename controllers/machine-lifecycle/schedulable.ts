@@ -1,6 +1,7 @@
 /**
- * The machines as the scheduler sees them: one whose lease has expired is not Ready, whatever its status says. The status
- * lags when writes are slow, for a whole lease after the controllers start, and while an agent reports without renewing.
+ * The scheduler's view of the machines: one whose lease has expired is not Ready, regardless of its status. The status
+ * lags when writes are slow, for a whole lease after the controllers start, and while an agent reports without
+ * renewing.
  */
 import type { Lease } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -17,7 +18,7 @@ export interface SchedulableMachines extends Machines, Runnable {}
 
 interface Options {
   readonly machines: Machines
-  /** The judge must have subscribed first. */
+  /** The lease monitor must have subscribed first. */
   readonly leases: Pick<Informer<Lease>, 'get' | 'subscribe'>
   readonly judge: Pick<LeaseMonitor, 'isExpired'>
   readonly clock: Clock

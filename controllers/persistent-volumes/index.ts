@@ -27,7 +27,7 @@ export interface PersistentVolumesOptions {
   readonly log: Logger
 }
 
-/** As k3s calls its own, so that manifests that name it find it here. */
+/** The name that k3s uses, so that manifests written for k3s work unchanged. */
 const OWN_CLASS = {
   metadata: { name: 'local-path' },
   provisioner: DIRECTORY_PROVISIONER,
@@ -40,7 +40,7 @@ const REPEAT_MS = 1_800_000
 
 const bindingOf = ({ spec }: Readonly<PersistentVolumeClaim>) => spec.volumeName ?? ''
 
-/** To be started by the leader. */
+/** Must be started by the leader. */
 export function createPersistentVolumes(options: PersistentVolumesOptions): Runnable {
   const { client, claims, volumes, pods, machines, events, log } = options
   const users = createUsers(pods)
@@ -117,7 +117,7 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
   ])
 }
 
-/** Which pods name a claim. */
+/** Tracks the pods that reference each claim. */
 interface Users {
   of(claim: string): Readonly<Pod>[]
   /** Returns the claims that this pod names or named. */

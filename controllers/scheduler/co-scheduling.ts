@@ -20,7 +20,7 @@ export function placeTogether(
   return host
 }
 
-/** Returns why the group does not fit the machine, if so. A rejection of `ask` itself takes precedence. */
+/** Returns why the group does not fit the machine, if so. A rejection of `request` itself takes precedence. */
 export function findGroupRejection(
   ask: PlacementRequest,
   group: readonly PlacementRequest[],

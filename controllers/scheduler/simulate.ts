@@ -59,7 +59,7 @@ export function diagnose(unit: Readonly<Unit>, { units, ...observed }: Observed)
   return diagnosisOf(answersOf(unit, { ...observed, units: [...others, unit] }))
 }
 
-/** Diagnoses `ask` as a member of `group`. No member of the group may be placed in the cluster. */
+/** Diagnoses `request` as a member of `group`. No member of the group may be placed in the cluster. */
 export function diagnoseIn(
   cluster: ClusterCache,
   ask: PlacementRequest,

@@ -179,7 +179,7 @@ function stateOf({ instance, child }: Member, { isReachable, isSteady }: Instanc
   return isUp(child) ? 'up' : 'down'
 }
 
-/** A drained instance counts as down until it is healthy on another machine, whatever its status says. */
+/** A drained instance counts as down until it is healthy on another machine, regardless of its status. */
 function isMoving(child: Readonly<Unit>): boolean {
   return child.metadata.annotations?.[MOVED_FROM] !== undefined && unschedulableReason(child) === undefined
 }

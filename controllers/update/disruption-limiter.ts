@@ -23,7 +23,7 @@ export interface DisruptionLimiter {
   claim(machine: Readonly<Machine>): string | undefined
 }
 
-/** `away`: the machines that are or may be down, for any reason. */
+/** `unavailable`: the machines that are or may be down, for any reason. */
 export function createDisruptionLimiter(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],

@@ -18,7 +18,6 @@ const DEFAULT_STAGES: readonly Stage[] = [
   { name: 'all' },
 ]
 
-/** One machine of a rollout. */
 export interface Member {
   readonly machine: Readonly<Machine>
   readonly standing: UpdateState

@@ -8,7 +8,6 @@ import type { Addresses } from './placeholders.ts'
 import { type CloudConfig, isNetworkFile } from './schema.ts'
 import type { SourceScalar } from './tree.ts'
 
-/** The target machine. */
 export interface Host {
   readonly addresses: Addresses
   /** By name or number. */

@@ -157,7 +157,6 @@ function allowedKeys(path: readonly PropertyKey[]): string[] {
   return Object.keys((schema as { shape?: object }).shape ?? {})
 }
 
-/** Strips optional and pipe wrappers. */
 function unwrapSchema(schema: unknown): unknown {
   const { def } = schema as { def?: { type: string; innerType?: unknown; out?: unknown } }
   if (def?.type === 'optional') return unwrapSchema(def.innerType)

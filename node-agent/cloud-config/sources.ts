@@ -43,7 +43,7 @@ export function urlFromKernelCommandLine(commandLine: string): string | undefine
   return found.at(-1)
 }
 
-/** Rejects with SourceAwayError if a retry may succeed. */
+/** Rejects with SourceUnavailableError if a retry may succeed. */
 export async function fetchSource(url: string, signal: AbortSignal): Promise<Source> {
   if (!/^https?:\/\//.test(url) || !URL.canParse(url))
     throw new Error(`${url} is not a valid cloud-config URL: it must begin with http:// or https://`)

@@ -39,7 +39,7 @@ export function buildZone(records: Records): DnsZone {
 }
 
 /**
- * Returns undefined for a name that must be forwarded. `name` is lowercase. `turn` rotates the answers, which spreads
+ * Returns undefined for a name that must be forwarded. `name` is lowercase. `rotation` rotates the answers, which spreads
  * clients that use only the first.
  */
 export function lookUp(names: DnsZone, name: string, type: string, turn = 0): LookupResult | undefined {

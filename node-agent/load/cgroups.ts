@@ -46,7 +46,6 @@ export function openCgroups(root = '/sys/fs/cgroup'): Cgroups {
   }
 }
 
-/** Parses `/proc/PID/cgroup`. */
 export function parseProcCgroup(text: string): Group {
   const paths = new Map<string, string>()
   for (const line of text.split('\n')) {

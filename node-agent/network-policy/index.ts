@@ -44,7 +44,7 @@ const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 /** Changes are batched for this long, or for a multiple of the last round's duration. */
 const COALESCE_MS = 20
 const REST = 4
-/** For the first list of the fleet's pods, after which the container's start is retried. */
+/** Timeout for the first list of the fleet's pods, after which the container's start is retried. */
 const CATCH_UP_MS = 30_000
 
 /** The rules stay when the agent stops, so traffic is still filtered. */

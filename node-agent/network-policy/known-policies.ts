@@ -54,7 +54,7 @@ const NOTHING: PolicySnapshot = { policies: [], parties: [], own: [], namespaces
 
 const openCheckpoint = (dataDir: string) => lastKnown<PolicySnapshot>(dataDir, 'policies', systemClock.monotonicMs)
 
-/** For a machine that does not follow policies: those of one namespace from the server, or else the copy on disk. */
+/** For a machine that does not watch policies: lists those of one namespace, falling back to the checkpoint. */
 export async function fetchPolicies(
   { client, dataDir }: Pick<KnownPoliciesOptions, 'client' | 'dataDir'>,
   namespace: string,

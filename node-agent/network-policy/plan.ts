@@ -63,7 +63,6 @@ export function plan(scene: PolicySnapshot): Rules | undefined {
   return draft.rules.chains.size === 0 ? undefined : draft.rules
 }
 
-/** The policies that select a pod. */
 export function policiesSelecting(
   policies: PolicySnapshot['policies'],
   { namespace, labels }: { readonly namespace?: string | undefined; readonly labels?: Labels | undefined },

@@ -6,7 +6,10 @@ import { readFile, rm, writeFile } from 'node:fs/promises'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { readIptables } from './firewall.ts'
 
-/** The sources that we added, so that those of the administrator are never removed. Like them, it ends with the boot. */
+/**
+ * Records the sources that the agent added, so that an administrator's are never removed. Neither it nor they survive a
+ * reboot.
+ */
 const ADDED_FILE = '/run/flotilla-firewalld-sources'
 const ZONE = 'trusted'
 const BUS_NAME = 'org.fedoraproject.FirewallD1'

@@ -50,7 +50,7 @@ export interface MachineNetwork extends Runnable {
   machines(): ReadonlyMap<string, string>
   /** True shortly after startup, while a range may still be assigned. */
   isAwaited(): boolean
-  /** Calls `told` when `own` or `isAwaited` changes. Returns the unsubscribe function. */
+  /** Calls `listener` when `own` or `isAwaited` changes. Returns the unsubscribe function. */
   subscribe(told: () => void): () => void
   /** The nftables table, which also holds the elements of Services. */
   readonly table: Pick<Table, 'keepElements'>
@@ -181,7 +181,7 @@ function createListeners() {
   }
 }
 
-/** Combines what the setup, the NetworkPolicies and the probe report, and passes on each change once. */
+/** Combines the states of the setup, the NetworkPolicies and the probe, and reports each change once. */
 function createStatus({ log, onState }: NetworkOptions) {
   const parts: Partial<Record<'setup' | 'policies' | 'probe', NetworkState | undefined>> = {}
   let reported: NetworkState | undefined

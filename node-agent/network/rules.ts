@@ -128,7 +128,7 @@ ${chain('hostout', ['type filter hook output priority 0; policy accept;', 'oifna
 `
 }
 
-/** Host firewalls are told to trust pod addresses, so the machine's neighbors must not be able to use them. */
+/** Host firewalls are configured to trust pod addresses, so the machine's neighbors must not be able to spoof them. */
 function antiSpoofing({ all }: Ranges): string {
   const others = ['lo', BRIDGE, PROBE_LINK, 'flannel.*'].map((link) => `iifname != "${link}"`)
   return `ip saddr ${setOf(all)} ${others.join(' ')} drop`

@@ -23,7 +23,6 @@ export function subnetEnvText({ network, own, mtu, isMasqueraded }: SubnetEnv): 
   return `${lines.join('\n')}\n`
 }
 
-/** The machine's range according to the file's text. */
 export function parseSubnetEnvRange(text: string | undefined): string | undefined {
   const [, subnet = ''] = /^FLANNEL_SUBNET=(\S+)$/m.exec(text ?? '') ?? []
   const range = parseEnclosingRange(subnet)

@@ -60,7 +60,7 @@ export async function listContainers(
   return found
 }
 
-/** One that has not run yet. */
+/** A container that has not run yet. */
 function toCreatedContainer({ Id, Labels, Image, ImageID }: Dockerode.ContainerInfo): EngineContainer {
   return {
     id: Id,

@@ -71,7 +71,6 @@ export function createPressureAdmission(pressure: PressureMonitor | undefined): 
   }
 }
 
-/** Runs until `signal` fires. */
 export async function runEvictions(options: EvictionOptions): Promise<void> {
   const { pressure, log, signal } = options
   const state: EvictionState = { isImageDirectoryKnown: false, evicted: new Set(), released: new Set() }
@@ -105,7 +104,7 @@ function evictablePods({ evicted }: EvictionState, options: EvictionOptions): Re
   })
 }
 
-/** Resolves with whether a pod was newly evicted. Only what has a limit is measured. */
+/** Resolves with whether a pod was newly evicted. Usage is measured only where a limit is set. */
 async function enforceLimits(state: EvictionState, options: EvictionOptions): Promise<boolean> {
   const { evict, log, signal } = options
   let hasEvicted = false

@@ -49,7 +49,9 @@ export function isRunning(container: EngineContainer | undefined): boolean {
   return container?.state === 'running' || container?.state === 'paused'
 }
 
-/** It ran, or Docker failed to start it. A container that was only created has not, even while it is being removed. */
+/**
+ * The container ran, or Docker failed to start it. False for one that was only created, even while it is being removed.
+ */
 export function hasStarted(container: EngineContainer | undefined): boolean {
   if (container === undefined) return false
   return (
@@ -61,12 +63,12 @@ export function hasExited(container: EngineContainer | undefined): boolean {
   return hasStarted(container) && !isRunning(container)
 }
 
-/** It is no longer running, and its exit was never observed. Its `exitCode` means nothing. */
+/** The container is no longer running, and its exit was never observed, so `exitCode` is meaningless. */
 export function isExitUnknown(container: EngineContainer): boolean {
   return hasExited(container) && container.error === '' && container.finishedAt === undefined
 }
 
-/** It was observed to exit with code 0. */
+/** The container was observed to exit with code 0. */
 export function hasSucceeded(container: EngineContainer | undefined): boolean {
   return container?.exitCode === 0 && container.error === '' && hasExited(container) && !isExitUnknown(container)
 }

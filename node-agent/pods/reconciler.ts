@@ -89,7 +89,6 @@ interface Tools extends StepTools {
   observed: ReadonlyMap<string, ObservedPod>
 }
 
-/** Resync interval. */
 const RESYNC_MS = 60_000
 const ENGINE_RETRY_MS = 1_000
 /** The loop rests as long as a round took, up to this limit, to batch changes and leave CPU time to containers. */

@@ -27,7 +27,7 @@ interface RecordFile extends ApiObject {
 
 interface PodRecord {
   runs: readonly EngineContainer[]
-  /** What the file holds. */
+  /** The file's current content. */
   written: readonly EngineContainer[]
   readonly inOrder: Serializer
 }

@@ -37,7 +37,7 @@ export function createPodStatusWriter({ client, pods, wake, log, signal }: Statu
       pods.learn(await client.patch(Pod, name, { namespace, type: 'json', subresource: 'status', body, signal }))
     } catch (error) {
       if (signal.aborted) return
-      // After a conflict the informer delivers the newer object, and the next round reports what is left.
+      // After a conflict the informer delivers the newer object, and the next round reports the remaining changes.
       if (isApiError(error, 404, 409, 422)) return void setTimeout(wake, RETRY_MS).unref()
       // The heartbeat reports rejected credentials.
       log[isApiError(error, 401) ? 'debug' : 'warn']({ err: error, pod: name, namespace }, 'pod status not written')

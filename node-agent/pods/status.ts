@@ -10,7 +10,7 @@ type ContainerState = NonNullable<ContainerStatus['state']>
 type Phase = NonNullable<PodStatus['phase']>
 /** The exit code of a container that could not be started. */
 const START_ERROR = 128
-/** What the kubelet reports for a container that vanished. */
+/** Matches the kubelet's status for a container that has disappeared. */
 const UNKNOWN_EXIT = {
   exitCode: 137,
   reason: 'ContainerStatusUnknown',
@@ -19,7 +19,7 @@ const UNKNOWN_EXIT = {
 
 type Condition = NonNullable<PodStatus['conditions']>[number]
 
-/** A Job's podFailurePolicy recognizes by this that the pod did not fail by itself. */
+/** Lets a Job's podFailurePolicy distinguish a disruption from a failure of the pod itself. */
 const DISRUPTED: Condition = { type: 'DisruptionTarget', status: 'True', reason: 'TerminationByKubelet' }
 
 export interface Host {

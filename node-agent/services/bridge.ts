@@ -33,7 +33,6 @@ interface Port {
   readonly hairpin?: boolean
 }
 
-/** Enables hairpin mode on every port of the bridge. */
 async function enableHairpin(): Promise<void> {
   const ports = JSON.parse((await runOrThrow('bridge', ['-details', '-json', 'link', 'show'])) || '[]') as Port[]
   const lines = ports

@@ -49,7 +49,7 @@ export interface ServicesOptions {
 const RESYNC_MS = 10_000
 /** How long the list of listening sockets is cached. */
 const LISTENERS_MS = 1_000
-/** For a unit that is ready and does not listen yet, and after a failure. */
+/** Retry delay for a ready unit that is not listening yet, and after a failure. */
 const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 /** Changes are batched for this long. */
 const COALESCE_MS = 20

@@ -18,7 +18,7 @@ import { type Manifest, readManifest } from './manifest.ts'
 /** The static objects of one kind. */
 export interface StaticObjectSource<T> {
   list(): readonly Readonly<T>[]
-  /** Calls `told` whenever the list changes. Returns the function that unsubscribes. */
+  /** Calls `listener` whenever the list changes. Returns the function that unsubscribes. */
   subscribe(told: () => void): () => void
 }
 

@@ -25,7 +25,6 @@ export interface UnitDriver extends UnitControl, UnitObservation, UnitAccess {
   close(options?: { readonly stopUnits?: boolean }): Promise<void>
 }
 
-/** Operations that change the machine. */
 export interface UnitControl {
   /**
    * Writes and links the files and their drop-ins, and removes obsolete drop-ins. Reloads the manager once, and only if
@@ -40,7 +39,6 @@ export interface UnitControl {
   restart(names: readonly string[]): Promise<readonly Outcome[]>
 }
 
-/** Read-only operations. */
 interface UnitObservation {
   /** Returns an entry for every name. Unknown units have loadState `not-found`. */
   observe(names: readonly string[]): Promise<ReadonlyMap<string, ObservedUnit>>

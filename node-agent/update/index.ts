@@ -66,7 +66,6 @@ export function machineUpdates(options: UpdatesOptions): MachineUpdates {
   return { name: 'updates', heed: ear.heed, start: (signal) => run(options, ear, signal) }
 }
 
-/** Tracks the last observed Machine. */
 interface MachineObserver {
   readonly waker: Waker
   readonly heed: (machine: Readonly<Machine>) => void

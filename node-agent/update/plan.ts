@@ -160,7 +160,7 @@ function spareSlot({ slots }: EngineFacts): Slot | undefined {
   return slots.find(({ isBooted }) => !isBooted)
 }
 
-/** Plans `deed` once the machine holds a valid reboot slot and nothing blocks the reboot. */
+/** Plans `operation` once the machine holds a valid reboot slot and nothing blocks the reboot. */
 function planWithRebootSlot(view: UpdateObservation, release: Release, deed: 'depart' | 'giveUp', ready: string): Step {
   if (!view.desired?.allowReboot) return waitStep('Staged', ready)
   const why = rebootSlotProblem(view, release)

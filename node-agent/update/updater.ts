@@ -84,7 +84,6 @@ export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
   }
 }
 
-/** State kept between passes. */
 interface State {
   journal: Journal
   illSinceMs: number | undefined

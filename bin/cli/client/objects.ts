@@ -10,7 +10,7 @@ import { collectionPath, objectPath, qualifiedName, type ResourceType } from './
 export interface Selection {
   readonly labelSelector?: string | undefined
   readonly fieldSelector?: string | undefined
-  /** Undefined: all namespaces. */
+  /** Undefined selects all namespaces. */
   readonly namespace?: string | undefined
   readonly signal?: AbortSignal
 }

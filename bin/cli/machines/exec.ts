@@ -122,7 +122,6 @@ export async function openSocket({ api, signal }: Session, path: string): Promis
   }
 }
 
-/** Converts a rejected upgrade to an error. */
 async function readUpgradeError(response: IncomingMessage): Promise<ApiError> {
   let text = ''
   for await (const chunk of response) if (text.length < MAX_REFUSAL_BYTES) text += chunk

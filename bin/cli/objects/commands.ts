@@ -97,7 +97,6 @@ function addWatch(program: Command, io: Io): void {
   ])
 }
 
-/** Adds the options shared by `get` and `watch`. */
 function addSelectionOptions(command: Command): Command {
   return command
     .option('-o, --output <format>', 'output format: wide, yaml, json or name')

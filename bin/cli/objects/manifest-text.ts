@@ -11,7 +11,6 @@ export interface Manifest {
   /** Duplicate fields. The last value wins, as with kubectl. */
   readonly repeated: readonly string[]
 }
-/** An invalid document. */
 export interface ManifestError {
   readonly source: string
   readonly error: Error
@@ -22,7 +21,6 @@ export function parseManifests(text: string, source: string): (Manifest | Manife
   return documentsOf(text).flatMap((json) => parseDocumentObjects(json, source))
 }
 
-/** Parses one document. */
 export function parseDocumentObjects(json: string, source: string): (Manifest | ManifestError)[] {
   const repeated = scanJson(json).duplicates
   return expandList(parseJson(json)).map((document, at) => check(document, source, at === 0 ? repeated : []))

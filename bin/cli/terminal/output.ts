@@ -94,8 +94,8 @@ export function printable(text: string): string {
 }
 
 /**
- * Calls `work` for each item, at most `limit` at a time, and `tell` with each result in order, as early as possible.
- * `work` must not reject; when `tell` does, no further item is begun.
+ * Calls `work` for each item, at most `limit` at a time, and `onResult` with each result in order, as early as possible.
+ * `work` must not reject. If `onResult` rejects, no further item is started.
  */
 export async function mapConcurrentlyInOrder<T, R>(
   items: readonly T[],

@@ -18,7 +18,7 @@ export type DesiredState = Unit['spec']['desiredState']
 
 export interface DesiredStateOptions {
   readonly timeout: string
-  /** `--no-wait` makes it false. */
+  /** False with `--no-wait`. */
   readonly wait: boolean
 }
 

@@ -130,7 +130,7 @@ export interface KillOptions {
   readonly killWho: string
 }
 
-/** 1 when one of them could not be reached. */
+/** Returns 1 if a unit could not be reached. */
 export async function kill(session: Session, words: readonly string[], options: KillOptions): Promise<number> {
   const { api, out, signal } = session
   let missed = 0

@@ -28,7 +28,7 @@ export function renderUnitStatus({ unit, machineText }: UnitView, paint: Paint, 
   return `${lines.join('\n')}\n`
 }
 
-/** `systemctl status` exits with 3 for what is not active. */
+/** `systemctl status` exits with 3 for an inactive unit. */
 export function isActive({ status }: Readonly<Unit>): boolean {
   return ['active', 'reloading'].includes(status?.systemd?.activeState ?? '')
 }

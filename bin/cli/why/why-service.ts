@@ -277,7 +277,7 @@ function policyTrouble(sight: ServiceSnapshot, member: Member): Trouble | undefi
   }
 }
 
-/** Every machine that tried was refused. */
+/** Finds a port that refused the connection from every probing machine. */
 function findRefusedPort(
   { slices, attempts = [] }: ServiceSnapshot,
   { name, isUnit, ports }: Member,

@@ -329,7 +329,6 @@ function entryOf(entry: unknown): Entry[] {
   return subresource ? [] : [{ manager, time, fields: fields as Readonly<Record<string, unknown>> }]
 }
 
-/** The result of `why`, before formatting. */
 export interface Explanation {
   /** A one-sentence summary of the state. */
   readonly verdict: string

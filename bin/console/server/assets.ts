@@ -36,7 +36,7 @@ const COMPRESSORS: Readonly<Record<ContentEncoding, (bytes: Buffer) => Promise<B
 
 export const PAGE_DIR = join(import.meta.dirname, 'console')
 
-/** `folder` contains index.html, terminal.html and assets/. */
+/** `directory` contains index.html, terminal.html and assets/. */
 export function addAssetRoutes(app: FastifyInstance, folder: string): void {
   /** Keyed by encoding and name. Only existing files are cached, which bounds the size. */
   const packed = new Map<string, Promise<Buffer>>()

@@ -49,7 +49,7 @@ export async function proxyRequest(
   await pipeline(answer.body, response).catch(() => response.destroy())
 }
 
-/** Rejects with a `Refusal` if the API server is unreachable. */
+/** Rejects with an `HttpError` if the API server is unreachable. */
 export async function requestUpstream(
   upstream: Upstream,
   proof: AuthHeaderSource,
@@ -78,7 +78,7 @@ function filterHeaders<T>(
   return Object.fromEntries(Object.entries(headers).filter(([name, value]) => value !== undefined && isWanted(name)))
 }
 
-/** Proxies an upgrade request (exec, attach). Rejects with a `Refusal` if the API server is unreachable. */
+/** Proxies an upgrade request (exec, attach). Rejects with an `HttpError` if the API server is unreachable. */
 export async function proxyUpgrade(
   upstream: Upstream,
   visitor: UserSession,

@@ -19,7 +19,7 @@ export interface Sessions {
   readonly mode: 'loopback' | 'served'
   readonly hasOidc: boolean
   find(request: FastifyRequest): UserSession | undefined
-  /** Resolves with the response body, or rejects with a `Refusal`. */
+  /** Resolves with the response body, or rejects with an `HttpError`. */
   signIn(body: Readonly<Record<string, unknown>>, reply: FastifyReply): Promise<object>
   /** Does nothing if the request has no session. */
   signOut(request: FastifyRequest): void

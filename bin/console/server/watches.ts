@@ -152,7 +152,7 @@ async function watch(
   }
 }
 
-/** Throws a `HttpError` unless the path is a watch or a followed log. */
+/** Throws an `HttpError` unless the path is a watch or a followed log. */
 function watchPath(text: string): string {
   const { pathname, search, searchParams, origin } = new URL(text, 'http://api')
   const isLog = pathname.endsWith('/log') && isTrue(searchParams.get('follow'))

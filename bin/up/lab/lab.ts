@@ -192,7 +192,6 @@ async function prepareDisk(
   return machineId
 }
 
-/** The ID stored on the disk, or a new one. */
 async function machineIdOf(disk: string): Promise<string> {
   const kept = await readFile(join(disk, 'etc/machine-id'), 'utf8').catch(() => '')
   return /^[0-9a-f]{32}$/.test(kept.trim()) ? kept.trim() : randomUUID().replaceAll('-', '')

@@ -45,7 +45,6 @@ async function missingCapability(): Promise<string | undefined> {
   return `Isolated machines need capabilities that this process lacks: ${names}.`
 }
 
-/** The CapEff mask from the text of /proc/self/status. */
 export function effectiveCapabilities(status: string): bigint {
   return BigInt(`0x${/^CapEff:\s*([0-9a-f]+)$/m.exec(status)?.[1] ?? '0'}`)
 }

@@ -24,9 +24,9 @@ export interface Eligible {
 export interface Journals {
   /** Machines that were added, changed or removed. */
   readonly facts: Journal<Host>
-  /** As `facts`, plus machines that lost a unit. */
+  /** The entries of `facts`, plus machines that lost a unit. */
   readonly lighter: Journal<Host>
-  /** As `lighter`, plus machines that gained a unit. */
+  /** The entries of `lighter`, plus machines that gained a unit. */
   readonly touched: Journal<Host>
 }
 

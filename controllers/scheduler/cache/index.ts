@@ -22,7 +22,7 @@ export interface Cache {
   putUnit(unit: Readonly<Unit>): void
   dropUnit(name: string): void
   setTime(nowMs: number, wallMs: number): void
-  /** Assumes that the unit is on this machine ('' for none). `said`: the conditions being written. */
+  /** Assumes that the unit is on this machine ('' for none). `newConditions`: the conditions being written. */
   assume(name: string, machine: string, said?: readonly NewCondition[]): void
   /** Drops the assumption after a failed write. */
   forget(name: string): void

@@ -37,7 +37,7 @@ export const machineOf = createRule<readonly string[]>({
   },
 })
 
-/** `asked`: the option or annotation to name in the message. */
+/** `optionName`: the option or annotation to name in the message. */
 function explainMissingPeer(
   peers: readonly string[],
   host: Host,

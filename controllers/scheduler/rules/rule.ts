@@ -138,7 +138,6 @@ export interface Host {
   readonly asks: ReadonlySet<PlacementRequest>
 }
 
-/** The cluster state available to filters and scores. */
 export interface Cluster {
   /** Sorted by name. */
   readonly hosts: readonly Host[]

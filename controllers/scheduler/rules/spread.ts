@@ -71,7 +71,6 @@ export const spread: Rule<Spread> = createRule({
 /** The score of a machine without the topology label, worse than any count. */
 export const MISSING_LABEL_SCORE = 1e9
 
-/** Explains a rejection by the given spread constraint. */
 export function explainSkew(
   { name, labels }: Host,
   { topologyKey = '', maxSkew = 0 }: { readonly topologyKey?: string; readonly maxSkew?: number } = {},

@@ -31,7 +31,6 @@ export interface Ownership<Owner, T> {
   readonly eventNoun?: string
 }
 
-/** The state of one reconcile. */
 export interface Scope<Owner> {
   readonly client: Pick<ApiReader, 'get' | 'list'> & Pick<ApiWriter, 'create' | 'delete' | 'patch' | 'update'>
   readonly owner: Readonly<Owner>

@@ -27,7 +27,7 @@ export function ownRevisions(source: Source<ControllerRevision>): Ownership<Owne
   return { kind: ControllerRevision, source, ...bySelector<Owner>(({ spec }) => spec.selector) }
 }
 
-/** `inUse` value the hashes that pods still need. Pure. */
+/** `inUse` contains the hashes that pods still need. Pure. */
 export function planHistory(set: Owner, revisions: readonly Revision[], inUse: ReadonlySet<string>): History {
   const { template, revisionHistoryLimit = 10 } = set.spec
   const sorted = revisions.toSorted((one, other) => one.revision - other.revision)

@@ -6,7 +6,6 @@ export function timestamp(ms: number): string {
   return new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
 }
 
-/** Resolves an absolute number, or a percentage of `total`. */
 export function scaleIntOrPercent(value: string | number, total: number, round: (value: number) => number): number {
   return typeof value === 'string' && value.endsWith('%')
     ? round((total * Number.parseInt(value, 10)) / 100)

@@ -1,4 +1,4 @@
-/** The probe's packets: what it sends from its namespace, and how it answers the probes of other machines. */
+/** Sends probe packets from the probe's namespace, and replies to the probes of other machines. */
 import { randomBytes } from 'node:crypto'
 import type { RemoteInfo } from 'node:dgram'
 import { encode } from 'dns-packet'
@@ -11,7 +11,10 @@ import { openNamespace, type Wiring } from './namespace.ts'
  * connection, so a machine that lets only replies in finds that out itself.
  */
 const CALLBACK_PORT = PROBE_PORT + 1
-/** Used in turn, so that conntrack has forgotten a port's last flow and the firewall judges each probe as a new connection. */
+/**
+ * Used round-robin, so that a port's last conntrack entry has expired and the firewall treats each probe as a new
+ * connection.
+ */
 const CLIENT_PORTS = Array.from({ length: 24 }, (_, at) => CALLBACK_PORT + 1 + at)
 
 /** A packet is one of these bytes and the sender's token. */
@@ -20,7 +23,7 @@ const TOKEN_BYTES = 8
 const DNS_PORT = 53
 export const PROBED_NAME = 'kubernetes.default.svc.cluster.local'
 
-/** What has arrived: `dns`, `service`, `reply ADDRESS` or `callback ADDRESS`. */
+/** The responses received: `dns`, `service`, `reply ADDRESS` or `callback ADDRESS`. */
 export type Answer = string
 
 export interface Exchange {

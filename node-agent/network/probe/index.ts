@@ -1,6 +1,7 @@
 /**
- * Probes the pod network with real packets from a namespace that is wired like a pod: to DNS by way of the gateway, to a Service
- * address, and to the probes of a few other machines. At rest this is a few UDP packets and no process.
+ * Probes the pod network with real packets from a namespace that is connected like a pod: to DNS through the gateway,
+ * to a Service address, and to the probes of a few other machines. In steady state this costs a few UDP packets and no
+ * process.
  */
 import { Resolver } from 'node:dns/promises'
 import { isDeepStrictEqual } from 'node:util'
@@ -24,7 +25,7 @@ export interface ProbeOptions {
   readonly isPodAddress?: ((address: string) => boolean) | undefined
   /** Undefined while the machine has no range. */
   readonly target: () => ProbeTarget | undefined
-  /** Undefined: there is no verdict for the current range. */
+  /** Undefined means that the current range has no verdict. */
   readonly onVerdict: (verdict: NetworkState | undefined) => void
   /** A probe got no answer: the network's rules may need repair. */
   readonly onMiss: () => void

@@ -1,4 +1,6 @@
-/** Chooses the machines to probe, and tells a blocked path from a peer that is down or does not answer probes. */
+/**
+ * Selects the machines to probe, and distinguishes a blocked path from a peer that is down or does not answer probes.
+ */
 
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
@@ -11,7 +13,7 @@ import { FAILURE_THRESHOLD, PEERS_UNREACHABLE, type PeerRecord } from './verdict
 
 export interface Peer {
   readonly name: string
-  /** Of its probe. */
+  /** The address of the peer's probe. */
   readonly address: string
 }
 
@@ -21,7 +23,7 @@ export interface ProbeTarget {
   readonly mtu: number
   /** False with the backend `alloc`, where forwarding is left to the administrator. */
   readonly isRouted: boolean
-  /** What must be open between machines. */
+  /** The traffic that must be allowed between machines. */
   readonly transport: string
   readonly peers: readonly Peer[]
 }
@@ -35,7 +37,7 @@ interface Tracked extends PeerRecord {
 
 /** The cost of probing does not grow with the fleet. */
 const SAMPLE_SIZE = 3
-/** A machine that has answered is given one lost packet. */
+/** One lost packet is tolerated for a machine that has answered before. */
 const MISSES_BEFORE_LOOKUP = 2
 
 export function createPeers(client: ApiReader) {
@@ -50,7 +52,6 @@ export function createPeers(client: ApiReader) {
         SAMPLE_SIZE,
       )
     },
-    /** Takes in the answers to one probe. */
     record: async (sample: readonly Peer[], answers: ReadonlySet<Answer>, signal: AbortSignal) => {
       const records = await Promise.all(
         sample.map((peer) => update(client, tracked.get(peer.name) ?? unknown(peer.name), peer, answers, signal)),
@@ -98,7 +99,7 @@ async function checkAgent(client: ApiReader, peer: Tracked, signal: AbortSignal)
   return hasExpired || peer.renewals === 0 ? excused : { ...peer, silent: peer.silent + 1 }
 }
 
-/** Not an agent of version 0.1, which has no probe, and not one that is starting or reports a fault of its own. */
+/** Excludes version 0.1 agents, which have no probe, and agents that are starting or report their own failure. */
 function answersProbes({ status }: Readonly<Machine>): boolean {
   const reason = findCondition(status?.conditions, 'NetworkReady')?.reason
   return (reason === 'InNetwork' || reason === PEERS_UNREACHABLE) && !status?.agentVersion?.startsWith('0.1.')

@@ -1,4 +1,4 @@
-/** What the results of consecutive probes mean for the condition NetworkReady. Pure. */
+/** Derives the NetworkReady condition from the results of consecutive probes. Pure. */
 import { DNS_ADDRESS } from '../../../crds/subnet/service-range.ts'
 import { BRIDGE } from '../names.ts'
 
@@ -14,7 +14,7 @@ export const FAILURE_THRESHOLD = 6
 /** The reason of a machine that answers probes itself, although it gets no answer to its own. */
 export const PEERS_UNREACHABLE = 'PeersUnreachable'
 
-/** What is known of one other machine. Each count is of consecutive probes. */
+/** The probe results for one peer. Each field counts consecutive probes. */
 export interface PeerRecord {
   readonly name: string
   /** Its last answer included the callback, and it has not reached the threshold of misses since. */
@@ -29,7 +29,7 @@ export interface PeerRecord {
 
 export interface Results {
   readonly range: string
-  /** What must be open between machines, such as `UDP port 8472`. */
+  /** The traffic that must be allowed between machines, such as `UDP port 8472`. */
   readonly transport: string
   /** Consecutive probes without an answer. */
   readonly dnsMisses: number

@@ -9,12 +9,12 @@ import type { DiskUsage } from './usage.ts'
 
 export interface Candidate {
   readonly pod: Readonly<Pod>
-  /** Of the resource that is short; disk space stands in for inodes. */
+  /** Refers to the resource under pressure; disk space is a proxy for inodes. */
   readonly usedBytes: number
 }
 
 const STORAGE = 'ephemeral-storage'
-/** That of `system-cluster-critical`. */
+/** The priority of `system-cluster-critical`. */
 const CRITICAL_PRIORITY = 2_000_000_000
 
 /** Never evicted, and admitted under any pressure. */

@@ -19,7 +19,7 @@ export interface Threshold {
   readonly signal: Signal
   /** Bytes or inodes. */
   readonly amount?: number
-  /** Of the capacity. */
+  /** Relative to the capacity. */
   readonly fraction?: number
 }
 

@@ -1,4 +1,4 @@
-/** Measures what a pod uses of the machine's memory and disk. */
+/** Measures a pod's memory and disk usage. */
 import { access, readdir, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import type { ContainerInspectInfo, ContainerInspectOptions } from 'dockerode'

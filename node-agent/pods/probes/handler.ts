@@ -64,7 +64,6 @@ async function dispatchHandler(
   return checkHealth(`${bracketed(target.address)}:${grpc.port}`, grpc.service ?? '', timeoutMs, signal)
 }
 
-/** Describes the handler for error messages. */
 function describeHandler({ exec, httpGet, tcpSocket, grpc }: Handler, target: HandlerTarget): string {
   if (exec) return `command ${JSON.stringify((exec.command ?? []).join(' '))}`
   if (httpGet)

@@ -34,7 +34,7 @@ export interface DnsFiles {
 
 const DOCKER_RESOLVER = '127.0.0.11'
 const RESOLVED_UPSTREAMS = '/run/systemd/resolve/resolv.conf'
-/** A container can make its resolv.conf as large as it likes. */
+/** A container can grow its resolv.conf without limit. */
 const MAX_READ_BYTES = 8_192
 
 export function createDnsFiles(options: DnsFilesOptions): DnsFiles {

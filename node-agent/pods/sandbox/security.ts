@@ -34,7 +34,7 @@ const APPARMOR_ANNOTATION_TYPES = new Map([
   ['unconfined', 'Unconfined'],
 ])
 const LOCALHOST = 'localhost/'
-/** These types ask for no confinement, which a machine without SELinux provides. */
+/** These types request no confinement, so they work on a machine without SELinux. */
 const UNCONFINED_SELINUX_TYPES = ['spc_t', 'unconfined_t']
 /** Older daemons ignore the mount option. */
 const FIRST_DOCKER_WITH_RECURSIVE_READ_ONLY = 25

@@ -33,7 +33,6 @@ export async function ensureHostPath({ path, type }: { readonly path: string; re
     throw new Error(`hostPath type check failed: ${path} is not a ${wanted.what}`)
 }
 
-/** Undefined if the path does not exist. */
 export async function statIfExists(path: string): Promise<Stats | undefined> {
   return stat(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined

@@ -28,7 +28,6 @@ export function memoryMount(pod: Readonly<Pod>, volume: PodVolume, target: strin
   }
 }
 
-/** The sandbox's mounts of all in-memory volumes. */
 export function sandboxMemoryMounts(pod: Readonly<Pod>): MountSettings[] {
   return (pod.spec.volumes ?? []).filter(isInMemory).map((volume) => memoryMount(pod, volume, sandboxMountPath(volume)))
 }

@@ -78,7 +78,6 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
   }
 }
 
-/** Serializes the operations of each pod. */
 function createPodQueues() {
   const turns = new Map<string, { readonly take: Serializer; waiting: number }>()
   return async <T>(uid: string, work: () => Promise<T>): Promise<T> => {

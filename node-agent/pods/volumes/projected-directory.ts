@@ -56,7 +56,7 @@ export async function syncProjectedDirectory(
 }
 
 /**
- * Replaces `folder` with a copy of the files at or below `subPath`, which later updates do not touch. Returns the path
+ * Replaces `dir` with a copy of the files at or below `subPath`, which later updates do not touch. Returns the path
  * of `subPath` in it: an empty directory if the volume has no such file.
  */
 export async function copySubPath(

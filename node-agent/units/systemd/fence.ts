@@ -119,7 +119,6 @@ async function writeFiles(times: FenceTimes): Promise<boolean> {
   return changes.includes(true)
 }
 
-/** Returns whether the content changed. */
 async function writeIfChanged(path: string, content: string): Promise<boolean> {
   if ((await readFile(path, 'utf8').catch(() => undefined)) === content) return false
   const fresh = join(dirname(path), `.${basename(path)}`)

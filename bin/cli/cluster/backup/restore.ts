@@ -128,7 +128,7 @@ function formatRestoreSummary(
 
 interface Moved<T> {
   readonly done: T
-  /** Where the store is now, if there was one. */
+  /** The new location of the previous store, if there was one. */
   readonly aside?: string
 }
 
@@ -151,7 +151,6 @@ async function moveStoreAside<T>(dataDir: string, move: () => Promise<T>): Promi
 
 const SILENT_MS = 2_000
 
-/** Reports progress during a long restore. */
 function createProgressReporter(note: (text: string) => void): (progress: Progress) => void {
   let saidMs = performance.now()
   return ({ written, keys }) => {

@@ -12,7 +12,7 @@ const PUBLISHED_CA = '/r/core/configmaps/kube-system/kube-root-ca.crt'
 export interface KeyOrigin {
   readonly files: readonly StoredFile[]
   readonly dataDir: string
-  /** Where the objects come from, for messages. */
+  /** The source of the objects, for messages. */
   readonly from: string
   /** The objects are read from the files in `dataDir`. */
   readonly isSameDirectory: boolean

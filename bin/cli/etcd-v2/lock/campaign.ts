@@ -143,7 +143,7 @@ interface ReleaseTarget {
   readonly key: string
   /** Whether the node is the one that this process created. */
   readonly isOurs: (node: KeyNode) => boolean
-  /** For the whole release. */
+  /** Timeout for the whole release. */
   readonly timeoutMs: number
 }
 

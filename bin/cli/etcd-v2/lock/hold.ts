@@ -179,7 +179,7 @@ function environmentOf({ key, createdIndex }: HeldKey): NodeJS.ProcessEnv {
   return { ...process.env, FLOTILLA_LOCK_KEY: key, FLOTILLA_LOCK_INDEX: String(createdIndex) }
 }
 
-/** `say` is absent after a loss, when a failure is expected. */
+/** `print` is absent after a loss, when a failure is expected. */
 async function releaseAfterTerm(
   keys: KeysClient,
   { key, createdIndex }: HeldKey,

@@ -10,11 +10,10 @@ import { CODE, isKeysError, type KeysClient } from '../keys-client.ts'
 
 /** `terminateMs` and `killMs` are measured from when the last successful renewal was sent. */
 interface LockTiming {
-  /** Between two renewals. */
   readonly renewEveryMs: number
-  /** For one attempt to renew. */
+  /** Timeout for one renewal attempt. */
   readonly attemptMs: number
-  /** After a failed attempt. */
+  /** Delay after a failed attempt. */
   readonly retryMs: number
   /** Deadline for SIGTERM. */
   readonly terminateMs: number

@@ -28,7 +28,6 @@ export function useThrottledVersion(feeds: readonly Feed[]): number {
   return turn
 }
 
-/** Returns a throttled copy of the value. */
 export function useThrottled<T>(value: T): T {
   const [shown, setShown] = useState(value)
   const latest = useRef(value)

@@ -27,7 +27,6 @@ export async function read({ path }: Target): Promise<ApiObject> {
   return (await requests.request('GET', path)).value as ApiObject
 }
 
-/** Result of a server-side dry run. */
 export interface DryRunOutcome {
   readonly before: ApiObject
   readonly after: ApiObject

@@ -14,7 +14,6 @@ export interface Problem {
   readonly count: number
 }
 
-/** The part of `Feed` that is needed here. */
 export interface Source {
   readonly rows: Rows
   cell(row: Row, column: string): unknown

@@ -82,7 +82,6 @@ function jobState(completions: number, { succeeded = 0, conditions = [] }: Workl
   return { word, tone: has('Complete') ? 'quiet' : 'working' }
 }
 
-/** The conditions that indicate a problem. */
 export function problemConditions({ status }: Workload): readonly string[] {
   return (status?.conditions ?? [])
     .filter(({ type, status: holds }) => holds === (BAD_WHEN_TRUE.has(type) ? 'True' : 'False'))

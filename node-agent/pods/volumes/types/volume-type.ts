@@ -48,6 +48,6 @@ export interface VolumeType {
   createMountPoints?(request: MountPointsRequest, context: VolumeContext): Promise<void>
   /** Updates the contents while the pod runs. Also called for volumes that have not been set up. */
   refresh?(context: VolumeContext): Promise<void>
-  /** Removes what the type stores outside the pod's directory. Called for every pod, whose spec may be gone by then. */
+  /** Removes the type's data outside the pod's directory. Called for every pod, whose spec may be gone by then. */
   tearDown?(uid: string, host: VolumeHost): Promise<void>
 }
