@@ -95,7 +95,6 @@ export interface ApiServer {
   readonly registry: Registry
   /** Resolves with the cause if the server fails and must be restarted. */
   readonly failed: Promise<Error>
-  /** Returns the text of the controllers' kubeconfig. */
   controllersKubeconfig(): Promise<string>
   close(): Promise<void>
 }

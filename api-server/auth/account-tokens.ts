@@ -42,7 +42,7 @@ export interface TokenTerms {
 
 export interface AccountTokens {
   sign(holder: KubernetesClaim, terms: TokenTerms): Promise<string>
-  /** Synchronous for a cached token. Rejects with a TokenRefusal. */
+  /** Synchronous for a cached token. Rejects with `InvalidTokenError`. */
   read(token: string, nowMs: number): TokenClaims | Promise<TokenClaims>
 }
 
@@ -135,7 +135,7 @@ const userOf = (namespace: string, name: string): string => `system:serviceaccou
 
 const RENEW_HINT = 'create another with kubectl create token'
 
-/** Converts jose's validation errors to a TokenRefusal. Other errors pass through. */
+/** Converts jose's validation errors to `InvalidTokenError`. Other errors pass through. */
 function refusalOf(error: unknown): unknown {
   const { code, claim, payload } = error as { code?: string; claim?: string; payload?: { exp?: number; nbf?: number } }
   const time = (seconds = 0) => new Date(seconds * 1000).toISOString()
@@ -163,7 +163,7 @@ export type FindBoundObject = (
   name: string,
 ) => BoundObjectState | undefined
 
-/** Returns the token's identity and which of `audiences` it is valid for. Throws a TokenRefusal. */
+/** Returns the token's identity and which of `audiences` it is valid for. Throws `InvalidTokenError`. */
 export function authenticateServiceAccount(
   claims: TokenClaims,
   find: FindBoundObject,

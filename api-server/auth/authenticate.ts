@@ -36,7 +36,6 @@ export function identify(socket: TLSSocket, deps: AuthenticationDeps): Identity 
   return identity
 }
 
-/** Revokes the connection's certificate. */
 export function revokeConnection(socket: TLSSocket): void {
   known.set(socket, 'refused')
 }

@@ -25,7 +25,7 @@ export function bearerToken(authorization: string | undefined): string | undefin
   return authorization === undefined ? undefined : BEARER.exec(authorization)?.[1]
 }
 
-/** Throws a TokenRefusal. */
+/** Throws `InvalidTokenError`. */
 export function identifyToken(token: string, { secret }: BearerDeps, nowMs: number): Credential {
   const person = parseUserToken(token)
   if (person !== undefined) {

@@ -1,4 +1,3 @@
-/** An authenticated user. */
 export interface Identity {
   readonly user: string
   readonly groups: readonly string[]
@@ -7,7 +6,6 @@ export interface Identity {
   readonly extra?: Readonly<Record<string, readonly string[]>> | undefined
 }
 
-/** An identity with its expiry. */
 export interface Credential {
   readonly identity: Identity
   /** Expiry in Unix milliseconds, or `Infinity` if it is valid until revoked. */

@@ -6,7 +6,6 @@ export type KubeconfigContent = Context & Trust & (EmbeddedCertificate | Certifi
 /** The CA bundle, embedded or in a file that can be updated separately. */
 type Trust = { readonly caCertificate: string } | { readonly caFile: string }
 
-/** An embedded client certificate. */
 interface EmbeddedCertificate {
   readonly certificate: string
   readonly key: string

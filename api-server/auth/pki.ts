@@ -48,7 +48,6 @@ export interface ClientCredentials extends KeyPair {
 /** Which certificates the new CA signs at the current rotation stage. */
 export type Signs = 'nothing' | 'clients' | 'everything'
 
-/** A stage of CA rotation. */
 export interface RotationStep {
   readonly next: KeyPair
   readonly signs: Signs

@@ -1,7 +1,7 @@
 /**
- * Says on a Machine when this server cannot reach its agent, through which logs and commands go: its address may lie behind
- * NAT, or its port be closed. Asked once for each address that a machine names and for each of its boots, and once a minute
- * while it is in vain.
+ * Sets a Machine's Reachable condition when this server cannot connect to its agent, which serves logs and exec. The
+ * address may be behind NAT, or the port closed. Each agent is probed once per address and boot, and once a minute
+ * while the probe fails.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect } from 'node:tls'
@@ -25,21 +25,21 @@ const PAUSE_MS = 500
 const RETRY_AFTER_MS = 1_000
 const AT_ONCE = 8
 
-/** Read anew for each attempt: an authority can be replaced. */
+/** Read on every probe, because the CA can be rotated. */
 type Trust = Pick<Pki, 'caCertificate'>
 
-/** What came of the last attempt, by the machine's name. */
+/** The last probe of each machine, by name. */
 type Attempts = Map<string, Attempt>
 
 interface Attempt {
   readonly where: string
-  /** The boot that the machine was in, as far as it had said so. */
+  /** The boot ID that the machine had reported at the time, if any. */
   readonly bootID: string | undefined
   readonly why: string | undefined
   readonly atMs: number
 }
 
-/** What it returns ends it. */
+/** The returned function stops the probes. */
 export function startReaching(registry: Registry, pki: Trust, log: Logger): () => Promise<void> {
   const stop = new AbortController()
   const reaching = reachForever(registry, pki, log, stop.signal)
@@ -64,7 +64,7 @@ async function reachForever(registry: Registry, pki: Trust, log: Logger, signal:
       )
       const isInVain = [...attempts.values()].some(({ why }) => why !== undefined)
       await changes.next(isInVain ? AGAIN_AFTER_MS : undefined)
-      await delay(PAUSE_MS, undefined, { signal }) // many machines change at once, and each look is at all of them
+      await delay(PAUSE_MS, undefined, { signal }) // batches changes, because each pass visits every machine
     } catch (error) {
       if (signal.aborted) return
       log.warn({ err: error }, 'not said which machines can be reached, will retry')
@@ -73,7 +73,7 @@ async function reachForever(registry: Registry, pki: Trust, log: Logger, signal:
   }
 }
 
-/** Those that live and name an address that has not been tried, or not for long. */
+/** The Ready machines whose address or boot has not been probed yet, or whose failed probe is due for a retry. */
 export function due(machines: readonly Machine[], attempts: Attempts, nowMs: number): Machine[] {
   return machines.filter(({ metadata, status }) => {
     if (status?.agent === undefined || findCondition(status.conditions, 'Ready')?.status !== 'True') return false
@@ -125,7 +125,7 @@ const isSilent = (where: string, why: string) =>
     message: `the server cannot reach ${where} (${why}), so logs and exec fail: open the port to servers, or name another address there with flotilla install agent --address HOST`,
   }) as const
 
-/** Undefined where the machine itself answers, by its certificate. */
+/** Returns the connection error, or undefined if the peer presents this machine's certificate. */
 function whyUnreachable(
   name: string,
   { address, port }: { readonly address: string; readonly port: number },

@@ -39,7 +39,7 @@ export function startRootCaPublisher(registry: Registry, pki: Pki, log: Logger):
   }
 }
 
-/** `told` holds the bundle that this server last wrote to each namespace. */
+/** `published` holds the bundle that this server last wrote to each namespace. */
 async function writeAll(registry: Registry, certificates: string, told: Map<string, string>): Promise<void> {
   for (const entry of [...registry.feed.cache(Namespace).entries.from('')]) {
     if (isDeleting(entry)) continue

@@ -90,7 +90,7 @@ export function sendStatus(reply: FastifyReply, status: Status): void {
 /** Formats one header per warning, such as `299 - "unknown field \"spec.bogus\""`. */
 export function warningHeaders(warnings: readonly string[]): Record<string, string[]> {
   if (warnings.length === 0) return {}
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: a header must not carry what a field's name may hold
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: field names may contain them, but headers must not
   const quote = (text: string) => `"${text.replace(/[\u0000-\u001f\u007f-\uffff]/g, '?').replace(/[\\"]/g, '\\$&')}"`
   const headers: string[] = []
   let bytes = 0

@@ -115,7 +115,7 @@ export async function adoptClusterCa(dataDir: string, { caCertificate, caKey, ol
   await mkdir(folder, { recursive: true, mode: 0o700 })
   const own = await readKey(folder, 'ca')
   const hashOf = (key: string) => keyHash(publicKeyOf(key))
-  // // A server that has the previous CA catches up through the normal CA rotation.
+  // A server that has the previous CA catches up through the normal CA rotation.
   if (own !== undefined && old !== undefined && hashOf(own) === hashOf(old.key)) return
   if (own !== undefined && hashOf(own) !== hashOf(caKey))
     throw new Error(
@@ -125,7 +125,7 @@ export async function adoptClusterCa(dataDir: string, { caCertificate, caKey, ol
     await writeKey(folder, OLD, old.key)
     await writeCertificate(folder, OLD, old.certificate)
   }
-  // // Write the key first: a certificate without its key cannot be repaired.
+  // Write the key first: a certificate without its key cannot be repaired.
   if (own === undefined) await writeKey(folder, 'ca', caKey)
   if ((await readCertificate(folder, 'ca')) === undefined) await writeCertificate(folder, 'ca', caCertificate)
 }

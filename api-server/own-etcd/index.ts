@@ -178,7 +178,7 @@ async function bootstrapMember(place: MemberContext, signal: AbortSignal): Promi
   if (stored !== undefined) rejectAddressChange(stored, listen)
   const isMember = stored?.phase === 'member' && (await place.data.hasData())
   if (!isMember && become === undefined) throw new Error(notAMemberMessage(stored))
-  // // A joining member may already vote, so initializing would create a second cluster with the same names.
+  // A joining member may already vote, so initializing would create a second cluster with the same names.
   if (stored?.phase === 'joining' && become?.do !== 'join') throw new Error(notAMemberMessage(stored))
   if (stored?.phase === 'member' && !isMember && become?.do !== 'join')
     throw new Error(`${place.data.path} is gone: restore it, or join the other servers again with --join KUBECONFIG`)
@@ -256,7 +256,7 @@ async function launchEtcd(
     const endpoints = member.endpoints.filter((url) => url !== member.clientUrl)
     return joinCluster({ member, endpoints, tls, data, start, log: options.log }, signal)
   }
-  // // An interrupted --cluster-init holds no objects, because no API server has opened it. A discovered cluster may.
+  // An interrupted --cluster-init holds no objects, because no API server has opened it. A discovered cluster may.
   if (member.phase === 'initializing' && options.become?.do === 'init') await data.wipe()
   const child = await start(initialBootstrap(member, options.become))
   await waitForLeader(child, member, tls, options, signal)

@@ -55,7 +55,7 @@ export async function writeMemberFile(dataDir: string, member: MemberFile): Prom
 }
 
 export interface ListenFlags {
-  /** `HOST:PORT`; port 0 takes any free one, which is then kept. */
+  /** `HOST:PORT`. Port 0 selects a free port, which is then persisted. */
   readonly client?: string | undefined
   readonly peer?: string | undefined
   /** Host under which other servers reach this one. */
@@ -78,7 +78,6 @@ export function advertisedHost(listenHost: string): string {
   return ANY.has(listenHost) ? (findExternalAddress() ?? '127.0.0.1') : listenHost
 }
 
-/** Chooses a member's listen addresses and advertised URLs. */
 export async function chooseAddresses({ client, peer, advertise }: ListenFlags): Promise<Addresses> {
   const clients = await resolveListenAddress(client ?? hostPort(advertise, CLIENT_PORT))
   const peers = await resolveListenAddress(peer ?? hostPort(advertise, PEER_PORT))

@@ -141,7 +141,7 @@ async function runOnce(options: ChildOptions, state: State, signal: AbortSignal)
   const setpriv = findInPath('setpriv')
   const argv = [...(setpriv ? [setpriv, '--pdeathsig', 'KILL', '--'] : []), binary, ...options.arguments]
   const [program = binary, ...args] = argv
-  // // A separate session shields etcd from Ctrl-C, so that the server can close its store before etcd stops.
+  // A separate session shields etcd from Ctrl-C, so that the server can close its store before etcd stops.
   const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'], detached: true, env: environment() })
   const closed = once(child, 'close') as Promise<[number | null, NodeJS.Signals | null]>
   closed.catch(() => undefined)
@@ -171,7 +171,7 @@ function forwardLogs({ stderr }: ChildProcess, state: State, log: Logger): void 
   createInterface({ input: stderr }).on('line', (line) => {
     if (REMOVED.test(line)) state.gaveUp = REMOVED_BY_OTHERS
     const said = parseEtcdLogLine(line)
-    // // A flag error is the first line of the output; the usage text follows it.
+    // A flag error is the first line of the output; the usage text follows it.
     const isPlain = said.text === line
     if ((isFirst && isPlain) || (said.level !== 'debug' && said.level !== 'info')) state.lastError = formatLogLine(said)
     isFirst = false
@@ -205,7 +205,7 @@ export async function killOrphanedEtcd(pidFile: string, dataFolder: string, log:
     try {
       process.kill(pid, 'SIGKILL')
     } catch {
-      // // The process has already exited.
+      // The process has already exited.
     }
     await delay(100)
   }
@@ -324,9 +324,9 @@ export function etcdArguments(command: EtcdCommand): string[] {
     'peer-key-file': files.peer.key,
     'peer-client-cert-auth': 'true',
     'peer-cert-allowed-cn': PEER_USER,
-    // // The gateway is unused, and would connect with a name that etcd rejects.
+    // The gateway is unused, and would connect with a name that etcd rejects.
     'enable-grpc-gateway': 'false',
-    // // Keeps a rejoining member from deposing a healthy leader.
+    // Keeps a rejoining member from deposing a healthy leader.
     'pre-vote': 'true',
     'max-request-bytes': String(MAX_REQUEST_BYTES),
     'quota-backend-bytes': quotaBytes === undefined ? undefined : String(quotaBytes),

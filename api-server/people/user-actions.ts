@@ -12,7 +12,6 @@ export interface UserAction {
   readonly did: string
 }
 
-/** A changed field. */
 export interface Difference {
   /** `spec.template.spec.containers[0].image` */
   readonly field: string

@@ -1,8 +1,8 @@
 /**
- * Tells a machine, and the user, why its certificate is rejected.
+ * Reports to a machine and to the user why the machine's certificate is rejected.
  *
- * An agent stops its units and pods when it learns that its Machine was deleted, so that answer needs positive evidence:
- * each DELETE leaves a tombstone for the Machine's keys, a ConfigMap beside the machine leases.
+ * An agent stops its units and pods when it learns that its Machine was deleted, so that response needs positive
+ * evidence: each DELETE leaves a tombstone for the Machine's keys, a ConfigMap in the namespace of the machine Leases.
  */
 import type { TLSSocket } from 'node:tls'
 import { MACHINE_LEASES } from '../../crds/group.ts'
@@ -19,7 +19,7 @@ import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import type { WriteResult } from '../registry/writes.ts'
 
 const TOMBSTONE_PREFIX = 'deleted-key-'
-/** The oldest go first. A machine that returns after that keeps running its work, as after a restore. */
+/** The oldest are deleted first. A machine that returns after that keeps running its workloads, as after a restore. */
 const MAX_TOMBSTONES = 1_000
 const DELETED = 'Unauthorized: this machine was removed from the fleet, join it again: flotilla token create'
 
@@ -27,7 +27,7 @@ function tombstoneOf(hash: string): ObjectLocation & { readonly namespace: strin
   return { kind: ConfigMap as Kind, namespace: MACHINE_LEASES, name: TOMBSTONE_PREFIX + hash.replace('sha256:', '') }
 }
 
-/** `registry.delete` for a client's request. For a Machine or Node it adds the tombstone, and a warning if it is Ready. */
+/** `registry.delete` for client requests. For a Machine or Node, also writes tombstones and warns if it is Ready. */
 export async function deleteWithTombstone(
   registry: Registry,
   place: ObjectLocation,
@@ -79,7 +79,7 @@ async function writeTombstones(registry: Registry, { metadata, status }: Machine
 
 interface Claim {
   readonly name: string
-  /** The TLS handshake proved that the client has this key, whoever signed its certificate. */
+  /** The TLS handshake proves that the client has this key, regardless of the certificate's issuer. */
   readonly keyHash: string
 }
 
@@ -110,13 +110,13 @@ export function machineRejection(registry: Registry, socket: TLSSocket): StatusE
   if (!isPeerCertificateExpired(socket)) return undefined
   const expiredOn = socket.getPeerX509Certificate()?.validTo
   const message = `the certificate of machine ${claim.name} expired on ${expiredOn}`
-  // A failed write is repeated with the agent's next request.
+  // The agent's next request retries a failed write.
   if (withExpiry(machine, message) !== machine)
     registry.update(place, (current) => withExpiry(current as Machine, message), 'status').catch(() => undefined)
   return unauthorized(`Unauthorized: ${message}; ${JOIN_AGAIN}`)
 }
 
-/** Only explains a Ready that is Unknown already: whether a machine is alive is decided by its lease. */
+/** Changes only a Ready condition that is already Unknown, because the Lease decides whether a machine is alive. */
 function withExpiry(machine: Machine, message: string): ApiObject {
   const { status } = machine
   const ready = { type: 'Ready', status: 'Unknown', reason: CERTIFICATE_EXPIRED, message } as const

@@ -278,7 +278,7 @@ async function registerMachineKey(registry: Registry, wanted: CsrSubject): Promi
   const object = { apiVersion: Machine.apiVersion, kind: 'Machine', metadata: { name } }
   if (registry.find(place) === undefined)
     await registry.create(Machine as Kind, undefined, object).catch((error: unknown) => {
-      if (!(error instanceof StatusError && error.status.code === 409)) throw error // another server was faster
+      if (!(error instanceof StatusError && error.status.code === 409)) throw error // another server wrote first
     })
   const withKey = (current: ApiObject): ApiObject => {
     const status = (current as Machine).status ?? {}

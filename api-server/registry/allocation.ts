@@ -57,7 +57,7 @@ export async function allocate(
     if (!('taken' in change))
       return { object, isWhole: change.operations.length === 0 && isDeepStrictEqual(object, wanted), ...change }
     for (const claim of change.taken) refused.add(claim)
-    // // The owner of one value may hold others, and the error must list all of them.
+    // The owner of one value may hold others, and the error must list all of them.
     others = undefined
   }
   throw conflict(kind, place.name)

@@ -41,7 +41,7 @@ export class Change {
     return (this.entry?.bytes.length ?? 0) + (this.previous?.bytes.length ?? 0) + 256
   }
 
-  /** The event for a watcher with `filter`, or undefined where the change does not concern it. */
+  /** The event for a watcher with `filter`, or undefined if the change does not match. */
   lineFor(filter: ((entry: Entry) => boolean) | undefined, format: Format): Buffer | undefined {
     const now = this.entry !== undefined && (filter === undefined || filter(this.entry))
     const before = this.previous !== undefined && (filter === undefined || filter(this.previous))
@@ -70,7 +70,7 @@ export class Change {
 /** The object of a DELETED event: its last state, with the resourceVersion of the deletion. */
 function finalState({ bytes }: Entry, version: bigint): Rendered {
   const text = bytes.toString()
-  // // The first match is the object's own, because no client-supplied field precedes it (see entry.ts).
+  // The first match is the object's own, because no client-supplied field precedes it (see entry.ts).
   return { version, bytes: Buffer.from(text.replace(/"resourceVersion":"\d+"/, `"resourceVersion":"${version}"`)) }
 }
 

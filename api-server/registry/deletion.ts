@@ -38,7 +38,7 @@ export function resolveGracePeriod(kind: Kind, object: ApiObject, asked: number 
   const { deletionTimestamp, deletionGracePeriodSeconds = 0 } = object.metadata
   const seconds = kind.graceSeconds?.(object, asked) ?? 0
   if (deletionTimestamp === undefined) return seconds
-  // // Unbound and finished pods get 0 regardless of the request, because there is nothing to wait for.
+  // Unbound and finished pods get 0 regardless of the request, because there is nothing to wait for.
   return asked === undefined && seconds > 0 ? deletionGracePeriodSeconds : Math.min(seconds, deletionGracePeriodSeconds)
 }
 

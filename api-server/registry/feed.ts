@@ -192,7 +192,7 @@ export class Feed {
     return new Promise((resolve, reject) => this.#wait({ revision, resolve, reject }))
   }
 
-  /** Whether the caches came to reflect `revision` within `timeoutMs`. */
+  /** Resolves to whether the caches reach `revision` within `timeoutMs`. */
   async reachedWithin(revision: Revision, timeoutMs: number): Promise<boolean> {
     if (revision <= this.#revision) return true
     let cancel = (): void => {}
@@ -325,7 +325,7 @@ export class CacheSync {
   async ensure(): Promise<void> {
     const revision = await this.#store.readRevision()
     if (revision <= this.#feed.revision || revision <= this.#passed) return
-    // // The store has already emitted the revision, and the feed consumes it within this event loop iteration.
+    // The store has already emitted the revision, and the feed consumes it within this event loop iteration.
     await nextTurn()
     this.#passed = revision
   }

@@ -8,7 +8,7 @@ export const MANAGED_FIELDS_DEPTH = 8
 export const MAX_VALUES = 50_000
 
 export interface Scan {
-  /** Paths such as `spec.ports[0].name`, in the order met. */
+  /** Paths such as `spec.ports[0].name`, in document order. */
   readonly duplicates: readonly string[]
   readonly tooDeep: boolean
   /** More values than `maxValues`. */

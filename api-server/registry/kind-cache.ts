@@ -116,7 +116,7 @@ export class KindCache {
     this.#publish(new Change(version, undefined, previous))
   }
 
-  /** Changes after `version`, oldest first; undefined when the ring does not reach back that far. */
+  /** Changes after `version`, oldest first; undefined if the ring no longer contains them all. */
   since(version: bigint): readonly Change[] | undefined {
     if (version < this.#ringStart) return undefined
     let first = this.#ring.length

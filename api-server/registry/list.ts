@@ -41,7 +41,7 @@ export async function list(registry: Registry, kind: Kind, options: ListOptions)
   const cache = registry.feed.cache(kind)
   const query = { filter: compileFilter(kind, options), start: token?.start ?? '', prefix: namespacePrefix(options) }
   const wanted = options.limit ? options.limit + 1 : Number.POSITIVE_INFINITY
-  // Nothing of this kind has changed since: the cache itself is the state at that version.
+  // No object of this kind has changed since, so the cache is the state at that version.
   if (version === undefined || cache.since(version)?.length === 0) {
     const newest = version ?? registry.feed.revision
     return toPage(take(cache.entries.from(query.start, query.prefix), query.filter, wanted), newest, options, cache)
@@ -51,7 +51,7 @@ export async function list(registry: Registry, kind: Kind, options: ListOptions)
 
 interface Query {
   readonly filter: ((entry: Entry) => boolean) | undefined
-  /** First key, below the kind. */
+  /** The first key, relative to the kind's prefix. */
   readonly start: string
   readonly prefix: string
 }
@@ -103,7 +103,7 @@ function toPage(taken: readonly Entry[], version: bigint, options: ListOptions, 
   const next = limit ? taken[limit] : undefined
   if (next === undefined) return { version, entries: taken }
   const entries = taken.slice(0, limit)
-  // // The remaining count is reported only for the first page of an unfiltered list.
+  // The remaining count is reported only for the first page of an unfiltered list.
   const countable = cache && !labels?.length && !fields?.length && !namespace && !continueToken
   return {
     version,
@@ -133,7 +133,7 @@ function decodeToken(text: string): Token {
     if (v === 'flotilla.dev/v1' && typeof rv === 'string' && /^\d{1,19}$/.test(rv) && typeof start === 'string')
       return token
   } catch {
-    // // All malformed tokens get the same error below.
+    // All malformed tokens get the same error below.
   }
   throw badToken()
 }

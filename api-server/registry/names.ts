@@ -16,7 +16,7 @@ export function checkPathSegment(name: string): string | undefined {
   if (name === '.' || name === '..') return `may not be '${name}'`
   if (name.includes('/')) return "may not contain '/'"
   if (name.includes('%')) return "may not contain '%'"
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters are what this looks for
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: it detects control characters
   if (/[\u0000-\u001f\u007f]/.test(name)) return 'may not contain control characters'
   return Buffer.byteLength(name) > MAX_NAME_LENGTH ? 'must be no more than 253 bytes' : undefined
 }

@@ -124,7 +124,7 @@ function remaining(caches: readonly KindCache[], namespace: string): Remaining {
   const count = (counts: Map<string, number>, key: string) => counts.set(key, (counts.get(key) ?? 0) + 1)
   for (const { kind, entries } of caches)
     for (const entry of entries.from('', `${namespace}/`)) {
-      // // Kubernetes prints the trailing dot for the core group here.
+      // Kubernetes prints the trailing dot for the core group here.
       count(resources, kind.group === '' ? `${kind.plural}.` : qualifiedResource(kind))
       for (const finalizer of objectOf(entry).metadata.finalizers ?? []) count(finalizers, finalizer)
     }
@@ -201,7 +201,7 @@ const MAX_FAILURES = 10
 function conditionTexts({ resources, finalizers }: Remaining, failures: readonly string[]): ConditionText[] {
   const holding = `Some content in the namespace has finalizers remaining: ${formatCounts(finalizers, 'in')}`
   return [
-    // // These two cannot fail here, but clients expect all five conditions.
+    // These two cannot fail here, but clients expect all five conditions.
     DONE.discovery,
     DONE.parsing,
     failures.length === 0 ? DONE.content : deletionFailedCondition(failures),

@@ -57,7 +57,7 @@ function alignMetadata(input: unknown, namespace: string | undefined, name: stri
     if (typeof (metadata[field] ?? '') !== 'string') throw new DecodeError(`metadata.${field} must be a string`)
   if (name !== undefined && (metadata.name ?? name) !== name)
     throw badRequest(`the name of the object (${metadata.name}) does not match the name on the URL (${name})`)
-  // // As in Kubernetes, the namespace of a cluster-scoped object is cleared.
+  // As in Kubernetes, the namespace of a cluster-scoped object is cleared.
   if (namespace !== undefined && (metadata.namespace || namespace) !== namespace)
     throw badRequest('the namespace of the provided object does not match the namespace sent on the request')
   if (name !== undefined) metadata.name = name
@@ -67,7 +67,7 @@ function alignMetadata(input: unknown, namespace: string | undefined, name: stri
 
 /** Drops nulls, and converts values of built-in kinds to their canonical form. */
 function normalize(kind: Kind, object: ApiObject): void {
-  // // A custom resource's schema may allow null, but never in metadata.
+  // A custom resource's schema may allow null, but never in metadata.
   if (kind.structure) dropNulls(object.metadata, schemaOf({ schema: ObjectMeta }))
   else dropNulls(object, schemaOf(kind))
   if (!kind.builtIn) return
@@ -89,7 +89,7 @@ export function prepareCreate(kind: Kind, object: ApiObject, { uid, now }: Stamp
   delete metadata.generation
   delete metadata.uid
   delete metadata.creationTimestamp
-  // // New properties come before the spread, because V8 is ten times slower for the other order.
+  // New properties come before the spread, because V8 is ten times slower for the other order.
   const creationTimestamp = timestamp(now)
   object.metadata =
     kind.generation === false
@@ -127,8 +127,8 @@ export function prepareUpdate(kind: Kind, current: ApiObject, next: ApiObject, s
 }
 
 /**
- * Raises the generation, where the kind has one, if anything beside metadata and status changed; where `status` is no
- * subresource it is a field like any other. Call after defaults are filled.
+ * Increments the generation, if the kind has one, when anything other than metadata and status changed. If `status` is
+ * not a subresource, it counts as an ordinary field. Call after defaulting.
  */
 export function updateGeneration(kind: Kind, current: ApiObject, next: ApiObject): void {
   const { generation } = current.metadata
@@ -138,7 +138,6 @@ export function updateGeneration(kind: Kind, current: ApiObject, next: ApiObject
   next.metadata.generation = isSame ? generation : generation + 1
 }
 
-/** Whether storing `next` would change nothing. */
 export function isNoOp(current: ApiObject, next: ApiObject): boolean {
   const withoutVersion = ({ metadata: { resourceVersion: _version, ...metadata }, ...rest }: ApiObject) => ({
     ...rest,

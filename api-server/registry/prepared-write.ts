@@ -15,7 +15,7 @@ import { admit } from './validate.ts'
 
 export interface PreparedWrite {
   readonly compare: readonly Compare[]
-  /** None where the write would change nothing. */
+  /** Empty for a no-op. */
   readonly operations: readonly Operation[]
 }
 

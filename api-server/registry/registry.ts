@@ -302,13 +302,13 @@ export class Registry {
       try {
         await this.feed.reached(result.revision)
       } catch {
-        // // The write is committed even if the server stops before its caches reflect it.
+        // The write is committed even if the server stops before its caches reflect it.
       }
       return result.revision
     }
     const revisions = result.current.flatMap((current) => current?.modified ?? [])
     for (const revision of revisions) await this.feed.reached(revision)
-    // // The key was deleted concurrently; the feed applies that within this event loop iteration.
+    // The key was deleted concurrently; the feed applies that within this event loop iteration.
     if (revisions.length < compare.length) await nextTurn()
     return null
   }

@@ -33,7 +33,7 @@ export class ServedKinds {
     this.#generation++
   }
 
-  /** Memoizes `make` until the set of kinds changes. */
+  /** Memoizes `compute` until the set of kinds changes. */
   derived<T>(make: (kinds: readonly Kind[]) => T): () => T {
     let made: { readonly from: number; readonly value: T } | undefined
     return () => {

@@ -74,7 +74,7 @@ export function partialMetadata({ metadata }: ApiObject): Record<string, unknown
   return { ...PARTIAL_KIND, metadata }
 }
 
-/** Beginning of a Table; rows follow, then `]}`. */
+/** The start of a Table; rows follow, then `]}`. */
 export function tableHead(kind: Kind, metadata: Record<string, unknown>): string {
   return headOf(metadata, tableWriter(kind).columnDefinitions)
 }

@@ -23,7 +23,7 @@ import {
 export type FieldValidation = 'Strict' | 'Warn' | 'Ignore'
 
 export interface Strictness {
-  /** Warn unless given. */
+  /** Defaults to Warn. */
   readonly fieldValidation?: FieldValidation
   /** Duplicate fields found by the decoder, reported together with unknown fields. */
   readonly strayFields?: readonly string[]
@@ -52,7 +52,7 @@ export function admit(
   stored: ApiObject | undefined,
   { fieldValidation = 'Warn', strayFields = [], by, isFromTemplate = false }: Admission,
 ): Admitted {
-  // // Older releases stored non-canonical forms.
+  // Older releases stored non-canonical forms.
   const previous = stored && kind.builtIn ? toEncodedForm(kind, stored) : stored
   const { result, unknown } = parse(kind, input)
   const pruned = kind.structure?.prune(input).map((path) => `unknown field "${path}"`) ?? []
@@ -63,7 +63,7 @@ export function admit(
   kind.structure?.fillDefaults(object)
   const repeated = dropDuplicateOwners(object.metadata)
   const causes = checkMetadata(kind, object.metadata, previous?.metadata)
-  // // The rules of Flotilla's kinds depend on the name, and would only repeat an error about it.
+  // The rules of Flotilla's kinds depend on the name, and would only repeat an error about it.
   if (kind.builtIn || !causes.some(({ field }) => field === 'metadata.name'))
     causes.push(...(kind.structure?.check(object, previous) ?? checkRules(kind, object, previous, by)))
   if (!isFromTemplate) causes.push(...newViolations(kind, object, previous))
@@ -90,7 +90,7 @@ function schemaError(
   const causes = issues.slice(0, MAX_CAUSES).flatMap((issue) => causesOf(kind, issue, input))
   const isSound = !issues.some(({ path: [field] }) => field === 'metadata')
   const told = new Set(causes.map(({ field }) => field))
-  // // Report all errors at once, except that the rules of Flotilla's kinds require a schema-valid object.
+  // Report all errors at once, except that the rules of Flotilla's kinds require a schema-valid object.
   const others = [
     ...(isSound ? checkMetadata(kind, input.metadata, previous?.metadata) : []),
     ...(kind.builtIn ? checkRules(kind, input, previous) : []),
@@ -165,7 +165,7 @@ const REASON_PREFIXES: ReadonlyMap<string, readonly [string, boolean]> = new Map
 const MAX_STRAYS = 50
 const MAX_STRAY_LENGTH = 200
 
-/** 400 under Strict, warnings under Warn, silence under Ignore. */
+/** Throws 400 under Strict, returns warnings under Warn, and does nothing under Ignore. */
 function reportUnknownFields(kind: Kind, strays: readonly string[], mode: FieldValidation): readonly string[] {
   if (strays.length === 0 || mode === 'Ignore') return []
   const told = strays
@@ -257,7 +257,7 @@ function* duplicatesInList(list: readonly unknown[], schema: JsonSchema, path: P
       const identity = toJson(key)
       const before = times.get(identity) ?? 0
       times.set(identity, before + 1)
-      // // Only the first duplicate of each key is reported.
+      // Only the first duplicate of each key is reported.
       if (before === 1) yield duplicate([...path, at], key)
     }
     if (schema.items) yield* duplicatesInValue(element, schema.items, [...path, at])

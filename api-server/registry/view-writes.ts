@@ -43,7 +43,7 @@ export async function createThroughView(
   return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings: told }
 }
 
-/** As `Registry.update`: `change` gets the object as the view shows it. */
+/** Like `Registry.update`; `change` receives the view of the object. */
 export async function updateThroughView(
   registry: Writer,
   { kind, ...place }: ObjectLocation & { readonly kind: KindView },

@@ -1,4 +1,4 @@
-/** Watches: history first, then live, with no gap and no repeat in between. */
+/** Watches deliver history and then live events, without gaps or repeats. */
 import type { Kind } from '../../crds/kind/kind.ts'
 import { CompactedError, type Event, prefixRange } from '../store/store.ts'
 import { Change, eventLine, type Format } from './changes.ts'
@@ -39,7 +39,7 @@ export async function watch(
   const renderer = new EventRenderer(options.format, compileFilter(kind, options))
   const backlog = new Backlog(registry, renderer)
   let { after } = options
-  // // The final check and the subscription happen synchronously, so no event is lost or repeated between them.
+  // The final check and the subscription happen synchronously, so no event is lost or repeated between them.
   let cache = registry.feed.cache(kind)
   while (after !== undefined && cache.since(after) === undefined) {
     after = await backlog.read(cache, after)
@@ -113,7 +113,7 @@ class Backlog {
     this.#renderer = renderer
   }
 
-  /** Adds the changes after `after` up to where the ring of `cache` begins now, which is returned. */
+  /** Adds the changes between `after` and the current start of the cache's ring, and returns that version. */
   async read(cache: KindCache, after: bigint): Promise<bigint> {
     const until = cache.oldestVersion
     for await (const changes of history(this.#registry, cache, after, until))

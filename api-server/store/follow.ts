@@ -10,8 +10,8 @@ export interface History {
   /** Newest revision that was published. */
   readonly revision: Revision
   /**
-   * The events in `range` of some whole transactions after `after`, up to `through`, of which all were read. Throws
-   * `CompactedError` when `after` is too old.
+   * Reads one page of whole transactions after `after` and returns their events in `range`. `through` is the last
+   * revision that was read completely. Throws `CompactedError` if `after` is too old.
    */
   eventsAfter(after: Revision, range: Range): { readonly events: readonly Event[]; readonly through: Revision }
 }
@@ -43,7 +43,7 @@ export async function* watchFromHistory(
       return
     }
     if (events.length > 0) yield events
-    // // Yield to the event loop even if the page had no matching events.
+    // Yield to the event loop even if the page had no matching events.
     else await new Promise((resolve) => setImmediate(resolve))
   }
 }

@@ -18,7 +18,7 @@ export interface Sample {
 }
 
 const MAX_AGE_MS = 3_600_000
-/** Bounds young history, too: a multiple of `historyMaxChanges`. */
+/** The limit on history of any age, as a multiple of `historyMaxChanges`. */
 const MAX_CHANGES_FACTOR = 10
 
 export function historyPolicy({ historyMaxChanges, historyMaxAgeMs }: Partial<HistoryPolicy>): HistoryPolicy {

@@ -23,10 +23,10 @@ export function createRangeTest({ start, end }: Range): (key: string) => boolean
   return (key) => compareKeys(key, start) >= 0 && compareKeys(key, end) < 0
 }
 
-/** Why `key` cannot be a key, or undefined when it can. */
+/** Returns why `key` is invalid, or undefined. */
 export function validateKey(key: string): string | undefined {
   if (key === '') return 'a key must not be empty'
-  // // A UTF-16 unit takes at most three bytes, so short keys need no byte count.
+  // A UTF-16 unit takes at most three bytes, so short keys need no byte count.
   if (key.length * 3 > MAX_KEY_BYTES && Buffer.byteLength(key) > MAX_KEY_BYTES) {
     return `key longer than ${MAX_KEY_BYTES} bytes: ${key.slice(0, 60)}…`
   }

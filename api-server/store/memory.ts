@@ -25,7 +25,7 @@ import { type Bounds, createWatchHub, DEFAULT_BOUNDS, type WatchHub } from './wa
 
 export interface MemoryOptions {
   readonly watchBounds?: Bounds
-  /** Changes kept for watches and reads of the past; older ones are forgotten. */
+  /** Changes retained for watches and historical reads. */
   readonly historyMaxChanges?: number
 }
 
@@ -203,7 +203,7 @@ class MemoryStore implements Store {
   #commit(events: readonly Event[]): void {
     for (const event of events) this.#present.apply(event)
     this.#log.append(events)
-    // // Trim in bulk, because dropping one entry per write would copy the log each time.
+    // Trim in bulk, because dropping one entry per write would copy the log each time.
     if (this.#log.length > 2 * this.#historyMaxChanges)
       this.#log.forget(this.revision - BigInt(this.#historyMaxChanges))
     this.#hub.publish(events.map((event) => ({ key: event.kv.key, event: () => event })))

@@ -6,12 +6,12 @@ import { compareKeys } from './keys.ts'
 import { CompactedError, FutureRevisionError, type Revision } from './store.ts'
 
 export interface RevisionSpan {
-  /** Oldest revision to read at, newest revision that exists. */
+  /** The oldest readable and the newest revision. */
   readonly compacted: Revision
   readonly revision: Revision
 }
 
-/** Throws `CompactedError` or `FutureRevisionError` where `at` lies outside the span. */
+/** Throws `CompactedError` or `FutureRevisionError` if `at` is outside the span. */
 export function checkReadable(at: Revision, { compacted, revision }: RevisionSpan): void {
   if (at < compacted) throw new CompactedError(compacted)
   if (at > revision) throw new FutureRevisionError(at, revision)

@@ -119,7 +119,7 @@ export interface SnapshotContent {
   readonly files?: readonly StoredFile[]
   /** The items include the Secret encryption keys. */
   readonly hasSecretKeys?: boolean
-  /** Milliseconds since 1970; now unless given. */
+  /** Milliseconds since 1970; defaults to now. */
   readonly takenAtMs?: number
 }
 
@@ -138,7 +138,7 @@ export interface Shared {
 }
 
 export interface Store extends Reads, Writes, Watches, AsyncDisposable {
-  /** Undefined where one process owns the store. */
+  /** Undefined if a single process owns the store. */
   readonly shared?: Shared
   /** Newest durable revision that this process knows. */
   readonly revision: Revision
@@ -149,8 +149,8 @@ export interface Store extends Reads, Writes, Watches, AsyncDisposable {
    */
   readRevision(options?: CallOptions): Promise<Revision>
   /**
-   * Forgets history older than `before`, which becomes the oldest revision to read at or to watch after; older ones throw
-   * `CompactedError`. Idempotent; a `before` beyond the newest revision counts as the newest.
+   * Discards history older than `before`, which becomes the oldest revision for reads and watches; older ones throw
+   * `CompactedError`. Idempotent. `before` is capped at the newest revision.
    */
   compact(before: Revision, options?: CallOptions): Promise<void>
   /** The full content at one revision, for a backup. The caller must release it. */

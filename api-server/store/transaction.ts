@@ -53,7 +53,7 @@ export function comparesHold<V extends Version>(
   return compare.every(({ key, modified }) => (read(key)?.modified ?? 0n) === modified)
 }
 
-/** The changes that the operations make at `revision`; deletes of absent keys make none. */
+/** The changes that the operations produce at `revision`. Deleting an absent key produces none. */
 export function changesOf<V extends Version>(
   { operations }: Transaction,
   revision: Revision,

@@ -3,7 +3,7 @@ import { createRangeTest } from './keys.ts'
 import { type Event, type Range, SlowWatcherError } from './store.ts'
 
 export interface Bounds {
-  /** Events and value bytes that may wait for one watcher. */
+  /** Limits on the events and value bytes buffered for one watcher. */
   readonly maxEvents: number
   readonly maxBytes: number
 }

@@ -11,7 +11,7 @@ export function parseDurationMs(text: string): number {
   return parts.reduce((sum, [, count, unit]) => sum + Number(count) * (UNITS_MS[unit ?? ''] ?? 0), 0)
 }
 
-/** Returns `usual` if the text is absent or invalid. Validation reports invalid text separately. */
+/** Returns `fallback` if the text is absent or invalid. Validation reports invalid text separately. */
 export function durationOr<T>(text: string | undefined, usual: T): number | T {
   try {
     return text === undefined ? usual : parseDurationMs(text)

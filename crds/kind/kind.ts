@@ -91,7 +91,7 @@ export interface View {
 /** Reads the objects that an object can refer to: those in its namespace and cluster-scoped ones. */
 export interface RelatedObjects {
   find(kind: Kind, name: string): ApiObject | undefined
-  /** `isMeant` filters by label before an object is decoded. */
+  /** `isSelected` filters by label before an object is decoded. */
   list(kind: Kind, isMeant?: (object: { readonly labels: Metadata['labels'] }) => boolean): readonly ApiObject[]
 }
 

@@ -21,7 +21,7 @@ const SUFFIXES: Readonly<Record<string, number>> = {
 /** Returns NaN for an invalid quantity. */
 export function quantityNumber(quantity: unknown): number {
   const [, number, suffix = ''] = /^([+-]?[\d.]+(?:[eE][+-]?\d+)?)([A-Za-z]*)$/.exec(String(quantity)) ?? []
-  // 0.1 × 1e3 and its like must not become 100.00000000000001, which would be rounded up.
+  // Avoids floating-point results such as 100.00000000000001 for 0.1 × 1e3, which would be rounded up.
   return Number((Number(number) * (SUFFIXES[suffix] ?? (suffix === '' ? 1 : Number.NaN))).toPrecision(15))
 }
 

@@ -91,6 +91,6 @@ function isJson(base64: string | undefined): boolean {
     JSON.parse(Buffer.from(base64 ?? '', 'base64').toString())
     return true
   } catch {
-    return false // the question was only whether it can be parsed
+    return false // only the syntax is checked
   }
 }

@@ -54,7 +54,7 @@ export function rangeText({ first, length }: Ipv4Range, separator: Separator = '
   return `${addressText(first)}${separator}${length}`
 }
 
-/** The number of addresses in the range. */
+/** The number of addresses. */
 export function sizeOf({ length }: Ipv4Range): number {
   return 2 ** (32 - length)
 }

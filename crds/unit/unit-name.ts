@@ -84,7 +84,6 @@ const MACHINE_TARGETS =
 /** Mount units are named after their mount point. */
 const MACHINE_MOUNTS = /^(?:-|usr|etc|var|run|dev|proc|sys|sys-fs-cgroup)$/
 
-/** Whether the name is reserved for an essential host unit. */
 export function isEssentialHostUnit(name: string): boolean {
   const { prefix, type } = parseUnitName(name)
   if (type === 'mount' || type === 'automount') return MACHINE_MOUNTS.test(prefix)

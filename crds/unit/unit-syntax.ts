@@ -144,7 +144,7 @@ function checkContinuation(line: string, isContinued: boolean, next = ''): strin
   return isCut ? 'an empty line ends the continuation of the previous line' : undefined
 }
 
-/** An odd number of backslashes at the end: an even one is escaped backslashes. */
+/** Requires an odd number of trailing backslashes, because each pair is an escaped backslash. */
 function continues(line: string): boolean {
   let slashes = 0
   while (line[line.length - 1 - slashes] === '\\') slashes++

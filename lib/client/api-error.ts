@@ -22,7 +22,7 @@ export class ApiError extends Error {
   }
 }
 
-/** True for an answer with one of these codes (any code when none is named). */
+/** Matches an API error with one of `codes`, or with any code if none is given. */
 export function isApiError(error: unknown, ...codes: readonly number[]): error is ApiError {
   return error instanceof ApiError && (codes.length === 0 || codes.includes(error.code))
 }

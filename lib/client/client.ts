@@ -91,7 +91,7 @@ export interface Removal extends DeleteOptions {
 
 /** Accesses only names, owners and finalizers. Calls reject like those of `ApiReader`. */
 export interface MetadataClient {
-  /** Every resource the server has, each once, in the version it prefers. */
+  /** Lists each of the server's resources once, in its preferred version. */
   resources(options?: Pick<ObjectOptions, 'signal'>): Promise<Resource[]>
   get(resource: Resource, name: string, options?: ObjectOptions): Promise<{ readonly metadata: Metadata }>
   /** Lists in pages and retains only the result of `keep` for each object. */
@@ -117,7 +117,6 @@ export interface IssuedToken {
 }
 
 export interface ApiClient extends ApiReader, ApiWriter {
-  /** A token of a ServiceAccount. */
   createToken(account: string, options: TokenOptions): Promise<IssuedToken>
   readonly metadata: MetadataClient
   /** Aborts in-flight requests and closes the connections. */

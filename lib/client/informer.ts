@@ -43,7 +43,7 @@ export interface Informer<T> extends Runnable {
    * function, so always pass the same one.
    */
   inGroup(groupOf: (object: Readonly<T>) => string | undefined, group: string): Readonly<T>[]
-  /** `onChange` is called with a key after the copy of it changed; it must only enqueue. A throw is logged, never fatal. */
+  /** `onChange` receives the key of each changed object and must only enqueue. Its errors are logged, never fatal. */
   subscribe(onChange: (key: string) => void): () => void
   /** Monotonic time of the last contact with the server; -Infinity before the first. */
   lastContact(): number

@@ -14,7 +14,7 @@ export interface ServerAddress {
 }
 
 export interface ServerList {
-  /** What is there now, in order. A snapshot: at most `MAX_SERVERS`. */
+  /** A snapshot of at most `MAX_SERVERS` servers, in failover order. */
   inOrder(): readonly ServerAddress[]
   /** Replaces the list and keeps the state of the remaining servers. */
   replace(servers: readonly ServerAddress[]): void

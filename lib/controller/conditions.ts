@@ -2,7 +2,7 @@ import type { Condition } from '../../crds/kind/metadata.ts'
 
 export type NewCondition = Omit<Condition, 'lastTransitionTime'>
 
-/** The list with `condition` in it. `lastTransitionTime` moves only when the status does; other types stay as they are. */
+/** Adds or replaces the condition of this type. `lastTransitionTime` changes only with the status. */
 export function setCondition(list: readonly Condition[] | undefined, condition: NewCondition, now: Date): Condition[] {
   const before = findCondition(list, condition.type)
   const lastTransitionTime =

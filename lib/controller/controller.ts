@@ -192,7 +192,7 @@ export interface Source {
   readonly matters?: (key: string) => boolean
 }
 
-/** Calls `fire` once at the start and once for all changes of one turn of the event loop; no delay is added. */
+/** Calls `fire` once at startup and once per event loop iteration that has changes, without added delay. */
 export function createTrigger(name: string, sources: readonly Source[], fire: () => void): Runnable {
   return {
     name,

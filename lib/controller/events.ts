@@ -170,7 +170,7 @@ function timestamp(clock: Clock): string {
     .replace(/\.\d+Z$/, 'Z')
 }
 
-/** A Map that forgets its least recently set entry when it is full. */
+/** A Map that evicts its least recently set entry when full. */
 function createBounded<T>(max: number) {
   const entries = new Map<string, T>()
   return {

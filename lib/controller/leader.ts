@@ -17,7 +17,7 @@ import { createLeaderGate, type LeaderGate } from './leader-gate.ts'
 import type { Runnable } from './runnable.ts'
 
 export interface LeaderTiming {
-  /** Silence after which a candidate may take over. Written into the lease, rounded up to seconds. */
+  /** Time without a renewal after which a candidate may take over. Stored in the lease, rounded up to seconds. */
   readonly leaseDurationMs: number
   readonly renewEveryMs: number
   /** The leader pauses when its last successful renewal was sent this long ago. */
@@ -43,10 +43,9 @@ export function leaderTiming(machineLeaseMs = DEFAULT_LEASE_DURATION_MS): Leader
 
 export interface LeaderOptions {
   readonly client: Pick<ApiReader, 'get'> & Pick<ApiWriter, 'create' | 'update'>
-  /** Name of the lease. */
   readonly name: string
   readonly namespace: string
-  /** Unique among the processes that contend; one that has it takes its own lease back at once. */
+  /** Unique among the candidates. A process that restarts with the same identity reacquires its lease immediately. */
   readonly identity: string
   /** Creates the controllers; called once for each term. */
   readonly lead: () => Runnable
@@ -130,7 +129,7 @@ async function renewUntilLost({ lease, gate, timing, clock, signal, log }: Term)
   const untilDueMs = () => Math.max(0, lease.renewedAtMs() + timing.renewEveryMs - clock.monotonicMs())
   let delayMs = untilDueMs()
   while (await sleep(clock, delayMs, signal)) {
-    // A paused leader has nothing left to lose by waiting for any answer that is still of use.
+    // A paused leader can wait for as long as a response is still useful.
     const outcome = await lease.renew(signal, gate.isOpen() ? timing.callTimeoutMs : timing.renewDeadlineMs)
     if (signal.aborted) return
     if (outcome === 'taken') return log.warn('lost the leader lease to another process')
@@ -154,7 +153,7 @@ interface LeaderLease {
   acquire(signal: AbortSignal): Promise<boolean>
   /** `outdated`: the lease is still ours, at a newer version; renew again. Never rejects. */
   renew(signal: AbortSignal, timeoutMs: number): Promise<'renewed' | 'unanswered' | 'outdated' | 'taken'>
-  /** Gives it back so that the next leader need not wait; a failure only costs that wait. */
+  /** Releases the lease so that the next leader need not wait for its expiry. A failure only causes that wait. */
   release(): Promise<void>
   /** Monotonic time at which the last acknowledged write was sent. */
   renewedAtMs(): number
@@ -270,7 +269,7 @@ function claim(current: Lease | undefined, { identity, timing, clock }: LeaseSet
   }
 }
 
-/** Kubernetes' MicroTime wants six digits of a second. */
+/** Kubernetes' MicroTime requires six fractional digits. */
 function microTime(clock: Clock): string {
   return clock.now().toISOString().replace('Z', '000Z')
 }

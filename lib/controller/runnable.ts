@@ -8,7 +8,7 @@ export interface Runnable {
    * failure.
    */
   start(signal: AbortSignal): Promise<void>
-  /** When later members of a group may start; absent: at once. Never rejects. */
+  /** Resolves when later members of a group may start. If absent, they start immediately. Never rejects. */
   readonly ready?: Promise<void>
 }
 
@@ -18,7 +18,7 @@ interface Started {
   readonly settled: Promise<void>
 }
 
-/** One runnable of many. When one fails, the others are stopped in reverse order and its error is thrown. */
+/** Combines runnables. If one fails, the others are stopped in reverse order and its error is thrown. */
 export function group(name: string, members: readonly Runnable[]): Runnable {
   let markReady = (): void => {}
   const ready = new Promise<void>((resolve) => {

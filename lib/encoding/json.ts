@@ -6,7 +6,7 @@
  * JSON.parse and JSON.stringify.
  */
 
-/** Every integer beyond 2^53 has at least so many digits. */
+/** Every integer beyond 2^53 has at least this many digits. */
 const LONG = 16
 const INTEGER = new RegExp(String.raw`(?<![\w.+-])-?[1-9]\d{${LONG - 1},}(?![\w.+]|\s*:)`, 'g')
 
@@ -84,7 +84,6 @@ function unmarked(value: unknown): unknown {
   return value
 }
 
-/** Parses a JSON number. */
 export function numberOf(text: string): number | bigint {
   const value = Number(text)
   if (Number.isSafeInteger(value) || !/^-?\d{16,19}$/.test(text)) return value

@@ -27,7 +27,7 @@ function commonLines(one: readonly string[], other: readonly string[]): number {
   return first < 0 ? one.length : first
 }
 
-/** By the longest common subsequence. */
+/** Diffs by the longest common subsequence. */
 function middle(old: readonly string[], fresh: readonly string[], maxCells: number): DiffLine[] {
   const width = fresh.length + 1
   const isLarge = (old.length + 1) * width > maxCells

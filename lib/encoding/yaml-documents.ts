@@ -15,7 +15,7 @@ const OPTIONS: ParseOptions & DocumentOptions & SchemaOptions = {
   schema: 'failsafe',
   resolveKnownTags: false,
   strict: false,
-  // The package compares each key with each: 20 000 of them take ten seconds.
+  // The package's duplicate check is quadratic: 20 000 keys take ten seconds.
   uniqueKeys: false,
 }
 
@@ -24,7 +24,7 @@ const MAX_DEPTH = 256
 
 export interface Budget {
   readonly tokens: number
-  /** Tags, anchors and aliases: the package's time grows with their square. */
+  /** Tags, anchors and aliases. Parse time is quadratic in their number. */
   readonly marks: number
   /** Characters of JSON after alias expansion. */
   readonly characters: number

@@ -114,7 +114,7 @@ function pendingDisruptions(budget: ApiObject, now: Date): [name: string, at: st
  */
 function expected(budget: ApiObject, members: readonly Member[], around: BudgetContext): number {
   const { minAvailable, maxUnavailable } = recordAt(budget, 'spec') ?? {}
-  // Without a bound a budget expects none, and so allows no eviction.
+  // A budget without a bound expects no members, and so allows no eviction.
   if (minAvailable === undefined && maxUnavailable === undefined) return 0
   if (maxUnavailable === undefined && typeof minAvailable === 'number') return members.length
   const scales = new Map<string, number>()
@@ -147,7 +147,7 @@ function scaleFor({ ownerReferences = [] }: ApiObject['metadata'], around: Budge
   return scaleFor(found.metadata, around) ?? (typeof replicas === 'number' ? { uid: owner.uid, replicas } : undefined)
 }
 
-/** How many must stay healthy; percentages round up, in the pods' favour. */
+/** The number of members that must stay healthy. Percentages round up, in the pods' favor. */
 function desired(budget: ApiObject, expected: number): number {
   const { minAvailable, maxUnavailable } = recordAt(budget, 'spec') ?? {}
   if (maxUnavailable !== undefined) return Math.max(0, expected - amount(maxUnavailable, expected))
@@ -166,7 +166,6 @@ export function canEvictUnready(budget: ApiObject, pod: ApiObject, status: Budge
   return status.desiredHealthy > 0 && status.currentHealthy >= status.desiredHealthy
 }
 
-/** The budget with its status set to `observed`. */
 export function withBudgetStatus(budget: ApiObject, observed: BudgetStatus, now: Date): ApiObject {
   return { ...budget, status: { ...observed, conditions: conditionsOf(budget, observed, now) } }
 }

@@ -87,7 +87,7 @@ function ownNames(): ReadonlySet<string> {
   return new Set([own, ...domains.map((domain) => `${own}.${domain.replace(/\.$/, '')}`), ...aliases.flat()])
 }
 
-/** The words of each line, in lower case, without comments; none where there is no such file. */
+/** The lowercase words of each line, without comments. Empty if the file does not exist. */
 function wordsOf(file: string): string[][] {
   try {
     const lines = readFileSync(file, 'utf8').toLowerCase().split('\n')

@@ -15,7 +15,7 @@ export interface CommandOptions {
   readonly timeoutMs?: number
   /** Written to standard input, which is then closed. */
   readonly input?: string
-  /** Bound of stdout and stderr together; beyond it the command is killed and the call rejects. */
+  /** Limit on stdout and stderr combined. If it is exceeded, the command is killed and the call rejects. */
   readonly maxOutputBytes?: number
   readonly env?: NodeJS.ProcessEnv
   readonly cwd?: string
@@ -40,7 +40,7 @@ export function run(file: string, args: readonly string[], options: CommandOptio
   const { signal, input = '', cwd = '/', env = toolEnv, what = file } = options
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason)
-    // Its own process group, so that what it forked (nsenter does) is killed with it.
+    // A separate process group, so that its children (nsenter forks one) are killed with it.
     const child = spawn(file, [...args], { env, cwd, detached: true, stdio: 'pipe' })
     const output = collect(child, options.maxOutputBytes ?? DEFAULT_MAX_OUTPUT_BYTES, () =>
       stop(new Error(`${what} exceeded its output limit`)),
@@ -51,7 +51,7 @@ export function run(file: string, args: readonly string[], options: CommandOptio
       clearTimeout(timer)
       signal?.removeEventListener('abort', onAbort)
     }
-    // Settles without waiting for the death: a process in a frozen cgroup dies only when thawed.
+    // Does not wait for the exit, because a process in a frozen cgroup exits only when thawed.
     const stop = (reason: unknown): void => {
       stopWaiting()
       abandon(child)
@@ -119,7 +119,7 @@ interface WaitOptions {
   readonly signal?: AbortSignal | undefined
 }
 
-/** Resolves with the first value that is not undefined. Rejects at the deadline, on abort, or when `look` throws. */
+/** Resolves with the first value that is not undefined. Rejects at the deadline, on abort, or when `check` throws. */
 export async function waitFor<T>(
   look: () => T | undefined | Promise<T | undefined>,
   { timeoutMs, what, everyMs = 10, signal }: WaitOptions,
@@ -134,7 +134,7 @@ export async function waitFor<T>(
   }
 }
 
-/** Runs jobs one after another in the order they were given; a failed job does not stop those behind it. */
+/** Runs jobs sequentially, in submission order. A failed job does not affect later ones. */
 export type Serializer = <T>(job: () => Promise<T>) => Promise<T>
 
 export function createSerializer(): Serializer {

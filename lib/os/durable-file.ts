@@ -7,8 +7,8 @@ const TEMPORARY = /\.[0-9a-f]{12}\.tmp$/
 const ABANDONED_AFTER_MS = 60_000
 
 /**
- * Replaces a file so that a crash at any moment leaves the old bytes or the new ones, never a part, and so that the
- * new ones are on disk when the promise settles. `mode` holds from the first byte on: secrets are never briefly public.
+ * Replaces a file atomically: a crash leaves either the old or the new content. The new content is on disk when the
+ * promise resolves. `mode` applies from the file's creation, so secrets are never briefly readable by others.
  */
 export async function writeDurable(
   path: string,

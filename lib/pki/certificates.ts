@@ -31,18 +31,17 @@ export async function generatePrivateKey(): Promise<string> {
   return privateKey.export({ type: 'pkcs8', format: 'pem' }).toString()
 }
 
-/** The public half of a PEM private key. */
 export function publicKeyOf(key: string): KeyObject {
   return createPublicKey(createPrivateKey(key))
 }
 
-/** Reads `<folder>/<name>.key`. Undefined if it is missing or invalid. */
+/** Reads `<directory>/<name>.key`. Undefined if it is missing or invalid. */
 export async function readKey(folder: string, name: string): Promise<string | undefined> {
   const text = await readText(join(folder, `${name}.key`))
   return text !== undefined && parses(() => createPrivateKey(text)) ? text : undefined
 }
 
-/** Reads `<folder>/<name>.crt`, including its chain. Undefined if it is missing or invalid. */
+/** Reads `<directory>/<name>.crt`, including its chain. Undefined if it is missing or invalid. */
 export async function readCertificate(folder: string, name: string): Promise<string | undefined> {
   const text = await readText(join(folder, `${name}.crt`))
   return text !== undefined && parses(() => new X509Certificate(text)) ? text : undefined
@@ -97,7 +96,7 @@ export function keyHash(publicKey: KeyObject): string {
 const DAY_MS = 86_400_000
 const CLOCK_SKEW_MS = 5 * 60_000 // backdating, for machines whose clocks are behind
 
-/** From a little before now until `days` from now. */
+/** Starts slightly in the past and ends `days` from now. */
 export function validity(days: number, nowMs: number): { readonly notBefore: Date; readonly notAfter: Date } {
   return { notBefore: new Date(nowMs - CLOCK_SKEW_MS), notAfter: new Date(nowMs + days * DAY_MS) }
 }
@@ -225,7 +224,6 @@ export async function signAuthority(issuer: Issuer, notBefore: Date, notAfter: D
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n?/g
 
-/** Each certificate of a PEM text. */
 export function splitPemCertificates(pem: string): string[] {
   return pem.match(PEM_CERTIFICATE) ?? []
 }

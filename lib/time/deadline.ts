@@ -1,6 +1,6 @@
 /** Deadlines for cancelable calls. Avoids `AbortSignal.any`, which leaks on Node 20. */
 
-/** The call took longer than it was allowed to. A cancelled call rejects with the parent's reason instead. */
+/** The call exceeded its timeout. A canceled call rejects with the parent's reason instead. */
 export class DeadlineError extends Error {
   readonly timeoutMs: number
   constructor(timeoutMs: number) {

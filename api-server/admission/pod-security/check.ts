@@ -62,7 +62,6 @@ export function offenders(
   }
 }
 
-/** Fails if `setters` set something to a forbidden value. */
 export function mustNotSet(reason: string, { setters }: Offenders, setting: string): Failure | undefined {
   return setters.length === 0 ? undefined : { reason, detail: `${setters.join(' and ')} must not set ${setting}` }
 }

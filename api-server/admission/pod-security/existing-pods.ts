@@ -9,7 +9,7 @@ import { evaluate } from './evaluate.ts'
 import { type Standard, standardText } from './policy.ts'
 
 const MAX_PODS = 3_000
-/** Pods evaluated before other requests get a turn. */
+/** Pods evaluated before yielding to the event loop. */
 const BATCH = 100
 
 export async function existingPodWarnings(

@@ -29,7 +29,7 @@ export const MARK_LABELED_NAMESPACES = markInactive(
   ({ metadata }) => metadata.labels?.[ENFORCE_LABEL] !== undefined,
 )
 
-/** `marking` must be complete before a label is enforced or set, or it could not tell old labels from new ones. */
+/** `marking` must be complete before a label is enforced or set, or it could not distinguish old and new labels. */
 export function podSecurity(registry: Registry, marking: RunningMigration): AdmissionPlugin {
   return {
     handles: (kind) => kind.key === Pod.key || kind.key === Namespace.key || hasTemplate(kind),

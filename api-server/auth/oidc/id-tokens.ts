@@ -23,7 +23,7 @@ export interface OidcOptions extends Pick<ProviderOptions, 'issuerUrl' | 'ca'> {
 export interface IdTokens {
   /** Whether the JWT's unverified issuer is the provider. */
   isFromProvider(token: string): boolean
-  /** Synchronous for a cached token. Rejects with a TokenRefusal. */
+  /** Synchronous for a cached token. Rejects with `InvalidTokenError`. */
   read(token: string, nowMs: number): Credential | Promise<Credential>
   readonly provider: Pick<Provider, 'start' | 'failure'>
 }
@@ -77,7 +77,7 @@ const LOGIN_HINT = 'log in with your provider again'
 const tokenExpired = ({ exp = 0 }: JWTPayload) =>
   refuse(`the ID token expired at ${new Date(exp * 1000).toISOString()}; ${LOGIN_HINT}`)
 
-/** Converts jose's validation errors to a TokenRefusal. Other errors pass through. */
+/** Converts jose's validation errors to `InvalidTokenError`. Other errors pass through. */
 function refusalOf(error: unknown, { clientId, signingAlgs }: OidcOptions): unknown {
   if (error instanceof ProviderUnavailableError)
     return refuse(`failed to fetch the keys of the OpenID provider (${error.message}); try again later`)
@@ -92,7 +92,7 @@ function refusalOf(error: unknown, { clientId, signingAlgs }: OidcOptions): unkn
   return refuse(`the ID token was not signed with a key of its provider; ${LOGIN_HINT}`)
 }
 
-/** Throws a TokenRefusal. */
+/** Throws `InvalidTokenError`. */
 export function identityOf(claims: JWTPayload, options: Omit<OidcOptions, 'issuerUrl' | 'clientId'>): Identity {
   const { usernameClaim, usernamePrefix, requiredClaims } = options
   const name = claims[usernameClaim]

@@ -105,7 +105,7 @@ export class Grants {
     return this.#slotsOf(identity, namespace).flatMap((slot) => slot.rules.map(({ rule }) => rule))
   }
 
-  /** Rules of the role that a binding in `namespace` would give; undefined when there is no such role. */
+  /** The rules of the role that a binding in `namespace` references; undefined if the role does not exist. */
   rulesOf(namespace: string | undefined, ref: RoleRef): readonly PolicyRule[] | undefined {
     const slot = this.#roles.get(slotKey(ref, ref.kind === 'Role' ? (namespace ?? '') : ''))
     return slot?.exists ? slot.rules.map(({ rule }) => rule) : undefined
@@ -255,7 +255,7 @@ function compileRule(rule: PolicyRule): CompiledRule {
 /** The request's attributes, with the resource strings that rules can match precomputed. */
 interface RuleQuery {
   readonly attributes: Attributes
-  /** `pods/log`; the bare resource where there is no subresource. */
+  /** `pods/log`, or just the resource if there is no subresource. */
   readonly resource: string
   /** The wildcard form, such as `*`+`/log`. */
   readonly anyWithSubresource: string | undefined

@@ -52,7 +52,7 @@ const TEXT_FORMATS: Readonly<Record<string, TextCheck>> = {
   uri: isRequestUri,
   email: isEmail,
   hostname: isHostname,
-  // // An IPv4-mapped IPv6 address satisfies both formats.
+  // An IPv4-mapped IPv6 address satisfies both formats.
   ipv4: (text) => ipVersion(text) !== 0 && text.includes('.'),
   ipv6: (text) => ipVersion(text) === 6,
   cidr: isCidr,
@@ -157,7 +157,7 @@ const GO_UNITS: Readonly<Record<string, bigint>> = {
 }
 const GO_PART = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/y
 
-/** Scala's units: the short forms, which are whole words, and the beginning of the long ones. */
+/** Scala's units: short forms match whole words, and long forms match by prefix. */
 const SCALA_UNITS: readonly (readonly [unit: RegExp, nanos: bigint])[] = [
   [/^(ns$|nano)/i, 1n],
   [/^(us$|µs$|micro)/i, 1_000n],

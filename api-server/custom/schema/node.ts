@@ -21,7 +21,7 @@ export interface Rule {
 export interface SchemaNode {
   /** The original schema, for keyword validation. */
   readonly source: JsonSchema
-  /** '' where the schema names none (int-or-string, preserved content). */
+  /** '' if the schema specifies no type (int-or-string, preserved content). */
   readonly type: string
   readonly format: string
   readonly nullable: boolean
@@ -32,7 +32,6 @@ export interface SchemaNode {
   readonly items: SchemaNode | undefined
   /** The schema of additionalProperties; `true` if any value is allowed. */
   readonly additional: SchemaNode | true | undefined
-  /** The default value, if any. */
   readonly defaultValue: unknown
   readonly listType: string
   readonly listMapKeys: readonly string[]

@@ -45,7 +45,7 @@ function pruneAdditional(value: unknown, node: SchemaNode, path: string, removed
 }
 
 function pruneList(list: unknown[], node: SchemaNode | undefined, path: string, removed: string[]): void {
-  // // A list without an item schema is left for validation to reject.
+  // A list without an item schema is left for validation to reject.
   if (!node?.items) return
   const items = node.preserve ? { ...node.items, preserve: true } : node.items
   for (const [index, item] of list.entries()) {
@@ -71,7 +71,7 @@ function fillObject(value: Record<string, unknown>, node: SchemaNode): void {
   for (const key of Object.keys(value)) {
     const child = childOf(node, key)
     if (value[key] === null && child && !child.nullable) replaceNull(value, key, child)
-    // // Do not read a removed key: `__proto__` would then resolve to the shared prototype.
+    // Do not read a removed key: `__proto__` would then resolve to the shared prototype.
     if (Object.hasOwn(value, key)) fillDefaults(value[key], child)
   }
 }

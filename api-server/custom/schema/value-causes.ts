@@ -25,7 +25,7 @@ export interface Subject {
   readonly root: unknown
   /** The value's path in its object. */
   readonly path: string
-  /** What ajv compiled. */
+  /** The schema that ajv compiled. */
   readonly schema: JsonSchema
 }
 
@@ -80,7 +80,6 @@ function collectCauses(errors: readonly Located[], from: number, subject: Subjec
   return causes
 }
 
-/** The schema value at a path. */
 const at = (schema: unknown, steps: readonly string[]): unknown =>
   steps.reduce((below, step) => (below as Record<string, unknown> | undefined)?.[step], schema)
 
@@ -129,7 +128,7 @@ function branchesOf(inside: readonly Located[], at: number): Map<string, Located
   return branches
 }
 
-/** The branch with the fewest errors, the first of equals; none where too many branches passed. */
+/** The first branch with the fewest errors; none if too many branches passed. */
 function closest(branches: ReadonlyMap<string, readonly Located[]>, own: ErrorObject | undefined): readonly Located[] {
   if (Array.isArray(own?.params.passingSchemas)) return []
   let best: readonly Located[] = []

@@ -36,7 +36,7 @@ const PLAIN_KEYWORDS = [
 ]
 const JUNCTORS = ['allOf', 'anyOf', 'oneOf']
 
-/** Validates the value at `path`, ratcheting errors in parts that equal `past`. Throws `BudgetSpent`. */
+/** Validates the value at `path`, ratcheting errors in parts that equal `past`. Throws `BudgetExceededError`. */
 export type CheckValue = (value: unknown, node: SchemaNode, path: string, past: unknown) => Cause[]
 
 /** Pattern matching is charged to `meter`. */
@@ -73,7 +73,7 @@ function walk(step: Step, on: Walk): void {
       const child = childOf(node, key)
       if (child) walk({ value: inside, past: previousField(past, key), node: child, path: fieldBelow(path, key) }, on)
     }
-  // // A child's remaining error implies that this value changed, except for list items, which may be uncorrelated.
+  // A child's remaining error implies that this value changed, except for list items, which may be uncorrelated.
   const mayBeOld = isOwn || (Array.isArray(value) && on.causes.length > before)
   if (mayBeOld && isUnchanged(value, past, node)) on.causes.length = before
 }
@@ -133,7 +133,7 @@ function createAjv(meter: Meter, allErrors: boolean): Ajv {
     validateSchema: false,
     addUsedSchema: false,
     inlineRefs: false,
-    // // Otherwise ajv inlines enum values into the code, which fails for a bigint.
+    // Otherwise ajv inlines enum values into the code, which fails for a bigint.
     loopEnum: 0,
     // Optimizing costs more time than it saves for code that is compiled once and run on small values.
     code: { regExp: Object.assign(compile, { code: 'compileRegex' }), optimize: false },

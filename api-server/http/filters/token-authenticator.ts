@@ -39,11 +39,12 @@ export interface TokenIssuers {
 }
 
 /**
- * Resolves a verified token. Called for each request, because its bound objects may be deleted. Throws a TokenRefusal.
+ * Resolves a verified token. Called for each request, because its bound objects may be deleted. Throws
+ * `InvalidTokenError`.
  */
 type FindOwner = (audiences?: readonly string[]) => TokenOwner
 
-/** Only reads objects that credentials depend on, because `Grounds` watches every object that is read. */
+/** Only reads objects that credentials depend on, because `RevocationWatcher` watches all that are read. */
 export function createTokenAuthenticator(
   registry: Pick<Registry, 'find'>,
   { accounts, people }: TokenIssuers,

@@ -245,7 +245,6 @@ async function predictWarnings(call: Call, code: 200 | 201, bytes: Buffer): Prom
   return await foretell({ kind: target.kind, before: stored && objectOf(stored), after })
 }
 
-/** Renders the object in the form that the client requested. */
 function renderResponse(call: Call, bytes: Buffer): Buffer | string {
   const { kind, subresource } = call.target
   if (subresource === 'scale') return toScale(kind, bytes)

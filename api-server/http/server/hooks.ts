@@ -46,7 +46,7 @@ function verifyToken({ access }: HookDeps): onRequestHookHandler {
   }
 }
 
-/** Kinds come and go with their CRDs, so they are looked up here and not by the router. Throws 400 or 405. */
+/** CRDs add and remove kinds at run time, so kinds are resolved here and not by the router. Throws 400 or 405. */
 function resolveTarget({ registry }: HookDeps): onRequestHookHandler {
   return ({ path, method, record }, reply, done) => {
     record.verb = method.toLowerCase()

@@ -45,7 +45,9 @@ export function isRemoval({ action }: Pick<Entry, 'action'>): boolean {
  * (watcher.go, watcher_hub.go and event_history.go in etcd 3.4), so both variants are implemented here.
  */
 
-/** Whether a component of `key` below `folder` begins with an underscore, which hides it from recursive watchers. */
+/**
+ * Whether a component of `key` below the directory begins with an underscore, which hides it from recursive watchers.
+ */
 function isHiddenBelow(folder: string, key: string): boolean {
   if (folder.length > key.length) return false
   return key.includes('/_', folder === '/' ? 0 : folder.length)
@@ -72,7 +74,6 @@ export class Ring {
   #start = 0
   #bytes = 0
 
-  /** Index of the oldest event held, or undefined. */
   get oldest(): number | undefined {
     return this.#entries[this.#start]?.index
   }
@@ -159,7 +160,7 @@ export class WatcherHub {
     if (there.size === 0) this.#byKey.delete(watcher.key)
   }
 
-  /** `gone` lists the keys that a deletion removed, with the deleted key itself last. */
+  /** Takes the keys that a deletion removed, with the deleted key itself last. */
   notify(entry: Entry, gone: readonly string[]): void {
     if (this.#count === 0 || entry.refresh) return
     this.#body = undefined

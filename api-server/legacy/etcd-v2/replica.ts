@@ -211,7 +211,7 @@ export class Replica {
     const checkpoint = put(CHECKPOINT_KEY)
     if (checkpoint) this.checkpointIs(decodeCheckpoint(checkpoint.value), revision)
     const index = put(INDEX_KEY)
-    if (index === undefined) return // nodes brought up to date, or the log trimmed
+    if (index === undefined) return // a checkpoint or a log trim
     const records = events.filter(({ kv, type }) => type === 'put' && kv.key.startsWith(LOG.start))
     const decoded = records.map(({ kv }) => decodeLog(kv.value))
     const entries = decoded.flatMap((record) =>

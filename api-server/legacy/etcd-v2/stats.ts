@@ -74,7 +74,7 @@ export interface ProbeDeps {
   readonly replica: Replica
   readonly counters: Counters
   readonly startedMs: number
-  /** Rejects when the store does not answer in time. */
+  /** Rejects if the store times out. */
   readonly ask: () => Promise<void>
 }
 

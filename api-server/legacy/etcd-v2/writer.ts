@@ -118,7 +118,7 @@ interface Decided {
   readonly batch: ObjectBatch
 }
 
-/** Decides as many writes as fit into one transaction: at least one, and only one if `alone` is set. */
+/** Decides as many writes as fit into one transaction: at least one, and only one if `singleWrite` is set. */
 function decideBatch({ replica, projector }: Commits, queue: readonly Queued[], alone: boolean): Decided {
   const draft = new Draft(replica.tree, replica.head.index)
   const batch = new ObjectBatch()
@@ -247,7 +247,7 @@ async function commitAs(
     }
     const [current] = result.current
     if (current === undefined && replica.indexRevision > 0n) throw new Error('the store has lost its etcd v2 index')
-    return current?.modified ?? 0n // the index is as it was where an object was what had changed
+    return current?.modified ?? 0n // the index is unchanged if the conflict was on an object
   } finally {
     replica.commitEnded()
   }

@@ -129,7 +129,7 @@ function decoded(segment: string): string {
 }
 
 function fail(request: IncomingMessage, response: ServerResponse, error: unknown, log: Logger): void {
-  if (response.destroyed || request.errored) return // the client has gone
+  if (response.destroyed || request.errored) return // the client disconnected
   const refusal = refusalOf(error)
   if (refusal === undefined)
     log.error({ err: error, method: request.method, url: withoutQuery(request.url) }, 'a fleet v1 request failed')

@@ -135,7 +135,7 @@ export const PatchBody = z
   .nullable()
 
 interface BodyReader {
-  /** Rejects with a Refusal, or if the client disconnects. */
+  /** Rejects with a `Refusal`, or if the client disconnects. */
   read<T>(request: IncomingMessage, shape: z.ZodType<T>): Promise<T>
 }
 

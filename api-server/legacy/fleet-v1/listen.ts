@@ -67,7 +67,7 @@ function bind(server: Server, at: ListenAt): Promise<void> {
 
 /** Removes a stale socket left by a killed server. Other file types are not touched. */
 async function removeDeadSocket(path: string): Promise<void> {
-  const found = await lstat(path).catch(() => undefined) // absent, or not ours to see: binding will tell
+  const found = await lstat(path).catch(() => undefined) // missing or inaccessible; binding reports any error
   if (found?.isSocket() && (await probe(path)) === 'ECONNREFUSED') await rm(path, { force: true })
 }
 

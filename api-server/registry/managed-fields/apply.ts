@@ -191,7 +191,7 @@ export function merge(type: FieldType, live: unknown, config: unknown): unknown 
 }
 
 function mergeMaps(type: MapType, live: Readonly<Record<string, unknown>>, config: unknown): unknown {
-  // // Applying null does not remove the entries that other managers added.
+  // Applying null does not remove the entries that other managers added.
   if (!isMap(config)) return Object.keys(live).length === 0 ? config : live
   const result: Record<string, unknown> = { ...live }
   for (const [key, value] of Object.entries(config)) {
@@ -233,7 +233,7 @@ export function mergedOrder(live: readonly string[], config: readonly string[]):
       s < shared.length &&
       shared[s] !== mine
     )
-      l++ // comes later, where the configuration has it
+      l++ // added later, at its position in the configuration
     else if (mine !== undefined && !inConfig.has(mine)) {
       order.push(mine)
       l++
@@ -381,7 +381,7 @@ function lastApplied({ metadata }: ApiObject): Readonly<Record<string, unknown>>
 
 /** Updates the last-applied annotation to `config`, if the object has one. */
 function withLastApplied(object: ApiObject, config: ApiObject): ApiObject {
-  const annotations = object.metadata.annotations ?? {} // null where the configuration leaves them empty
+  const annotations = object.metadata.annotations ?? {} // null if the configuration leaves them empty
   if (!annotations[LAST_APPLIED]) return object
   const { [LAST_APPLIED]: _old, ...others } = config.metadata.annotations ?? {}
   const said = { ...config, metadata: { ...config.metadata, annotations: others } }

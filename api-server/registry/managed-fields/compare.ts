@@ -209,7 +209,7 @@ function walkMap(walk: FieldsWalk, type: MapType, value: Readonly<Record<string,
   for (const [key, inner] of Object.entries(value)) {
     const field = type.fields.get(key)
     const innerType = field?.type ?? type.elements
-    // // Unknown fields have no owner; validation rejects or prunes them.
+    // Unknown fields have no owner; validation rejects or prunes them.
     if (innerType === undefined || field?.mark === 'ignored' || inner === undefined) continue
     walk.path.push(`f:${key}`)
     walkValue(walk, innerType, inner)

@@ -11,7 +11,6 @@ export interface FieldSet {
   readonly [element: string]: FieldSet
 }
 
-/** A set under construction. */
 export interface FieldSetBuilder {
   [element: string]: FieldSetBuilder
 }
@@ -57,7 +56,7 @@ export function insert(set: FieldSetBuilder, path: FieldPath): void {
       node = made
       continue
     }
-    // // A member that has children needs the "." marker.
+    // A member that has children needs the "." marker.
     if (nonEmptyNodes.has(next) === isLast) {
       next[SELF] ??= {}
       nonEmptyNodes.add(next)
@@ -80,7 +79,7 @@ function unionNodes(a: FieldSet, b: FieldSet): FieldSet {
     if (element === SELF || theirs === undefined) continue
     const both = mine === undefined ? theirs : unionNodes(mine, theirs)
     if (both === mine) continue
-    // // A leaf that gains children needs the "." marker.
+    // A leaf that gains children needs the "." marker.
     joined ??= (isEmpty(a) ? { [SELF]: EMPTY } : { ...a }) as FieldSetBuilder
     joined[element] = both as FieldSetBuilder
   }
@@ -139,7 +138,7 @@ export function below(set: FieldSet, element: string): FieldSet {
   return children
 }
 
-/** Every path: those that end at a level before those that go deeper. */
+/** Yields every path; at each level, members precede deeper paths. */
 export function* pathsOf(set: FieldSet, prefix: FieldPath = []): Generator<FieldPath> {
   const elements = Object.keys(set).filter((element) => element !== SELF)
   elements.sort()
@@ -147,7 +146,7 @@ export function* pathsOf(set: FieldSet, prefix: FieldPath = []): Generator<Field
   for (const element of elements) yield* pathsOf(set[element] ?? EMPTY, [...prefix, element])
 }
 
-/** The same set with its elements in order, which is how it is stored and shown. */
+/** Sorts the elements, as they are stored and served. */
 export function sortFieldSet(set: FieldSet): FieldSet {
   if (isInOrder(set)) return set
   const ordered: Record<string, FieldSet> = {}
@@ -164,7 +163,7 @@ function isInOrder(set: FieldSet): boolean {
   return true
 }
 
-/** `.spec.env[name="a"].value`: how messages write a path. */
+/** Formats a path for messages: `.spec.env[name="a"].value`. */
 export function formatFieldPath(path: FieldPath): string {
   return path.map(formatPathElement).join('')
 }
@@ -203,7 +202,7 @@ export interface Budget {
 /** Throws MalformedFieldsError or OversizedFieldsError. The result shares nothing with `value`. */
 export function parseFieldSet(value: unknown, budget: Budget): FieldSet {
   const set = parseNode(value, budget, 0)
-  // // The root cannot be owned.
+  // The root cannot be owned.
   delete set['.']
   return set
 }
@@ -219,7 +218,7 @@ function parseNode(value: unknown, budget: Budget, depth: number): FieldSetBuild
     if (element === '.') isPath = true
     else node[canonical(element)] = parseNode(inner, budget, depth + 1)
   }
-  // // A node without children is a member without the "." marker.
+  // A node without children is a member without the "." marker.
   return isPath && Object.keys(node).length > 0 ? { '.': {}, ...node } : node
 }
 

@@ -140,7 +140,7 @@ export function withFields(entry: Entry, fields: FieldSet): Entry | undefined {
   return isEmpty(fields) ? undefined : { ...entry, fieldsV1: sortFieldSet(fields) }
 }
 
-/** Applies first, then by time, then by name. The same list when it is in order already. */
+/** Sorts Apply entries first, then by time, then by name. Returns the same list if it is already sorted. */
 export function sortEntries(entries: readonly Entry[]): readonly Entry[] {
   const isSorted = entries.every((entry, at) => at === 0 || compareEntries(entries[at - 1] ?? entry, entry) <= 0)
   return isSorted ? entries : entries.toSorted(compareEntries)
@@ -250,7 +250,7 @@ const ANCIENT = 'ancient-changes'
 export function entriesAfterUpdate({ change, isNew, entries, owner, time }: Update): readonly Entry[] {
   if (isEmptyComparison(change)) return entries
   const { changed, removed } = change
-  // // Only a create or an apply starts tracking an object that has no managedFields.
+  // Only a create or an apply starts tracking an object that has no managedFields.
   if (entries.length === 0) return isNew ? [entryOf(owner, time, changed)] : entries
   const others = entries.filter((entry) => !isOwnedBy(entry, owner))
   const own = entries.find((entry) => isOwnedBy(entry, owner))
@@ -276,12 +276,12 @@ function updateWriterEntry(
   return entry === undefined || isEmpty(changed) || entry.time === time ? entry : { ...entry, time }
 }
 
-/** The oldest Update entries of one version are merged until there are few enough. */
+/** Merges the oldest Update entries of each version until their number is within the limit. */
 function capUpdateEntries(entries: readonly Entry[]): readonly Entry[] {
   const updates = entries.filter(({ operation }) => operation === 'Update')
   let surplus = updates.length - MAX_UPDATE_ENTRIES
   if (surplus <= 0) return entries
-  // // The entries are sorted oldest first.
+  // The entries are sorted oldest first.
   const ancient = new Map<string, Entry>()
   const gone = new Set<Entry>()
   for (const entry of updates) {

@@ -1,7 +1,7 @@
 import { isRecord } from '../../../crds/kubernetes/shared/built-in.ts'
 import { badRequest, type StatusError } from '../errors.ts'
 
-/** JSON merge patch (RFC 7386). Neither argument is changed; the result shares with `target` what is untouched. */
+/** JSON merge patch (RFC 7386). Does not modify its arguments; the result shares unchanged parts with `target`. */
 export function mergePatch(target: unknown, patch: unknown): unknown {
   if (!isRecord(patch)) return Array.isArray(patch) ? structuredClone(patch) : patch
   const result: Record<string, unknown> = isRecord(target) ? { ...target } : {}

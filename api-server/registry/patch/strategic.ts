@@ -59,7 +59,7 @@ function mergeField(current: unknown, value: unknown, type: MergeType): unknown 
 function mergeList(list: readonly unknown[], patch: readonly unknown[], key: string, elements: MergeType): unknown[] {
   if (patch.some((element) => isRecord(element) && element.$patch === 'replace' && !(key in element)))
     return patch.filter((element) => isRecord(element) && key in element)
-  // // Elements without a key get a unique symbol, so they never merge.
+  // Elements without a key get a unique symbol, so they never merge.
   const result = new Map<unknown, unknown>(list.map((element) => [identity(element, key) ?? Symbol(), element]))
   for (const element of patch) mergeElement(result, element, key, elements)
   return [...result.values()]

@@ -40,7 +40,7 @@ export class Compaction {
     const { reader, lmdb, checkpoint } = this.#deps
     const target = before < reader.revision ? before : reader.revision
     if (target <= reader.compacted) return
-    // // Block reads of the old revisions first, then delete the rows page by page.
+    // Block reads of the old revisions first, then delete the rows page by page.
     reader.compacted = target
     while (reader.number('revision') < target) await checkpoint.run()
     while (!(await lmdb.inTurn(() => removePage(this.#deps, target)))) signal?.throwIfAborted()

@@ -98,8 +98,8 @@ function rejectUnfinishedRestore(dataDir: string): void {
 }
 
 /**
- * Opens the store in `dataDir`, creating it where there is none. Throws when another process has it open, or when its
- * files were written by a newer version.
+ * Opens the store in `dataDir`, creating it if needed. Throws if another process has it open, or if a newer version
+ * wrote its files.
  */
 export async function openEmbeddedStore(options: EmbeddedOptions): Promise<EmbeddedStore> {
   const folder = storeDirectory(options.dataDir)

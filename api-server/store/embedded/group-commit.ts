@@ -37,7 +37,7 @@ function bytesOf({ operations }: Transaction): number {
   return bytes
 }
 
-/** Takes the next batch off the head of the queue: at least one, then as many as the bounds allow. */
+/** Dequeues the next batch: at least one transaction, and as many more as the limits allow. */
 function takeBatch(queue: QueuedWrite[]): QueuedWrite[] {
   let bytes = 0
   let count = 0

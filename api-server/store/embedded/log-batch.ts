@@ -100,7 +100,7 @@ export function readLog(log: Buffer, marker: Buffer, after: Revision): Replay {
   const transactions: Records[] = []
   let lastEnd: number | undefined
   for (const { first, at, end, precedingEnd, transactions: next } of newer) {
-    // // The oldest batch may be partly checkpointed.
+    // The oldest batch may be partly checkpointed.
     const known = Number(after + BigInt(transactions.length) + 1n - first)
     if (known < 0) return { transactions, damagedAt: precedingEnd < at ? precedingEnd : (lastEnd ?? at) }
     for (const each of next.slice(known)) transactions.push(each)

@@ -1,9 +1,9 @@
 /**
- * Finds a broken batch that no intact batch follows. A write that a power cut interrupted looks the same as an
- * acknowledged write that the disk damaged later, so both count.
+ * Finds a corrupt batch that no intact batch follows. A write interrupted by a power failure is indistinguishable from
+ * an acknowledged write that the disk damaged later, so both are reported.
  *
- * The log is a ring: between intact batches lie the remains of older ones whose headers were overwritten. Those are
- * arbitrary bytes, so a sector is suspect only if it shows what normal operation never leaves behind.
+ * The log is a ring, so the gaps between intact batches contain the remains of older ones whose headers were
+ * overwritten. Those are arbitrary bytes, so a sector is suspect only if normal operation cannot produce its content.
  */
 import type { Revision } from '../store.ts'
 import { FIRST_RECORD_AT, FIRST_REVISION_AT, findBatches, MARKER_BYTES, SECTOR_BYTES } from './log-batch.ts'

@@ -36,7 +36,7 @@ export class InlineWritePolicy {
   }
 }
 
-/** Opens the file at `path`, creating it where there is none. */
+/** Creates the file if it does not exist. */
 export async function openLogFile(path: string): Promise<LogFile> {
   const file = await open(path, constants.O_RDWR | constants.O_CREAT | constants.O_DSYNC, 0o600)
   const pace = new InlineWritePolicy()
@@ -49,7 +49,7 @@ export async function openLogFile(path: string): Promise<LogFile> {
       const isInline = isAlone && pace.allowsOnTheSpot(bytes.length)
       const begun = performance.now()
       try {
-        // // A nearly full disk accepts part of a write, and reports the error on the next call.
+        // A nearly full disk accepts part of a write, and reports the error on the next call.
         for (let done = 0; done < bytes.length; ) {
           const rest = bytes.subarray(done)
           done += isInline ? writeSync(file.fd, rest, 0, rest.length, at + done) : await writeByThread(rest, at + done)

@@ -93,6 +93,6 @@ function removeIfPossible(path: string): void {
   try {
     rmSync(path, { force: true })
   } catch {
-    // // On EROFS or EIO the file remains as a stale lock.
+    // On EROFS or EIO the file remains as a stale lock.
   }
 }

@@ -65,7 +65,6 @@ export class Pending {
     if (this.#transactions.length === 0) this.place = undefined
   }
 
-  /** The newest pending change of a key. */
   change(key: string): PendingChange | undefined {
     return this.#keys.get(key)
   }
@@ -82,7 +81,7 @@ export class Pending {
       : this.#transactions[Number(modified - first)]?.[place]?.record
   }
 
-  /** Present versions of the keys in a range; undefined where one was deleted. */
+  /** The current versions of the keys in a range; undefined for a deleted key. */
   versions(range: Range): Map<string, Pointer | undefined> {
     const versions = new Map<string, Pointer | undefined>()
     if (this.#keys.size === 0) return versions

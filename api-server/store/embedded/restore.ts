@@ -112,7 +112,7 @@ export async function restoreSnapshot(
   }
 }
 
-/** Runs `work` with the newest revision of the store that it replaces, undefined where there is none. */
+/** Runs `work` with the newest revision of the store being replaced, or undefined if there is none. */
 async function withStoreLock<T>(
   dataDir: string,
   { force = false }: RestoreOptions,
@@ -124,7 +124,7 @@ async function withStoreLock<T>(
     throw new Error(`${dataDir} already holds a store: restore into another --data-dir, or use --force to replace it`)
   const release = acquireLock(join(folder, 'owner'))
   try {
-    // // On success the lock file is removed with the old store.
+    // On success the lock file is removed with the old store.
     return await work((await readNewestRevision(folder)) + LOG_REVISIONS)
   } catch (error) {
     release()

@@ -81,7 +81,7 @@ const utf8Keys = {
   readKey: (source: Buffer, start: number, end: number) => source.toString('utf8', start, end),
 }
 
-/** Opens the files in `folder`, and creates them unless `readOnly`. */
+/** Creates missing files unless `readOnly` is set. */
 export function openTables(folder: string, mapSizeBytes = DEFAULT_MAP_BYTES, { readOnly = false } = {}): Tables {
   if (!readOnly) mkdirSync(folder, { recursive: true, mode: 0o700 })
   let opened = openFiles(folder, mapSizeBytes, readOnly)
@@ -155,7 +155,6 @@ export function encodeNumber(value: bigint): Buffer {
   return bytes
 }
 
-/** The address of a record in the log. */
 export function addressOf(modified: Revision, place: number): Buffer {
   return writeAddress(Buffer.allocUnsafe(ADDRESS_BYTES), modified, place)
 }

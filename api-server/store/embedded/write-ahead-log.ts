@@ -19,7 +19,6 @@ export function logPath(folder: string): string {
   return join(folder, 'log')
 }
 
-/** A failed WAL write. */
 export class AppendError extends Error {
   /** True if the write is certain not to be replayed. */
   readonly isUndone: boolean
@@ -87,7 +86,7 @@ export class WriteAheadLog {
 
   /** Truncates the file if everything is checkpointed. */
   async close({ isTakenOver }: { readonly isTakenOver: boolean }): Promise<void> {
-    // // On a read-only disk the old content remains, but it predates lmdb's revision and is never replayed.
+    // On a read-only disk the old content remains, but it predates lmdb's revision and is never replayed.
     if (isTakenOver) await this.#file.truncate(0).catch(() => undefined)
     await this.#file.close()
   }

@@ -112,7 +112,7 @@ export class Writer {
       for (const changes of published) hub.publish(changes)
       hub.deliver()
     } catch {
-      // // Previous versions are unreadable while lmdb is being reopened, so watchers must resume.
+      // Previous versions are unreadable while lmdb is being reopened, so watchers must resume.
       hub.close(new SlowWatcherError())
     }
   }

@@ -37,7 +37,7 @@ export interface EtcdCluster {
   disarm(alarm: Alarm, signal?: AbortSignal): Promise<void>
   /** Queries only the member at `url`. */
   state(url: string, timeoutMs: number, signal?: AbortSignal): Promise<MemberState>
-  /** Forgets all history before `revision`; resolves when the member at `url` has freed it. */
+  /** Compacts the history before `revision`; resolves when the member at `url` has freed it. */
   compact(url: string, revision: string, timeoutMs: number, signal?: AbortSignal): Promise<void>
   /** The member at `url` serves no other requests meanwhile. */
   defragment(url: string, timeoutMs: number, signal?: AbortSignal): Promise<void>

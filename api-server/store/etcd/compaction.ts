@@ -51,7 +51,7 @@ export class Compaction {
     this.stop = compactRegularly(() => this.compactByPolicy(), ROUND_MS, deps.log)
   }
 
-  /** Oldest revision that can be read, as far as this server knows. */
+  /** The oldest readable revision known to this server. */
   get compacted(): Revision {
     return this.#compacted
   }
@@ -71,7 +71,7 @@ export class Compaction {
     if (target <= this.#compacted) return
     const request = { revision: String(opened.revisions.toEtcd(target)) }
     await endpoints.call('KV.Compact', request, { repeatable: true, signal }).catch((error: unknown) => {
-      // // Another server has already compacted at least this far.
+      // Another server has already compacted at least this far.
       if (!isCompacted(error)) throw error
     })
     if (target > this.#compacted) this.#compacted = target

@@ -61,13 +61,13 @@ const KEEP_ALIVE = {
 }
 const CHANNEL = {
   ...KEEP_ALIVE,
-  // // The store limits page sizes itself, and must be able to read anything that etcd accepted.
+  // The store limits page sizes itself, and must be able to read anything that etcd accepted.
   'grpc.max_receive_message_length': -1,
   'grpc.max_send_message_length': -1,
   'grpc.initial_reconnect_backoff_ms': 50,
   'grpc.max_reconnect_backoff_ms': 500,
   'grpc.use_local_subchannel_pool': 1,
-  // // Proxy environment variables are meant for external traffic.
+  // Proxy environment variables are meant for external traffic.
   'grpc.enable_http_proxy': 0,
 }
 
@@ -141,7 +141,7 @@ export function createEndpoint(url: string, tls: EtcdTls): Endpoint {
       return {
         stream,
         close() {
-          // // Cancelling emits a late error, which would otherwise be unhandled.
+          // Cancelling emits a late error, which would otherwise be unhandled.
           stream.on('error', () => undefined)
           stream.cancel()
           own.close()

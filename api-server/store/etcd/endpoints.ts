@@ -14,9 +14,9 @@ import { classifyError, type ErrorOutcome, isCompacted, isFuture, toStoreError }
 import type { EtcdResponse, StatusResponse } from './messages.ts'
 
 export interface Timeouts {
-  /** One try at one member. */
+  /** Timeout of one attempt on one member. */
   readonly attemptMs: number
-  /** All tries of one call. */
+  /** Timeout of all attempts of a call. */
   readonly callMs: number
 }
 
@@ -103,7 +103,7 @@ export class Endpoints {
     return this.#all.every((endpoint) => this.#ofOtherCluster.has(endpoint))
   }
 
-  /** Throws UnavailableError where an answer comes from another cluster than the first one did. */
+  /** Throws UnavailableError if a response has a different cluster ID than the first response. */
   check(endpoint: Endpoint, { header }: EtcdResponse): void {
     const id = header?.cluster_id
     if (id === undefined || id === '0') return
@@ -117,8 +117,8 @@ export class Endpoints {
   }
 
   /**
-   * Rejects with `UnavailableError` (`UnknownOutcomeError` or `NoSpaceError` where it may have been done),
-   * `InvalidTransactionError`, the signal's reason, or grpc-js' own error for a revision that is compacted or in the future.
+   * Rejects with `UnavailableError` (`UnknownOutcomeError` or `NoSpaceError` if the request may have been committed),
+   * `InvalidTransactionError`, the signal's reason, or grpc-js' own error for a compacted or future revision.
    */
   async call<T extends EtcdResponse>(method: Method, request: object, options: CallOptions): Promise<T> {
     const { signal, writes } = options
@@ -184,7 +184,7 @@ export class Endpoints {
       probe.catch(() => undefined).finally(() => this.#probes.delete(endpoint))
     }
     await probe.catch((error: ServiceError) => {
-      // // A rejection proves that the member is reachable.
+      // A rejection proves that the member is reachable.
       if (classifyError(error) !== 'refused') throw Object.assign(error, { fate: 'not tried' })
     })
   }

@@ -5,7 +5,7 @@
  *     <prefix>/head            put by every transaction: `<milliseconds since 1970> <id of the transaction>`
  *     <prefix>/meta/format     version of this layout; its creation is where the store's history begins
  *     <prefix>/meta/offset     added to etcd's revisions; a restore raises it
- *     <prefix>/meta/cluster    name of this store, made once
+ *     <prefix>/meta/cluster    name of this store, generated once
  *     <prefix>/meta/restoring  exists while a restore is unfinished
  *
  * No other application may write under the prefix. In a dedicated etcd, every etcd revision is a store revision,

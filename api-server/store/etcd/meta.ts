@@ -16,7 +16,7 @@ import {
 import type { EtcdCompare, EtcdKeyValue, RangeResponse, RequestOp, TxnResponse } from './messages.ts'
 
 export interface StoreMetadata {
-  /** As it was when the store was opened. */
+  /** The format at the time the store was opened. */
   readonly format: number
   readonly revisions: RevisionMapping
   /** Oldest revision of the store that can be read. */
@@ -44,10 +44,10 @@ export async function openMeta(endpoints: Endpoints, layout: Layout, nowMs: numb
   const { format, offset, cluster, head, restoring } = layout
   const first: Head = { timeMs: nowMs, id: 'begin' }
   const reads = [format, offset, cluster, head, restoring].map(getOp)
-  // // Idempotent, because a repeated request finds the format key.
+  // Idempotent, because a repeated request finds the format key.
   const options = { repeatable: true }
   const look = () => endpoints.call<TxnResponse>('KV.Txn', { compare: [], success: reads, failure: [] }, options)
-  // // Read first: a full etcd rejects any transaction that could write, but an existing store must stay readable.
+  // Read first: a full etcd rejects any transaction that could write, but an existing store must stay readable.
   const found = await look()
   if (found.responses.some((each) => firstOf(each) !== undefined)) return read(layout, found)
   const compare = [absent(format), absent(restoring)]
@@ -64,7 +64,7 @@ export async function findMeta(
   signal?: AbortSignal,
 ): Promise<{ readonly opened: StoreMetadata; readonly revision: Revision } | undefined> {
   const { format, offset, cluster, head } = layout
-  // // An interrupted restore leaves no format key.
+  // An interrupted restore leaves no format key.
   const success = [format, offset, cluster, head].map(getOp)
   const answer = await endpoints.call<TxnResponse>(
     'KV.Txn',

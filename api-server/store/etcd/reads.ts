@@ -145,7 +145,7 @@ export class EtcdReads {
     } catch (error) {
       if (isFuture(error)) throw new FutureRevisionError(revision, span().revision)
       if (!isCompacted(error)) throw error
-      // // Another user of this etcd may have compacted it while the store was idle. Then the current state is
+      // Another user of this etcd may have compacted it while the store was idle. Then the current state is
       // equivalent.
       const found = await this.#now(request, signal)
       if (found.revision <= revision) return { ...found, revision }
@@ -179,8 +179,8 @@ function nextSize(size: number, kvs: readonly EtcdKeyValue[]): number {
 }
 
 /**
- * Coalesces concurrent calls of `ask`, like Raft's ReadIndex. A caller that arrives while a request is in flight waits
- * for the next one, because the running request could return a stale result.
+ * Coalesces concurrent reads, like Raft's ReadIndex. A caller that arrives while a request is in flight waits for the
+ * next one, because the running request could return a stale result.
  */
 export function coalesceReads<T>(ask: () => Promise<T>): () => Promise<T> {
   let running: Promise<unknown> | undefined

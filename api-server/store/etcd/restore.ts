@@ -149,7 +149,7 @@ async function beginRestore(
   { force = false, signal }: Pick<RestoreOptions, 'force' | 'signal'>,
 ): Promise<bigint> {
   const compare = force ? [] : [absent(layout.format)]
-  // // The format key is deleted first, which signals the replacement to running servers.
+  // The format key is deleted first, which signals the replacement to running servers.
   const gone = [layout.format, layout.offset, layout.cluster, layout.head].map((key) => ({ key }))
   const success: RequestOp[] = [
     putOp(layout.restoring, Buffer.from(String(Date.now()))),
@@ -211,7 +211,7 @@ async function finish(
   const made = initialMetadataOps(layout, offset, { timeMs: Date.now(), id: 'restored' })
   const success = [...made, { request_delete_range: { key: layout.restoring } }]
   const answer = await commit(endpoints, { compare: [compare], success }, signal)
-  // // If the response was lost, the retry fails its compare although the restore has finished.
+  // If the response was lost, the retry fails its compare although the restore has finished.
   const found = await findMeta(endpoints, layout, signal)
   if (found === undefined || (!answer.succeeded && found.opened.head.id !== 'restored')) throw concurrentRestoreError()
   return found.opened.head.revision

@@ -105,7 +105,7 @@ export class Transactions {
     } catch (error) {
       const onlyDeletes = transaction.operations.every((operation) => operation.do === 'delete')
       if (!(error instanceof NoSpaceError && onlyDeletes && layout.isAlone)) throw error
-      // // Without an ID the outcome of a retry would be ambiguous, so the request is sent once.
+      // Without an ID the outcome of a retry would be ambiguous, so the request is sent once.
       return this.#send(transaction, request, { repeatable: false, signal })
     } finally {
       committed.forget()
@@ -132,7 +132,7 @@ export class Transactions {
     const repeatable = isSelfGuarding(transaction)
     try {
       const result = await this.#send(transaction, request, { repeatable, signal })
-      // // If an earlier attempt was committed, its ID arrives before the watch reaches the failed compare's revision.
+      // If an earlier attempt was committed, its ID arrives before the watch reaches the failed compare's revision.
       if (result.ok || (await this.#delivered(result.revision, signal)) || !repeatable) return result
       throw new UnknownOutcomeError('timed out waiting for the etcd watch')
     } catch (error) {
@@ -144,7 +144,7 @@ export class Transactions {
     }
   }
 
-  /** Resolves once the watch has delivered what is committed by now. */
+  /** Resolves once the watch has delivered all transactions committed so far. */
   async #allDelivered(signal: AbortSignal | undefined): Promise<void> {
     const { endpoints, layout, revisions } = this.#deps
     const { revision } = await readHead(endpoints, layout, signal).catch((error: unknown) => {
@@ -228,7 +228,7 @@ export function isSelfGuarding({ compare, operations }: Transaction): boolean {
   })
 }
 
-/** Whether it writes something if its compares hold: a put does, and the delete of a key that is known to be there. */
+/** Whether the transaction writes if its compares hold: it has a put, or deletes a key that is known to exist. */
 export function alwaysWrites({ compare, operations }: Transaction): boolean {
   const known = new Set(compare.filter(({ modified }) => modified !== 0n).map(({ key }) => key))
   return operations.some(({ do: verb, key }) => verb === 'put' || known.has(key))

@@ -156,7 +156,7 @@ class LiveWatch implements SharedWatch {
 
   #advance(revision: Revision): void {
     this.#revision = revision
-    // // Deleting the current entry while iterating a Map is safe.
+    // Deleting the current entry while iterating a Map is safe.
     for (const [settle, wanted] of this.#waiting) if (wanted <= revision) settle()
   }
 }
@@ -193,7 +193,7 @@ export async function* watchFrom(
       return
     }
     if (through >= live.revision) {
-      // // Subscribe synchronously, so that nothing is published after the comparison.
+      // Subscribe synchronously, so that nothing is published after the comparison.
       joined = { subscription: hub.subscribe(range), events, seen: through }
       break
     }

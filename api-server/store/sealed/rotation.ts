@@ -24,11 +24,10 @@ export interface RotationDeps {
 }
 
 export interface SecretsReport {
-  /** The newest first, and how many Secrets are under each. */
+  /** Newest first, with the number of Secrets that each encrypts. */
   readonly keys: readonly { readonly name: string; readonly createdAt: string; readonly secrets: number }[]
   /** Secrets stored in plaintext. */
   readonly unencrypted: number
-  /** A rotation is under way. */
   readonly isRotating: boolean
   /** Why Secrets are not encrypted yet. */
   readonly obstacle?: string
@@ -152,14 +151,14 @@ export class Rotation {
     const { record, modified } = known
     if (record === undefined) return
     let rewritten = 0
-    // // Repeat until a pass finds nothing, so that no key in use is dropped.
+    // Repeat until a pass finds nothing, so that no key in use is dropped.
     for (let found = -1; found !== 0; rewritten += found) found = await this.#rewrite(signal)
     if (rewritten > 0 || record.keys.length > 1) {
       const revision = await store.readRevision()
       if (!(await sleep(systemClock, graceMs, signal))) return
       await store.compact(revision)
     }
-    // // The record changed meanwhile, so Secrets may use a newer key.
+    // The record changed meanwhile, so Secrets may use a newer key.
     if (known.modified !== modified) return
     const { keys } = record
     if (await this.#write({ keys: keys.slice(0, 1), isSettled: true }))
@@ -209,7 +208,7 @@ const OLDER_SERVERS_MESSAGE =
 export function needsRewrap(locked: readonly string[], own: readonly string[]): boolean {
   const [newest] = own
   if (newest === undefined || !locked.includes(newest)) return true
-  // // A server whose newest CA is not the record's newest has yet to learn of the rotation.
+  // A server whose newest CA is not the record's newest has yet to learn of the rotation.
   return newest === locked[0] && (own.length !== locked.length || own.some((name) => !locked.includes(name)))
 }
 

@@ -22,7 +22,7 @@ export async function openSealedStore(store: Store, options: EncryptionOptions):
   const { kv } = await store.get(KEY_RECORD)
   if (kv !== undefined) known.take(kv)
   const secretKeys = new Rotation({ ...options, store, known })
-  // // The store must stay readable while it rejects writes.
+  // The store must stay readable while it rejects writes.
   await secretKeys
     .relock()
     .catch((err: unknown) => options.log.warn({ err }, 'failed to rewrap the Secret keys, will retry'))
@@ -81,7 +81,7 @@ class EncryptedWrites {
   /** Guards the commit with the key record's revision, and re-encrypts the values if the record has changed. */
   async txn(transaction: Transaction, options?: CallOptions): Promise<TransactionResult> {
     const known = this.#known
-    // // Deletes must succeed even if there is no space for a new key.
+    // Deletes must succeed even if there is no space for a new key.
     if (transaction.operations.some((each) => each.do === 'put')) await this.#rotation.prepare()
     for (;;) {
       const { guard } = known

@@ -163,7 +163,7 @@ function parseHeader(text: string): Header {
     BigInt(header.revision)
     if ([header.keys, header.files, header.takenAtMs].every(Number.isSafeInteger)) return header
   } catch {
-    // // Reported below.
+    // Reported below.
   }
   throw corruptBackupError('its header cannot be read')
 }
@@ -296,7 +296,7 @@ export class Cursor {
     return all.subarray(0, length)
   }
 
-  /** Throws `SnapshotError` where anything is left. */
+  /** Throws `SnapshotError` if any bytes remain. */
   async end(): Promise<void> {
     if (!(await this.#chunks.next()).done || this.#rest.length > 0)
       throw new SnapshotError('the backup has bytes after its end')

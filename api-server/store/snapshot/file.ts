@@ -125,7 +125,7 @@ export function readSnapshot(
 }
 
 export interface VerifiedSnapshot extends SnapshotInfo {
-  /** The smallest revision at which a key was last changed; the backup's own where it holds no key. */
+  /** The lowest modification revision of any key, or the backup's revision if it has no keys. */
   readonly oldest: Revision
   readonly storedFiles: readonly StoredFile[]
   /** Values that may exceed an etcd's request limit, largest first. */

@@ -254,7 +254,7 @@ function checkContainers(spec: Json): Violation[] {
   )
 }
 
-/** Checks that the name is valid and not in `seen`, and adds it. */
+/** Also adds the name to `seen`, to detect duplicates. */
 function checkName(path: Violation['path'], name: unknown, seen: Set<unknown>): Violation[] {
   if (!name) return [{ path, message: '', reason: 'FieldValueRequired' }]
   const message = dnsLabel(String(name))

@@ -56,7 +56,6 @@ export function checkTemplate(template: Json | undefined, path: Path, restarts: 
   return violations
 }
 
-/** The path of the pod template in each kind that has one. */
 const TEMPLATE_PATHS: ReadonlyMap<string, readonly string[]> = new Map([
   ['PodTemplate', ['template']],
   ['CronJob', ['spec', 'jobTemplate', 'spec', 'template']],

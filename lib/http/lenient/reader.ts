@@ -24,13 +24,13 @@ type Next = 'head' | 'size' | 'end of chunk' | 'trailers' | 'nothing'
 
 export class RequestReader {
   #next: Next = 'head'
-  /** Bytes of a body that pass as they are. */
+  /** Body bytes to pass through unchanged. */
   #passing = 0
   /** Buffers incomplete input. Grows by doubling, so that trickled bytes are not copied repeatedly. */
   #room = NONE
   #held = 0
 
-  /** Whether a message has begun whose head or chunk is not whole. */
+  /** Whether an incomplete head or chunk is buffered. */
   get isHolding(): boolean {
     return this.#held > 0
   }

@@ -202,7 +202,7 @@ class Connection implements PlainConnection {
     this.#endWait()
     for (const [event, listener] of this.#listeners) socket.off(event, listener)
     if (this.#hasEnded) {
-      this.#hasEnded = false // the end is node:http's too
+      this.#hasEnded = false // node:http also handles the end of the stream
       this.#options.handOver()
       socket.emit('data', bytes)
       socket.emit('end')
@@ -225,7 +225,7 @@ export interface PlainConnections {
   destroy(): void
 }
 
-/** `serve` begins one connection. */
+/** `serve` is called for each new connection. */
 export function keepPlainConnections(
   serve: (socket: Socket, handOver: () => void) => PlainConnection,
 ): PlainConnections {

@@ -40,7 +40,7 @@ export function compileRules(root: SchemaNode, meter: Meter): CompiledRules | un
   if (!withRules.has(root)) return undefined
   const environment = createEnvironment(meter)
   const declared = new CelTypeRegistry(environment, root)
-  // // Declare all types first, because an environment is frozen once it is cloned.
+  // Declare all types first, because an environment is frozen once it is cloned.
   for (const node of withRules) if (node.rules.length > 0) declared.of(node)
   const tree = compileTree(root, { environment, declared, withRules, meter })
   return { tree, declared }
@@ -74,7 +74,7 @@ interface Compiler {
   readonly meter: Meter
 }
 
-/** Every node that has rules, itself or somewhere below. */
+/** The nodes that have rules, and their ancestors. */
 export function nodesWithRules(root: SchemaNode): ReadonlySet<SchemaNode> {
   const found = new Set<SchemaNode>()
   const look = (node: SchemaNode): boolean => {

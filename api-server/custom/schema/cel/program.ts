@@ -10,7 +10,7 @@ import { sameMembers } from './types.ts'
 export interface Program {
   readonly type: string
   readonly usesOldSelf: boolean
-  /** Throws what cel-js throws, or `BudgetSpent`. */
+  /** Throws what cel-js throws, or `BudgetExceededError`. */
   run(context: Record<string, unknown>): unknown
 }
 
@@ -144,7 +144,7 @@ const COMPARISONS: ReadonlySet<string> = new Set(['==', '!=', 'in'])
 /** Operations that pass on an accumulator. They are free, because its items were charged when they were added. */
 const FREE_RESULTS: ReadonlySet<string> = new Set(['accuPush', 'accuValue', '?:'])
 
-/** All nodes below (and with) `root`, those of expanded macros too. */
+/** `root` and its descendants, including those of expanded macros. */
 function nodesOf(root: AstNode): ReadonlySet<AstNode> {
   const found = new Set<AstNode>()
   const seen = new Set<unknown>()

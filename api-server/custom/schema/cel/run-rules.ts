@@ -34,7 +34,7 @@ interface RuleTarget {
 
 function visit(tree: RuleTree, place: RuleTarget, run: Run): void {
   const { value } = place
-  // // Only rules on the parent can check a null.
+  // Only rules on the parent can check a null.
   if (value === null || value === undefined || run.meter.spent()) return
   if (tree.rules.length > 0) checkNode(tree, place, run)
   if (Array.isArray(value)) visitList(tree, value, place, run)
@@ -72,11 +72,11 @@ function checkNode(tree: RuleTree, { value, old, past, path }: RuleTarget, run: 
   for (const compiled of tree.rules) {
     const { usesOldSelf } = compiled.program
     const isOptional = compiled.rule.optionalOldSelf === true
-    // // A transition rule needs an old value.
+    // A transition rule needs an old value.
     if (usesOldSelf && oldSelf === undefined && !isOptional) continue
     const context = { self, oldSelf: isOptional ? Optional.of(oldSelf) : oldSelf }
     const cause = checkRule(compiled, context, tree.node.type, path, run.meter)
-    // // Transition rules are not ratcheted.
+    // Transition rules are not ratcheted.
     if (cause && (usesOldSelf || run.meter.spent() || !isUnchanged(value, past, tree.node))) run.causes.push(cause)
     if (run.meter.spent()) return
   }

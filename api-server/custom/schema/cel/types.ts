@@ -56,7 +56,7 @@ export class CelTypeRegistry {
     return this.#known.get(node)
   }
 
-  /** Forgets converted values; call before every object. */
+  /** Clears the conversion cache; call before each object. */
   reset(): void {
     this.#converted = new WeakMap()
   }
@@ -132,7 +132,7 @@ function fill(message: Map<string, unknown>, value: object, fields: Fields): Map
     const field = fields.get(key)
     if (inside === null) continue // treated as absent, as in Kubernetes
     if (field) message.set(field.name, field.declared.convert(inside))
-    // // Inaccessible to rules, but part of object equality.
+    // Inaccessible to rules, but part of object equality.
     else message.set(`.${key}`, inside)
   }
   return message

@@ -6,7 +6,7 @@
 import { RE2JS } from 're2js'
 import type { Meter } from '../meter.ts'
 
-/** Both methods throw `BudgetSpent`. */
+/** Both methods throw `BudgetExceededError`. */
 export interface Regex {
   /** Whether the pattern matches anywhere in the text. */
   test(text: string): boolean

@@ -32,7 +32,7 @@ export function checkSchema(schema: unknown, path: readonly (string | number)[])
   checkKeywords(schema, path, report)
   checkInvariants(schema, path, report)
   checkCompleteness(schema, path, report)
-  // // Compiling the defaults and rules of an invalid schema would only repeat these errors.
+  // Compiling the defaults and rules of an invalid schema would only repeat these errors.
   if (report.violations.length > 0) return report.violations
   checkDefaults(schema, path, report)
   checkRules(schema, path, report)
@@ -95,7 +95,7 @@ function causeDetail({ message, field }: Cause): string {
 const RULES = 'x-kubernetes-validations'
 const REASONS = ['FieldValueDuplicate', 'FieldValueForbidden', 'FieldValueInvalid', 'FieldValueRequired']
 const MAX_MESSAGE_LENGTH = 2048
-/** Rules of one schema; each is compiled on every start. */
+/** Limit per schema, because every rule is compiled at each startup. */
 const MAX_RULES = 1000
 /** Cost budget for compiling the rules' regular expressions. */
 const COMPILE_BUDGET = 1_000_000

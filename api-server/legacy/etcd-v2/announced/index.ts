@@ -26,7 +26,7 @@ export interface Announced {
   isAligned(key: string): boolean
   /** Syncs the key with its object, unless a client owns it. */
   align(draft: Draft, key: string, nowMs: number): Failure | undefined
-  /** Calls `told` with keys that may need a sync. Returns a function that unsubscribes. */
+  /** Calls `onChange` with keys that may need a sync. Returns a function that unsubscribes. */
   follow(told: (keys: Iterable<string>) => void): () => void
 }
 
@@ -73,7 +73,6 @@ export function createAnnounced(registry: Registry, tree: () => Tree, reportFaul
   }
 }
 
-/** Indexes the announcements of all objects by key. */
 function createAnnouncementIndex() {
   const said = new Map<string, Announcement>()
   const idsAt = new Map<string, Set<string>>()

@@ -5,7 +5,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 export const ANNOUNCE_NAMES = 'flotilla.dev/announce-names'
 
 export const ANY = '*'
-/** Its Services select Units too, so it shares their names unless it has a list of its own. */
+/** This namespace's Services also select Units, so it shares their names unless it has its own list. */
 export const DEFAULT_NAMESPACE = 'default'
 
 export function listedNames(namespace: Pick<ApiObject, 'metadata'> | undefined): string[] | undefined {

@@ -28,7 +28,7 @@ import {
 
 /** Operations on users and roles, with etcd's rules and messages. */
 
-/** All methods reject with `AuthRefusal` where etcd would reject the request. */
+/** All methods reject with `AuthError` where etcd would reject the request. */
 export interface Accounts {
   readonly users: Users
   readonly roles: Roles

@@ -73,7 +73,7 @@ export class ObjectBatch {
     return true
   }
 
-  /** Whether a key below `folder` was taken. */
+  /** Whether a key below the directory was taken. */
   isBusyBelow(folder: string): boolean {
     for (const key of this.#keys) if (isBelow(key, folder)) return true
     return false

@@ -45,7 +45,7 @@ function classifyKey(key: string): KeyClass {
 
 function toNodes(object: Subnet): readonly ProjectedNode[] | Fault {
   const { spec, status } = object
-  if (spec.cidr.includes(':')) return [] // flannel's v2 keys know IPv4 alone
+  if (spec.cidr.includes(':')) return [] // flannel's v2 keys support only IPv4
   const range = parseRange(spec.cidr)
   if (range === undefined) return { fault: `spec.cidr "${spec.cidr}" is not an IPv4 range without host bits` }
   const expires = endOf(object)
@@ -132,7 +132,7 @@ function writeConfig({ cidr, prefixLength, min, max, backend }: Spec): string {
   })
 }
 
-/** Fields that the configuration cannot express are kept from `before`. Throws WrongField. */
+/** Fields that the configuration cannot express are kept from `before`. Throws `InvalidFieldError`. */
 function readConfig(text: string, before: Spec | undefined): Spec {
   const config = JsonFields.parse(text)
   const network = config.text('Network') ?? config.refuse('Network', 'is required')
@@ -223,7 +223,7 @@ class JsonFields {
     this.#path = path
   }
 
-  /** Throws WrongField where `text` is not a JSON object. */
+  /** Throws `InvalidFieldError` if `text` is not a JSON object. */
   static parse(text: string): JsonFields {
     let parsed: unknown
     try {

@@ -16,7 +16,7 @@ export interface ProjectedKeys {
   at(key: string): Claim | undefined
   /** Every key of the projection that has an object, or a node in the tree. */
   keysOf(projection: Projection): ReadonlySet<string>
-  /** Calls `told` with the keys of each changed object. Returns a function that unsubscribes. */
+  /** Calls `onChange` with the keys of each changed object. Returns a function that unsubscribes. */
   follow(told: (keys: ReadonlySet<string>) => void): () => void
 }
 
@@ -110,7 +110,7 @@ export class Claims {
 
   #claimsOf(entry: Entry): Claim[] {
     const object = objectOf(entry)
-    if (object.metadata.deletionTimestamp !== undefined) return [] // for old clients it is gone
+    if (object.metadata.deletionTimestamp !== undefined) return [] // legacy clients see it as deleted
     const showing = this.#projection.toNodes(object)
     if (!isFault(showing))
       return showing.map((node) => ({ projection: this.#projection, entry, object, node: bytesOf(node) }))

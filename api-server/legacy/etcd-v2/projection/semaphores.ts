@@ -73,7 +73,7 @@ export class Semaphores {
     return shown === undefined || isInLine(this.#tree(), key, shown)
   }
 
-  /** Calls `told` with keys that may need a sync. Returns a function that unsubscribes. */
+  /** Calls `onChange` with keys that may need a sync. Returns a function that unsubscribes. */
   follow(told: (keys: Iterable<string>) => void): () => void {
     const deliver = ({ key }: { key: string }) => told(semaphoresOf(key.slice(key.indexOf('/') + 1)))
     return this.#registry.feed.cache(POLICY).watchers.add({ deliver }, undefined)

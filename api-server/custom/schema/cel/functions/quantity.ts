@@ -41,7 +41,7 @@ function parse(text: string): Quantity | undefined {
   const mantissa = BigInt(`${whole}${fraction}` || '0') * NANOS
   const up = base === 2 ? 2n ** BigInt(power) : 10n ** BigInt(Math.max(0, power))
   const down = 10n ** BigInt(fraction.length + (base === 10 ? Math.max(0, -power) : 0))
-  // // Round up, away from zero, to a whole nano unit.
+  // Round up, away from zero, to a whole nano unit.
   const nanos = (mantissa * up + down - 1n) / down
   return new Quantity(sign === '-' ? -nanos : nanos)
 }
