@@ -86,7 +86,7 @@ export function suggestSpelling(word: string, words: readonly string[]): string 
   return close.filter(([far]) => far <= most).toSorted(([a], [b]) => a - b)[0]?.[1]
 }
 
-/** Levenshtein distance. The result is exact only up to `most`. */
+/** Levenshtein distance. The result is exact only up to the given limit. */
 function distance(a: string, b: string, most: number): number {
   if (Math.abs(a.length - b.length) > most) return most + 1
   let row = Array.from({ length: b.length + 1 }, (_, at) => at)

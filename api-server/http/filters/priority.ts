@@ -141,7 +141,7 @@ export class PriorityLevel {
     return this.#waiting
   }
 
-  /** May start or reject `turn` synchronously. */
+  /** May start or reject the request synchronously. */
   enter(user: string, seats: number, turn: SeatCallbacks): QueuedRequest {
     const request = new QueuedRequest(this, user, seats, turn)
     if (this.#waiting === 0 && this.#fits(request)) this.#seat(request)
