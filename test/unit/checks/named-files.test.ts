@@ -7,28 +7,28 @@ const files = ['crds/unit.ts', 'docs/units.md', 'package.json'].map((path) => ({
 const problemsOf = (text: string, path = 'docs/page.md') => namedFiles([...files, { path, text }]).problems
 
 const wrong: readonly [string, string][] = [
-  ['a file that is not there', 'see `crds/units.ts`'],
-  ['a folder that is not there', 'in `crds/core/`'],
-  ['a file without its folder', 'in `crds/`, `unit.ts`'],
-  ['one in a command', 'run `npx tsx crds/gen.ts --check`'],
+  ['a missing file', 'see `crds/units.ts`'],
+  ['a missing directory', 'in `crds/core/`'],
+  ['a file without its directory', 'in `crds/`, `unit.ts`'],
+  ['a missing file in a command', 'run `npx tsx crds/gen.ts --check`'],
   ['a missing heading on another page', 'see [units](units.md#states)'],
   ['a missing heading on the same page', '```sh\n# Setup\n```\nsee [setup](#setup)'],
-  ['a page that is not there', 'see [units](unit.md#names)'],
+  ['a missing page', 'see [units](unit.md#names)'],
 ]
-for (const [what, text] of wrong) test(`${what} is told`, () => assert.is(problemsOf(text).length, 1))
+for (const [what, text] of wrong) test(`${what} is reported`, () => assert.is(problemsOf(text).length, 1))
 
 const right: readonly [string, string][] = [
   [
-    'files, folders and pages',
+    'files, directories and pages',
     '`crds/unit.ts` `crds/` `crds` `package.json` [units](units.md#names) [top](../package.json)',
   ],
   [
-    'what belongs to users',
+    'paths that belong to users',
     '`app.yaml` `web@.service` `/etc/crds/x` `<data-dir>/a.json` `*.test.ts` [x](https://a.example/b.md)',
   ],
 ]
-for (const [what, text] of right) test(`${what} are fine`, () => assert.equal(problemsOf(text), []))
+for (const [what, text] of right) test(`${what} are accepted`, () => assert.equal(problemsOf(text), []))
 
-test('only pages are held to it', () => assert.equal(problemsOf('`crds/units.ts`', 'manifests/a.md'), []))
+test('only docs pages are checked', () => assert.equal(problemsOf('`crds/units.ts`', 'manifests/a.md'), []))
 
 test.run()

@@ -25,7 +25,7 @@ const lost = (start: number, action: Action) => at(start, Number.POSITIVE_INFINI
 
 const POSSIBLE: Record<string, Operation[]> = {
   nothing: [],
-  'one after the other': [
+  'sequential operations': [
     read(0, 1, undefined),
     create(2, 3, 'a'),
     read(4, 5, 'a'),
@@ -34,7 +34,7 @@ const POSSIBLE: Record<string, Operation[]> = {
   ],
   'a read beside a write sees the old value': [create(0, 1, 'a'), replace(2, 9, 'a', 'b'), read(3, 4, 'a')],
   'a read beside a write sees the new value': [create(0, 1, 'a'), replace(2, 9, 'a', 'b'), read(3, 4, 'b')],
-  'two writers want the same, one loses': [create(0, 5, 'a', false), create(0, 5, 'b'), read(6, 7, 'b')],
+  'one of two concurrent creates fails': [create(0, 5, 'a', false), create(0, 5, 'b'), read(6, 7, 'b')],
   'a lost write happened late': [
     create(0, 1, 'a'),
     lost(2, { do: 'replace', expected: 'a', token: 'b' }),

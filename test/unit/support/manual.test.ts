@@ -9,7 +9,7 @@ const OTHER = 'aaaaaa.0123456789abcdef'
 
 const OUTPUTS: readonly (readonly [title: string, shown: readonly string[], output: string, isAsShown: boolean])[] = [
   ['the same', ['one', 'two'], 'one\ntwo\n', true],
-  ['blanks are alike', ['NAME AGE'], 'NAME      AGE  \n', true],
+  ['whitespace is normalized', ['NAME AGE'], 'NAME      AGE  \n', true],
   ['a line too many', ['one'], 'one\ntwo\n', false],
   ['a line too few', ['one', 'two'], 'one\n', false],
   ['any lines', ['…', 'two'], 'zero\none\ntwo\n', true],
@@ -19,7 +19,7 @@ const OUTPUTS: readonly (readonly [title: string, shown: readonly string[], outp
   ['another address', ['at 10.0.0.1:6443'], 'at 10.77.3.11:6443\n', true],
   ['another token', [`--token ${TOKEN}`], `--token ${OTHER}\n`, true],
   ['no token', [`--token ${TOKEN}`], '--token none\n', false],
-  ['signs of patterns are text', ['[a.b]* (c)'], '[a.b]* (c)\n', true],
+  ['regular expression characters are literal', ['[a.b]* (c)'], '[a.b]* (c)\n', true],
 ]
 for (const [title, shown, output, isAsShown] of OUTPUTS)
   test(`output comparison: ${title}`, () => assert.is(compare(shown, output) !== undefined, isAsShown))

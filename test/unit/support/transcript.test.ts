@@ -17,15 +17,15 @@ async function play(text: string): Promise<number> {
 
 const EXPECTATIONS: readonly [title: string, expected: readonly string[], output: string, verdict: boolean][] = [
   ['the same', ['a', 'b'], 'a\nb\n', true],
-  ['blanks are alike', ['NAME AGE', 'x 1s'], 'NAME     AGE\n  x      1s\n\n', true],
+  ['whitespace is normalized', ['NAME AGE', 'x 1s'], 'NAME     AGE\n  x      1s\n\n', true],
   ['a line too many', ['a'], 'a\nb\n', false],
   ['a line too few', ['a', 'b'], 'a\n', false],
   ['any text', ['a … c'], 'a big c', true],
-  ['any text is of one line', ['a … c'], 'a\nc', false],
+  ['the text wildcard stays within one line', ['a … c'], 'a\nc', false],
   ['any lines', ['a', '...', 'z'], 'a\nb\nc\nz', true],
   ['the line wildcard matches zero lines', ['a', '...'], 'a', true],
   ['lines after the wildcard are required', ['...', 'z'], 'a\nz\nb', false],
-  ['signs of patterns are text', ['[a.b]* (c)'], '[a.b]* (c)', true],
+  ['regular expression characters are literal', ['[a.b]* (c)'], '[a.b]* (c)', true],
   ['nothing', [], '\n', true],
   ['empty and nonempty output differ', [], 'x', false],
 ]

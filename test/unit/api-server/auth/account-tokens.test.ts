@@ -118,18 +118,15 @@ const REFUSED: Readonly<Record<string, readonly [token: () => Promise<string>, w
     () => sign(HOLDER, { issuedMs: NOW_MS - 2 * HOUR_MS }),
     /expired at 2026-05-01T11:00:00.000Z; create an/,
   ],
-  'that does not count yet': [
-    () => sign(HOLDER, { issuedMs: NOW_MS + HOUR_MS }),
-    /not valid before 2026-05-01T13:00:00/,
-  ],
-  'for somebody else': [() => sign(HOLDER, { audiences: ['vault'] }), /the token is for vault, not for https:/],
+  'that is not valid yet': [() => sign(HOLDER, { issuedMs: NOW_MS + HOUR_MS }), /not valid before 2026-05-01T13:00:00/],
+  'for another audience': [() => sign(HOLDER, { audiences: ['vault'] }), /the token is for vault, not for https:/],
   'of an account that was deleted': [sign, /ServiceAccount team\/robot that the token belongs to was deleted/, {}],
-  'of an account that was made anew': [
+  'of an account that was recreated': [
     sign,
     /ServiceAccount team\/robot that/,
     { 'ServiceAccount team/robot': { uid: 'u2', deletedMs: undefined } },
   ],
-  'of an account whose deletion is held up': [
+  'of a terminating account': [
     sign,
     /ServiceAccount team\/robot that/,
     { 'ServiceAccount team/robot': { uid: 'u1', deletedMs: NOW_MS - HOUR_MS } },

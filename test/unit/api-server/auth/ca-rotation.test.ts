@@ -27,7 +27,7 @@ let pki: Pki
 let next: KeyPair
 let server: Server
 let stopRenewal: () => Promise<void>
-/** Of before: it has heard of nothing. */
+/** A client with credentials from before the rotation. */
 let old: Client & { readonly hash: string }
 
 const clientOf = async (): Promise<Client> => ({
@@ -58,7 +58,7 @@ test.after(async () => {
 
 const port = () => (server.address() as AddressInfo).port
 
-/** What the server makes of `client`, or why that one leaves. */
+/** Returns the server's response to `client`, or 'server refused' if the connection fails. */
 function outcome({ ca, pair }: Client): Promise<string> {
   const options = { host: '127.0.0.1', port: port(), servername: 'flotilla', ca, cert: pair.certificate, key: pair.key }
   return new Promise((resolve) => {
@@ -98,7 +98,7 @@ const STEPS: readonly (readonly [
 ]
 
 for (const [turn, expected] of STEPS)
-  test(`signs ${turn.signs}${turn.isAlone ? ', alone' : ''}: old clients are ${expected.old}, new ones in`, async () => {
+  test(`signs ${turn.signs}${turn.isAlone ? ', alone' : ''}: old clients are ${expected.old}, new ones are accepted`, async () => {
     await pki.turn({ next, ...turn })
     await pki.turn({ next, ...turn })
     assert.is(await outcome(old), expected.old)

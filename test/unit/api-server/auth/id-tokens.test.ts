@@ -26,43 +26,43 @@ const NAMED: Readonly<
   Record<string, readonly [claims: object, options: object, expected: readonly string[] | RegExp]>
 > = {
   'the name gets its prefix': [{}, {}, ['acme:anna', 'system:authenticated']],
-  'groups get theirs': [
+  'groups get their prefix': [
     { groups: ['a', 'b'] },
     { groupsPrefix: 'x:' },
     ['acme:anna', 'x:a', 'x:b', 'system:authenticated'],
   ],
   'one group need not be a list': [{ groups: 'a' }, {}, ['acme:anna', 'a', 'system:authenticated']],
-  'groups that nobody asked for do not count': [
+  'groups are ignored unless a groups claim is configured': [
     { groups: ['a'] },
     { groupsClaim: undefined },
     ['acme:anna', 'system:authenticated'],
   ],
-  'groups that are no names are refused': [{ groups: [{ a: 1 }] }, {}, /claim "groups" must be a list of strings/],
-  'nobody becomes a master': [
+  'groups that are not strings are refused': [{ groups: [{ a: 1 }] }, {}, /claim "groups" must be a list of strings/],
+  'a token cannot claim reserved groups': [
     { groups: ['system:masters', 'flotilla:machines', 'a'] },
     {},
     ['acme:anna', 'a', 'system:authenticated'],
   ],
-  'nobody becomes a machine': [
+  'a token cannot claim a machine identity': [
     { sub: 'machine:web-1' },
     { usernamePrefix: '' },
     /"machine:web-1" is a reserved system name/,
   ],
-  'nobody becomes a server': [{ sub: 'server:a' }, { usernamePrefix: '' }, /is a reserved system name/],
-  'nobody becomes the system': [{ sub: 'system:admin' }, { usernamePrefix: '' }, /is a reserved system name/],
-  'nobody becomes a part of Flotilla': [
+  'a token cannot claim a server identity': [{ sub: 'server:a' }, { usernamePrefix: '' }, /is a reserved system name/],
+  'a token cannot claim a system user': [{ sub: 'system:admin' }, { usernamePrefix: '' }, /is a reserved system name/],
+  'a token cannot claim a Flotilla component identity': [
     { sub: 'flotilla:controllers' },
     { usernamePrefix: '' },
     /is a reserved system name/,
   ],
-  'a name is a text': [{ sub: 7 }, {}, /claim "sub" must be a non-empty string/],
-  'a name is not empty': [{ sub: '' }, {}, /claim "sub" must be a non-empty string/],
-  'an address that was verified counts': [
+  'the user name must be a string': [{ sub: 7 }, {}, /claim "sub" must be a non-empty string/],
+  'the user name must not be empty': [{ sub: '' }, {}, /claim "sub" must be a non-empty string/],
+  'a verified email address is accepted': [
     { email: 'a@b', email_verified: true },
     { usernameClaim: 'email' },
     ['acme:a@b', 'system:authenticated'],
   ],
-  'an address of which nothing is said counts': [
+  'an email address without email_verified is accepted': [
     { email: 'a@b' },
     { usernameClaim: 'email' },
     ['acme:a@b', 'system:authenticated'],
@@ -72,18 +72,22 @@ const NAMED: Readonly<
     { usernameClaim: 'email' },
     /has not verified the address "a@b"/,
   ],
-  'only the truth is true': [{ email: 'a@b', email_verified: 'true' }, { usernameClaim: 'email' }, /has not verified/],
-  'a claim that is required is there': [
+  'email_verified must be the boolean true': [
+    { email: 'a@b', email_verified: 'true' },
+    { usernameClaim: 'email' },
+    /has not verified/,
+  ],
+  'a required claim is present': [
     { hd: 'acme' },
     { requiredClaims: { hd: 'acme' } },
     ['acme:anna', 'system:authenticated'],
   ],
-  'a claim that is required is missing': [
+  'a required claim is missing': [
     {},
     { requiredClaims: { hd: 'acme' } },
     /claim "hd" does not have the required value/,
   ],
-  'a claim that is required has another value': [
+  'a required claim has another value': [
     { hd: ['acme'] },
     { requiredClaims: { hd: 'acme' } },
     /claim "hd" does not have the required value/,
@@ -154,7 +158,7 @@ const FORGED: Readonly<Record<string, readonly [token: (good: string) => Promise
       new SignJWT(decodeJwt(good)).setProtectedHeader({ alg: 'HS256' }).sign(Buffer.from(await publicKey())),
     /only ID tokens signed with RS256/,
   ],
-  'signed by somebody else under the name of its key': [
+  'signed with another key under the same key ID': [
     (good) => {
       const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 })
       return new SignJWT(decodeJwt(good)).setProtectedHeader({ alg: 'RS256', kid: kidOf(good) }).sign(privateKey)

@@ -30,11 +30,11 @@ const ROWS: readonly [what: string, next: object, previous: object | undefined, 
   ['a label', { ...unit({}, 'other'), metadata: { labels: { a: 'b' } } }, unit({}, 'other'), false],
   ['a stop', unit({ desiredState: 'loaded' }, 'other'), unit({ desiredState: 'launched' }, 'other'), false],
   ['more instances', unit({ replicas: 3 }, 'other'), unit({ replicas: 2 }, 'other'), false],
-  ['the reference taken away', unit({}), unit({}, 'other'), false],
+  ['removing the reference', unit({}), unit({}, 'other'), false],
 ]
 
 for (const [what, next, previous, refused] of ROWS)
-  test(`${what} is ${refused ? 'refused' : 'let through'}`, () => {
+  test(`${what} is ${refused ? 'refused' : 'allowed'}`, () => {
     const answer = checkSecretAccess(authorizer, ALICE, next, previous)
     const expected = refused ? 'a unit may name only Secrets that its writer may read: no role' : undefined
     assert.is(answer, expected)

@@ -28,7 +28,7 @@ const labelled = (registry: Registry) => {
 test('the server slices belong to no Service, and a Service named flotilla keeps its own', () =>
   withRegistry(async ({ registry }) => {
     const server = { host: '192.0.2.1', port: 6443 }
-    // As earlier releases wrote it.
+    // In the format of earlier releases.
     const [content = {}] = buildEndpointSlices([server]).values()
     await write(registry, 'flotilla', { ...by('api-server.flotilla.dev'), ...OF_SERVICE }, content)
     await write(registry, 'flotilla-x7k2q', { ...by('endpointslice-controller.k8s.io'), ...OF_SERVICE }, content)

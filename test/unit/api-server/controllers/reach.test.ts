@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { due } from '../../../../api-server/controllers/reach.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 
-const test = suite('reaching machines')
+const test = suite('machine reachability probes')
 const NOW_MS = 1_000_000
 const WHERE = '10.0.0.5:10250'
 
@@ -19,17 +19,17 @@ const tried = (where: string, why: string | undefined, agoMs: number, bootID?: s
   new Map([['m1', { where, bootID, why, atMs: NOW_MS - agoMs }]])
 
 const CASES = [
-  ['one that is new', machine(true), new Map(), true],
-  ['one that names no address', machine(true, false), new Map(), false],
-  ['one that does not live', machine(false), new Map(), false],
-  ['one that answered', machine(true), tried(WHERE, undefined, 3_600_000), false],
-  ['one that answered elsewhere', machine(true), tried('10.0.0.4:10250', undefined, 1), true],
-  ['one that just did not answer', machine(true), tried(WHERE, 'refused', 1_000), false],
-  ['one that did not answer before it booted', machine(true), tried(WHERE, 'refused', 1_000, 'b1'), true],
-  ['one that did not answer a minute ago', machine(true), tried(WHERE, 'refused', 60_000), true],
+  ['a new machine', machine(true), new Map(), true],
+  ['a machine without an address', machine(true, false), new Map(), false],
+  ['a machine that is down', machine(false), new Map(), false],
+  ['a machine that responded', machine(true), tried(WHERE, undefined, 3_600_000), false],
+  ['a machine whose address changed', machine(true), tried('10.0.0.4:10250', undefined, 1), true],
+  ['a machine that just failed a probe', machine(true), tried(WHERE, 'refused', 1_000), false],
+  ['a machine that rebooted after a failed probe', machine(true), tried(WHERE, 'refused', 1_000, 'b1'), true],
+  ['a machine that failed a probe a minute ago', machine(true), tried(WHERE, 'refused', 60_000), true],
 ] as const
 
 for (const [what, given, attempts, isDue] of CASES)
-  test(`${what} is ${isDue ? '' : 'not '}tried`, () => assert.is(due([given], attempts, NOW_MS).length, Number(isDue)))
+  test(`${what} is ${isDue ? '' : 'not '}probed`, () => assert.is(due([given], attempts, NOW_MS).length, Number(isDue)))
 
 test.run()

@@ -10,7 +10,7 @@ const test = suite('CRD names')
 const GROUP = 'example.com'
 const CRON: Names = { plural: 'crontabs', singular: 'crontab', kind: 'CronTab', listKind: 'CronTabList' }
 
-/** In the order of their age, each a second younger. */
+/** Oldest first, created one second apart. */
 function judge(...definitions: Definition[]): NameAcceptance[] {
   const verdicts = acceptNames(definitions.toReversed(), KINDS)
   return definitions.map(({ metadata }) => verdicts.get(metadata.name) as NameAcceptance)

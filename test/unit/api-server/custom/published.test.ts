@@ -16,7 +16,7 @@ const KEYWORDS = [
   ...['x-kubernetes-list-type', 'x-kubernetes-preserve-unknown-fields', 'x-kubernetes-validations', 'uniqueItems'],
 ]
 
-/** One document holds all kinds: a schema that it cannot be made of would keep everybody from applying anything. */
+/** All kinds share one document, so a schema that breaks it would make every apply fail. */
 test('no valid CRD schema breaks the OpenAPI documents', () => {
   let admitted = 0
   for (const keyword of KEYWORDS)

@@ -3,7 +3,7 @@ import type { Definition, Names, Version } from '../../../../api-server/custom/d
 
 interface Options {
   readonly group?: string
-  /** When it was made, after some moment. */
+  /** Creation time, relative to a fixed start. */
   readonly second?: number
   readonly versions?: readonly Version[]
 }

@@ -20,7 +20,7 @@ test('every served version is a kind, stored as the storage version', () => {
   )
 })
 
-test('names are those that were accepted', () => {
+test('the accepted names are used', () => {
   const [kind] = toKinds(definition(NAMES), { ...NAMES, shortNames: [] })
   assert.equal([kind?.plural, kind?.singular, kind?.kind, kind?.shortNames], ['crontabs', 'crontab', 'CronTab', []])
 })
@@ -33,7 +33,7 @@ test('the age is shown unless the definition names columns of its own', () => {
   assert.equal(columns({ additionalPrinterColumns: [color] }), ['Color'])
 })
 
-test('status and scale are there where the version has them', () => {
+test('status and scale are served if the version declares them', () => {
   const scale = { specReplicasPath: '.spec.count', statusReplicasPath: '.status.count' }
   const subresources = { status: {}, scale }
   const [with_] = toKinds(definition(NAMES, { versions: [{ ...VERSION, subresources }] }), NAMES)

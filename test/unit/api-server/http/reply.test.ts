@@ -15,7 +15,7 @@ import { within } from '../../../support/within.ts'
 
 const test = suite('responses')
 
-/** Runs `serve` for one request and gives the answer's beginning. */
+/** Runs `serve` for one request and returns the start of the response. */
 async function answered<T>(
   serve: (reply: FastifyReply) => Promise<void>,
   use: (answer: IncomingMessage) => Promise<T>,
@@ -40,7 +40,7 @@ async function textOf(answer: IncomingMessage): Promise<string> {
   return text
 }
 
-/** client-go makes a request again by itself where a 5xx carries Retry-After. */
+/** client-go automatically retries a 5xx response that has a Retry-After header. */
 test('only a write that definitely failed gets a Retry-After header', async () => {
   const cases = [
     [new UnavailableError('full'), 503, 'ServiceUnavailable', '1'],

@@ -55,7 +55,9 @@ test('stored policies are paused once, and resumed or new policies are not', () 
     assert.equal(pausedOf(registry), { nightly: false, weekly: true, new: undefined })
   }))
 
-/** `store`, whose first write of a policy that is guarded by something else, too, runs `first` before. */
+/**
+ * Wraps `store` so that `first` runs before the first transaction with two compares, which is a guarded policy write.
+ */
 function interrupted(store: Store, first: () => Promise<unknown>): Store {
   const txn = store.txn.bind(store)
   let isFirst = true

@@ -33,12 +33,12 @@ type Row = readonly [own: ListedMember | undefined, hasData: boolean, runs: bool
 
 const STEPS: Readonly<Record<string, Row>> = {
   'no member has our address, and there is no data': [undefined, false, false, 'add'],
-  'taken out while we were away, or never added': [undefined, true, false, 'add'],
-  'killed after it was added, before etcd began': [own({ name: '' }), false, false, 'start'],
-  'killed while etcd began': [own({ name: '' }), true, false, 'remove'],
+  'removed while offline, or never added': [undefined, true, false, 'add'],
+  'killed after it was added, before etcd started': [own({ name: '' }), false, false, 'start'],
+  'killed while etcd was starting': [own({ name: '' }), true, false, 'remove'],
   'killed as a learner': [own({}), true, false, 'start'],
   'a learner that lost its data': [own({}), false, false, 'remove'],
-  'killed between the promotion and its note': [own({ isLearner: false }), true, false, 'start'],
+  'killed before the promotion was recorded': [own({ isLearner: false }), true, false, 'start'],
   'a voter that lost its data': [own({ isLearner: false }), false, false, 'remove'],
   'runs, and its name is not known yet': [own({ name: '' }), true, true, 'promote'],
   'runs as a learner': [own({}), true, true, 'promote'],
@@ -56,9 +56,12 @@ const judged = (name: string, answers: boolean, isLearner = false) => ({ id: nam
 const REMOVALS: Readonly<Record<string, readonly [states: string, refused: RegExp | undefined]>> = {
   'the only one': ['x', /only voting member/],
   'one of two': ['x+', undefined],
-  'the living one of two': ['x-', /of the 1 remaining members, a quorum of 1 must respond/],
+  'the live one of two': ['x-', /of the 1 remaining members, a quorum of 1 must respond/],
   'one of three': ['x++', undefined],
-  'a living one beside a dead one': ['x+-', /of the 2 remaining members, a quorum of 2 must respond, but m2 does not/],
+  'a live one while another is dead': [
+    'x+-',
+    /of the 2 remaining members, a quorum of 2 must respond, but m2 does not/,
+  ],
   'one of five, one dead': ['x+++-', undefined],
   'one of five, two dead': ['x++--', /of the 4 remaining members, a quorum of 3 must respond, but m3, m4 do not/],
 }

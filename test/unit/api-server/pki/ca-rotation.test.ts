@@ -39,7 +39,7 @@ const members = async () => ({
   members: NAMES.map((name) => ({ name, role: 'member', answers: true }) as MemberReport),
 })
 
-/** Takes a while, as an etcd does. */
+/** Simulates the delay of an etcd restart. */
 const restartOf = (name: string) => async () => {
   restarting++
   assert.is(restarting, 1, 'one at a time')

@@ -38,7 +38,7 @@ async function ask(registry: Registry, name: string, machine: string, tokenId: s
 
 const LAG_MS = 30
 
-/** Two registries over one store; the second hears of changes a little later, as over a network. */
+/** Two registries over one store. The second receives changes with a delay, as over a network. */
 function withTwoServers<T>(use: (one: Registry, other: Registry) => Promise<T>): Promise<T> {
   return withRegistry(async ({ registry, store }) => {
     const shared = new Proxy(store, {
@@ -58,7 +58,7 @@ interface Outcome {
   readonly conditions?: readonly { readonly reason: string }[]
 }
 
-/** What became of as many requests, by reason. */
+/** Returns the outcomes of the requests, by reason. */
 async function outcomes(uses: number | undefined, machineOf: (at: number) => string): Promise<string[]> {
   const pki = await openPki(tempDir())
   return withTwoServers(async (registry, other) => {

@@ -7,14 +7,14 @@ import type { Kind } from '../../../../crds/kind/kind.ts'
 const test = suite('finalizers of a deletion')
 
 const rows: readonly (readonly [string, string[], Propagation | undefined, string[]])[] = [
-  ['nothing asked for, nothing added', [], undefined, []],
+  ['no policy adds no finalizer', [], undefined, []],
   ['in the foreground', ['a/b'], 'Foreground', ['a/b', 'foregroundDeletion']],
   ['without dependents', [], 'Orphan', ['orphan']],
   ['in the background', ['a/b'], 'Background', ['a/b']],
   ['a later request overrides the policy', ['foregroundDeletion', 'a/b'], 'Orphan', ['a/b', 'orphan']],
-  ['and takes back', ['orphan'], 'Background', []],
+  ['Background removes the orphan finalizer', ['orphan'], 'Background', []],
   ['an existing finalizer selects the policy', ['orphan'], undefined, ['orphan']],
-  ['said twice is said once', ['foregroundDeletion'], 'Foreground', ['foregroundDeletion']],
+  ['a finalizer is not added twice', ['foregroundDeletion'], 'Foreground', ['foregroundDeletion']],
 ]
 
 for (const [title, finalizers, propagation, expected] of rows)

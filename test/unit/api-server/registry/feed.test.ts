@@ -16,11 +16,11 @@ import { at, createUnit, UNIT, withRegistry } from './with-registry.ts'
 const test = suite('feed')
 
 interface Cuttable extends Store {
-  /** Ends every watch; none begins again until the result is called. */
+  /** Closes all watches and blocks new ones until the returned function is called. */
   cut(): () => void
 }
 
-/** A store whose watches can be interrupted, as a lost link or a busy minute does it. */
+/** A store whose watches can be interrupted, as by a network failure or overload. */
 function cuttable(store: Store): Cuttable {
   let cutting = new AbortController()
   let resumed = Promise.resolve()
@@ -51,7 +51,7 @@ function cuttable(store: Store): Cuttable {
 
 const names = (registry: Registry) => [...registry.feed.cache(UNIT).entries.from('')].map(({ name }) => name)
 
-/** Three units, of which one is changed, one is removed and one is added while the feed hears nothing. */
+/** Three units: one is changed, one is removed and one is added while the feed is disconnected. */
 async function withLostHistory(use: (registry: Registry, store: Store, lose: () => Promise<bigint>) => Promise<void>) {
   const store = cuttable(openMemoryStore())
   await withRegistry(async ({ registry }) => {

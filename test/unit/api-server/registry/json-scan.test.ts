@@ -28,7 +28,7 @@ for (const [text, duplicates] of CASES)
   test(`${text} has ${duplicates.length === 0 ? 'no duplicates' : duplicates.join(' and ')}`, () =>
     assert.equal(scanJson(text).duplicates, duplicates))
 
-/** A value, and how often each path stands in it; the text is written by hand so that fields can repeat. */
+/** A value and the number of occurrences of each path. The text is built directly so that fields can repeat. */
 interface Written {
   readonly text: string
   readonly paths: readonly string[]

@@ -53,9 +53,9 @@ const CASES: readonly (readonly [title: string, spec: object, ...found: (readonl
     ['spec.byBoth[2]', 'Duplicate value: {"name":"a","port":1}'],
   ],
   ['a set', { words: ['a', 'b', 'a'] }, ['spec.words[2]', 'Duplicate value: "a"']],
-  ['a plain list may repeat itself', { plain: ['a', 'a'] }],
+  ['a plain list may have duplicates', { plain: ['a', 'a'] }],
   ['inside a map', { map: { x: ['a', 'a'] } }, ['spec.map.x[1]', 'Duplicate value: "a"']],
-  ['a key that every object has', { map: { constructor: ['a'], toString: ['a'] } }],
+  ['a key of Object.prototype', { map: { constructor: ['a'], toString: ['a'] } }],
 ]
 
 for (const [title, spec, ...found] of CASES)

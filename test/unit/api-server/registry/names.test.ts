@@ -31,7 +31,7 @@ const FINE: readonly Partial<Metadata>[] = [
 ]
 
 for (const metadata of FINE)
-  test(`${JSON.stringify(metadata)} is fine`, () => assert.equal(checkMetadata(UNIT, metadata as Metadata), []))
+  test(`${JSON.stringify(metadata)} is valid`, () => assert.equal(checkMetadata(UNIT, metadata as Metadata), []))
 
 const WRONG: readonly (readonly [Kind, Partial<Metadata>, string, string])[] = [
   [UNIT, {}, 'metadata.name', 'FieldValueRequired'],

@@ -43,7 +43,7 @@ const MISFITS: readonly (readonly [string, Kind, unknown, RegExp])[] = [
   ],
   ['another namespace', LEASE, { metadata: { namespace: 'x' } }, /namespace of the provided object does not match/],
   ['metadata that is a list', UNIT, { metadata: [] }, /metadata must be an object/],
-  ['metadata that is a text', UNIT, { metadata: 'x' }, /metadata must be an object/],
+  ['metadata that is a string', UNIT, { metadata: 'x' }, /metadata must be an object/],
   ['a name that is a number', UNIT, { metadata: { name: 5 } }, /metadata.name must be a string/],
   [
     'a version that is a number',

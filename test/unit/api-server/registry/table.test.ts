@@ -51,7 +51,7 @@ test('a row has a cell for each column, in order, absent ones null', () => {
   })
 })
 
-test('a row carries no object, its metadata or all of it, as asked', () => {
+test('a row includes no object, its metadata or the full object, as requested', () => {
   const { row } = tableWriter(UNIT)
   const object = (include: 'None' | 'Metadata' | 'Object') => JSON.parse(row(unit, include, NOW)).object
   assert.is(object('None'), null)
@@ -81,7 +81,7 @@ test('a head and rows make a Table', () => {
   assert.equal([table.metadata.resourceVersion, table.rows.length], ['9', 1])
 })
 
-test('events show what kubectl’s own columns show', () => {
+test('events have the same columns as in kubectl', () => {
   const event = entryOf(Event as Kind, {
     apiVersion: 'v1',
     kind: 'Event',

@@ -131,7 +131,7 @@ test('changes older than the ring buffer come from the store’s history', () =>
     )
   }))
 
-/** What a client that lists, watches and comes back now and then ends up with. */
+/** Returns the final state of a client that lists, watches and occasionally reconnects. */
 class Mirror {
   readonly state = new Map<string, string>()
   version = 0n

@@ -13,7 +13,7 @@ export interface Running {
   readonly store: Store
 }
 
-/** Runs `use` and takes everything down. */
+/** Runs `use`, then shuts down the registry. */
 export async function withRegistry<T>(use: (running: Running) => Promise<T>, store = openMemoryStore()): Promise<T> {
   const feed = new Feed(store, KINDS, pino({ level: 'silent' }))
   const registry = new Registry(store, feed)

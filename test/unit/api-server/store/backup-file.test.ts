@@ -31,7 +31,7 @@ async function backupOf(keys: number, valueBytes: number, secret?: Buffer): Prom
   return file
 }
 
-/** All of the head and the end, and every so many bytes between. */
+/** Every offset of the header and trailer, and a sample of those between. */
 function places(length: number, step: number): number[] {
   return Array.from({ length }, (_, at) => at).filter((at) => at < 200 || at > length - 60 || at % step === 0)
 }
@@ -132,7 +132,7 @@ test('a failed backup releases its snapshot', async () => {
   await write(store, put('/a'))
   for (let i = 0; i < 200; i++) assert.match(String(await failure(store.snapshot(nowhere))), 'ENOENT') // lmdb has 126 readers
   const bytes = snapshotBytes(await store.everything())
-  await bytes.next() // the client goes after the header
+  await bytes.next() // the client disconnects after the header
   await bytes.return(undefined)
   await store.snapshot(join(dataDir, 'backup'))
 })

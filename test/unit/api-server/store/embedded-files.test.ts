@@ -15,7 +15,7 @@ import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('embedded store: files')
 
-/** A store that somebody has left with `format`. */
+/** Creates a closed store with the given `format`. */
 async function leftBehind(format: bigint): Promise<string> {
   const dataDir = tempDir()
   const tables = openTables(storeDirectory(dataDir))
@@ -60,7 +60,7 @@ test('a store from a newer release is rejected with the next step', async () => 
     String(await failure(openEmbeddedStore({ dataDir }))),
     /newer Flotilla \(format 5, this one knows up to 4\): start the newer version/,
   )
-  // Refused for its format, twice: the first refusal has given the lock back.
+  // The second attempt also fails on the format, which proves that the first released the lock.
   assert.match(String(await failure(openEmbeddedStore({ dataDir }))), /newer Flotilla/)
 })
 

@@ -6,7 +6,7 @@ import { type Transaction, type TransactionResult, UnavailableError } from '../.
 import { failure, put } from '../../../suites/store-backend.ts'
 import { until } from '../../../support/until.ts'
 
-/** A disk that syncs when it is told to. */
+/** A disk that syncs only when the test allows it. */
 function slowDisk() {
   const batches: string[][] = []
   const syncs: { resolve: () => void; reject: (error: Error) => void }[] = []

@@ -23,12 +23,12 @@ import { ALL, collectEvents, failure, put, remove, text, write } from '../../../
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const SECTOR_BYTES = 512
-/** Small, so that it is gone round many times. */
+/** Small, so that the ring wraps many times. */
 const RING_BYTES = 128 * 1024
-/** lmdb takes longer than the log: writes go on meanwhile. */
+/** lmdb is slower than the log, so writes continue during a checkpoint. */
 const SLOW_TURNS = 1_000
 
-/** What a disk has of a store, and the newest revision that was acknowledged then. */
+/** A disk image of a store, and the newest revision acknowledged at that time. */
 interface Left {
   readonly lmdb: Buffer
   readonly log: Buffer
@@ -48,7 +48,7 @@ function diskWith(left: Omit<Left, 'acknowledged'>): string {
   return dataDir
 }
 
-/** The parts of a store on a disk whose every write is told with what a power cut would leave just then. */
+/** Store components on a disk that reports, for every write, the image that a power failure would leave. */
 async function openOnFragileDisk(onWrite: (left: Left, isTakingOver: boolean) => void) {
   const dataDir = tempDir()
   await (await openEmbeddedStore({ dataDir }))[Symbol.asyncDispose]()
@@ -190,7 +190,8 @@ test('corruption before the end of the log is reported with its offset, and movi
   renameSync(from, to)
   const store = await openEmbeddedStore({ dataDir })
   assert.equal(await keysOf(store), ['/n/1', '/n/2'])
-  // Somebody may have seen what is lost: its revisions are not given out again, and who asks from there lists anew.
+  // A client may have seen the lost writes, so their revisions are not reused, and a watch from one of them must
+  // relist.
   for (const after of [1n, 5n])
     assert.instance(await failure(collectEvents(store, { after, until: 9n })), CompactedError)
   const next = await write(store, put('/after'))
@@ -253,7 +254,7 @@ test('in a reused log, the remains of old batches are not damage, but a zeroed s
 test('a backup includes exactly the acknowledged writes that are only in the log', async () => {
   await using store = await openEmbeddedStore({ dataDir: tempDir() })
   await write(store, put('/a', '1'), put('/b', '1'), put('/d', '1'))
-  await store.compact(1n) // takes all into lmdb
+  await store.compact(1n) // moves everything to lmdb
   await write(store, put('/a', '2'), put('/c', '2'), remove('/b'))
   const { revision, keys, items, release } = await store.everything()
   await write(store, put('/a', '3'), put('/e', '3'))

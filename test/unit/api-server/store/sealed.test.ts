@@ -23,7 +23,7 @@ const log = pino({ enabled: false })
 const sealed = (store: Store, authorities = [AUTHORITY], strangers: readonly string[] = []): Promise<EncryptedStore> =>
   openSealedStore(store, { authorityKeys: () => authorities, strangers: async () => strangers, log, graceMs: 0 })
 
-/** `store` with other members in place of some of its own. */
+/** Returns `store` with some members overridden. */
 function altered(store: Store, changes: Partial<Store>): Store {
   return new Proxy(store, {
     get(target, name) {
@@ -76,7 +76,7 @@ test('a rotation while two servers write loses nothing and drops the old key', a
   await settled(one)
   const [before] = (await one.secretKeys.report()).keys
   const rotating = one.secretKeys.rotate().then(() => settled(one))
-  // The other one never heard of the new key: its writes are refused and made anew.
+  // The other server does not know the new key, so its writes are rejected and retried.
   for (let i = 0; i < 50; i++) await write(other, put(`${SECRETS.start}default/${i * 14}`, `new ${i * 14}`))
   await rotating
   const { keys, unencrypted } = await one.secretKeys.report()
@@ -98,7 +98,7 @@ test('an interrupted rotation is resumed, and no key in use is dropped', async (
   for (let i = 0; i < 200; i++) await write(store, put(`${SECRETS.start}default/${i}`, `v${i}`))
   await settled(store)
   await store.secretKeys.rotate()
-  // Fails in the middle of the rewriting, as a kill would end it.
+  // Simulates a crash during re-encryption.
   let left = 100
   const txn: Store['txn'] = async (...given) => {
     if (left-- <= 0) throw new Error('killed')
@@ -161,7 +161,7 @@ test('corrupt values and keys cause an error and are not modified', async () => 
   assert.equal((await backend.get(A)).kv?.value, value)
 })
 
-/** As an etcd that may be used by others. */
+/** Simulates an etcd that other servers may share. */
 function shared(backend: Store, admitsEarlier: boolean): Store {
   let admits = admitsEarlier
   const state = {

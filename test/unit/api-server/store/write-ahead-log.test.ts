@@ -73,7 +73,7 @@ test('a flipped bit before the last batch is reported with its offset', async ()
     const flipped = Buffer.from(content)
     flipped[at] = (flipped[at] ?? 0) ^ (1 << (at % 8))
     const { transactions: found, damagedAt } = readLog(flipped, MARKER, 0n)
-    if (found.length === 9) continue // nothing lay there: the rest of a sector
+    if (found.length === 9) continue // the bit was in the padding of a sector
     assert.is(damagedAt, at < second ? 0 : second)
     assert.is(found.length, at < second ? 0 : 3)
   }
@@ -178,7 +178,7 @@ test('a failed write is rolled back, or else its outcome is unknown and the log 
   await log.close({ isTakenOver: true })
 })
 
-/** A disk whose power may go at any moment: of the write under way, any of its sectors may be there. */
+/** A disk that can lose power at any time. Any subset of the sectors of the write in flight may survive. */
 class FragileFile implements LogFile {
   #synced = Buffer.alloc(0)
   readonly #onWrite: (left: Buffer) => void
@@ -213,7 +213,7 @@ class FragileFile implements LogFile {
 const step = fc.record({
   revisions: fc.integer({ min: 1, max: 3 }),
   bytes: fc.constantFrom(8, 700, 3_000, 9_000),
-  /** So many of the batches that are needed are let go of before. */
+  /** The number of pending batches to release first. */
   taken: fc.constantFrom(0, 0, 0, 1, 2, 5),
 })
 

@@ -1,4 +1,4 @@
-/** What --advertise-host takes. */
+/** Valid and invalid values of --advertise-host. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseAdvertiseHost } from '../../../../bin/daemons/server-flags.ts'
@@ -12,7 +12,7 @@ for (const [given, host] of [
   ['2001:db8::1', '2001:db8::1'],
   ['[2001:db8::1]', '2001:db8::1'],
 ] as const)
-  test(`${given} is taken`, () => assert.is(parseAdvertiseHost(given), host))
+  test(`${given} is accepted`, () => assert.is(parseAdvertiseHost(given), host))
 
 for (const [given, said] of [
   ['fe80::1%eth0', /is a link-local address; use another address/],

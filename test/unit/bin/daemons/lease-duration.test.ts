@@ -10,7 +10,7 @@ test('is whole seconds from two seconds to five minutes, in any spelling of a du
 })
 
 for (const text of ['1s', '1999ms', '2500ms', '301s', '0', '-5s', '', 'soon'])
-  test(`refuses "${text}" with a sentence`, () => {
+  test(`refuses "${text}" with a message`, () => {
     assert.throws(() => parseLeaseDuration(text), /Whole seconds, from 2s to 5m|is not a valid duration/)
   })
 

@@ -31,34 +31,34 @@ const URL = 'https://127.0.0.1:1'
 
 const ROWS: readonly (readonly [what: string, start: () => unknown, told: RegExp])[] = [
   ['no kubeconfig', () => loadKubeconfig('/no/such'), /^there is not a valid kubeconfig at \/no\/such: copy one/],
-  ['a folder for it', () => loadKubeconfig(dir), /is not a valid kubeconfig: is a directory; copy one/],
+  ['a directory as the kubeconfig', () => loadKubeconfig(dir), /is not a valid kubeconfig: is a directory; copy one/],
   ['broken YAML', () => loadKubeconfig(file('broken', 'a: [1\n b: }')), /is not a valid kubeconfig: .*; copy one/],
   ['another file', () => loadKubeconfig(plain), /(?:is not a valid kubeconfig|names no API server).* copy one/],
   [
-    'an empty one',
+    'an empty kubeconfig',
     () => loadKubeconfig(file('empty', 'apiVersion: v1\nkind: Config\n')),
     /names no API server: copy one/,
   ],
-  ['no URL in it', () => loadKubeconfig(file('no-url', kubeconfig('here'))), /names no API server: copy one/],
+  ['an invalid server URL', () => loadKubeconfig(file('no-url', kubeconfig('here'))), /names no API server: copy one/],
   [
-    'files that are gone',
+    'a missing referenced file',
     () => loadKubeconfig(file('gone', kubeconfig(URL))),
     /names \/no\/such.crt, which cannot be read: no such file/,
   ],
   [
-    'a file for a data directory',
+    'a file as the data directory',
     () => openDataDir(plain),
     /cannot use data directory .*: not a directory; fix it or choose another --data-dir/,
   ],
-  ['one below a file', () => openDataDir(join(plain, 'x')), /not a directory/],
-  ['one where none can be', () => openDataDir('/proc/x/y'), /a directory cannot be created there/],
+  ['a data directory below a file', () => openDataDir(join(plain, 'x')), /not a directory/],
+  ['a data directory that cannot be created', () => openDataDir('/proc/x/y'), /a directory cannot be created there/],
   [
     'a missing certificate',
     () => readTlsFiles('--etcd', { ca: '/no/ca' }),
     /^--etcd-ca \/no\/ca cannot be read: no such file or directory$/,
   ],
   [
-    'text for a certificate',
+    'plain text as a certificate',
     () => readTlsFiles('--legacy-tls', { cert: plain, key: plain }),
     /^--legacy-tls-cert, .* need PEM files/,
   ],

@@ -9,7 +9,7 @@ import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('flotilla cloud-config')
 
-/** All lines, the one of a refusal included. */
+/** Returns all output lines, including the error. */
 async function validated(discovery: string): Promise<string[]> {
   const file = join(tempDir(), 'user-data')
   writeFileSync(file, `#cloud-config\ncoreos:\n  etcd:\n    discovery: ${discovery}\n    addr: $private_ipv4:4001\n`)

@@ -45,23 +45,23 @@ test('the URL needs no quotes in a cloud-config, and requests omit its secret', 
 
 const ACCEPTED: readonly (readonly [string, JoinArguments])[] = [
   ['quotes around', words(`"https://10.0.0.1:6443"`, { token: `'${TOKEN}'`, caHash: `“${HASH}”` })],
-  ['blanks and breaks', { server: ` ${URL_OF_IT.slice(0, 40)}\n  ${URL_OF_IT.slice(40)}\r\n` }],
-  ['angle brackets of a mail', { server: `<${URL_OF_IT}>` }],
+  ['whitespace', { server: ` ${URL_OF_IT.slice(0, 40)}\n  ${URL_OF_IT.slice(40)}\r\n` }],
+  ['angle brackets from an email', { server: `<${URL_OF_IT}>` }],
   ['an escaped #', { server: URL_OF_IT.replace('#', '%23') }],
   ['a slash at the end', words('https://10.0.0.1:6443/')],
   ['no port', words('https://10.0.0.1')],
   ['no https://', words('10.0.0.1')],
-  ['a hash in capitals, without its kind', words('10.0.0.1', { caHash: HASH.slice(7).toUpperCase() })],
+  ['an uppercase hash without its algorithm', words('10.0.0.1', { caHash: HASH.slice(7).toUpperCase() })],
 ]
 
 for (const [what, given] of ACCEPTED)
-  test(`${what} does no harm`, () => assert.equal(parseJoinCredentials(given), WHOLE))
+  test(`${what} is tolerated`, () => assert.equal(parseJoinCredentials(given), WHOLE))
 
 const REFUSED: readonly (readonly [string, JoinArguments, RegExp])[] = [
   ['nothing', {}, /^the server's address is missing: copy the whole command/],
   ['http://', words('http://10.0.0.1:6443'), /^the server requires TLS: use https:\/\/10\.0\.0\.1:6443, not http:/],
   ['no address', words('https://'), /^"https:\/\/" is not a server address, such as/],
-  ['a port that is none', words('10.0.0.1:99999'), /^"10\.0\.0\.1:99999" is not a server address/],
+  ['an invalid port', words('10.0.0.1:99999'), /^"10\.0\.0\.1:99999" is not a server address/],
   ['a link-local address', words('https://[fe80::1%eth0]:6443'), /is a link-local address: .* --advertise-host/],
   [
     'a discovery URL',
@@ -69,9 +69,13 @@ const REFUSED: readonly (readonly [string, JoinArguments, RegExp])[] = [
     /is not a join URL: use the output of "flotilla token/,
   ],
   ['no token', { server: '10.0.0.1', caHash: HASH }, /^the token is missing: copy the whole command/],
-  ['half a token', words('10.0.0.1', { token: 'abc123' }), /^"abc123…" is not a valid token: copy the whole command/],
+  [
+    'a truncated token',
+    words('10.0.0.1', { token: 'abc123' }),
+    /^"abc123…" is not a valid token: copy the whole command/,
+  ],
   ['no hash', { server: '10.0.0.1', token: TOKEN }, /^the CA hash .* is missing: copy the whole command/],
-  ['half a hash', { server: URL_OF_IT.slice(0, -10) }, /^the hash has 54 digits, not 64: copy the whole command/],
+  ['a truncated hash', { server: URL_OF_IT.slice(0, -10) }, /^the hash has 54 digits, not 64: copy the whole command/],
   [
     'a long dash',
     words('10.0.0.1', { stray: '—token' }),
@@ -80,6 +84,6 @@ const REFUSED: readonly (readonly [string, JoinArguments, RegExp])[] = [
 ]
 
 for (const [what, given, said] of REFUSED)
-  test(`${what} is named`, () => assert.throws(() => parseJoinCredentials(given), said))
+  test(`${what} is reported`, () => assert.throws(() => parseJoinCredentials(given), said))
 
 test.run()

@@ -60,9 +60,13 @@ const PODS = [pod('one', true), pod('two', true), pod('three', false)]
 const AROUND = { pods: PODS, units: [], find: () => undefined }
 
 for (const [title, spec, expect] of [
-  ['of three two are healthy, one is needed: one may go', { minAvailable: 1 }, [3, 2, 1, 1, 'True SufficientPods']],
-  ['half of three is two', { minAvailable: '50%' }, [3, 2, 2, 0, 'False InsufficientPods']],
-  ['one may be missing, and one is', { maxUnavailable: 1 }, [3, 2, 2, 0, 'False InsufficientPods']],
+  [
+    'minAvailable 1 with two healthy pods allows one disruption',
+    { minAvailable: 1 },
+    [3, 2, 1, 1, 'True SufficientPods'],
+  ],
+  ['50% of three pods rounds up to two', { minAvailable: '50%' }, [3, 2, 2, 0, 'False InsufficientPods']],
+  ['an unhealthy pod uses up maxUnavailable 1', { maxUnavailable: 1 }, [3, 2, 2, 0, 'False InsufficientPods']],
 ] as const)
   test(title, () => {
     const status = plan({ budget: budget(spec), around: AROUND, now: NOW }).report?.status as unknown as Record<
@@ -101,7 +105,7 @@ const COUNTS: readonly [
 ][] = [
   ['pods and units count together', ONE_AWAY, { pods: PODS.slice(0, 2), units: [service('a.service')] }, [3, 3, 2, 1]],
   [
-    'a unit that is down is missed',
+    'a unit that is down counts as missing',
     ONE_AWAY,
     { pods: PODS.slice(0, 2), units: [service('a.service', false)] },
     [3, 2, 2, 0],
@@ -125,13 +129,13 @@ const COUNTS: readonly [
     [3, 2, 2, 0],
   ],
   [
-    'a Deployment counts once, whatever sets it has',
+    'a Deployment counts once, regardless of its ReplicaSets',
     ONE_AWAY,
     { pods: [made(pod('one', true), OLD), made(pod('two', true), NEW), made(pod('three', true), NEW)] },
     [3, 3, 2, 1],
   ],
   [
-    'an instance of a set of units is missed, too',
+    'an absent instance of a unit set counts as missing',
     ONE_AWAY,
     { units: [made(service('web@1.service'), SET)] },
     [2, 1, 1, 0],
@@ -149,7 +153,7 @@ const COUNTS: readonly [
     [1, 1, 1, 0],
   ],
   [
-    'a unit that was taken out counts no more, until it has left that machine',
+    'an evicted unit does not count until it has left its machine',
     { minAvailable: 1 },
     {
       units: [service('a.service'), service('b.service')],

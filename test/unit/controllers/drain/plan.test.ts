@@ -13,7 +13,7 @@ const now = new Date(0)
 const ACTIVE = { type: 'Active', status: 'True', reason: 'Running', message: '', lastTransitionTime: '' } as const
 type Facts = Parameters<typeof unit>[1] & { readonly on?: string }
 
-/** Running where it is placed. */
+/** A unit that is running on its scheduled machine. */
 const runs = (name: string, on: string, { spec, metadata, status }: Facts = {}): Unit =>
   unit(name, {
     metadata: { uid: name, ...metadata },
@@ -91,7 +91,7 @@ interface Row {
   readonly pods?: readonly Pod[]
   readonly budgets?: Observed['budgets']
   readonly refused?: ReadonlyMap<string, string>
-  /** Actions, the condition last; where it begins so. */
+  /** The expected actions, with the condition last. */
   readonly expect: readonly (string | RegExp)[]
 }
 
@@ -131,7 +131,7 @@ const rows: readonly Row[] = [
     expect: ['off a.service', 'evict 1 of a+b', /^Draining: 1 unit and 3 pods to go/],
   },
   {
-    title: 'without a number it is four',
+    title: 'the default concurrency is four',
     units: ['a', 'b', 'c', 'd', 'e'].map((name) => runs(`${name}.service`, 'm1')),
     expect: ['off a.service', 'off b.service', 'off c.service', 'off d.service', /^Draining: 5 units/],
   },
@@ -176,7 +176,7 @@ const rows: readonly Row[] = [
     expect: ['Draining: 1 unit to go; moving: a.service (stopping)'],
   },
   {
-    title: 'followers go with whom they follow, the leader first, also more than there may be at once',
+    title: 'followers move with their leader, leader first, even above the concurrency limit',
     machines: [drained('2'), machine('m2')],
     units: [
       runs('a.timer', 'm1', follows('z.service')),
@@ -187,7 +187,7 @@ const rows: readonly Row[] = [
     expect: ['off z.service+a.timer+b.timer', /waiting: c.service \(queued behind other moves\)/],
   },
   {
-    title: 'those that follow each other go together',
+    title: 'mutual followers move together',
     units: [runs('a.service', 'm1', follows('b.service')), runs('b.service', 'm1', follows('a.service'))],
     expect: [/^off (a.service\+b.service|b.service\+a.service)$/, /^Draining/],
   },
@@ -208,7 +208,7 @@ const rows: readonly Row[] = [
     ],
   },
   {
-    title: 'an exclusive unit is simply moved: its holder gives it back before another takes it',
+    title: 'an exclusive unit moves normally: its holder releases it before another claims it',
     units: [runs('a.service', 'm1', { spec: { failover: 'exclusive' } })],
     expect: ['off a.service', /^Draining/],
   },
@@ -223,7 +223,7 @@ const rows: readonly Row[] = [
     expect: ['off web@1.service', /waiting: web@2.service \(web@.service allows 1 unavailable and has 0\)/],
   },
   {
-    title: 'one that is down elsewhere uses up the budget of its set',
+    title: 'an instance that is down elsewhere uses the budget of its set',
     units: [
       set('web@.service', 2),
       instance('web@1.service', 'm1', 'web@.service'),
@@ -272,7 +272,7 @@ const rows: readonly Row[] = [
     ],
   },
   {
-    title: 'and the pods with them',
+    title: 'a disruption budget counts pods together with units',
     units: [runs('a.service', 'm1', { metadata: { labels: { app: 'x' } } })],
     pods: [readyPod('p', 'm2'), readyPod('q', 'm2', 'elsewhere')],
     budgets: [budget('x', 2)],
@@ -306,7 +306,7 @@ const rows: readonly Row[] = [
     expect: ['off b.service', /waiting: a.service \(moves last: it fits on no other machine\)/],
   },
   {
-    title: 'alone it is taken off: the machine is to be emptied',
+    title: 'a unit that fits nowhere else is evicted when it is the last',
     units: [runs('a.service', 'm1', { spec: { placement: { machineSelector: { matchLabels: { no: 'where' } } } } })],
     expect: ['off a.service', /^Draining/],
   },
@@ -317,7 +317,7 @@ const rows: readonly Row[] = [
     expect: ['off a.service', 'Draining: 1 unit to go; moving: a.service (stopping)'],
   },
   {
-    title: 'a wish to leave where it is not is forgotten',
+    title: 'an eviction request for another machine is cleared',
     machines: [machine('m1'), machine('m2')],
     units: [runs('a.service', 'm2', { metadata: { annotations: { [EVICT_FROM]: 'm1' } } })],
     expect: ['forget a.service evict-from'],

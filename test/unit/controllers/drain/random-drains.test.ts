@@ -1,7 +1,7 @@
 /**
- * Whatever the order in which agents stop and start what they are given, and wherever a controller is cut off between its
- * writes: no set has more down than it bears, no more are on their way than the drain says, and in the end the machine is
- * empty, its peers together, and nothing is marked any more.
+ * Drain invariants hold for any order of agent actions and any controller crash between writes: no set exceeds its
+ * maxUnavailable, and moves stay within the concurrency limit. In the end the machine is empty, peers are together and
+ * no marks remain.
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -70,7 +70,7 @@ function planned({ units, parallel }: World): Action[] {
   })
 }
 
-/** Cut off anywhere: some of the actions are performed, and of the units of one some. */
+/** Simulates a crash at any point: only some actions run, and an action may reach only some of its units. */
 function control(world: World): void {
   const { random, units } = world
   for (const action of planned(world)) {
@@ -90,7 +90,7 @@ function control(world: World): void {
   }
 }
 
-/** What the scheduler or an agent does next with one unit: placed, given back, claimed, started. */
+/** Runs the next scheduler or agent step for one unit: bind, release, claim or start. */
 function serve({ units, random }: World): void {
   const each = random.pick([...units.values()].filter(({ spec }) => spec.replicas === undefined))
   const { metadata, spec, status } = each
@@ -109,7 +109,7 @@ function serve({ units, random }: World): void {
   else put({ status: { machineName: spec.machineName, conditions: [activeIs(true, generation)] } })
 }
 
-/** An agent also stops what is placed nowhere. */
+/** An agent also stops unbound units. */
 function stop({ units, random }: World): void {
   const stopping = [...units.values()].filter(({ spec, status }) => status?.machineName && !spec.machineName)
   if (stopping.length === 0) return
@@ -123,7 +123,7 @@ function check({ units, parallel }: World): void {
   const down = all.filter((each) => parentUid(each) === 'web@.service' && !isUnitHealthy(each)).length
   assert.ok(down <= Number(set?.spec.maxUnavailable), `${down} instances are down`)
   const underWay = all.filter((each) => isMovingFrom(each, 'm1'))
-  // The pair goes together, also one at a time; cut off in between, the other follows.
+  // The pair moves together even at concurrency one. After a crash between the two, the second follows.
   assert.ok(underWay.length <= Math.max(parallel, 2), `${underWay.length} are on their way`)
 }
 

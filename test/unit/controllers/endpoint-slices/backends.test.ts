@@ -25,10 +25,15 @@ const pod = (status: object = {}, spec: object = {}, metadata: object = {}): Pod
 const CONDITIONS: readonly [what: string, service: Service, pod: Pod, expected: string][] = [
   ['ready', service(), pod(), 'ready serving'],
   ['not ready', service(), pod({ conditions: [] }), ''],
-  ['ending, though it still serves', service(), pod({}, {}, { deletionTimestamp: 'now' }), 'serving terminating'],
-  ['not ready, where all are wanted', service({ publishNotReadyAddresses: true }), pod({ conditions: [] }), 'ready'],
+  ['terminating but still serving', service(), pod({}, {}, { deletionTimestamp: 'now' }), 'serving terminating'],
+  [
+    'not ready, with publishNotReadyAddresses',
+    service({ publishNotReadyAddresses: true }),
+    pod({ conditions: [] }),
+    'ready',
+  ],
   ['without an address', service(), pod({ podIP: undefined }), 'absent'],
-  ['over', service(), pod({ phase: 'Succeeded' }), 'absent'],
+  ['finished', service(), pod({ phase: 'Succeeded' }), 'absent'],
 ]
 
 for (const [what, of, one, expected] of CONDITIONS)
@@ -66,7 +71,7 @@ const UNITS: readonly [what: string, unit: Unit, address: string | undefined, re
   ['runs, and its probe has not succeeded', unit(['Active'], PROBED), '10.1.1.1', false],
   ['runs, and its probe succeeds', unit(['Active', 'Ready'], PROBED), '10.1.1.1', true],
   ['runs on a machine outside of the network', unit(['Active']), undefined, undefined],
-  ['says no ports', unit(['Active'], { ports: undefined }), '10.1.1.1', undefined],
+  ['declares no ports', unit(['Active'], { ports: undefined }), '10.1.1.1', undefined],
 ]
 
 for (const [what, one, address, ready] of UNITS)

@@ -17,7 +17,7 @@ const endpoint = (at: number, ready = true): Endpoint => ({
 const range = (from: number, to: number) => Array.from({ length: to - from }, (_, at) => endpoint(from + at))
 const group = (endpoints: readonly Endpoint[], ports = HTTP): Group => ({ addressType: 'IPv4', ports, endpoints })
 
-/** What there is after the actions. */
+/** Returns the slices after the actions are applied. */
 function after(slices: readonly EndpointSlice[], actions: readonly Action[]): EndpointSlice[] {
   const next = new Map(slices.map((slice) => [slice.metadata.name, slice]))
   for (const action of actions) {

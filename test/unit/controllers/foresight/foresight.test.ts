@@ -13,7 +13,7 @@ type Spec = UnitFacts['spec']
 const other = { content: '[Service]\nExecStart=/bin/false\n' }
 const ssd = { placement: { machineSelector: { matchLabels: { disk: 'ssd' } } } }
 
-/** On a machine, where it runs. */
+/** Running on a machine. */
 const on = (machineName: string, name: string, spec: Spec = {}, metadata: UnitFacts['metadata'] = {}) =>
   unit(name, {
     spec: { machineName, ...spec },
@@ -125,7 +125,7 @@ const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unkno
   ],
   ['a larger set', Unit, set, edited(set, { replicas: 3 }), ['would start web@3.service on m2']],
   ['a smaller set', Unit, set, edited(set, { replicas: 1 }), ['would stop web@2.service on m2']],
-  ['the end of a set', Unit, set, undefined, ['would stop web@1.service on m1 and web@2.service on m2']],
+  ['deleting a set', Unit, set, undefined, ['would stop web@1.service on m1 and web@2.service on m2']],
   [
     'a Global unit',
     Unit,
@@ -145,13 +145,13 @@ const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unkno
   ],
   ['a cordon', Machine, m1, { ...m1, spec: { unschedulable: true } }, []],
   [
-    'a taint that drives away',
+    'a taint that evicts',
     Machine,
     m2,
     { ...m2, spec: { taints: [{ key: 'gpu', effect: 'NoExecute' }] } },
     ['would move web@2.service from m2 to m1'],
   ],
-  ['the end of a pod', Pod, pods[0], undefined, ['would stop pod a on m1']],
+  ['deleting a pod', Pod, pods[0], undefined, ['would stop pod a on m1']],
   [
     'another image',
     Deployment,
@@ -175,7 +175,7 @@ const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unkno
   ],
   ['fewer pods', Deployment, deployment('shop:1'), deployment('shop:1', { replicas: 1 }), ['would stop 2 pods']],
   [
-    'the end of a Deployment',
+    'deleting a Deployment',
     Deployment,
     deployment('shop:1'),
     undefined,

@@ -1,4 +1,4 @@
-/** What Kubernetes' rules make of a graph of owners, worked out the slow way: until nothing changes any more. */
+/** A slow reference model of Kubernetes garbage collection that applies the rules until nothing changes. */
 import type { Random } from '../../../support/random.ts'
 
 export type Propagation = 'Background' | 'Foreground' | 'Orphan'
@@ -20,7 +20,7 @@ export type Things = Map<string, Thing>
 
 export const NOBODY = 'nobody'
 
-/** A graph of so many things in two namespaces and outside, some of whose references lead nowhere. */
+/** A graph of namespaced and cluster-scoped objects in two namespaces, with some dangling references. */
 export function randomThings(count: number, random: Random): Things {
   const things: Things = new Map()
   for (let at = 0; at < count; at++) {
@@ -37,7 +37,7 @@ export function randomThings(count: number, random: Random): Things {
   return things
 }
 
-/** Some early things get a late one of the same namespace as owner: circles. */
+/** Creates cycles by giving some early objects a later owner in the same namespace. */
 export function closeCircles(things: Things, count: number, random: Random): Thing[] {
   const all = [...things.values()]
   const changed: Thing[] = []
@@ -54,14 +54,14 @@ function isClusterScoped(things: Things, name: string): boolean {
   return things.get(name)?.namespace === ''
 }
 
-/** `name` is deleted; then everything that follows from it. */
+/** Deletes `name` and applies the cascade. */
 export function remove(things: Things, name: string, propagation: Propagation): void {
   things.delete(name)
   if (propagation === 'Orphan')
     for (const thing of things.values()) thing.owners = thing.owners.filter(({ to }) => to !== name)
 }
 
-/** `born`: every thing that ever was, so that a reference to one that is gone still has its place. */
+/** `born` holds every object ever created, so that a reference to a deleted one can still be resolved. */
 export function settle(things: Things, born: ReadonlyMap<string, string>): void {
   for (let changed = true; changed; ) {
     changed = false
@@ -83,7 +83,7 @@ function stateOf(things: Things, born: ReadonlyMap<string, string>, { namespace 
   return things.has(to) ? 'lives' : 'gone'
 }
 
-/** One line a thing, for comparing. */
+/** One line per object, for comparison. */
 export function written(things: Iterable<Thing>): string[] {
   return [...things].map(({ name, owners }) => `${name} <- ${owners.map(({ to }) => to).join(' ')}`).sort()
 }

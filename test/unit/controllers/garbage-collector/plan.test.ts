@@ -28,7 +28,7 @@ function item(uid: string, fields: Partial<Item> = {}): Item {
 
 interface Row {
   readonly title: string
-  /** Of its owners o0, o1, … */
+  /** The states of the owners o0, o1, … */
   readonly owners?: readonly OwnerState[]
   readonly self?: Partial<Item>
   readonly dependents?: readonly { readonly block?: boolean; readonly self?: Partial<Item> }[]
@@ -36,22 +36,26 @@ interface Row {
 }
 
 const rows: readonly Row[] = [
-  { title: 'what has no owner stays', expect: [] },
-  { title: 'what has a living owner stays', owners: ['solid'], expect: [] },
-  { title: 'what has lost its owner goes', owners: ['absent'], expect: ['delete x Background'] },
-  { title: 'what has lost all of its owners goes', owners: ['absent', 'absent'], expect: ['delete x Background'] },
-  { title: 'one of two owners gone: the other is kept', owners: ['absent', 'solid'], expect: ['release x to o1'] },
-  { title: 'an owner that waits is left behind, too', owners: ['waiting', 'solid'], expect: ['release x to o1'] },
-  { title: 'an owner nobody can ask about keeps everything', owners: ['absent', 'unknown'], expect: [] },
-  { title: 'dependents of what is deleted in the foreground go', owners: ['waiting'], expect: ['delete x Background'] },
+  { title: 'an object without owners is kept', expect: [] },
+  { title: 'an object with a live owner is kept', owners: ['solid'], expect: [] },
+  { title: 'an object whose owner is gone is deleted', owners: ['absent'], expect: ['delete x Background'] },
   {
-    title: 'and in the foreground themselves where they have dependents',
+    title: 'an object whose owners are all gone is deleted',
+    owners: ['absent', 'absent'],
+    expect: ['delete x Background'],
+  },
+  { title: 'one of two owners gone: the other is kept', owners: ['absent', 'solid'], expect: ['release x to o1'] },
+  { title: 'the reference to a waiting owner is removed', owners: ['waiting', 'solid'], expect: ['release x to o1'] },
+  { title: 'an unverifiable owner prevents any change', owners: ['absent', 'unknown'], expect: [] },
+  { title: 'foreground deletion deletes dependents', owners: ['waiting'], expect: ['delete x Background'] },
+  {
+    title: 'foreground deletion propagates to dependents that have dependents',
     owners: ['waiting'],
     dependents: [{}],
     expect: ['delete x Foreground'],
   },
   {
-    title: 'a circle of deletions in the foreground is opened',
+    title: 'a cycle of foreground deletions is broken',
     owners: ['waiting'],
     dependents: [{ self: { deleting: true, finalizers: ['foregroundDeletion'] } }],
     expect: ['unblock and delete x Foreground'],
@@ -62,27 +66,32 @@ const rows: readonly Row[] = [
     self: { finalizers: ['orphan'] },
     expect: ['delete x Orphan'],
   },
-  { title: 'what goes already is left alone', owners: [], self: { deleting: true, finalizers: ['a/b'] }, expect: [] },
   {
-    title: 'a dependent that blocks is waited for',
+    title: 'a terminating object is left alone',
+    owners: [],
+    self: { deleting: true, finalizers: ['a/b'] },
+    expect: [],
+  },
+  {
+    title: 'foreground deletion waits for a blocking dependent',
     self: { deleting: true, finalizers: ['foregroundDeletion'] },
     dependents: [{ block: true }, {}],
     expect: [],
   },
   {
-    title: 'one that does not block is not',
+    title: 'foreground deletion does not wait for a nonblocking dependent',
     self: { deleting: true, finalizers: ['foregroundDeletion', 'a/b'] },
     dependents: [{}],
     expect: ['let go x foregroundDeletion'],
   },
   {
-    title: 'dependents forget an owner that goes without them, and keep their others',
+    title: 'orphaned dependents lose that owner reference and keep the others',
     self: { deleting: true, finalizers: ['orphan'] },
     dependents: [{}, { self: { owners: [reference('x'), reference('other')] } }],
     expect: ['release d0 to nobody', 'release d1 to other'],
   },
   {
-    title: 'then it goes',
+    title: 'the orphan finalizer is removed when no dependents remain',
     self: { deleting: true, finalizers: ['orphan'] },
     expect: ['let go x orphan'],
   },

@@ -1,6 +1,6 @@
 /**
- * Random graphs of owners on a real API server, deleted piece by piece in every way, against the model; the collector is
- * killed at random writes and comes back knowing nothing.
+ * Compares a real API server with the model while random ownership graphs are deleted with every propagation policy.
+ * The collector is killed at random writes and restarts without state.
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -29,7 +29,7 @@ const DELETIONS = 5
 const POLICIES: readonly Propagation[] = ['Background', 'Foreground', 'Orphan']
 
 for (const seed of SEEDS)
-  test(`what is left is what the rules leave, whenever the collector dies (seed ${seed})`, async () => {
+  test(`the result matches the model despite collector crashes (seed ${seed})`, async () => {
     const random = seeded(seed)
     const deaths = seeded(seed + 1_000)
     const killAt = () => (deaths.chance(0.15) ? deaths.pick(['before', 'after'] as const) : undefined)
@@ -54,7 +54,7 @@ for (const seed of SEEDS)
     }
   })
 
-/** Circles come afterwards: an owner's uid must be known to name it. */
+/** Cycles are added afterwards, because a reference needs the owner's UID. */
 async function createAll(world: World, things: Things, random: Random): Promise<Map<string, string>> {
   const uids = new Map<string, string>()
   const all = [...things.values()]
@@ -67,7 +67,7 @@ async function createAll(world: World, things: Things, random: Random): Promise<
   }
   for (const thing of closeCircles(things, 4, random)) {
     const metadata = { ownerReferences: references(thing, names, uids) }
-    // It may be gone by now because all its owners were nobody.
+    // The object may already be deleted because none of its owners existed.
     await world.admin.metadata
       .patch(resourceOf(thing), thing.name, { ...placeOf(thing), metadata })
       .catch(() => undefined)

@@ -13,9 +13,9 @@ import { within } from '../../../support/within.ts'
 
 export interface World extends AsyncDisposable {
   readonly admin: ApiClient
-  /** What the collector told of, as `namespace/name reason: message`. */
+  /** The collector's Events, as `namespace/name reason: message`. */
   readonly told: string[]
-  /** Lets the collector begin. */
+  /** Starts the collector. */
   collect(): void
   /** How often the collector was killed. */
   kills: number
@@ -26,7 +26,7 @@ const log = pino({ level: process.env.GC_LOG ?? 'silent' })
 const STOP_WITHIN_MS = 2_000
 
 export interface WorldOptions {
-  /** Asked at every write of the collector: whether it dies before the server hears of it, or before it hears back. */
+  /** Called at every collector write. Decides whether the collector dies before the request or before the response. */
   readonly killAt?: () => 'before' | 'after' | undefined
 }
 

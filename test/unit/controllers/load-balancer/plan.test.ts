@@ -30,18 +30,18 @@ const MACHINES = [
 
 const CASES: readonly [what: string, service: Service, machines: readonly Machine[], told: object | undefined][] = [
   [
-    'at ready machines, preferring their external addresses',
+    'lists ready machines, preferring their external addresses',
     service({}),
     MACHINES,
     { ingress: [{ ip: '192.0.2.3' }, { ip: '198.51.100.2' }] },
   ],
-  ['nowhere, where no machine is ready', service({}, '192.0.2.3'), [], {}],
-  ['as it says already', service({}, '192.0.2.3', '198.51.100.2'), MACHINES, undefined],
-  ['where its class says', service({ loadBalancerClass: 'a/b' }), MACHINES, undefined],
-  ['nowhere, where it is none', service({ type: 'NodePort' }), MACHINES, undefined],
+  ['is cleared if no machine is ready', service({}, '192.0.2.3'), [], {}],
+  ['is not rewritten if unchanged', service({}, '192.0.2.3', '198.51.100.2'), MACHINES, undefined],
+  ['is not written for another class', service({ loadBalancerClass: 'a/b' }), MACHINES, undefined],
+  ['is not written for another Service type', service({ type: 'NodePort' }), MACHINES, undefined],
 ]
 
 for (const [what, one, machines, told] of CASES)
-  test(`it is reached ${what}`, () => assert.equal(plan([one], machines)[0]?.status.loadBalancer, told))
+  test(`the ingress ${what}`, () => assert.equal(plan([one], machines)[0]?.status.loadBalancer, told))
 
 test.run()

@@ -6,7 +6,7 @@ import { machine } from '../../../support/objects.ts'
 
 const test = suite('duplicate machine IDs')
 
-/** `message`: what it says of a clash already. */
+/** `message` is the machine's existing duplicate ID message. */
 function named(name: string, machineID?: string, message?: string): Machine {
   const made = machine(name)
   const said = {

@@ -38,7 +38,7 @@ test('nothing moves when no machine renews', () => {
   for (const nowMs of [26_000, 28_000, 28_600, 100_000]) assert.is(judge.verdict(nowMs).trusted, false)
 })
 
-test('after an outage of everything each machine gets a full lease', () => {
+test('after a total outage each machine gets a full lease', () => {
   const judge = createLeaseMonitor(LEASE_MS)
   renew(judge, ['m1', 'm2', 'm3'], 0, 20_000)
   judge.heard('m2', 'back', 60_000)
@@ -106,7 +106,7 @@ test('the allowance after an outage does not make an expired lease valid', () =>
   assert.equal([judge.isExpired('m1', 60_000), judge.isExpired('m2', 60_000)], [false, true])
 })
 
-test('a lease that is old when first seen is expired until a renewal is observed, whatever the clocks say then', () => {
+test('a lease that is old when first seen stays expired until a renewal is observed, regardless of clocks', () => {
   const judge = createLeaseMonitor(LEASE_MS)
   judge.heard('m1', '1', 0, LEASE_MS, 3_600_000)
   assert.equal([judge.isExpired('m1', 0), judge.verdict(0).stale.size], [true, 0])

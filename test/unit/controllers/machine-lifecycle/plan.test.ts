@@ -8,7 +8,7 @@ const test = suite('machine lifecycle plan')
 
 const held = (name: string, machineName: string, spec: Partial<Unit['spec']> = {}) =>
   unit(name, { spec: { machineName, ...spec }, status: { machineName } })
-/** Held by m1, which said of it whether it is active. */
+/** A unit held by m1, which has reported whether it is active. */
 const said = (name: string, status: 'True' | 'False' | 'Unknown', spec: Partial<Unit['spec']>) => {
   const active = { type: 'Active', status, reason: 'Running', message: '', lastTransitionTime: '2026-01-01T00:00:00Z' }
   return unit(name, { spec: { machineName: 'm1', ...spec }, status: { machineName: 'm1', conditions: [active] } })
@@ -75,7 +75,7 @@ const rows: readonly Row[] = [
     expect: ['mark m1', 'keep a.service from m1', 'keep b.service from m1'],
   },
   {
-    title: 'they also stay later, while fenced units move',
+    title: 'unmovable and unfenced units still stay when fenced units move',
     machines: [marked('m1'), machine('m2')],
     stale: ['m1'],
     units: [single('a.service', 'm1', {}), held('b.service', 'm1', { failover: 'none' }), single('c.service', 'm1')],
@@ -96,14 +96,14 @@ const rows: readonly Row[] = [
     expect: ['doubt a.service from m1', 'doubt b.service from m1'],
   },
   {
-    title: 'and that is said once',
+    title: 'the unknown state is written once',
     machines: [marked('m1'), machine('m2')],
     stale: ['m1'],
     units: [said('a.service', 'Unknown', { failover: 'none' })],
     expect: [],
   },
   {
-    title: 'when nobody is heard no state is doubted: it is the control plane that was cut off',
+    title: 'no state becomes unknown when no machine renews, because the control plane is the one cut off',
     machines: [marked('m1')],
     stale: ['m1'],
     trusted: false,
@@ -118,14 +118,14 @@ const rows: readonly Row[] = [
     expect: ['release a.service from gone', 'release b.service from gone'],
   },
   {
-    title: 'which needs no witness: a machine that was removed cannot renew',
+    title: 'units of a removed machine move even if no machine renews',
     units: [single('c.service', 'gone')],
     stale: ['gone'],
     trusted: false,
     expect: ['release c.service from gone'],
   },
   {
-    title: 'instances of a Global unit stay without a word: they belong to their machine',
+    title: 'instances of a Global unit stay on their machine without an Event',
     stale: ['m1'],
     units: [
       unit('g.m1.service', {
@@ -137,7 +137,7 @@ const rows: readonly Row[] = [
     expect: ['mark m1'],
   },
   {
-    title: 'an exclusive unit that was bound by hand is kept from vanishing before anybody claims it',
+    title: 'a manually bound exclusive unit gets its finalizer before it is claimed',
     units: [
       unit('a.service', { spec: { machineName: 'm1', failover: 'exclusive' } }),
       unit('b.service', { spec: SINGLE }),

@@ -41,16 +41,16 @@ interface Row extends Partial<ObservedPods> {
 }
 
 const rows: readonly Row[] = [
-  { title: 'whose machine is heard stays', stale: [], expect: '' },
-  { title: 'waits until everybody can see that the machine is lost', machines: [machine('m1')], expect: '' },
-  { title: 'stays when nobody at all is heard', trusted: false, expect: '' },
-  { title: 'is replaced when something made it', expect: 'replace' },
-  { title: 'stays when a StatefulSet made it', pod: pod({ metadata: MEMBER }), expect: 'doubt' },
-  { title: 'was asked to go already', pod: pod({ metadata: GOING, ready: 'False' }), expect: '' },
-  { title: 'has ended', pod: pod({ status: { phase: 'Succeeded' } }), expect: '' },
-  { title: 'stays when nobody made it, and nothing is known of it', pod: pod({ metadata: {} }), expect: 'doubt' },
+  { title: 'stays while its machine renews', stale: [], expect: '' },
+  { title: 'stays until its machine is marked as lost', machines: [machine('m1')], expect: '' },
+  { title: 'stays if no machine renews', trusted: false, expect: '' },
+  { title: 'is replaced if a controller owns it', expect: 'replace' },
+  { title: 'stays if a StatefulSet owns it', pod: pod({ metadata: MEMBER }), expect: 'doubt' },
+  { title: 'is left alone if terminating', pod: pod({ metadata: GOING, ready: 'False' }), expect: '' },
+  { title: 'is left alone if finished', pod: pod({ status: { phase: 'Succeeded' } }), expect: '' },
+  { title: 'without an owner stays in an unknown state', pod: pod({ metadata: {} }), expect: 'doubt' },
   {
-    title: 'is told so once',
+    title: 'is marked as lost once',
     pod: pod({ metadata: {}, ready: 'False', status: { reason: 'NodeLost' } }),
     expect: '',
   },
@@ -66,13 +66,13 @@ const rows: readonly Row[] = [
     expect: 'doubt',
   },
   {
-    title: 'and no longer',
+    title: 'is replaced after its tolerationSeconds',
     pod: pod({ spec: { tolerations: [{ ...FOR_GOOD, tolerationSeconds: 30 }] } }),
     nowMs: LOST_AT_MS + 30_000,
     expect: 'replace',
   },
-  { title: 'goes with its Machine', machines: [], expect: 'remove' },
-  { title: 'which may be new to us only', machines: [], stale: [], expect: '' },
+  { title: 'is removed with its Machine', machines: [], expect: 'remove' },
+  { title: 'is kept if its Machine may not be cached yet', machines: [], stale: [], expect: '' },
 ]
 
 for (const { title, pod: one = pod(), stale = ['m1'], trusted = true, expect, ...observed } of rows)

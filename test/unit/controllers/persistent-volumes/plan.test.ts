@@ -17,7 +17,7 @@ import {
 } from '../../../../crds/machine/volume-directories.ts'
 import { machine } from '../../../support/objects.ts'
 
-const test = suite('how a claim comes to its volume')
+const test = suite('binding claims to volumes')
 
 const own = {
   metadata: { name: 'own', annotations: { 'storageclass.kubernetes.io/is-default-class': 'true' } },
@@ -174,26 +174,30 @@ const rows: readonly Row[] = [
     expect: 'VolumeResizeFailed',
   },
   {
-    title: 'one that is new gets the default class, and is kept while pods use it',
+    title: 'a new claim gets the default class and the protection finalizer',
     claim: asks({ storageClassName: undefined }, { finalizers: [], annotations: {} }),
     expect: `{"metadata":{"finalizers":["${PROTECTION}"],"annotations":{"${PROVISIONER}":"${DIRECTORY_PROVISIONER}"}},"spec":{"storageClassName":"own"}}`,
   },
-  { title: 'nothing is made before there is a pod', expect: DELAYED },
-  { title: 'nor while the pod is on no machine', pods: [pod()], expect: DELAYED },
-  { title: 'it is made on the machine of the first', pods: [pod(), pod('m2')], expect: 'make on m2' },
+  { title: 'no volume is created before a pod exists', expect: DELAYED },
+  { title: 'no volume is created for an unscheduled pod', pods: [pod()], expect: DELAYED },
   {
-    title: 'then it is bound',
+    title: 'the volume is created on the machine of the first scheduled pod',
+    pods: [pod(), pod('m2')],
+    expect: 'make on m2',
+  },
+  {
+    title: 'a claim is bound to its provisioned volume',
     volumes: [volume('v', '1Gi', mine)],
     expect: '{"metadata":{},"spec":{"volumeName":"v"}}',
   },
   {
-    title: 'and says so',
+    title: 'a bound claim reports Bound',
     claim: asks({ volumeName: 'v' }),
     volumes: [volume('v', '1Gi', mine)],
     expect: 'is Bound',
   },
   {
-    title: 'the smallest that is there and fits is taken',
+    title: 'the smallest available volume that fits is chosen',
     volumes: [
       volume('large', '5Gi'),
       volume('fits', '2Gi'),
@@ -203,24 +207,24 @@ const rows: readonly Row[] = [
     expect: 'take fits',
   },
   {
-    title: 'not one that is kept for another',
+    title: 'a volume reserved for another claim is not chosen',
     volumes: [volume('v', '1Gi', { claimRef: { name: 'other', namespace: 'default' } })],
     expect: DELAYED,
   },
   {
-    title: 'of a class that others make it waits for them',
+    title: 'a claim waits for an external provisioner',
     claim: asks({ storageClassName: 'cloud' }, { annotations: { [PROVISIONER]: 'cloud.example' } }),
     pods: [pod('m1')],
     expect: 'FailedBinding',
   },
   {
-    title: 'a volume that is gone is lost',
+    title: 'a claim whose volume is gone is Lost',
     claim: asks({ volumeName: 'v' }, {}, { phase: 'Bound' }),
     expect: 'is Lost',
   },
-  { title: 'one that is deleted stays while a pod uses it', claim: asks({}, GOING), pods: [pod('m1')], expect: '' },
+  { title: 'a deleted claim stays while a pod uses it', claim: asks({}, GOING), pods: [pod('m1')], expect: '' },
   {
-    title: 'and goes after it',
+    title: 'a deleted claim is removed after its pod finishes',
     claim: asks({}, GOING),
     pods: [pod('m1', 'Succeeded')],
     expect: '{"metadata":{"finalizers":[]}}',
@@ -239,17 +243,17 @@ const removed = (given: PersistentVolume) => ({ ...given, status: { ...given.sta
 
 for (const [title, given, claim, machines, expect] of [
   ['is Bound with its claim', folder('Pending'), asks(), ['m1'], { do: 'report', phase: 'Bound' }],
-  ['is Released without', folder('Bound'), undefined, ['m1'], { do: 'report', phase: 'Released' }],
+  ['is Released without its claim', folder('Bound'), undefined, ['m1'], { do: 'report', phase: 'Released' }],
   [
-    'is Released when another has the name',
+    'is Released when its claim is recreated',
     folder('Bound'),
     asks({}, { uid: 'new' }),
     ['m1'],
     { do: 'report', phase: 'Released' },
   ],
-  ['is left to its machine then', folder('Released'), undefined, ['m1'], undefined],
-  ['goes where that is no more', removed(folder('Released')), undefined, [], { do: 'delete' }],
-  ['but not where it is to be kept', removed(folder('Released', 'Retain')), undefined, [], undefined],
+  ['that is Released is left to its agent', folder('Released'), undefined, ['m1'], undefined],
+  ['is deleted when its machine is removed', removed(folder('Released')), undefined, [], { do: 'delete' }],
+  ['with Retain outlives its machine', removed(folder('Released', 'Retain')), undefined, [], undefined],
   [
     'that was stored earlier gets the finalizer',
     folder('Bound', 'Delete', { finalizers: [] }),
@@ -266,7 +270,7 @@ for (const [title, given, claim, machines, expect] of [
     undefined,
   ],
   [
-    'that is deleted goes after its directory',
+    'that is deleted is removed after its directory',
     folder('Released', 'Delete', GOING, 'Removed'),
     undefined,
     ['m1'],
@@ -279,7 +283,13 @@ for (const [title, given, claim, machines, expect] of [
     ['m1'],
     FREED,
   ],
-  ['that is deleted and retained goes at once', folder('Released', 'Retain', GOING), undefined, ['m1'], FREED],
+  [
+    'that is deleted and retained is removed immediately',
+    folder('Released', 'Retain', GOING),
+    undefined,
+    ['m1'],
+    FREED,
+  ],
 ] as const)
   test(`a volume ${title}`, () =>
     assert.equal(

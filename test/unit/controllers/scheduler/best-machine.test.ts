@@ -60,7 +60,7 @@ function unitOf({ soft, prefersX, cpu }: Wish, number: number): Unit {
   return unit(`w@${100 + number}.service`, { spec: { placement, ...requests } })
 }
 
-/** All of them in a row, each where every cost of every machine, one after the other, says. */
+/** Places the units in order by comparing every cost of every machine. */
 function expected(hosts: readonly Place[], all: readonly Wish[]): string[] {
   const there = new Map(hosts.map(({ name }) => [name, { count: 0, cpu: 0 }]))
   const spreadOver = { zone: new Map<string, number>(), rack: new Map<string, number>() }
@@ -89,7 +89,7 @@ function compare(a: readonly number[], b: readonly number[]): number {
   return 0
 }
 
-test(`${RUNS} random rows of units with soft spread, preferences and requests go where a full look would put them`, () => {
+test(`${RUNS} random rows of units with soft spread, preferences and requests are placed as by a full scan`, () => {
   const check = (hosts: readonly Place[], all: readonly Wish[]): void => {
     const observed = { machines: hosts.map(machineOf), units: all.map(unitOf), assumed: new Map<string, string>() }
     const found = plan(observed).map((action) => (action.do === 'bind' ? action.machine : action.reason))
@@ -99,7 +99,7 @@ test(`${RUNS} random rows of units with soft spread, preferences and requests go
 })
 
 test('the result is the same when the search falls back to a scan', () => {
-  // 600 machines of one zone are empty; those of the other are not, and evenness counts for more.
+  // 600 machines in one zone are empty and those in the other are not, but spreading outweighs load.
   const hosts = Array.from({ length: 900 }, (_, n) => {
     const object = machine(`m${1000 + n}`)
     return { ...object, metadata: { ...object.metadata, labels: { zone: n < 600 ? 'x' : 'y' } } }

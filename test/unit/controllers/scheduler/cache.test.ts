@@ -27,7 +27,7 @@ const MACHINES = ['m0', 'm1', 'm2', 'm3']
 
 type Change = (history: History) => void
 
-/** The cluster as the informers show it, the cache that was fed with it, and the decisions that nobody has written yet. */
+/** The informers' view of the cluster, the cache built from it, and the decisions that are not written yet. */
 interface History {
   readonly cache: Cache
   readonly machines: Map<string, Machine>
@@ -67,7 +67,7 @@ function carryOut(history: History, action: Action): void {
 type Facts = Omit<ProblemMachine, 'name'>
 type Asks = Omit<ProblemUnit, 'name'>
 
-/** Where rules that are about others are asked for by nearly all, and little else keeps units apart. */
+/** Problems in which nearly all units have inter-unit rules and few other constraints. */
 interface Emphasis {
   readonly title: string
   readonly machine: fc.Arbitrary<Facts>
@@ -179,7 +179,7 @@ function check(rounds: readonly (readonly Change[])[]): void {
 }
 
 for (const emphasis of EMPHASES)
-  test(`${HISTORIES} random histories, ${emphasis.title}: each round decides and says what one over a new cluster does`, () => {
+  test(`${HISTORIES} random histories, ${emphasis.title}: each round matches a round on a fresh cache`, () => {
     const round = fc.array(changesOf(emphasis), { minLength: 1, maxLength: 8 })
     const histories = fc.array(round, { minLength: 2, maxLength: 12 })
     fc.assert(fc.property(histories, check), { numRuns: HISTORIES, seed: SEED, includeErrorInReport: true })

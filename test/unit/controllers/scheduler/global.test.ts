@@ -51,22 +51,22 @@ interface Row {
 }
 
 const rows: readonly Row[] = [
-  { title: 'on all, by name', machines: [machine('m2'), machine('m1')], expect: ['m1', 'm2'] },
-  { title: 'on none of none', machines: [], expect: [] },
+  { title: 'runs on all machines, in name order', machines: [machine('m2'), machine('m1')], expect: ['m1', 'm2'] },
+  { title: 'an empty fleet gets no instances', machines: [], expect: [] },
   {
-    title: 'not on one that is not ready',
+    title: 'skips a machine that is not ready',
     machines: [machine('m1', { ready: 'Unknown' }), machine('m2')],
     expect: ['m2'],
   },
   {
-    title: 'but it stays on one that was lost',
+    title: 'stays on a lost machine',
     machines: [machine('m1', { ready: 'Unknown' })],
     present: ['m1'],
     expect: ['m1'],
   },
-  { title: 'not on one that is cordoned', machines: [machine('m1', { spec: { unschedulable: true } })], expect: [] },
+  { title: 'skips a cordoned machine', machines: [machine('m1', { spec: { unschedulable: true } })], expect: [] },
   {
-    title: 'where it stays',
+    title: 'stays on a cordoned machine',
     machines: [machine('m1', { spec: { unschedulable: true } })],
     present: ['m1'],
     expect: ['m1'],
@@ -78,7 +78,7 @@ const rows: readonly Row[] = [
     expect: ['m1'],
   },
   {
-    title: 'metadata that goes takes it along',
+    title: 'leaves a machine that loses its metadata',
     parent: parent('g', 'MachineMetadata=disk=ssd'),
     present: ['m1'],
     expect: [],
@@ -89,17 +89,22 @@ const rows: readonly Row[] = [
     machines: [labelled('m1', { zone: 'b' }), labelled('m2', { zone: 'a' })],
     expect: ['m2'],
   },
-  { title: 'NoSchedule keeps it away', machines: [tainted('m1', 'NoSchedule')], expect: [] },
-  { title: 'and lets it stay', machines: [tainted('m1', 'NoSchedule')], present: ['m1'], expect: ['m1'] },
-  { title: 'NoExecute does not', machines: [tainted('m1', 'NoExecute')], present: ['m1'], expect: [] },
+  { title: 'NoSchedule prevents a new instance', machines: [tainted('m1', 'NoSchedule')], expect: [] },
   {
-    title: 'tolerated',
+    title: 'NoSchedule keeps an existing instance',
+    machines: [tainted('m1', 'NoSchedule')],
+    present: ['m1'],
+    expect: ['m1'],
+  },
+  { title: 'NoExecute evicts an instance', machines: [tainted('m1', 'NoExecute')], present: ['m1'], expect: [] },
+  {
+    title: 'a tolerated taint is ignored',
     parent: parent('g', '', { placement: { tolerations: [{ operator: 'Exists' }] } }),
     machines: [tainted('m1', 'NoExecute')],
     expect: ['m1'],
   },
   {
-    title: 'one a machine is never too many or uneven',
+    title: 'count and spread limits never exclude the single instance of a machine',
     parent: parent('g', '', {
       placement: {
         maxPerMachine: 1,
@@ -111,20 +116,20 @@ const rows: readonly Row[] = [
     expect: ['m1'],
   },
   {
-    title: 'not where something is that it conflicts with',
+    title: 'skips a machine with a unit that it conflicts with',
     parent: parent('g', 'Conflicts=x*'),
     units: [plain('x.service', 'm1')],
     expect: [],
     dependsOnUnits: true,
   },
   {
-    title: 'nor where something conflicts with it',
+    title: 'skips a machine with a unit that conflicts with it',
     units: [plain('x.service', 'm1', 'Conflicts=g.service')],
     expect: [],
     dependsOnUnits: true,
   },
   {
-    title: 'where it is already, an ordinary unit gives way',
+    title: 'an existing instance takes precedence over an ordinary unit',
     parent: parent('g', 'Conflicts=x*'),
     units: [plain('x.service', 'm1')],
     present: ['m1'],
@@ -186,7 +191,7 @@ const rows: readonly Row[] = [
     expect: ['m1', 'm2'],
   },
   {
-    title: 'of two Global ones on a machine the greater name goes',
+    title: 'of two conflicting Global units, the one with the greater name leaves',
     parent: parent('g', 'Conflicts=f*'),
     units: [instance('f', 'm1')],
     present: ['m1'],
@@ -194,21 +199,21 @@ const rows: readonly Row[] = [
     dependsOnUnits: true,
   },
   {
-    title: 'and the lesser stays',
+    title: 'of two conflicting Global units, the one with the lesser name stays',
     parent: parent('g', 'Conflicts=h*'),
     units: [instance('h', 'm1')],
     present: ['m1'],
     expect: ['m1'],
   },
   {
-    title: 'not where its requests do not fit',
+    title: 'skips a machine where its requests do not fit',
     parent: parent('g', '', asking),
     machines: [small('m1'), machine('m2')],
     expect: ['m2'],
     dependsOnUnits: true,
   },
   {
-    title: 'nor where a pod has taken the room',
+    title: 'skips a machine whose capacity a pod uses',
     parent: parent('g', '', { resources: { requests: { cpu: '500m' } } }),
     machines: [small('m1'), small('m2')],
     units: asUnits([podOn('m1', '700m'), podOn('m2', '300m')]),

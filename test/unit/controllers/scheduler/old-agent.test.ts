@@ -11,7 +11,7 @@ const test = suite('why a machine runs no pods')
 const NO_DOCKER = { type: 'DockerReady', status: 'False', reason: 'NoDocker', message: '' } as const
 
 for (const [title, agentVersion, reportsDocker, advice] of [
-  ['an agent that predates pods is to be upgraded', '0.1.0', false, /upgrade the agent on m1/],
+  ['an agent that predates pods needs an upgrade', '0.1.0', false, /upgrade the agent on m1/],
   ['a later agent of the same version lacks Docker', '0.1.0', true, /install Docker on m1/],
   ['a current agent lacks Docker', '0.2.0', true, /install Docker on m1/],
 ] as const)

@@ -1,10 +1,10 @@
 /**
- * The rules of placement a second time, as plainly as they can be said: no index, nothing prepared, everything looked at
- * for every question. It reads the problem, not the objects made of it.
+ * A naive reference implementation of the placement rules, without indexes or precomputation. It reads the problem, not
+ * the API objects derived from it.
  */
 import { machineIdOf, type Problem, type ProblemMachine, type ProblemUnit } from './problem.ts'
 
-/** Name of unit to name of machine; absent: on none. */
+/** Maps unit names to machine names. Unbound units are absent. */
 export type Placement = ReadonlyMap<string, string>
 
 type Verdict = string | undefined
@@ -51,7 +51,7 @@ const RULES: readonly OracleRule[] = [
   { fixed: false, keeps: false, judge: most },
 ]
 
-/** The unit is looked at as if it were on no machine. */
+/** The unit is evaluated as if it were unbound. */
 export function refuses(sight: Sight, which: (rule: OracleRule) => boolean = () => true): Verdict {
   const placement = new Map(sight.placement)
   placement.delete(sight.unit.name)
@@ -128,7 +128,7 @@ function resources(sight: Sight): Verdict {
   return used + unit.cpu > machine.cpu ? `has insufficient cpu for ${text}` : undefined
 }
 
-/** Who counts together with it, itself included. */
+/** The units that are counted together with this one, including itself. */
 function together({ unit, units }: Sight): ProblemUnit[] {
   const isInstance = ({ name, app, countByApp }: ProblemUnit) => name.startsWith('w@') && !countByApp && app !== null
   if (unit.countByApp) return units.filter((each) => each === unit || (unit.app !== undefined && each.app === unit.app))
@@ -156,7 +156,7 @@ function most(sight: Sight): Verdict {
   return maxPerMachine !== undefined && here >= maxPerMachine ? `has ${maxPerMachine} of these already` : undefined
 }
 
-/** Those that name each other, by whatever way round, itself included; sorted. */
+/** The sorted units that reference each other directly or transitively, including this one. */
 export function bound(problem: Problem, unit: ProblemUnit): ProblemUnit[] {
   const own = reached(problem, unit)
   const mates = problem.units.filter(
@@ -165,7 +165,7 @@ export function bound(problem: Problem, unit: ProblemUnit): ProblemUnit[] {
   return [unit, ...mates].toSorted((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-/** Why the unit, with all it is bound to, cannot be on the machine. */
+/** Returns why the unit and its peers cannot run on the machine. */
 export function refusesAll(problem: Problem, unit: ProblemUnit, machine: ProblemMachine, before: Placement): Verdict {
   const group = bound(problem, unit)
   if (group.length === 1) return refuses({ ...problem, unit, machine, placement: before })
@@ -179,7 +179,7 @@ export function refusesAll(problem: Problem, unit: ProblemUnit, machine: Problem
   return undefined
 }
 
-/** Names of those it follows, and of those they follow. */
+/** The names of the units that it follows, transitively. */
 function reached({ units }: Problem, from: ProblemUnit): Set<string> {
   const found = new Set<string>()
   const open = [from]

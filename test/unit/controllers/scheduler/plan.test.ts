@@ -143,12 +143,12 @@ const rows: readonly Row[] = [
     expect: ['bind a.timer m2', 'c.timer: Scheduled=False NoMachineFits', 'bind e.service m1', 'bind f.timer m1'],
   },
   {
-    title: 'Global=false asks for nothing',
+    title: 'Global=false has no effect',
     observed: { units: [unit('a.service', xFleet('Global=false'))] },
     expect: ['bind a.service m1'],
   },
   {
-    title: 'drop-ins, environment and credentials are acted on, and nothing needs saying',
+    title: 'drop-ins, environment and credentials are supported and not reported',
     observed: {
       units: [
         bound('a.service', 'm1', {
@@ -161,7 +161,7 @@ const rows: readonly Row[] = [
     expect: [],
   },
   {
-    title: 'other fields that are not acted on are named once the unit is placed',
+    title: 'other unsupported fields are reported once the unit is placed',
     observed: {
       units: [
         bound('a.service', 'm1', xFleet('MachineMetadata=nothing').spec),
@@ -199,7 +199,7 @@ test('5 000 units on 100 machines are spread evenly in one round', () => {
   const units = Array.from({ length: 5_000 }, (_, i) => unit(`u${i}.service`))
   const before = process.cpuUsage()
   const actions = plan({ machines, units, assumed: none })
-  // Of the processor: other tests run beside this one.
+  // Measures CPU time, because other tests run concurrently.
   const tookMs = process.cpuUsage(before).user / 1000
   const loads = new Map<string, number>()
   for (const action of actions)

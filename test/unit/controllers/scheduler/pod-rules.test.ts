@@ -76,7 +76,7 @@ type Row = readonly [title: string, pods: readonly Pod[], expect: readonly strin
 const rows: readonly Row[] = [
   ['nodeSelector', [pod('p', { nodeSelector: { zone: 'b' } })], ['p bind m3']],
   [
-    'machines have the labels of every node',
+    'machines have the standard node labels',
     [
       pod('p', { nodeSelector: { 'kubernetes.io/os': 'linux', 'kubernetes.io/hostname': 'm2' } }),
       pod('old', { nodeSelector: { 'beta.kubernetes.io/os': 'linux' } }),
@@ -91,7 +91,7 @@ const rows: readonly Row[] = [
   ],
   ['by name', [pod('p', nodes({ matchFields: [has('metadata.name', 'In', 'm2')] }))], ['p bind m2']],
   [
-    'it says what it lacks',
+    'unmet nodeAffinity terms are reported',
     [pod('p', nodes({ matchExpressions: [has('zone', 'In', 'b')], matchFields: [has('metadata.name', 'In', 'm1')] }))],
     [
       'p: m1: lacks label zone=b; m2: its nodeAffinity requires metadata.name=m1; m3: its nodeAffinity requires metadata.name=m1',
@@ -113,21 +113,25 @@ const rows: readonly Row[] = [
     ],
     ['p bind m2'],
   ],
-  ['podAffinity: where such a pod is', [pod('there', on('m3'), WEB), pod('p', near(web))], ['p bind m3']],
-  ['the first of those that want to be together goes anywhere', [pod('p', near(web), WEB)], ['p bind m1']],
+  ['podAffinity: a machine with a matching pod', [pod('there', on('m3'), WEB), pod('p', near(web))], ['p bind m3']],
+  ['the first pod of a self-affine group goes anywhere', [pod('p', near(web), WEB)], ['p bind m1']],
   [
-    'pods of another namespace are not meant',
+    'pods in other namespaces do not match',
     [pod('there', on('m3'), WEB, 'other'), pod('p', near(web))],
     [
       'p: m1: does not satisfy its podAffinity for topology key zone; m2: does not satisfy its podAffinity for topology key zone; m3: does not satisfy its podAffinity for topology key zone',
     ],
   ],
   [
-    'unless they are named',
+    'pods in listed namespaces match',
     [pod('there', on('m3'), WEB, 'other'), pod('p', near({ ...web, namespaces: ['other'] }))],
     ['p bind m3'],
   ],
-  ['podAntiAffinity: where no such pod is', [pod('there', on('m1'), WEB), pod('p', apart(web))], ['p bind m3']],
+  [
+    'podAntiAffinity: a machine without a matching pod',
+    [pod('there', on('m1'), WEB), pod('p', apart(web))],
+    ['p bind m3'],
+  ],
   ['anti-affinity is symmetric', [pod('there', { ...apart(web), ...on('m1') }), pod('p', {}, WEB)], ['p bind m3']],
   ['rather near', [pod('there', on('m3'), WEB), pod('p', rather('podAffinity'))], ['p bind m3']],
   [
@@ -136,12 +140,12 @@ const rows: readonly Row[] = [
     ['p bind m2'],
   ],
   [
-    'a port of the machine is for one',
+    'a host port admits one pod',
     [pod('a', port(80)), pod('b', port(80)), pod('c', port(81))],
     ['a bind m1', 'b bind m2', 'c bind m3'],
   ],
   [
-    'by protocol and address',
+    'host ports conflict by protocol and address',
     [
       pod('there', { ...port(80), ...on('m1') }),
       pod('a', port(80, { protocol: 'UDP' })),
@@ -156,32 +160,32 @@ const rows: readonly Row[] = [
     ['p bind m3'],
   ],
   [
-    'too few places count as an empty one',
+    'fewer domains than minDomains count as an empty domain',
     [pod('x', on('m1'), WEB), pod('y', on('m3'), WEB), pod('p', spread({ minDomains: 3 }), WEB)],
     [
       'p: m1: zone=a would have more than 1 above the smallest domain; m2: zone=a would have more than 1 above the smallest domain; m3: zone=b would have more than 1 above the smallest domain',
     ],
   ],
   [
-    'or at least rather',
+    'ScheduleAnyway prefers an even spread',
     [pod('x', on('m1'), WEB), pod('y', on('m3')), pod('p', spread({ whenUnsatisfiable: 'ScheduleAnyway' }), WEB)],
     ['p bind m3'],
   ],
   [
-    'the more urgent goes first',
+    'higher priority is scheduled first',
     [pod('a'), pod('b', { priority: 1 }), pod('c', { priority: 2 })],
     ['a: m1: has reached its pod limit', 'b: m1: has reached its pod limit', 'c bind m1'],
     [host('m1', 'a', { pods: '1' })],
   ],
   [
-    'none without Docker',
+    'a machine without Docker gets no pod',
     [pod('p')],
     ['p: m1: has no Docker available to run pods'],
     [host('m1', 'a', { hasDocker: false })],
   ],
-  ['none on a cordoned machine', [pod('p')], ['p: m1: cordoned'], [host('m1', 'a', CORDON)]],
+  ['a cordoned machine gets no pod', [pod('p')], ['p: m1: cordoned'], [host('m1', 'a', CORDON)]],
   [
-    'but those that bear it',
+    'a pod can tolerate a cordon',
     [pod('p', { tolerations: [{ key: 'node.kubernetes.io/unschedulable', operator: 'Exists' }] })],
     ['p bind m1'],
     [host('m1', 'a', CORDON)],
@@ -202,14 +206,14 @@ const volumes = new Map([['v2', { spec: { nodeAffinity: { required: { nodeSelect
 const storage = { claims, volumes: { get: (name: string) => volumes.get(name), list: () => [] } } as unknown as Storage
 
 for (const [title, pods, expect] of [
-  ['where its volume is', [pod('p', claiming('bound'))], ['p bind m2']],
+  ['to the machine of its volume', [pod('p', claiming('bound'))], ['p bind m2']],
   [
-    'where another has the claim',
+    'to the machine of another pod with that claim',
     [pod('a', { ...claiming('fresh'), ...on('m3') }), pod('p', claiming('fresh'))],
     ['p bind m3'],
   ],
   [
-    'together when both are new',
+    'to the same machine as another new pod',
     [pod('a', claiming('fresh')), pod('b', claiming('fresh'))],
     ['a bind m1', 'b bind m1'],
   ],

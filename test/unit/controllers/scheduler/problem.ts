@@ -18,9 +18,9 @@ export interface ProblemMachine {
 
 export interface ProblemUnit {
   readonly name: string
-  /** Index of the machine it is bound to before. */
+  /** The index of the machine that the unit is initially bound to. */
   readonly at: number | undefined
-  /** How it says what both forms can say. */
+  /** Which of the two equivalent forms expresses its rules. */
   readonly inFile: boolean
   readonly machineId: string | undefined
   readonly metadata: readonly string[]
@@ -65,7 +65,7 @@ export const machineArb: fc.Arbitrary<Omit<ProblemMachine, 'name'>> = fc.record(
   units: fc.constantFrom(2, 500),
 })
 
-/** The door refuses a unit that wants to be with what it keeps away. */
+/** The API server rejects a unit that both follows and conflicts with the same unit. */
 export function resolvable<T extends Pick<ProblemUnit, 'peers' | 'conflicts' | 'replaces'>>(unit: T): T {
   const keep = (pattern: string) => !unit.peers.some((peer) => compileGlob(pattern)(peer))
   return { ...unit, conflicts: unit.conflicts.filter(keep), replaces: unit.replaces.filter(keep) }

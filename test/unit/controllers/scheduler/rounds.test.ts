@@ -22,7 +22,7 @@ interface Played {
   unit(name: string): Unit | undefined
   readonly writes: string[]
   readonly most: () => number
-  /** Answers so to the next write. */
+  /** Fails the next write with `error`. */
   failWith(error: Error): void
   stop(): Promise<void>
 }
@@ -146,7 +146,7 @@ test('message-only updates are rate-limited and fair', () => {
     rewording.begin(second * 1_000)
     return units.filter(rewording.may)
   }
-  // The first ones always have something new to hear.
+  // The first units always have a changed message.
   assert.equal(round(names, 1), names.slice(0, 50))
   assert.type(rewording.end(), 'number')
   assert.equal(round(names, 2), names.slice(50, 100))
@@ -169,7 +169,7 @@ test('an inconsistent cache is rebuilt', () => {
   })
   const first = feed.upToDate()
   assert.is(feed.upToDate(), first)
-  // Nobody told of it.
+  // The list changes without a notification.
   listed = [unit('a.service')]
   const second = feed.upToDate()
   assert.is.not(second, first)

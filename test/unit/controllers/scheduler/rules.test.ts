@@ -1,4 +1,4 @@
-/** What each rule decides, in fleet's own cases and ours. */
+/** The decisions of each placement rule, for fleet's test cases and ours. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, plan } from '../../../../controllers/scheduler/plan.ts'
@@ -34,16 +34,21 @@ const brief = (action: Action): string =>
     : `${action.unit.metadata.name} ${action.do} ${action.machine}`
 
 type Row = readonly [title: string, units: readonly Unit[], machines: readonly Machine[], expect: readonly string[]]
-/** By rule; a new one has its table here. */
+/** One table per rule. A new rule must add its table here. */
 const TABLES: Readonly<Record<string, readonly Row[]>> = {
   ready: [
     [
-      'only a machine that is ready gets anything',
+      'only ready machines get units',
       [unit('a.service')],
       [machine('m1', { ready: 'False' }), west],
       ['a.service bind m2'],
     ],
-    ['but what is there stays', [unit('a.service', { spec: on('m1') })], [machine('m1', { ready: 'False' }), west], []],
+    [
+      'bound units stay on a machine that is not ready',
+      [unit('a.service', { spec: on('m1') })],
+      [machine('m1', { ready: 'False' }), west],
+      [],
+    ],
   ],
   schedulable: [
     [
@@ -53,7 +58,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       ['a.service bind m2'],
     ],
     [
-      'and keeps what it has',
+      'a cordoned machine keeps its units',
       [unit('a.service', { spec: on('m1') })],
       [host('m1', {}, { unschedulable: true }), west],
       [],
@@ -67,7 +72,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       ['a.service bind m2'],
     ],
     [
-      'MachineID may not be 7 of them',
+      'MachineID cannot be a 7-character prefix',
       [file('a.service', 'MachineID=m2m2m2m')],
       [west],
       ['a.service: 0 of 1 machines are available: m2: not machine m2m2m2m'],
@@ -81,7 +86,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       ['a.service bind m2'],
     ],
     [
-      'labels of a domain are no metadata',
+      'labels with a domain are not metadata',
       [file('a.service', 'MachineMetadata=kubernetes.io/os=linux')],
       [east],
       ['a.service: 0 of 1 machines are available: m1: has no metadata kubernetes.io/os=linux'],
@@ -115,7 +120,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
   ],
   noExecute: [
     [
-      'a NoExecute taint does not',
+      'a NoExecute taint evicts',
       [unit('a.service', { spec: on('m1') })],
       [tainted('m1', 'NoExecute'), west],
       ['a.service bind m2'],
@@ -144,7 +149,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       ['side@2.service bind m2'],
     ],
     [
-      'a circle of followers is placed as one, where all fit',
+      'a cycle of followers is placed together, where all fit',
       [
         file('a.service', 'MachineOf=b.service'),
         file('b.service', 'MachineOf=c.service\nMachineMetadata=disk=hdd'),
@@ -165,7 +170,12 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       [east, west],
       ['b.service bind m2', 'c.service bind m1'],
     ],
-    ['its own pattern is no conflict', [file('w@1.service', 'Conflicts=w@*.service')], [east], ['w@1.service bind m1']],
+    [
+      'a unit does not conflict with its own pattern',
+      [file('w@1.service', 'Conflicts=w@*.service')],
+      [east],
+      ['w@1.service bind m1'],
+    ],
     [
       'the younger of two that conflict moves',
       [
@@ -187,7 +197,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       ['v.service bind m2'],
     ],
     [
-      'those that replace each other may share',
+      'units that replace each other can share a machine',
       [file('v.service', 'Replaces=k*', on('m1')), file('k.service', 'Replaces=v*', on('m1'))],
       [east, west],
       [],
@@ -195,7 +205,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
   ],
   resources: [
     [
-      'no machine is promised more than it has',
+      'no machine is overcommitted',
       [
         unit('a.service', { spec: { ...on('m1'), resources: { requests: { memory: '600Mi' } } } }),
         unit('b.service', { spec: { resources: { requests: { memory: '600Mi', cpu: '500m' } } } }),
@@ -204,7 +214,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       ['b.service: 0 of 1 machines are available: m1: has insufficient memory for 600Mi'],
     ],
     [
-      'a stored request below zero makes no room',
+      'a stored negative request frees no capacity',
       [
         unit('a.service', { spec: { ...on('m1'), resources: { requests: { memory: '-1000Gi' } } } }),
         unit('b.service', { spec: { resources: { requests: { memory: '900Gi' } } } }),
@@ -250,7 +260,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
   ],
   maxPerMachine: [
     [
-      'at most so many with the same label',
+      'the number of units with one label is limited',
       [
         unit('a.service', { spec: on('m2'), metadata: { labels: { app: 'x' } } }),
         unit('b.service', {
@@ -295,7 +305,7 @@ for (const [rule, rows] of Object.entries(TABLES))
   for (const [title, units, machines, expect] of rows)
     test(`${rule}: ${title}`, () => assert.equal(plan({ units, machines, assumed: new Map() }).map(brief), expect))
 
-/** What only pods ask for: pod-rules.test.ts and pressure.test.ts. */
+/** Rules that apply only to pods are tested in pod-rules.test.ts and pressure.test.ts. */
 const OF_PODS = ['claims', 'hostPorts', 'nodeAffinity', 'podAffinity', 'podSpread', 'pressure', 'runsPods']
 
 test('every rule has a table', () => {
@@ -310,10 +320,10 @@ test('machine-only preferences come first, because machines are cached in their 
   )
 })
 
-/** What is asked for, and what is to be done about it on m1, to the letter. */
+/** A placement requirement, and the exact fix suggested for m1. */
 const FIXES: readonly (readonly [title: string, unit: Unit, others: readonly Unit[], fix: string])[] = [
   [
-    'all metadata that are missing are in one command',
+    'one command adds all missing metadata',
     file('a.service', 'MachineMetadata="region=north" "disk=ssd" "tier=gold"'),
     [],
     'kubectl label --overwrite machine m1 region=north tier=gold',
@@ -337,7 +347,7 @@ const FIXES: readonly (readonly [title: string, unit: Unit, others: readonly Uni
     'get b.service scheduled: flotilla why unit/b.service',
   ],
   [
-    'a pattern is no peer',
+    'a pattern is not a valid peer',
     file('a.service', 'MachineOf=b@*.service'),
     [],
     'name one unit in MachineOf= instead of b@*.service: patterns are not supported',

@@ -23,7 +23,7 @@ const planned = (subnets: readonly Subnet[], machines: readonly Machine[] = [], 
 
 const inNetworks = (...networks: string[]): Machine => ({ ...machine('m1'), status: { networks } })
 
-/** What is said of a Subnet: `True Ready: …` */
+/** Returns a Subnet's condition, such as `True Ready: …`. */
 function said(actions: readonly Action[], name: string): string {
   const action = actions.find((each) => each.do === 'tell' && each.subnet.metadata.name === name)
   const ready = findCondition(action?.do === 'tell' ? action.status.conditions : undefined, 'Ready')

@@ -42,7 +42,7 @@ const status = ({ active = 'True', reason = 'Running', generation = GENERATION, 
     },
   ],
 })
-/** An instance on m1 that runs with the newest content, but for what is given. */
+/** An instance that runs the newest content on m1, unless overridden. */
 function child(name: string, spec: Spec = {}, said: Said | null = {}, metadata: Partial<Unit['metadata']> = {}): Unit {
   const owner = { apiVersion: 'flotilla.dev/v1', kind: 'Unit', name: 'web@.service', uid: 'p', controller: true }
   const parent = name.startsWith('web@') ? 'web@.service' : 'web.service'
@@ -96,7 +96,7 @@ const away = (...names: string[]) => ({ isReachable: (name: string) => !names.in
 
 type Row = readonly [title: string, observed: Observed, expect: readonly string[]]
 
-/** The last line is desired, there, active, ready, updated, and the condition Progressing. */
+/** The last line holds the desired, existing, active, ready and updated counts, and the Progressing condition. */
 const rows: readonly Row[] = [
   [
     'replicas of a template are its instances',
@@ -108,7 +108,7 @@ const rows: readonly Row[] = [
     observe(set({ replicas: 1 }, 'web.service')),
     ['+ web.1.service', '1 0 0 0 0 True RollingOut'],
   ],
-  ['no replicas are none', observe(set({ replicas: 0 })), ['0 0 0 0 0 True Complete']],
+  ['zero replicas create no instances', observe(set({ replicas: 0 })), ['0 0 0 0 0 True Complete']],
   [
     'a set whose instances are all up to date is complete',
     observe(set({ replicas: 2 }), [web(1), web(2)]),
@@ -133,7 +133,7 @@ const rows: readonly Row[] = [
     ['1 0 0 0 0 True RollingOut'],
   ],
   [
-    'and is not deleted twice',
+    'a terminating instance is not deleted twice',
     observe(set({ replicas: 0 }), [child('web@1.service', {}, {}, deleting)]),
     ['0 0 0 0 0 True Complete'],
   ],
@@ -145,7 +145,7 @@ const rows: readonly Row[] = [
     [],
   ],
   [
-    'new content goes to one at a time, the lowest first',
+    'new content rolls out one instance at a time, lowest first',
     observe(set({ replicas: 3 }), [old(1), old(2), old(3)]),
     ['~ web@1.service', '3 3 3 3 0 True RollingOut'],
   ],
@@ -158,7 +158,7 @@ const rows: readonly Row[] = [
     ['~ web@2.service', '2 2 2 2 0 True RollingOut'],
   ],
   [
-    'the next waits until that one is active',
+    'the rollout waits until the updated instance is active',
     observe(set({ replicas: 3 }), [web(1, {}, starting), old(2), old(3)]),
     ['3 3 2 2 1 True RollingOut'],
   ],
@@ -168,7 +168,7 @@ const rows: readonly Row[] = [
     ['3 3 3 2 1 True RollingOut'],
   ],
   [
-    'then it goes on',
+    'the rollout continues once the updated instance is active',
     observe(set({ replicas: 3 }), [web(1), old(2), old(3)]),
     ['~ web@2.service', '3 3 3 3 1 True RollingOut'],
   ],
@@ -183,12 +183,12 @@ const rows: readonly Row[] = [
     ['~ web@2.service', '2 2 2 2 1 True RollingOut'],
   ],
   [
-    'a longer while is waited for, too',
+    'a longer minReadySeconds delays the rollout',
     observe(set({ replicas: 2, minReadySeconds: 61 }), [web(1), old(2)]),
     ['2 2 2 2 1 True RollingOut'],
   ],
   [
-    'where nothing rolls, nothing waits',
+    'minReadySeconds has no effect without a rollout',
     observe(set({ replicas: 2 }), [web(1), web(2)], freshly('web@1.service', 'web@2.service')),
     ['2 2 2 2 2 True Complete'],
   ],
@@ -198,32 +198,32 @@ const rows: readonly Row[] = [
     ['~ web@2.service', '2 2 1 1 1 True RollingOut'],
   ],
   [
-    'one that fails stops it',
+    'a failed instance stops the rollout',
     observe(set({ replicas: 3 }), [web(1, {}, failed), old(2), old(3)]),
     ['3 3 2 2 1 False InstanceFailed'],
   ],
   [
-    'so does one that systemd skips',
+    'an instance that systemd skips stops the rollout',
     observe(set({ replicas: 3 }), [web(1, {}, skipped), old(2), old(3)]),
     ['3 3 2 2 1 False InstanceFailed'],
   ],
   [
-    'so does one that ends at once',
+    'an instance that exits immediately stops the rollout',
     observe(set({ replicas: 2 }), [web(1, {}, { active: 'False', reason: 'Exited' }), old(2)]),
     ['2 2 1 1 1 False InstanceFailed'],
   ],
   [
-    'one that was skipped before may be skipped again',
+    'a previously skipped instance may be skipped again',
     observe(set({ replicas: 2 }), [child('web@1.service', {}, skipped, restedBefore), old(2)]),
     ['~ web@2.service', '2 2 1 1 1 True RollingOut'],
   ],
   [
-    'so does one that is refused',
+    'a refused instance stops the rollout',
     observe(set({ replicas: 2 }), [web(1, {}, { active: 'False', reason: 'Refused' }), old(2)]),
     ['2 2 1 1 1 False InstanceFailed'],
   ],
   [
-    'so does one that is started again and again',
+    'a crash-looping instance stops the rollout',
     observe(set({ replicas: 2 }), [web(1, {}, { ...starting, subState: 'auto-restart' }), old(2)]),
     ['2 2 1 1 1 False InstanceFailed'],
   ],
@@ -238,12 +238,12 @@ const rows: readonly Row[] = [
     ['+ web@3.service', '3 2 1 1 1 False InstanceFailed'],
   ],
   [
-    'stopped, it still scales down',
+    'a stopped rollout still scales down',
     observe(set({ replicas: 1 }), [web(1, {}, failed), old(2)]),
     ['- web@2.service', '1 1 0 0 1 False InstanceFailed'],
   ],
   [
-    'content that changes again resumes it, first with those that are down',
+    'newer content resumes a stopped rollout, starting with instances that are down',
     observe(set({ replicas: 3 }), [old(1), old(2, failed), old(3)]),
     ['~ web@2.service', '3 3 2 2 0 True RollingOut'],
   ],
@@ -253,7 +253,7 @@ const rows: readonly Row[] = [
     ['~ web@1.service', '~ web@2.service', '3 3 1 1 0 True RollingOut'],
   ],
   [
-    'maxUnavailable may be more',
+    'maxUnavailable can exceed one',
     observe(
       set({ replicas: 4, maxUnavailable: 2 }),
       [1, 2, 3, 4].map((n) => old(n)),
@@ -261,7 +261,7 @@ const rows: readonly Row[] = [
     ['~ web@1.service', '~ web@2.service', '4 4 4 4 0 True RollingOut'],
   ],
   [
-    'or a share, rounded down',
+    'a maxUnavailable percentage is rounded down',
     observe(
       set({ replicas: 5, maxUnavailable: '50%' }),
       [1, 2, 3, 4, 5].map((n) => old(n)),
@@ -273,19 +273,23 @@ const rows: readonly Row[] = [
     observe(set({ replicas: 4, maxUnavailable: 2 }), [web(1, {}, starting), old(2), old(3), old(4)]),
     ['~ web@2.service', '4 4 3 3 1 True RollingOut'],
   ],
-  ['0 holds it', observe(set({ replicas: 2, maxUnavailable: 0 }), [old(1), old(2, failed)]), ['2 2 1 1 0 False Held']],
+  [
+    'maxUnavailable 0 pauses the rollout',
+    observe(set({ replicas: 2, maxUnavailable: 0 }), [old(1), old(2, failed)]),
+    ['2 2 1 1 0 False Held'],
+  ],
   [
     'an unscheduled instance blocks no other and is updated last',
     observe(set({ replicas: 2 }), [old(1, null, { machineName: '' }), old(2)]),
     ['~ web@2.service', '2 2 1 1 0 True RollingOut'],
   ],
   [
-    'nor does one whose machine is away',
+    'an instance on an unreachable machine blocks no other',
     observe(set({ replicas: 2 }), [old(1, starting, { machineName: 'm9' }), old(2)], away('m9')),
     ['~ web@2.service', '2 2 1 1 0 True RollingOut'],
   ],
   [
-    'and that one is not touched before it is back',
+    'an instance is not updated while its machine is unreachable',
     observe(set({ replicas: 2 }), [old(1, {}, { machineName: 'm9' }), web(2)], away('m9')),
     ['2 2 2 2 1 True RollingOut'],
   ],
@@ -328,7 +332,7 @@ const rows: readonly Row[] = [
     ['~ web@1.service', '1 1 1 1 1 True RollingOut'],
   ],
   [
-    'annotations of others stay',
+    'annotations of other writers are kept',
     observe(set({ replicas: 1 }), [child('web@1.service', {}, {}, { annotations: { a: 'b' } })]),
     ['1 1 1 1 1 True Complete'],
   ],
@@ -338,7 +342,7 @@ const rows: readonly Row[] = [
     ['2 1 1 1 1 False NameTaken'],
   ],
   [
-    'and holds up no roll',
+    'an unrelated unit does not block the rollout',
     observe(set({ replicas: 2 }), [old(2)], taken('web@1.service')),
     ['~ web@2.service', '2 1 1 1 0 False NameTaken'],
   ],
@@ -358,7 +362,7 @@ const rows: readonly Row[] = [
     ['+ web.m1.service', '+ web.m2.service', '2 0 0 0 0 True RollingOut'],
   ],
   [
-    'all of Global there: complete',
+    'a Global set with all its instances is complete',
     observe(everywhere(), [onMachine('m1'), onMachine('m2')], { machines: ['m1', 'm2'] }),
     ['2 2 2 2 2 True Complete'],
   ],
@@ -378,12 +382,12 @@ const rows: readonly Row[] = [
     ['~ web.m1.service', '2 2 2 2 0 True RollingOut'],
   ],
   [
-    'replicas that become Global make room',
+    'replicas are removed when the set becomes Global',
     observe(everywhere(), [child('web.1.service')], { machines: ['m1'] }),
     ['- web.1.service', '+ web.m1.service', '1 0 0 0 0 True RollingOut'],
   ],
   [
-    'also where a machine is called like a number',
+    'replicas are also removed when a machine has a numeric name',
     observe(everywhere(), [child('web.1.service')], { machines: ['1'] }),
     ['- web.1.service', '1 1 1 1 0 True RollingOut'],
   ],

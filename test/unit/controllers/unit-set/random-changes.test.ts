@@ -1,6 +1,6 @@
 /**
- * Any sequence of changes, with a controller that is cut off in the middle of what it writes and agents that report when
- * they please, ends in the same instances; no roll takes more down than it may; nothing of others is touched.
+ * Any sequence of changes converges on the same instances, despite controller crashes between writes and delayed agent
+ * reports. No rollout exceeds maxUnavailable, and unrelated objects are not modified.
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -49,7 +49,7 @@ function planned({ parent, units, machines }: World): Action[] {
   })
 }
 
-/** As the server would: what rolls down is counted before. */
+/** Applies an action as the API server would. */
 function perform(world: World, action: Action): void {
   const { parent, units } = world
   if (action.do === 'delete') units.delete(action.child.metadata.name)
@@ -75,7 +75,7 @@ function perform(world: World, action: Action): void {
   }
 }
 
-/** The scheduler and the agents: what is bound and reachable runs, unless its content says that it cannot. */
+/** Simulates the scheduler and agents: a bound, reachable instance runs unless its content makes it fail. */
 function report({ units, machines }: World, name: string): void {
   const seen = units.get(name)
   if (!seen || parentUid(seen) !== 'p') return
@@ -133,7 +133,7 @@ function change(world: World, random: Random): void {
   random.pick(changes)()
 }
 
-/** A run that may be cut off, and some agents that report. */
+/** A reconcile that may crash, and reports from some agents. */
 function work(world: World, random: Random): void {
   const foreign = world.units.get(FOREIGN)
   const isForeign = foreign !== undefined && parentUid(foreign) === undefined
@@ -145,7 +145,7 @@ function work(world: World, random: Random): void {
   for (const name of [...world.units.keys()]) if (random.chance(0.5)) report(world, name)
 }
 
-/** What the roll takes down, of what is up and stays, is no more than may be down. */
+/** A rollout takes down at most maxUnavailable of the running instances that remain. */
 function checkRoll({ parent }: World, actions: readonly Action[]): void {
   const taken = actions.filter(
     (action) => action.do === 'update' && runs(action.child) && action.spec.content !== action.child.spec.content,
@@ -174,7 +174,7 @@ function settle(world: World): void {
   throw new Error(`does not settle: ${JSON.stringify(planned(world)).slice(0, 500)}`)
 }
 
-/** Names and what they run, without where replicas happen to be. */
+/** Instance names and their content, ignoring the placement of replicas. */
 function picture({ units }: World): string[] {
   const own = [...units.values()].filter((each) => parentUid(each) === 'p')
   const lines = own.map(({ metadata, spec }) =>
@@ -187,7 +187,7 @@ function picture({ units }: World): string[] {
   return lines.toSorted()
 }
 
-test(`${HISTORIES} histories end as if there had been none`, () => {
+test(`${HISTORIES} histories converge on the same state as a fresh set`, () => {
   for (let seed = 0; seed < HISTORIES; seed++) {
     const random = seeded(seed)
     const world = begin()
@@ -195,7 +195,7 @@ test(`${HISTORIES} histories end as if there had been none`, () => {
       change(world, random)
       for (let runs = random.below(4); runs > 0; runs--) work(world, random)
     }
-    // All machines well and nothing that fails: then only what is asked for counts.
+    // With healthy machines and no failures, the result depends only on the spec.
     for (const name of MACHINES) world.machines.set(name, machine(name))
     const { metadata, spec } = world.parent
     const generation = (metadata.generation ?? 0) + 1

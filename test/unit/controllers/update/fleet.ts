@@ -1,4 +1,4 @@
-/** A fleet in memory that takes what the plan says, as the API would. */
+/** An in-memory fleet that applies planned actions as the API server would. */
 import { plan } from '../../../../controllers/update/plan.ts'
 import { isDraining } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
@@ -53,7 +53,7 @@ export class Fleet {
     return { policies: [...this.policies.values()], machines: [...this.machines.values()] }
   }
 
-  /** One round of a controller that saw `seen`, and that is cut off after `most` writes. */
+  /** Runs one reconcile on the view `seen`, and crashes after `most` writes. */
   control(seen = this.look(), most = Number.POSITIVE_INFINITY): number {
     const { reports, changes } = plan({ ...seen, servers: this.servers, now: this.now })
     let left = most
@@ -80,7 +80,7 @@ export class Fleet {
     return written
   }
 
-  /** What drains, agents and people do to one machine. */
+  /** Simulates the drain controller, the agent and users on one machine. */
   change(name: string, change: (machine: Machine) => Machine | undefined): void {
     const current = this.machines.get(name)
     const changed = current && change(current)
@@ -118,7 +118,7 @@ export class Fleet {
     })
   }
 
-  /** Everybody does what there is to do, until nothing is left. */
+  /** Runs all actors until none has work left. */
   settle(played: Omit<SimulatedUpdates, 'now'> = {}): void {
     for (let round = 0; round < 1_000; round++) {
       const before = this.look()

@@ -34,7 +34,7 @@ function edit(fleet: Fleet, spec: Partial<UpdatePolicy['spec']>): void {
   })
 }
 
-/** Until everybody has staged the release; then turns are given. */
+/** Runs until every machine has staged the release and reboot slots are granted. */
 function stage(fleet: Fleet): Fleet {
   for (let round = 0; round < 2; round++) {
     fleet.control()
@@ -44,7 +44,7 @@ function stage(fleet: Fleet): Fleet {
   return fleet
 }
 
-/** The machine that has the first turn, just allowed to reboot. */
+/** Returns the machine with the first reboot slot, just after it is allowed to reboot. */
 function allow(fleet: Fleet): string {
   if (turns(fleet).length === 0) stage(fleet)
   const [name = ''] = turns(fleet)
@@ -240,7 +240,7 @@ test('unused slots are revoked when other machines go down', () => {
 
 const inRack = (rack: string) => (name: string) => machineOf(`${rack}${name}`, { rack })
 
-test('one group waits, and another goes on', () => {
+test('one group proceeds while another waits', () => {
   const machines = [...['1', '2', '3', '4'].map(inRack('a')), ...['1', '2'].map(inRack('b'))]
   const fleet = fleetOf({ maxUnavailable: 4, groups: [{ label: 'rack', maxUnavailable: 1 }] }, machines)
   assert.equal(

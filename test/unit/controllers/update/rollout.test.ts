@@ -31,7 +31,7 @@ test('203 machines update to 2.0, canary first, within maxUnavailable', () => {
     assert.equal([metadata.annotations ?? {}, spec?.unschedulable ?? false, spec?.taints ?? []], [{}, false, []])
 })
 
-/** Controllers are cut off between any two writes, and one of them hears late of machines, of policies or of both. */
+/** Controllers crash between any two writes, and one has a stale view of machines, policies or both. */
 function step(fleet: Fleet, random: Random, heard: Snapshot): Snapshot {
   fleet.pass(5_000)
   const now = fleet.look()

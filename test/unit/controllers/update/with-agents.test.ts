@@ -127,7 +127,7 @@ async function play(spec: Partial<UpdatePolicy['spec']>) {
   return { phase, runs: tried.map((name) => fleet.machines.get(name)?.status?.update?.version) }
 }
 
-/** Where two are named, the third one has never tried it. */
+/** If only two machines are listed, the third never tried the release. */
 const ROWS = [
   { action: 'halt', phase: 'Halted', runs: ['2.0', '1.0'] },
   { action: 'rollback', phase: 'RolledBack', runs: ['1.0', '1.0'] },

@@ -5,7 +5,7 @@ import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 
 const test = suite("Go's path.Match")
 
-/** From Go's own table for path.Match, and names as units have them. */
+/** Cases from Go's path.Match tests, and typical unit names. */
 const ROWS: readonly (readonly [pattern: string, name: string, matches: boolean])[] = [
   ['abc', 'abc', true],
   ['*', 'abc', true],

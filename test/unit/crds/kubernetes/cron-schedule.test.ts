@@ -17,11 +17,11 @@ const rows: readonly [string, string | undefined, string, ...string[]][] = [
   ['0 0 13 * fri', undefined, '2026-01-08T00:00:00Z', '2026-01-09T00:00:00Z', '2026-01-13T00:00:00Z'],
   ['0 0 29 2 *', undefined, '2026-01-01T00:00:00Z', '2028-02-29T00:00:00Z', '2032-02-29T00:00:00Z'],
   ['0 9 * * *', 'Asia/Kolkata', '2026-01-01T00:00:00Z', '2026-01-01T03:30:00Z'],
-  // Summer begins: 02:30 does not come that day.
+  // Daylight saving time starts: 02:30 is skipped.
   ['30 2 * * *', 'Europe/Berlin', '2026-03-28T00:00:00Z', '2026-03-28T01:30:00Z', '2026-03-30T00:30:00Z'],
   ['0 * * * *', 'Europe/Berlin', '2026-03-29T00:00:00Z', '2026-03-29T01:00:00Z', '2026-03-29T02:00:00Z'],
   ['0 0 * * *', 'Europe/Berlin', '2026-03-28T12:00:00Z', '2026-03-28T23:00:00Z', '2026-03-29T22:00:00Z'],
-  // Summer ends: 02:30 comes twice.
+  // Daylight saving time ends: 02:30 occurs twice.
   ['30 2 * * *', 'Europe/Berlin', '2026-10-24T12:00:00Z', '2026-10-25T00:30:00Z', '2026-10-25T01:30:00Z'],
   ['0 0 * * *', 'Europe/Berlin', '2026-10-24T12:00:00Z', '2026-10-24T22:00:00Z', '2026-10-25T23:00:00Z'],
   // Half an hour, and a day without midnight.

@@ -36,10 +36,10 @@ test('a pod gets the default account and a token in each container', () => {
 })
 
 const WITHOUT: readonly [what: string, spec: Json, account: Json][] = [
-  ['the pod says so', { automountServiceAccountToken: false }, { automountServiceAccountToken: true }],
-  ['the account says so', {}, { automountServiceAccountToken: false }],
+  ['the pod disables it', { automountServiceAccountToken: false }, { automountServiceAccountToken: true }],
+  ['the account disables it', {}, { automountServiceAccountToken: false }],
   [
-    'something else is mounted there',
+    'another volume uses its mount path',
     { containers: [{ name: 'c', volumeMounts: [{ name: 'v', mountPath: FOLDER }] }] },
     {},
   ],
@@ -47,7 +47,7 @@ const WITHOUT: readonly [what: string, spec: Json, account: Json][] = [
 for (const [what, spec, account] of WITHOUT)
   test(`there is no token where ${what}`, () => assert.is(joined(spec, account).volumes, undefined))
 
-test("the account's pull secrets count where the pod names none", () => {
+test("the account's pull secrets apply if the pod has none", () => {
   const account = { imagePullSecrets: [{ name: 'corp' }] }
   assert.equal(joined({}, account).imagePullSecrets, [{ name: 'corp' }])
   assert.equal(joined({ imagePullSecrets: [{ name: 'own' }] }, account).imagePullSecrets, [{ name: 'own' }])

@@ -21,20 +21,20 @@ columns('the Ready column shows ready and total containers', () => {
 })
 
 const SAID: readonly [string, object, string][] = [
-  ['the phase, where nothing more is known', pod({ phase: 'Pending' }), 'Pending'],
+  ['the phase by default', pod({ phase: 'Pending' }), 'Pending'],
   ['the reason of the pod', pod({ phase: 'Failed', reason: 'Evicted' }), 'Evicted'],
   [
-    'what a container waits for',
+    'the waiting reason of a container',
     pod({ phase: 'Pending', containerStatuses: [waiting('ImagePullBackOff')] }),
     'ImagePullBackOff',
   ],
   [
-    'how a container ended',
+    'the termination reason of a container',
     pod({ phase: 'Failed', containerStatuses: [ended({ reason: 'Error', exitCode: 1 })] }),
     'Error',
   ],
-  ['by which signal', pod({ containerStatuses: [ended({ signal: 9, exitCode: 137 })] }), 'Signal:9'],
-  ['with which code', pod({ containerStatuses: [ended({ exitCode: 3 })] }), 'ExitCode:3'],
+  ['the signal', pod({ containerStatuses: [ended({ signal: 9, exitCode: 137 })] }), 'Signal:9'],
+  ['the exit code', pod({ containerStatuses: [ended({ exitCode: 3 })] }), 'ExitCode:3'],
   [
     'Running, when one of several has completed',
     pod({
@@ -49,18 +49,18 @@ const SAID: readonly [string, object, string][] = [
     'NotReady',
   ],
   [
-    'how far the init containers are',
+    'the progress of init containers',
     pod({ initContainerStatuses: [ended({ exitCode: 0 }), { name: 'b', state: {} }] }, { initContainers: [{}, {}] }),
     'Init:1/2',
   ],
   [
-    'what holds an init container up',
+    'the waiting reason of an init container',
     pod({ initContainerStatuses: [waiting('CrashLoopBackOff')] }),
     'Init:CrashLoopBackOff',
   ],
-  ['that it is going', pod({ phase: 'Running' }, {}, { deletionTimestamp: '2026-01-01T00:00:00Z' }), 'Terminating'],
+  ['Terminating', pod({ phase: 'Running' }, {}, { deletionTimestamp: '2026-01-01T00:00:00Z' }), 'Terminating'],
   [
-    'that gates hold it back',
+    'scheduling gates',
     pod({ phase: 'Pending', conditions: [{ type: 'PodScheduled', status: 'False', reason: 'SchedulingGated' }] }),
     'SchedulingGated',
   ],

@@ -18,9 +18,9 @@ const classes = (defaults: readonly string[]) =>
   ].map((each) => ({ ...each, globalDefault: defaults.includes(each.metadata.name) })) as unknown as ApiObject[]
 
 const ROWS: readonly Row[] = [
-  ['0 where nothing is said', {}, { priority: 0, preemptionPolicy: LOWER }],
+  ['the default priority is 0', {}, { priority: 0, preemptionPolicy: LOWER }],
   [
-    'as its class says',
+    'the class sets the priority',
     { priorityClassName: 'high' },
     { priorityClassName: 'high', priority: 1000, preemptionPolicy: 'Never' },
   ],
@@ -30,21 +30,21 @@ const ROWS: readonly Row[] = [
     { priorityClassName: 'system-node-critical', priority: 2_000_001_000, preemptionPolicy: LOWER },
   ],
   [
-    'as the default class says, the lowest of several',
+    'the lowest default class sets the priority',
     {},
     { priorityClassName: 'low', priority: -5, preemptionPolicy: LOWER },
     ['high', 'low'],
   ],
-  ['a number of its own counts', { priority: 7 }, { priority: 7 }, ['high']],
+  ['an explicit priority is kept', { priority: 7 }, { priority: 7 }, ['high']],
   ['a class that does not exist is refused', { priorityClassName: 'x' }, 'no PriorityClass with name x was found'],
-  ['nor is a word of JavaScript one', { priorityClassName: 'constructor' }, 'no PriorityClass'],
+  ['a prototype property is not a class', { priorityClassName: 'constructor' }, 'no PriorityClass'],
   [
-    'a number beside a class must be the same',
+    'an explicit priority must match the class',
     { priorityClassName: 'high', priority: 5 },
     'the integer value of priority (5) must not be provided in pod spec; priority admission controller computed 1000 from the given PriorityClass name',
   ],
   [
-    'and so must a policy',
+    'an explicit preemption policy must match the class',
     { priorityClassName: 'high', preemptionPolicy: LOWER },
     'the string value of PreemptionPolicy (PreemptLowerPriority) must not be provided in pod spec; priority admission controller computed Never from the given PriorityClass name',
   ],

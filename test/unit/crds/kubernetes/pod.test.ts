@@ -88,9 +88,9 @@ const REFUSED: readonly [string, object, readonly string[]][] = [
     pod({}, { initContainers: [web()] }),
     ['spec.initContainers[0].name FieldValueDuplicate'],
   ],
-  ['a restart policy nobody knows', pod({}, { restartPolicy: 'Often' }), ['spec.restartPolicy FieldValueNotSupported']],
+  ['an unknown restart policy', pod({}, { restartPolicy: 'Often' }), ['spec.restartPolicy FieldValueNotSupported']],
   [
-    'a pull policy nobody knows',
+    'an unknown pull policy',
     pod({ imagePullPolicy: 'Often' }),
     ['spec.containers[0].imagePullPolicy FieldValueNotSupported'],
   ],
@@ -100,12 +100,12 @@ const REFUSED: readonly [string, object, readonly string[]][] = [
     ['spec.containers[0].ports[0].containerPort FieldValueInvalid'],
   ],
   [
-    'a mount of no volume',
+    'a mount of an undefined volume',
     pod({ volumeMounts: [{ name: 'a', mountPath: '/a' }] }),
     ['spec.containers[0].volumeMounts[0].name FieldValueNotFound'],
   ],
   [
-    'two mounts at one place',
+    'two mounts at one path',
     pod(
       {
         volumeMounts: [
@@ -123,24 +123,24 @@ const REFUSED: readonly [string, object, readonly string[]][] = [
     ['spec.volumes[0].hostPath FieldValueForbidden'],
   ],
   [
-    'a variable from nowhere',
+    'a variable without a source',
     pod({ env: [{ name: 'A', valueFrom: {} }] }),
     ['spec.containers[0].env[0].valueFrom FieldValueInvalid'],
   ],
   ['a variable named with =', pod({ env: [{ name: 'A=B' }] }), ['spec.containers[0].env[0].name FieldValueInvalid']],
-  ['a probe that does nothing', pod({ readinessProbe: {} }), ['spec.containers[0].readinessProbe FieldValueRequired']],
+  ['a probe without a handler', pod({ readinessProbe: {} }), ['spec.containers[0].readinessProbe FieldValueRequired']],
   [
-    'a probe that does two things',
+    'a probe with two handlers',
     pod({ readinessProbe: { exec: { command: ['true'] }, tcpSocket: { port: 1 } } }),
     ['spec.containers[0].readinessProbe.tcpSocket FieldValueForbidden'],
   ],
   [
-    'more requested than allowed',
+    'a request above the limit',
     pod({ resources: { requests: { memory: '2Gi' }, limits: { memory: '1Gi' } } }),
     ['spec.containers[0].resources.requests FieldValueInvalid'],
   ],
   [
-    'less than no memory',
+    'negative memory',
     pod({ resources: { requests: { memory: '-5Gi' } } }, { overhead: { cpu: '-1' } }),
     ['spec.containers[0].resources.requests.memory FieldValueInvalid', 'spec.overhead.cpu FieldValueInvalid'],
   ],
@@ -150,17 +150,17 @@ const REFUSED: readonly [string, object, readonly string[]][] = [
     ['limits', 'requests'].map((what) => `spec.containers[0].resources.${what}.example.com/gpu FieldValueInvalid`),
   ],
   [
-    'a volume of less than nothing',
+    'a negative volume size',
     pod({}, { volumes: [{ name: 'a', emptyDir: { sizeLimit: '-1' } }] }),
     ['spec.volumes[0].emptyDir.sizeLimit FieldValueForbidden'],
   ],
   [
-    'a toleration of nothing',
+    'an empty toleration',
     pod({}, { tolerations: [{ effect: 'NoExecute' }] }),
     ['spec.tolerations[0].operator FieldValueInvalid'],
   ],
   [
-    'a negative grace',
+    'a negative grace period',
     pod({}, { terminationGracePeriodSeconds: -1 }),
     ['spec.terminationGracePeriodSeconds FieldValueInvalid'],
   ],

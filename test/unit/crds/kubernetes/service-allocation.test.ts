@@ -22,15 +22,15 @@ const port = (fields: Spec = {}) => ({ port: 80, protocol: 'TCP', ...fields })
 const nodePort = (fields: Spec = {}) => ({ type: 'NodePort', clusterIP: '10.96.9.9', ports: [port(fields)] })
 
 const CLAIMS: readonly [what: string, spec: Spec, taken: readonly string[], claims: readonly string[]][] = [
-  ['an address above those that people choose', {}, [], ['address/10.96.1.0']],
-  ['the next one, where that is taken', {}, ['address/10.96.1.0'], ['address/10.96.1.1']],
+  ['an address above the static range', {}, [], ['address/10.96.1.0']],
+  ['the next address if that is taken', {}, ['address/10.96.1.0'], ['address/10.96.1.1']],
   ['the one it names', { clusterIP: '10.96.0.7' }, [], ['address/10.96.0.7']],
-  ['nothing, where it is headless', { clusterIP: 'None' }, [], []],
-  ['nothing, where it is an alias', { type: 'ExternalName', externalName: 'a.b' }, [], []],
+  ['nothing if it is headless', { clusterIP: 'None' }, [], []],
+  ['nothing if it is an ExternalName', { type: 'ExternalName', externalName: 'a.b' }, [], []],
   ['a port on every machine', nodePort(), [], ['address/10.96.9.9', 'port/TCP/30086']],
   ['the port it names', nodePort({ nodePort: 30_001 }), [], ['address/10.96.9.9', 'port/TCP/30001']],
   [
-    'the port it names, where the other protocol has it',
+    'the port it names, even if another protocol uses it',
     nodePort({ nodePort: 30_001 }),
     ['port/UDP/30001'],
     ['address/10.96.9.9', 'port/TCP/30001'],
@@ -42,7 +42,7 @@ const CLAIMS: readonly [what: string, spec: Spec, taken: readonly string[], clai
     ['address/10.96.9.9', 'port/TCP/30086', 'port/UDP/30086'],
   ],
   [
-    'no ports, where a load balancer wants none',
+    'no node ports if a load balancer disables them',
     { ...nodePort(), type: 'LoadBalancer', allocateLoadBalancerNodePorts: false },
     [],
     ['address/10.96.9.9'],
@@ -59,7 +59,7 @@ for (const [what, spec, taken, claims] of CLAIMS)
 const NOT_IN_RANGE = 'is not in the valid range. The range of valid IPs is 10.96.0.0/16'
 const REFUSED: readonly [what: string, spec: Spec, taken: readonly string[], refused: string][] = [
   [
-    'an address that another one has',
+    'an allocated address',
     { clusterIP: '10.96.3.3' },
     ['address/10.96.3.3'],
     'spec.clusterIPs: failed to allocate IP 10.96.3.3: provided IP is already allocated',
@@ -71,25 +71,25 @@ const REFUSED: readonly [what: string, spec: Spec, taken: readonly string[], ref
     'spec.clusterIPs: failed to allocate IP 10.96.0.1: provided IP is already allocated',
   ],
   [
-    'an address elsewhere',
+    'an address outside the range',
     { clusterIP: '10.0.0.1' },
     [],
     `spec.clusterIPs: failed to allocate IP 10.0.0.1: the provided IP (10.0.0.1) ${NOT_IN_RANGE}`,
   ],
   [
-    'an address of IPv6',
+    'an IPv6 address',
     { clusterIP: 'fd00::1' },
     [],
     `spec.clusterIPs: failed to allocate IP fd00::1: the provided IP (fd00::1) ${NOT_IN_RANGE}`,
   ],
   [
-    'a port that another one has',
+    'an allocated port',
     nodePort({ nodePort: 30_001 }),
     ['port/TCP/30001'],
     'spec.ports.0.nodePort: provided port is already allocated',
   ],
   [
-    'a port that is no node port',
+    'a port outside the node port range',
     nodePort({ nodePort: 80 }),
     [],
     'spec.ports.0.nodePort: provided port is not in the valid range. The range of valid ports is 30000-32767',
@@ -106,7 +106,7 @@ const REFUSED: readonly [what: string, spec: Spec, taken: readonly string[], ref
 for (const [what, spec, taken, refused] of REFUSED)
   test(`a Service is refused ${what}`, () => assert.equal(give(spec, taken).refused, [refused]))
 
-test("the API's address is the Service kubernetes' own, and no other is given it", () => {
+test('the API address is reserved for the kubernetes Service', () => {
   assert.equal(give({ clusterIP: '10.96.0.1' }, [], 0, 'kubernetes').refused, [])
   const all = Array.from({ length: 65_536 }, (_, at) => `address/10.96.${at >> 8}.${at & 255}`)
   const reserved = ['address/10.96.0.1', 'address/10.96.0.53', 'address/10.96.0.0', 'address/10.96.255.255']

@@ -22,23 +22,19 @@ services('ports, types and policies get defaults', () => {
 const DEFAULTS: readonly [what: string, spec: object, filled: object][] = [
   ['a target port 0 is the port', { ports: [port({ targetPort: 0 })] }, { ports: [FILLED] }],
   ['an empty target port is the port', { ports: [port({ targetPort: '' })] }, { ports: [FILLED] }],
+  ['clusterIP defaults from clusterIPs', { clusterIPs: ['10.96.0.7'], ports: [port()] }, { clusterIP: '10.96.0.7' }],
   [
-    'the address in the list is the address',
-    { clusterIPs: ['10.96.0.7'], ports: [port()] },
-    { clusterIP: '10.96.0.7' },
-  ],
-  [
-    'a service with outside addresses has a policy for their traffic',
+    'external addresses get an external traffic policy',
     { externalIPs: ['192.0.2.1'], ports: [port()] },
     { externalTrafficPolicy: 'Cluster' },
   ],
   [
-    'clients stay for three hours unless told otherwise',
+    'session affinity defaults to three hours',
     { sessionAffinity: 'ClientIP', sessionAffinityConfig: {}, ports: [port()] },
     { sessionAffinityConfig: { clientIP: { timeoutSeconds: 10_800 } } },
   ],
   [
-    'without affinity its configuration goes',
+    'the affinity configuration is dropped without affinity',
     { sessionAffinityConfig: { clientIP: { timeoutSeconds: 5 } }, ports: [port()] },
     { sessionAffinity: 'None', sessionAffinityConfig: undefined },
   ],
@@ -63,7 +59,7 @@ services('changing only the type drops fields that the new type does not support
 
 const REFUSED: readonly [string, object, readonly string[]][] = [
   ['no ports', {}, ['spec.ports FieldValueRequired']],
-  ['a type nobody knows', { type: 'Magic', ports: [port()] }, ['spec.type FieldValueNotSupported']],
+  ['an unknown type', { type: 'Magic', ports: [port()] }, ['spec.type FieldValueNotSupported']],
   ['port 0', { ports: [port({ port: 0, targetPort: 1 })] }, ['spec.ports[0].port FieldValueInvalid']],
   [
     'several ports, one without a name',
@@ -76,17 +72,13 @@ const REFUSED: readonly [string, object, readonly string[]][] = [
     ['spec.ports[1].name FieldValueDuplicate'],
   ],
   ['the same port twice', { ports: [port({ name: 'a' }), port({ name: 'b' })] }, ['spec.ports[1] FieldValueDuplicate']],
+  ['an unknown protocol', { ports: [port({ protocol: 'tcp' })] }, ['spec.ports[0].protocol FieldValueNotSupported']],
   [
-    'a protocol nobody speaks',
-    { ports: [port({ protocol: 'tcp' })] },
-    ['spec.ports[0].protocol FieldValueNotSupported'],
-  ],
-  [
-    'a target port name with a blank',
+    'a target port name with a space',
     { ports: [port({ targetPort: 'a b' })] },
     ['spec.ports[0].targetPort FieldValueInvalid'],
   ],
-  ['an address that is none', { clusterIP: 'here', ports: [port()] }, ['spec.clusterIPs[0] FieldValueInvalid']],
+  ['an invalid address', { clusterIP: 'here', ports: [port()] }, ['spec.clusterIPs[0] FieldValueInvalid']],
   [
     'another address beside the first',
     { clusterIP: '10.96.0.7', clusterIPs: ['10.96.0.7', '10.96.0.8'], ports: [port()] },

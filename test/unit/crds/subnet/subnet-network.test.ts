@@ -48,9 +48,9 @@ test('an invalid Subnet is reported and does not affect the others', () => {
       'net',
       /^Invalid: .*must be between 18 and 30/,
     ],
-    ['a bound between two', { net: { ...ROOT, min: '10.244.1.7' } }, 'net', /^Invalid: spec.min is not the first/],
+    ['an unaligned bound', { net: { ...ROOT, min: '10.244.1.7' } }, 'net', /^Invalid: spec.min is not the first/],
     ['a bound outside', { net: { ...ROOT, max: '10.245.0.0' } }, 'net', /^Invalid: spec.max is not the first/],
-    ['bounds the wrong way round', { net: { ...ROOT, min: '10.244.9.0', max: '10.244.3.0' } }, 'net', /higher/],
+    ['reversed bounds', { net: { ...ROOT, min: '10.244.9.0', max: '10.244.3.0' } }, 'net', /higher/],
     [
       'a second root',
       { net: ROOT, more: { cidr: '10.9.0.0/16' } },

@@ -48,7 +48,7 @@ const TABLE: readonly (readonly [content: string, told: readonly string[], name?
       'line 4: [X-Fleet] MachineMetadata=a=b c=d is ignored: use a single key=value pair, or quote several as in "a=b" "c=d"',
     ],
   ],
-  // What is right, older, newer, or somebody else's.
+  // Valid, legacy, newer and third-party settings.
   [
     `[Unit]\nX-Team=a\n${RUN}StartLimitInterval=1\nRestartSteps=3\nCPUShares=1\n[X-Vendor]\nA=b\n[Install]\nWantedBy=a.target`,
     [],

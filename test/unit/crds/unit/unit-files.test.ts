@@ -6,7 +6,7 @@ import { checkDropIns } from '../../../../crds/unit/unit-files.ts'
 const test = suite('files of units')
 const spec = (rest: object) => ({ spec: { content: 'x', ...rest }, metadata: { name: 'a.service' } })
 
-test("a drop-in may not have a name that is the agent's", () => {
+test('a drop-in cannot use a name reserved for the agent', () => {
   assert.equal(checkDropIns([{ name: '10-a.conf' }, { name: 'zz.conf' }]), [])
   assert.equal(checkDropIns([{ name: '10-a.conf' }, { name: 'zz-flotilla-fence.conf' }]), [
     {

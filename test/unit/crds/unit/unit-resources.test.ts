@@ -63,7 +63,7 @@ const REQUESTS: readonly (readonly [string, string | number, string | undefined]
 ]
 
 for (const [name, amount, message] of REQUESTS)
-  test(`a request of ${amount} ${name} ${message ?? 'is taken'}`, () => {
+  test(`a request of ${amount} ${name} ${message ?? 'is accepted'}`, () => {
     const requests = { [name]: amount }
     const expected = message === undefined ? [] : [{ path: ['spec', 'resources', 'requests', name], message }]
     assert.equal(checkResources('a.service', { requests }), expected)

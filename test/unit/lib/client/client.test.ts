@@ -105,7 +105,7 @@ test('a call rejects at its deadline, or with the abort reason', () =>
     assert.is(((await rejection(call)) as Error).message, 'stopping')
   }))
 
-test('calls one after the other share connections', () =>
+test('sequential calls reuse connections', () =>
   withServer([], async (client, _, sockets) => {
     for (let i = 0; i < 20; i++) await client.get(Unit, 'a.service')
     // The next call may start before the connection of the one before is free again.

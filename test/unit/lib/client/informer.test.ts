@@ -14,7 +14,7 @@ const log = pino({ level: 'silent' })
 interface Setup {
   readonly server: ListWatchServer
   readonly informer: Informer<Machine>
-  /** Keys in the order in which changes were told. */
+  /** Keys in the order of their change notifications. */
   readonly told: string[]
 }
 
@@ -121,7 +121,7 @@ for (const [how, expire] of [
     },
   ],
 ] as const)
-  test(`a version that is gone (410 ${how}) leads to a new list, and what changed meanwhile is told once`, () =>
+  test(`an expired version (410 ${how}) causes a relist that reports each missed change once`, () =>
     withInformer(
       (server) => {
         server.items = [machine('m1', '1'), machine('m2', '2'), machine('m3', '3')]

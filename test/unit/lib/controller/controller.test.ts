@@ -22,7 +22,7 @@ async function withController(reconcile: Reconcile, use: (c: ReturnType<typeof c
   }
 }
 
-test('a failed run is tried again until it goes well', async () => {
+test('a failed reconcile is retried until it succeeds', async () => {
   let runs = 0
   const flaky: Reconcile = async () => {
     if (++runs < 3) throw new Error('not yet')
@@ -35,7 +35,7 @@ test('a failed run is tried again until it goes well', async () => {
   })
 })
 
-test('a lost compare-and-set is tried again and is no failure', async () => {
+test('a conflict is retried and is not a failure', async () => {
   let runs = 0
   const loser: Reconcile = async () => {
     if (++runs === 1) throw new ApiError(409, { reason: 'Conflict' })
@@ -88,7 +88,7 @@ for (const error of [new ApiError(409, { message: 'it is taken' }), new Error('i
     }
   })
 
-test('a terminal error rests until the object changes', async () => {
+test('a terminal error is not retried until the object changes', async () => {
   let runs = 0
   const hopeless: Reconcile = async ({ name }) => {
     if (name === 'other') return DONE
@@ -105,7 +105,7 @@ test('a terminal error rests until the object changes', async () => {
   })
 })
 
-test('a run that hangs is cut off by its deadline', async () => {
+test('a hanging reconcile is aborted at its deadline', async () => {
   let runs = 0
   const hanging: Reconcile = () => (++runs === 1 ? new Promise(() => {}) : Promise.resolve(DONE))
   await withController(hanging, async ({ enqueue }) => {

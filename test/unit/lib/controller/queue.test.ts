@@ -6,14 +6,14 @@ import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
 const test = suite('work queue')
 const signal = new AbortController().signal
 
-test('a key added many times while it waits is worked once', async () => {
+test('a key added repeatedly while queued is processed once', async () => {
   const queue = createQueue()
   for (const key of ['a', 'b', 'a', 'a']) queue.add(key)
   assert.is(queue.size, 2)
   assert.equal([await queue.take(signal), await queue.take(signal)], ['a', 'b'])
 })
 
-test('a key is never worked twice at once, and one added meanwhile runs again after', async () => {
+test('a key is never processed concurrently, and is requeued if added meanwhile', async () => {
   const queue = createQueue()
   queue.add('a')
   await queue.take(signal)
@@ -25,7 +25,7 @@ test('a key is never worked twice at once, and one added meanwhile runs again af
   assert.is(queue.size, 0)
 })
 
-test('the earliest of several delayed adds counts', async () => {
+test('the earliest of several delayed adds wins', async () => {
   const clock = createFakeClock()
   const queue = createQueue({ clock })
   queue.add('a', { afterMs: 100 })
@@ -38,7 +38,7 @@ test('the earliest of several delayed adds counts', async () => {
   assert.is(clock.pending, 0)
 })
 
-test('each failure of a key doubles its own delay until it goes well', () => {
+test('each failure doubles the backoff of its key until it succeeds', () => {
   const queue = createQueue({ clock: createFakeClock(), backoff: { firstMs: 10, maxMs: 35, jitter: 0 } })
   assert.equal([queue.retry('a'), queue.retry('a'), queue.retry('a'), queue.retry('b')], [10, 20, 35, 10])
   queue.forget('a')
@@ -57,7 +57,7 @@ test('a waiting worker is woken by an add, and each add wakes only one', async (
   assert.equal(taken, ['a', 'b'])
 })
 
-test('a worker that is stopped gets nothing, and takes nothing away from the others', async () => {
+test('a stopped worker takes no key from the others', async () => {
   const queue = createQueue()
   const stop = new AbortController()
   const stopped = queue.take(stop.signal)
@@ -68,7 +68,7 @@ test('a worker that is stopped gets nothing, and takes nothing away from the oth
   assert.is(await other, 'a')
 })
 
-test('cleared, it holds no timer', () => {
+test('a cleared queue holds no timer', () => {
   const clock = createFakeClock()
   const queue = createQueue({ clock })
   queue.add('a', { afterMs: 10 })

@@ -5,7 +5,7 @@ import { aborted } from '../../../../lib/time/clock.ts'
 
 const test = suite('runnable group')
 
-/** Notes when it starts and stops; `stopMs` is how long its stop takes. */
+/** Records its start and stop. `stopMs` is the duration of the stop. */
 function member(name: string, trace: string[], options: Partial<Runnable> = {}): Runnable {
   return {
     name,
@@ -56,7 +56,7 @@ test('a member that stops on its own is a failure', async () => {
   assert.is(error.message, 'done stopped unexpectedly')
 })
 
-test('stopped before a member is ready, it starts no more of them', async () => {
+test('a stop during startup starts no further members', async () => {
   const trace: string[] = []
   const stop = new AbortController()
   const slow = member('slow', trace, { ready: new Promise(() => {}) })

@@ -11,9 +11,9 @@ import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('YAML')
 
-/** Unquoted words and the JSON that Kubernetes' clients make of them. */
+/** Plain scalars and the JSON that Kubernetes clients convert them to. */
 const WORDS: Readonly<Record<string, string>> = {
-  // What is no number after all is text: machine types, commits, versions, sizes, times.
+  // Scalars that only resemble numbers are strings: machine types, commits, versions, sizes, times.
   ...asText(
     'e2 7e860385 12e999 -1e400 e3 1e 1e+ 0o8 0b102 0xg 0x 0x1p4 0xE+1 .iNF ._5 .5_ .5f . .. + -- _1 Infinity NaN',
   ),
@@ -75,7 +75,7 @@ function asText(words: string): Record<string, string> {
   return Object.fromEntries(words.split(' ').map((word) => [word, JSON.stringify(word)]))
 }
 
-/** Structure: what people write, and what it is. */
+/** YAML structures and their parsed values. */
 const TEXTS: readonly (readonly [yaml: string, json: string])[] = [
   [
     'v: {1: a, 1.10: b, yes: c, 0x10: d, 1e7: e, 123456789.5: f, 2001-01-01: g}',
@@ -147,7 +147,7 @@ test('a duplicate field is preserved in the JSON, and the last value wins', () =
   assert.is(yamlToJson('v: {a: 1, b: 2, a: 3}')[0], '{"v":{"a":1,"a":3,"b":2}}')
 })
 
-test('an anchor may be used ten thousand times; one that would fill the memory is refused at once', () => {
+test('an anchor can be used ten thousand times, but one that would exhaust memory is rejected', () => {
   const many = yamlToJson(`a: &a {app: web}\nv: [${'*a, '.repeat(10_000)}]`)[0] ?? ''
   assert.is(JSON.parse(many).v.length, 10_000)
   const lines = Array.from({ length: 30 }, (_, at) => `k${at + 1}: &k${at + 1} [${`*k${at}, `.repeat(10)}]`)

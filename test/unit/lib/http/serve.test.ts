@@ -21,7 +21,7 @@ const PROGRAMS = [
   ...['etcd.example.com', 'ETCD.example.com.:4001', 'flotilla.example:80', 'etcd.svc.example:4001'],
 ]
 for (const host of PROGRAMS)
-  test(`a program that says Host: ${host} is let in`, () => assert.is(guard({ host }), undefined))
+  test(`a non-browser client with Host: ${host} is allowed`, () => assert.is(guard({ host }), undefined))
 
 test('HTTP/1.0 has no Host', () => assert.is(guard({}), undefined))
 

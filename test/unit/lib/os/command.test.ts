@@ -33,14 +33,14 @@ test('a status other than 0 is a result of run, and an error of must', async () 
   assert.match(await message(run('flotilla-no-such-program', [])), /cannot run flotilla-no-such-program/)
 })
 
-test('at its deadline a command is killed with all it started', async () => {
+test('at its deadline a command is killed with its descendants', async () => {
   const started = performance.now()
   const text = await message(run('sh', ['-c', 'sleep 300 & echo $!; wait'], { timeoutMs: 100, what: 'the sleeper' }))
   assert.is(text, 'the sleeper: timed out after 100 ms')
   assert.ok(performance.now() - started < WORK_LIMIT_MS)
 })
 
-test('an abort ends it with the reason given', async () => {
+test('an abort kills the command and reports the reason', async () => {
   const controller = new AbortController()
   const running = message(run('sleep', ['300'], { signal: controller.signal }))
   controller.abort(new Error('enough'))
@@ -48,7 +48,7 @@ test('an abort ends it with the reason given', async () => {
   assert.is(await message(run('true', [], { signal: controller.signal })), 'enough')
 })
 
-test('output beyond the bound ends it, and is not kept', async () => {
+test('output beyond the limit kills the command and is discarded', async () => {
   assert.match(await message(run('yes', [], { maxOutputBytes: 1_000 })), /yes exceeded its output limit/)
   assert.is((await run('sh', ['-c', 'printf %01000d 0'], { maxOutputBytes: 1_000 })).stdout.length, 1_000)
 })

@@ -19,7 +19,7 @@ const CASES: readonly (readonly [string, Readonly<Record<string, readonly string
   ['no default route', { ens1: ['192.168.9.1'] }, '192.168.9.1'],
   ['IPv6 only', { docker0: ['172.17.0.1'], eth0: ['fe80::1', '2001:db8::1'] }, '2001:db8::1'],
   ['link-local ones alone', { eth0: ['fe80::1', '169.254.7.7'] }, undefined],
-  ['nothing but an inner network', { docker0: ['172.17.0.1'] }, '172.17.0.1'],
+  ['only an internal network', { docker0: ['172.17.0.1'] }, '172.17.0.1'],
 ]
 
 for (const [what, given, expected] of CASES)

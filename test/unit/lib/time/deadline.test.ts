@@ -10,7 +10,7 @@ const rejection = (promise: Promise<unknown>) =>
     (error: unknown) => error,
   )
 
-test('gives the result of a call that is in time', async () => {
+test('returns the result of a call that finishes in time', async () => {
   assert.is(await withDeadline(undefined, 1_000, async () => 7), 7)
 })
 

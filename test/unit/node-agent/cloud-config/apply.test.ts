@@ -32,7 +32,7 @@ const FILES = {
   'home/old/.ssh/authorized_keys': 'ssh-rsa FOREIGN\n',
 }
 
-/** Something that is there for a machine, and can be applied to. */
+/** A root filesystem that stands in for a machine. */
 function machine() {
   const root = tempDir()
   for (let folder = root; folder !== '/tmp' && folder !== '/'; folder = dirname(folder)) chmodSync(folder, 0o755)
@@ -86,7 +86,7 @@ test('equivalent encodings and formats yield the same result', async () => {
   }
 })
 
-/** What stands below the path of the file, and what the file then is. */
+/** The YAML after the file's path, and the expected content and mode. */
 const CONTENTS: readonly (readonly [what: string, more: string, text: string, mode: string])[] = [
   ['nothing but a path', '', '', '644'],
   ['permissions without quotes', '  permissions: 0600\n', '', '600'],

@@ -15,7 +15,7 @@ const HOST: Host = {
   hasInterface: (name) => name === 'eth0',
 }
 
-/** The whole text, or what stands below the header; the line of the mistake; what is said of it. */
+/** The full text or the part after the header, the line of the mistake, and the expected message. */
 type Row = readonly [text: string, line: number, says: RegExp]
 
 const HEADERS: readonly Row[] = [

@@ -54,7 +54,7 @@ const NAMES = buildZone(
 const DB = 'db.default.svc.cluster.local'
 const WEB = 'web.default.svc.cluster.local'
 
-/** `CODE answers | additionals`; `elsewhere` where others are asked. */
+/** `CODE answers | additionals`, or `elsewhere` if the query is forwarded. */
 function told(name: string, type: string): string {
   const found = lookUp(NAMES, name, type)
   if (found === undefined) return 'elsewhere'

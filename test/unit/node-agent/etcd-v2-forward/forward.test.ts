@@ -17,7 +17,7 @@ const KEPT_OUT = [
   ...['http://127.0.0.1:4001/v2/keys', '*', '', '/v2/..', '/v2/keys/../../api', '/%76%32/keys'],
 ]
 
-for (const target of THROUGH) test(`${target} goes through`, () => assert.ok(isForwarded(target)))
-for (const target of KEPT_OUT) test(`"${target}" does not`, () => assert.not(isForwarded(target)))
+for (const target of THROUGH) test(`${target} is forwarded`, () => assert.ok(isForwarded(target)))
+for (const target of KEPT_OUT) test(`"${target}" is not forwarded`, () => assert.not(isForwarded(target)))
 
 test.run()

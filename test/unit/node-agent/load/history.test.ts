@@ -13,7 +13,7 @@ const usage = (cpuNs: number, workingSetBytes = 0): Usage => ({
   memory: { usageBytes: 0, rssBytes: 0, workingSetBytes },
 })
 
-/** A look `seconds` after the start: the machine uses half a processor and writes 100 bytes a second. */
+/** A sample `seconds` after the start: the machine uses half a core and writes 100 bytes per second. */
 function lookAt(seconds: number, units: Readonly<Record<string, Usage>> = {}): UsageSample {
   return {
     atMs: seconds * 1_000,
@@ -27,7 +27,7 @@ function lookAt(seconds: number, units: Readonly<Record<string, Usage>> = {}): U
   }
 }
 
-/** A history of these looks, each compared with the one before it. */
+/** A history of these samples, each compared with the previous one. */
 function remembered(looks: readonly UsageSample[]): LoadHistory {
   const history = new LoadHistory()
   for (const [at, look] of looks.slice(1).entries()) history.record(looks[at] as UsageSample, look)

@@ -55,10 +55,20 @@ test('a machine without systemd is ready and reports its driver', () => {
 })
 
 const DOCKER: readonly (readonly [string, EngineState, string | undefined, string | null | undefined])[] = [
-  ['Docker that nobody needs is left asleep', { isUsed: false, trouble: undefined }, undefined, '110'],
-  ['Docker that runs pods answers', { isUsed: true, trouble: undefined }, 'DockerReady=True Answers', '110'],
-  ['without Docker no pods', { isUsed: false, trouble: 'none' }, 'DockerReady=False NoDocker', undefined],
-  ['Docker that is away gets no more', { isUsed: true, trouble: 'gone' }, 'DockerReady=False Unreachable', undefined],
+  ['unused Docker is not activated', { isUsed: false, trouble: undefined }, undefined, '110'],
+  ['Docker in use is reported as ready', { isUsed: true, trouble: undefined }, 'DockerReady=True Answers', '110'],
+  [
+    'a machine without Docker accepts no pods',
+    { isUsed: false, trouble: 'none' },
+    'DockerReady=False NoDocker',
+    undefined,
+  ],
+  [
+    'unreachable Docker accepts no more pods',
+    { isUsed: true, trouble: 'gone' },
+    'DockerReady=False Unreachable',
+    undefined,
+  ],
 ]
 
 for (const [name, docker, condition, pods] of DOCKER)

@@ -9,7 +9,7 @@ import { until } from '../../../support/until.ts'
 const test = suite('heartbeat')
 const LEASE_MS = 40
 
-/** Notes every call; answers with what `answer` says to it, counted from 1. */
+/** Records every call and responds with the result of `answer` for its number, starting at 1. */
 function recorded(answer: (verb: string, count: number) => void) {
   const calls: string[] = []
   const verb = (name: string) => async () => {

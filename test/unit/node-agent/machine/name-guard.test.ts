@@ -12,13 +12,13 @@ const LEASE_MS = 8_000
 
 interface Case {
   readonly title: string
-  /** What the Machine says; undefined: there is none. */
+  /** The machine ID in the Machine, or undefined if no Machine exists. */
   readonly owner: string | undefined
   readonly own?: string
-  /** For so many leases the owner is heard. */
+  /** The number of leases for which the owner keeps renewing. */
   readonly livesFor?: number
   readonly isServerAway?: boolean
-  /** Leases that are waited for. */
+  /** The expected number of leases to wait. */
   readonly waits: number
 }
 
@@ -31,7 +31,7 @@ const cases: readonly Case[] = [
   { title: 'the agent does not wait without a server', owner: 'other', isServerAway: true, waits: 0 },
 ]
 
-/** Answers as the server would while `leases` of the owner have passed. */
+/** Responds as the server would after `leases` lease durations. */
 function serverOf({ owner, livesFor = 0, isServerAway }: Case, leases: () => number): Pick<ApiClient, 'get'> {
   const answer = (kind: unknown) => {
     if (isServerAway) throw new Error('connect ECONNREFUSED')

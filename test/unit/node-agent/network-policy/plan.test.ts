@@ -89,7 +89,7 @@ const PLACES: Readonly<Record<string, string>> = {
   lobby: '192.0.2.200',
 }
 
-/** `far>web:8080`, with `/udp` behind it. */
+/** `far>web:8080`, optionally followed by `/udp`. */
 function packetOf(text: string): Packet {
   const [, from = '', to = '', port, protocol = 'tcp'] = /^(\w+)>(\w+):(\d+)(?:\/(\w+))?$/.exec(text) ?? []
   return { from: PLACES[from] ?? '', to: PLACES[to] ?? '', port: Number(port), protocol }

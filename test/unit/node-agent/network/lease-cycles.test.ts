@@ -54,7 +54,7 @@ function clientOf(registry: Registry): LeaseDeps['client'] {
   return client as unknown as LeaseDeps['client']
 }
 
-/** Fails at the very revision at which a range is in two hands. */
+/** Fails at the first revision at which a range has two holders. */
 function watchHands(registry: Registry): { readonly revisions: number } {
   const held = new Map<string, Subnet>()
   const seen = { revisions: 0 }
@@ -88,7 +88,7 @@ interface World {
 
 const subnetsOf = async ({ deps }: World) => (await deps.client.list(Subnet, {})).items
 
-/** As a machine's agent does each round. */
+/** Simulates one sync of a machine's agent. */
 async function work(world: World, machineName: string): Promise<void> {
   const { deps, last, uses } = world
   const before = last.get(machineName)
@@ -112,7 +112,7 @@ async function work(world: World, machineName: string): Promise<void> {
   last.set(machineName, range)
 }
 
-/** As the controller does. */
+/** Simulates the controller. */
 async function expire(world: World): Promise<number> {
   const subnets = await subnetsOf(world)
   const actions = plan({ subnets, machines: [], isNeeded: false, now: world.deps.now() })

@@ -42,7 +42,7 @@ function mesh(
 
 const steps = (wanted: Mesh, seen: ObservedNetwork = EMPTY) => Object.values(plan(wanted, seen)).flat()
 
-/** The kernel after the steps, as far as the tests look. */
+/** The kernel state after the steps, limited to the fields that the tests check. */
 function after(wanted: Mesh): ObservedNetwork {
   const device = wanted.device && { ...wanted.device, alias: ALIAS, isUp: true, learns: false }
   const devices = device ? [{ ...device, addresses: [`${device.address}/32`] }] : []

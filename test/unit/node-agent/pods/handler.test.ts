@@ -70,8 +70,8 @@ const get = (path: string, more: object = {}): Handler => ({ httpGet: { port: we
 const BAD = 'HTTP probe failed with statuscode: 500'
 
 const CASES: readonly (readonly [string, () => Handler, boolean, RegExp | string])[] = [
-  ['200 to 399 is good', () => get('/ok?a=b'), true, ''],
-  ['500 is not', () => get('/bad'), false, BAD],
+  ['a status from 200 to 399 succeeds', () => get('/ok?a=b'), true, ''],
+  ['status 500 fails', () => get('/bad'), false, BAD],
   ['a port may have a name', () => get('ok?a=b', { port: 'web' }), true, ''],
   ['an unknown port name fails', () => get('/', { port: 'other' }), false, /container c has no port named other/],
   ['redirects to the same host are followed', () => get('/there'), false, BAD],
@@ -82,7 +82,7 @@ const CASES: readonly (readonly [string, () => Handler, boolean, RegExp | string
   ['an accepted connection succeeds', () => ({ tcpSocket: { port: silent } }), true, ''],
   ['a refused connection fails', () => ({ tcpSocket: { port: 1 } }), false, /dial tcp 127.0.0.1:1: .*ECONNREFUSED/],
   ['gRPC: it serves', () => ({ grpc: { port: grpc.port } }), true, /SERVING/],
-  ['gRPC: a service does not', () => ({ grpc: { port: grpc.port, service: 'tired' } }), false, /"NOT_SERVING"/],
+  ['gRPC: NOT_SERVING fails', () => ({ grpc: { port: grpc.port, service: 'tired' } }), false, /"NOT_SERVING"/],
   ['a command that exits with 0 succeeds', () => ({ exec: { command: ['0'] } }), true, 'ended with 0'],
   ['a command that exits with another code fails', () => ({ exec: { command: ['3'] } }), false, 'ended with 3'],
   [

@@ -124,16 +124,16 @@ const CASES: readonly (readonly [string, Given, readonly string[]])[] = [
     ['start web #1'],
   ],
   [
-    'OnFailure: a good end is one',
+    'OnFailure: a successful exit is final',
     { spec: { restartPolicy: 'OnFailure' }, seen: [SANDBOX, ended('web')] },
     ['stop s0'],
   ],
   [
-    'OnFailure: a bad one is not',
+    'OnFailure: a failed container restarts',
     { spec: { restartPolicy: 'OnFailure' }, seen: [SANDBOX, ended('web', 1)] },
     ['start web #1'],
   ],
-  ['Never: any end is one', { spec: { restartPolicy: 'Never' }, seen: [SANDBOX, ended('web', 1)] }, ['stop s0']],
+  ['Never: any exit is final', { spec: { restartPolicy: 'Never' }, seen: [SANDBOX, ended('web', 1)] }, ['stop s0']],
   ['an unhealthy container is stopped', { seen: [SANDBOX, { name: 'web' }], health: { failure: 'no' } }, ['stop web0']],
   [
     'a changed image replaces the container',
@@ -289,7 +289,7 @@ const STATES: readonly (readonly [string, Given, Record<string, unknown>])[] = [
     { phase: 'Failed', ended: 'OOMKilled' },
   ],
   [
-    'done, but what runs beside it is still to end',
+    'done, with a sidecar still running',
     {
       spec: { restartPolicy: 'Never', initContainers: beside('log') },
       seen: [SANDBOX, { name: 'log' }, ended('web')],

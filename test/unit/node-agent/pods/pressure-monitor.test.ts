@@ -12,10 +12,10 @@ const disk = (available: number, capacity: number): Readings => ({
 })
 
 const CASES: readonly (readonly [string, string, Readings, boolean])[] = [
-  ['a large disk that is 99% full is not short', '', disk(10, 1_000), false],
-  ['a large disk is short below 1 GiB', '', disk(0.9, 1_000), true],
-  ['a small disk is short below 10%', '', disk(0.15, 2), true],
-  ['a small disk is not short above 10%', '', disk(0.25, 2), false],
+  ['a large disk that is 99% full has no pressure', '', disk(10, 1_000), false],
+  ['a large disk has pressure below 1 GiB', '', disk(0.9, 1_000), true],
+  ['a small disk has pressure below 10%', '', disk(0.15, 2), true],
+  ['a small disk has no pressure above 10%', '', disk(0.25, 2), false],
   ['a configured percentage is not capped', 'nodefs.available<10%', disk(10, 1_000), true],
   ['a configured quantity applies', 'memory.available<1Gi, nodefs.available<11Gi', disk(10, 1_000), true],
   ['other signals keep their defaults', 'memory.available<1Gi', disk(0.9, 1_000), true],

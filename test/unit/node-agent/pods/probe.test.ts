@@ -5,7 +5,7 @@ import { startProbe } from '../../../../node-agent/pods/probes/probe.ts'
 
 const test = suite('pods: probes')
 
-/** `+` a good answer, `-` a bad one, `?` none: what the probe says after all of them. */
+/** Returns the probe state after the results: `+` is a success, `-` a failure and `?` inconclusive. */
 async function after(answers: string, settings: object, isLast = (_: boolean) => false): Promise<(boolean | number)[]> {
   const said: boolean[] = []
   let asked = 0

@@ -32,7 +32,7 @@ const ROWS: readonly [image: string, username: string | undefined][] = [
 ]
 
 for (const [image, username] of ROWS)
-  test(`${image}: ${username ?? 'nobody'}`, () => {
+  test(`${image}: ${username ?? 'anonymous'}`, () => {
     assert.is(findRegistryLogin(image, ALL)?.username, username)
   })
 

@@ -24,7 +24,7 @@ const seen = (activeState: string): ObservedUnit => ({
   exitStatus: 0,
 })
 
-/** Time goes on with every look at the unit; the last moment stays. */
+/** Each poll of the unit advances to the next state. The last state persists. */
 function unitIn(moments: readonly Moment[]) {
   let at = 0
   const next = (): Moment => moments[Math.min(at++, moments.length - 1)] ?? ['', '']

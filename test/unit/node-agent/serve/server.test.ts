@@ -176,7 +176,7 @@ test('status has the format of systemctl status', async () => {
   assert.match(body, /Main PID: \d+/)
 })
 
-test('a command gives its output, its errors and its exit code', async () => {
+test('a command returns its stdout, stderr and exit code', async () => {
   const { output, closed } = await exec(shell('echo out; echo err >&2; exit 3'))
   await closed
   assert.is(output.get(CHANNEL.stdout), 'out\n')
@@ -239,7 +239,7 @@ test('a client that does not read slows the command, and costs no memory', async
   await until(() => isGone(pid), { what: 'the end of yes' })
 })
 
-/** True once a process has used no processor time for half a second: it waits on its full pipe. */
+/** True once a process has used no CPU time for half a second, which means that it is blocked on its full pipe. */
 function blocked(pid: string): () => boolean {
   let ticks = ''
   let sinceMs = 0
@@ -269,7 +269,7 @@ test('a terminal has a name, a size that changes, and the exit code of its comma
   assert.equal(JSON.parse(output.get(CHANNEL.status) ?? '').details.causes, [{ reason: 'ExitCode', message: '9' }])
 })
 
-test('Ctrl-C on a terminal interrupts what runs there', async () => {
+test('Ctrl-C on a terminal interrupts the running command', async () => {
   const { socket, output, closed } = await exec('command=sleep&command=1000&tty=true&stdin=true&stdout=true')
   socket.send(frame(CHANNEL.stdin, Buffer.from('\u0003')))
   await closed

@@ -21,7 +21,7 @@ interface Connection {
   readonly transport: Duplex
   readonly streams: SpdyStream[]
   readonly ended: Promise<void>
-  /** What the server has sent. */
+  /** The output of the server. */
   sent(): readonly Frame[]
 }
 
@@ -54,7 +54,7 @@ test('streams have headers, receive data until the client closes them, and respo
   const open = streamOpener()
   const frames = [await open(1, { streamtype: 'error' }), await open(3, { streamtype: 'data', port: '80' })]
   const bytes = Buffer.concat([...frames, dataFrame(3, 'one '), dataFrame(3, 'two', FIN)])
-  // However the network cuts it.
+  // Chunk boundaries must not matter.
   for (let at = 0; at < bytes.length; at += 7) transport.push(bytes.subarray(at, at + 7))
   await until(() => streams.length === 2, { what: 'both streams' })
   assert.equal(

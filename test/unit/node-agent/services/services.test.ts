@@ -79,7 +79,7 @@ const FRONTS: readonly (readonly [
     [slice('web', [NEAR, FAR])],
     [`${CLUSTER}:80 -> ${NEAR}:8080 ${FAR}:8080`],
   ],
-  ['nobody', { clusterIP: CLUSTER, ports }, [], [`${CLUSTER}:80 -> `]],
+  ['no endpoints', { clusterIP: CLUSTER, ports }, [], [`${CLUSTER}:80 -> `]],
   ['headless', { clusterIP: 'None', ports }, [slice('web', [NEAR])], []],
   [
     'only ready endpoints',

@@ -10,7 +10,7 @@ const test = suite('terms and gates of exclusive units')
 const LEASE_MS = 8_000
 const STOP_AFTER_US = 6_000_000
 
-/** A fence that a test lets fall; it keeps the contract of fence.ts. */
+/** A fence that the test can trigger. It implements the contract of fence.ts. */
 function world() {
   const gates = new Set<string>()
   const log: string[] = []

@@ -6,7 +6,7 @@ import { forgetFailedStarts } from '../../../../node-agent/units/observe.ts'
 const test = suite('failed starts')
 const UID = 'uid-of-the-timer'
 
-/** A timer that was started after so many files had come. */
+/** A timer that was started after the given number of file installations. */
 function memoryWith(startedAfter: number, installs: number, jobResult: string | undefined): AgentState {
   const record = { uid: UID, name: 'a.timer', unitName: 'a.timer', hash: 'h', epoch: 'e', started: true }
   const stop = new AbortController()

@@ -5,7 +5,7 @@ import { until } from '../../../support/until.ts'
 
 const test = suite('agent: change notifications')
 
-/** A manager whose unit is told as changed whenever somebody looks at it. */
+/** A manager that reports its unit as changed whenever the unit is read. */
 function echo(isChanged: () => boolean) {
   const looks: number[] = []
   const stop = new AbortController()

@@ -44,7 +44,7 @@ function fetchIt({ url = address(), signal = new AbortController().signal, diges
   return openDownloads(folder, LIMITS).fetch(release, { bytesPerSecond: undefined, onPercent: () => {}, signal })
 }
 
-/** Answers as it should, from where it was asked to. */
+/** Responds correctly, from the requested offset. */
 const whole: Answer = ({ headers }, response) => {
   const from = Number(/^bytes=(\d+)-/.exec(headers.range ?? '')?.[1] ?? 0)
   const range = { 'content-range': `bytes ${from}-${FILE.length - 1}/${FILE.length}` }
@@ -52,7 +52,7 @@ const whole: Answer = ({ headers }, response) => {
   response.end(FILE.subarray(from))
 }
 
-/** Ends after so many bytes of what it promised, once they are on the disk. */
+/** Closes the connection after the given number of bytes, once the client has written them to disk. */
 const cutAfter =
   (bytes: number): Answer =>
   async (_, response) => {

@@ -43,7 +43,7 @@ const health = machineHealth({
   ],
 })
 
-/** `why` undefined: it is met. */
+/** `why` is undefined if the gate passes. */
 const GATES: readonly { readonly title: string; readonly gate: () => HealthGate; readonly why: string | undefined }[] =
   [
     { title: 'a unit that is active', gate: () => ({ unit: 'web.service' }), why: undefined },

@@ -36,7 +36,7 @@ interface Case extends Partial<Omit<UpdateObservation, 'journal'>> {
   readonly next: readonly [string, string, string?]
 }
 
-/** What they do not say themselves is as in `common`. */
+/** Applies `common` as defaults to each case. */
 function casesWith(cases: readonly Case[], common: Partial<Case>): readonly Case[] {
   return cases.map((one) => ({ ...common, ...one }))
 }

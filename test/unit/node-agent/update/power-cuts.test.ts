@@ -10,18 +10,18 @@ import { type Random, seeded } from '../../../support/random.ts'
 const test = suite('a power cut in the middle of an update')
 
 const LIVES = 1_000
-/** As many as there are from the first step to the last of a good release, or more. */
+/** An upper bound on the steps of a successful update. */
 const POINTS = 45
 const MOST_ROUNDS = 2_000
 const NEW = { version: '2.0', url: 'http://images/2.0', sha256: 'b'.repeat(64) }
 
 class PowerCut extends Error {}
 
-/** A machine with the old release, which is told to run the new one, and whose power fails once or twice. */
+/** A machine that updates from the old release to the new one and loses power once or twice. */
 class Life {
   readonly machine = new FakeTwoSlots({ point: () => this.#point() })
   readonly #random: Random
-  /** What comes of the new release. */
+  /** The behavior of the new release. */
   readonly #character: string
   #pointsLeft: number[]
   saved: Journal = EMPTY_JOURNAL
@@ -59,7 +59,8 @@ class Life {
     this.#bootMs += againMs ?? 0
     const phase = this.news?.phase ?? 'Idle'
     if (againMs !== 0 && phase === 'Staged') assert.is(this.machine.next, this.machine.booted, 'what is staged waits')
-    // The controller gives a turn for what is staged; at times late, for a boot that is over, and it may take it back.
+    // The controller grants a reboot slot for the staged release. The grant may be stale (for an earlier boot) or
+    // revoked.
     const isTime = phase === 'Staged' || (['Granted', 'Activating'].includes(phase) && this.#random.chance(0.2))
     const bootID = this.#random.chance(0.8) ? this.#bootID : 'boot-0'
     if (isTime) this.#desired = { ...NEW, allowReboot: this.#random.chance(0.6), bootID }

@@ -17,7 +17,7 @@ interface Login {
   readonly sessions?: readonly (readonly [string, string, string])[]
 }
 
-/** Answers as logind does. */
+/** Simulates logind. */
 function logind({ inhibitors = [], sessions = [] }: Login, calls: string[] = []): SystemBusCall {
   return async ({ member, path, body = [] }) => {
     calls.push(`${member}(${member === 'Reboot' ? body : ''})`)
@@ -67,7 +67,7 @@ test('without logind nothing blocks the reboot, and systemd is called', async ()
   const calls: string[] = []
   const stopping = new AbortController()
   const ask: SystemBusCall = async ({ member, body = [] }) => {
-    // As systemd puts it where the unit is masked.
+    // systemd's error for a masked unit.
     if (member === 'ListInhibitors') throw new BusRefusedError('System.Error.EEXIST', 'Unit failed to load properly')
     if (member === 'NameHasOwner') return [false]
     calls.push(`${member}(${body})`)

@@ -16,7 +16,7 @@ const WAITING: UpdateReport = { ...IDLE, phase: 'Staged', facts: { ...FACTS, wai
 
 type Status = NonNullable<Machine['status']>
 
-/** What the registration would write over `before`. */
+/** Returns the status that the registration would write over `before`. */
 function written(update: UpdateState, before: Status = {}, now = new Date('2026-01-01T00:00:00Z')) {
   const seen = {
     facts: {},

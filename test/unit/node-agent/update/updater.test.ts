@@ -12,7 +12,7 @@ const test = suite('the update loop')
 const NEW: Desired = { version: '2.0', url: 'http://images/2.0', sha256: 'b'.repeat(64) }
 const MOST_ROUNDS = 100
 
-/** A machine whose clocks the test moves, and whose downloads and engine fail as the test says. */
+/** A machine whose clocks, download failures and engine failures the test controls. */
 async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boolean; obstacle?: string } = {}) {
   const slots = new FakeTwoSlots({ refuses: () => (fails.refuses ? 'UnknownSigner' : undefined) })
   const clocks = { wallMs: 0, bootMs: 0 }
@@ -55,7 +55,7 @@ async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boo
     fetches: () => fetches,
     looks: () => looks,
     saved: () => saved,
-    /** Rounds until there is nothing to do now; resolves with what is told then, and when to look again. */
+    /** Runs the loop until it is idle. Resolves with the reported status and the requeue delay. */
     rest: async (desired: Desired, rules = evaluatePolicy(undefined, new Date(0))) => {
       for (let rounds = 0; rounds < MOST_ROUNDS; rounds++) {
         const againMs = await updater.round({ desired, isRebootAsked: false, generation: 1 }, async () => rules, signal)

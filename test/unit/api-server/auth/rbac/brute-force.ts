@@ -3,7 +3,7 @@ import type { Attributes } from '../../../../../api-server/auth/authorize.ts'
 import type { Identity } from '../../../../../api-server/auth/identity.ts'
 import type { BindingObject, PolicyRule, RoleObject, Subject } from '../../../../../api-server/auth/rbac/policy.ts'
 
-/** By `<namespace or nothing>/<name>`. */
+/** Keyed by `<namespace>/<name>`; the namespace may be empty. */
 export interface World {
   readonly roles: Map<string, RoleObject>
   readonly bindings: Map<string, BindingObject>

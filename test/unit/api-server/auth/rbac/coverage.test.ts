@@ -25,20 +25,20 @@ const paths = (verbs: string, urls: string): PolicyRule => ({
 const ROWS: readonly [title: string, held: readonly PolicyRule[], wanted: PolicyRule, missing: readonly string[]][] = [
   ['the same rule', [rule('get', 'core', 'pods')], rule('get', 'core', 'pods'), []],
   [
-    'a wide rule held in pieces',
+    'several rules together cover a wide rule',
     [rule('get', 'core', 'pods secrets'), rule('list', 'core', 'pods secrets')],
     rule('get list', 'core', 'pods secrets'),
     [],
   ],
   ['everything', [rule('*', '*', '*')], rule('get', 'a b', 'c/d', 'n'), []],
   [
-    'a star held in pieces is not held',
+    'a wildcard is not covered by listing its values',
     [rule('get list watch', 'core', 'pods')],
     rule('*', 'core', 'pods'),
     ['{APIGroups:[""], Resources:["pods"], Verbs:["*"]}'],
   ],
   [
-    'verbs of one resource are told together',
+    'missing verbs of one resource are reported together',
     [],
     rule('get list', 'core', 'pods'),
     ['{APIGroups:[""], Resources:["pods"], Verbs:["get" "list"]}'],
@@ -50,12 +50,12 @@ const ROWS: readonly [title: string, held: readonly PolicyRule[], wanted: Policy
     ['{APIGroups:["g"], Resources:["pods"], Verbs:["get"]}'],
   ],
   [
-    'one name is less than all',
+    'one resource name does not cover all names',
     [rule('get', 'core', 'pods', 'a')],
     rule('get', 'core', 'pods'),
     ['{APIGroups:[""], Resources:["pods"], Verbs:["get"]}'],
   ],
-  ['all is more than one name', [rule('get', 'core', 'pods')], rule('get', 'core', 'pods', 'a'), []],
+  ['all names cover one name', [rule('get', 'core', 'pods')], rule('get', 'core', 'pods', 'a'), []],
   [
     'another name',
     [rule('get', 'core', 'pods', 'a')],
@@ -63,12 +63,17 @@ const ROWS: readonly [title: string, held: readonly PolicyRule[], wanted: Policy
     ['{APIGroups:[""], Resources:["pods"], ResourceNames:["b"], Verbs:["get"]}'],
   ],
   [
-    'a path below',
+    'a subpath',
     [paths('get', '/logs/*')],
     paths('get', '/logs/x /metrics'),
     ['{NonResourceURLs:["/metrics"], Verbs:["get"]}'],
   ],
-  ['paths are no resources', [rule('*', '*', '*')], paths('get', '/x'), ['{NonResourceURLs:["/x"], Verbs:["get"]}']],
+  [
+    'resource rules do not cover paths',
+    [rule('*', '*', '*')],
+    paths('get', '/x'),
+    ['{NonResourceURLs:["/x"], Verbs:["get"]}'],
+  ],
 ]
 
 for (const [title, held, wanted, missing] of ROWS)

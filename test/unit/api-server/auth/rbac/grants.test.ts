@@ -190,7 +190,7 @@ function changeOf(): fc.Arbitrary<Change> {
     binding.map(
       ({ where, name, roleRef, subjects, gone }): Change =>
         (grants, { bindings }) => {
-          // A binding everywhere can name a cluster role only, as validation sees to.
+          // Validation ensures that a cluster-wide binding names only a ClusterRole.
           const object = {
             metadata: { name },
             roleRef: where === undefined ? { ...roleRef, kind: 'ClusterRole' } : roleRef,

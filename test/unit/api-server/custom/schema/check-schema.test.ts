@@ -6,7 +6,7 @@ import { kindOf } from './fixture.ts'
 
 const test = suite('CRD schema validation')
 
-/** `x` stands at spec.x; a violation reads `reason path: message`, its path without what all have in common. */
+/** `x` is the schema of spec.x. A violation reads `reason path: message`, without the common path prefix. */
 type Row = readonly [what: string, x: object, ...violations: readonly string[]]
 
 const text = { type: 'string' }
@@ -47,7 +47,7 @@ const ROWS: readonly Row[] = [
     'Forbidden items: items must be a schema object and not an array',
   ],
   [
-    'a type of no language',
+    'an unknown type',
     { type: 'date' },
     'NotSupported type: supported values: "array", "boolean", "integer", "number", "object", "string"',
   ],
@@ -85,12 +85,12 @@ const ROWS: readonly Row[] = [
     'Invalid x-kubernetes-preserve-unknown-fields: must be false if x-kubernetes-int-or-string is true',
   ],
   [
-    'an embedded text',
+    'an embedded resource of type string',
     { type: 'string', [EMBEDDED]: true, [PRESERVE]: true },
     'Invalid type: must be object if x-kubernetes-embedded-resource is true',
   ],
   [
-    'an embedded nothing',
+    'an embedded resource without properties',
     { type: 'object', [EMBEDDED]: true },
     'Required properties: must not be empty if x-kubernetes-embedded-resource is true without x-kubernetes-preserve-unknown-fields',
   ],
@@ -105,7 +105,7 @@ const ROWS: readonly Row[] = [
     "Invalid pattern: must be a valid regular expression, but isn't: error parsing regexp: invalid escape sequence: `\\1`",
   ],
   [
-    'a list type on a text',
+    'a list type on a string',
     { ...text, [LIST]: 'set' },
     'Invalid type: must be array if x-kubernetes-list-type is specified',
   ],
@@ -120,7 +120,7 @@ const ROWS: readonly Row[] = [
     'NotSupported x-kubernetes-map-type: supported values: "atomic", "granular"',
   ],
   [
-    'a map type on a text',
+    'a map type on a string',
     { ...text, 'x-kubernetes-map-type': 'atomic' },
     'Invalid type: must be object if x-kubernetes-map-type is specified',
   ],
@@ -150,12 +150,12 @@ const ROWS: readonly Row[] = [
     'Invalid x-kubernetes-list-map-keys: entries must all be names of item properties',
   ],
   [
-    'a key twice',
+    'a duplicate key',
     { ...mapList, [KEYS]: ['k', 'k'] },
     'Invalid x-kubernetes-list-map-keys: must not contain duplicate entries',
   ],
   [
-    'a map list of texts',
+    'a map list of strings',
     { ...mapList, items: text },
     "Invalid items.type: must be object if parent array's x-kubernetes-list-type is map",
   ],
@@ -207,7 +207,7 @@ const ROWS: readonly Row[] = [
     'Invalid default: in body should be less than or equal to 3',
   ],
   [
-    'a default beside the enum',
+    'a default outside the enum',
     { ...text, enum: ['a'], default: 'b' },
     'Invalid default: Unsupported value: "b": supported values: "a"',
   ],
@@ -219,16 +219,16 @@ const ROWS: readonly Row[] = [
   ['a default that lacks a field', { ...item, default: {} }, 'Invalid default: k: Required value'],
   ['an invalid number', { type: 'integer', maximum: 'x' }, 'Invalid maximum: must be a number'],
   ['invalid properties', { type: 'object', properties: [] }, 'Invalid properties: must be an object of schemas'],
-  ['a required that is a text', { type: 'object', required: 'a' }, 'Invalid required: must be a list of strings'],
+  ['required as a string', { type: 'object', required: 'a' }, 'Invalid required: must be a list of strings'],
   ['multipleOf nothing', { type: 'integer', multipleOf: 0 }, 'Invalid multipleOf: must be greater than 0'],
   ['an empty rule', rules({ rule: ' ' }), `Required ${RULE}.rule: rule is not specified`],
   [
-    'a rule of lines without a message',
+    'a multiline rule without a message',
     rules({ rule: 'true ||\nfalse' }),
     `Required ${RULE}.message: message must be specified if rule contains line breaks`,
   ],
   [
-    'a message of lines',
+    'a multiline message',
     rules({ rule: 'true', message: 'a\nb' }),
     `Invalid ${RULE}.message: message must not contain line breaks`,
   ],
@@ -238,17 +238,17 @@ const ROWS: readonly Row[] = [
     `NotSupported ${RULE}.reason: supported values: "FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"`,
   ],
   [
-    'a field path to nowhere',
+    'an invalid field path',
     rules({ rule: 'true', fieldPath: '.zz' }),
     `Invalid ${RULE}.fieldPath: fieldPath must be a valid path`,
   ],
   [
-    'a rule on a field that is not there',
+    'a rule on an undeclared field',
     rules({ rule: 'self.zz > 1' }),
     `Invalid ${RULE}.rule: compilation failed: ERROR: <input>:1:6: undefined field 'zz'\n | self.zz > 1\n | .....^`,
   ],
   [
-    'has() of a field that is not there',
+    'has() of an undeclared field',
     rules({ rule: 'has(self.zz)' }),
     `Invalid ${RULE}.rule: compilation failed: ERROR: <input>:1:10: undefined field 'zz'\n | has(self.zz)\n | .........^`,
   ],
@@ -278,7 +278,7 @@ const ROWS: readonly Row[] = [
     `Invalid ${RULE}.rule: compilation failed: ERROR: <input>:1:8: expected type 'optional_type(int)' but found 'int'\n | [?self.n] == [1]\n | .......^`,
   ],
   [
-    'a question mark where no element is',
+    'a misplaced question mark',
     rules({ rule: 'size(?self.?n) == 1' }),
     `Invalid ${RULE}.rule: compilation failed: ERROR: <input>:1:6: unexpected '?'\n | size(?self.?n) == 1\n | .....^`,
   ],

@@ -109,7 +109,7 @@ test('a large invalid object reports only its first hundred errors', () => {
   assert.is(causes[99]?.field, 'spec.l[99]')
 })
 
-test('an object of a megabyte that is all unknown is pruned, and the first thousand are named', () => {
+test('a megabyte of unknown fields is pruned, and the first thousand are reported', () => {
   const spec = Object.fromEntries(Array.from({ length: 100_000 }, (_, i) => [`k${i}`, i]))
   const object = objectOf(spec)
   assert.is(inTime(() => compileSchema(kindOf({})).prune(object)).length, 1000)

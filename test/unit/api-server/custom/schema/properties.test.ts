@@ -10,7 +10,7 @@ const test = suite('schema properties')
 const name = fc.constantFrom('a', 'b', 'c', '__proto__', 'constructor')
 const schemaName = fc.constantFrom('a', 'b', 'c', 'constructor')
 
-/** Structural schemas of all shapes; a default is one that fits. */
+/** Structural schemas of all shapes, with valid defaults. */
 const { schema } = fc.letrec<{ schema: JsonSchema }>((tie) => ({
   schema: fc.oneof(
     { maxDepth: 4 },
@@ -46,7 +46,7 @@ const value = fc
       fc.dictionary(name, fc.array(fc.dictionary(name, fc.constantFrom(null, 'x', 1, true, any)))),
     ),
   )
-/** JSON's own idea of the value: `__proto__` is a key like any other. */
+/** Follows JSON semantics: `__proto__` is an ordinary key. */
 const json = (any: unknown): unknown => JSON.parse(JSON.stringify(any))
 
 test.after.each(() => assert.equal(Object.keys(Object.prototype), [], 'what all objects share is as it was'))

@@ -25,7 +25,7 @@ const PRUNED: readonly Pruned[] = [
     'spec.x.k.b',
   ],
   [
-    'free values are free',
+    'free-form values are kept',
     { x: { type: 'object', additionalProperties: true } },
     '{"x":{"k":{"b":[1]}}}',
     '{"x":{"k":{"b":[1]}}}',
@@ -85,7 +85,7 @@ const DEFAULTED: readonly (readonly [what: string, properties: object, before: s
   ['an absent field', { x: d('1') }, '{}', '{"x":"1"}'],
   ['a given field stays', { x: d('1') }, '{"x":""}', '{"x":""}'],
   ['a null that is not allowed', { x: d('1') }, '{"x":null}', '{"x":"1"}'],
-  ['a null that is', { x: d('1', { nullable: true }) }, '{"x":null}', '{"x":null}'],
+  ['a null that is allowed', { x: d('1', { nullable: true }) }, '{"x":null}', '{"x":null}'],
   ['a null without a default is removed', { x: text }, '{"x":null}', '{}'],
   ['a null that is allowed, without a default', { x: { ...text, nullable: true } }, '{"x":null}', '{"x":null}'],
   ['inside of an object', { x: { type: 'object', properties: { a: d('1') } } }, '{"x":{}}', '{"x":{"a":"1"}}'],

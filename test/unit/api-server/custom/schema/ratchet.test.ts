@@ -32,7 +32,7 @@ const SPEC = {
   },
 }
 
-/** What it was, what it becomes, and the fields that are blamed. */
+/** The old value, the new value and the fields with errors. */
 type Row = readonly [what: string, before: object, after: object, ...blamed: readonly string[]]
 
 const ROWS: readonly Row[] = [
@@ -44,20 +44,20 @@ const ROWS: readonly Row[] = [
   ['a missing field that was missing', { inside: {} }, { inside: {}, other: 'x' }],
   ['a missing field in a changed object', { inside: {} }, { inside: { name: 'a' } }, 'spec.inside.other'],
   ['a field beside a change', { inside: { name: 'long', other: 'a' } }, { inside: { name: 'long', other: 'b' } }],
-  ['a free key as before', { free: { a: 'long' } }, { free: { a: 'long', b: 'ok' } }],
-  ['a free key that is new', { free: { a: 'long' } }, { free: { a: 'long', b: 'long' } }, 'spec.free.b'],
+  ['an unchanged map entry', { free: { a: 'long' } }, { free: { a: 'long', b: 'ok' } }],
+  ['a new map entry', { free: { a: 'long' } }, { free: { a: 'long', b: 'long' } }, 'spec.free.b'],
   ['an item under another key', byKey(['a', 'long']), byKey(['b', 'long']), 'spec.byKey[0].name'],
   ['an item in another place', byKey(['a', 'long'], ['b', 'x']), byKey(['b', 'y'], ['a', 'long'])],
   ['an item that changed', byKey(['a', 'long']), byKey(['a', 'longer']), 'spec.byKey[0].name'],
   ['an item in its place', { byPlace: ['long'] }, { byPlace: ['long', 'ok'] }],
   ['an item that moved', { byPlace: ['long', 'a'] }, { byPlace: ['a', 'long'] }, 'spec.byPlace[1]'],
-  ['a set as before', { set: ['long'] }, { set: ['long'], other: 'x' }],
+  ['an unchanged set', { set: ['long'] }, { set: ['long'], other: 'x' }],
   ['a set that grew', { set: ['long'] }, { set: ['long', 'ok'] }, 'spec.set[0]'],
-  ['an atomic list as before', { atomic: ['long'] }, { atomic: ['long'], other: 'x' }],
+  ['an unchanged atomic list', { atomic: ['long'] }, { atomic: ['long'], other: 'x' }],
   ['an atomic list that grew', { atomic: ['long'] }, { atomic: ['long', 'a'] }, 'spec.atomic[0]'],
-  ['twins that were there', { set: ['a', 'a'] }, { set: ['a', 'a', 'b', 'b'] }],
-  ['twins that are new', { set: ['a'] }, { set: ['a', 'a'] }, 'spec.set[1]'],
-  ['a value that is not in the enum as before', { nullable: 'z' }, { nullable: 'z', other: 'x' }],
+  ['existing duplicates', { set: ['a', 'a'] }, { set: ['a', 'a', 'b', 'b'] }],
+  ['new duplicates', { set: ['a'] }, { set: ['a', 'a'] }, 'spec.set[1]'],
+  ['an unchanged value outside the enum', { nullable: 'z' }, { nullable: 'z', other: 'x' }],
   ['a junctor on an unchanged value', { either: {} }, { either: {}, other: 'x' }],
   ['another type than before', { name: 5 }, { name: 6 }, 'spec.name'],
   ['the same wrong type', { name: 5 }, { name: 5, other: 'x' }],
@@ -74,14 +74,14 @@ function byKey(...items: readonly [key: string, name: string][]): object {
 }
 
 const schema = compileSchema(kindOf(SPEC))
-/** Without the remark, on no field, that rules were not run. */
+/** Omits the fieldless notice that rules were not evaluated. */
 function blamed(after: object, before: object | undefined): string[] {
   const causes = schema.check(objectOf(after), before && objectOf(before))
   return causes.map(({ field }) => field).filter((field) => field !== '<nil>')
 }
 
 for (const [what, before, after, ...fields] of ROWS)
-  test(`${what}: ${fields.length === 0 ? 'fine' : fields.join()}`, () => {
+  test(`${what}: ${fields.length === 0 ? 'accepted' : fields.join()}`, () => {
     assert.equal(blamed(after, before), fields)
   })
 

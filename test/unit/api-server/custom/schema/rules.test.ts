@@ -184,7 +184,7 @@ const TOLD: readonly (readonly [what: string, rule: object, reason: string, mess
     'spec',
   ],
   [
-    'a messageExpression that fails gives way',
+    'a failing messageExpression falls back',
     { messageExpression: 'self.m["no"] == 1 ? "a" : "b"', message: 'm' },
     'FieldValueInvalid',
     'Invalid value: "object": m',

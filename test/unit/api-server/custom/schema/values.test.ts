@@ -10,15 +10,15 @@ type Row = readonly [what: string, field: object, value: unknown, ...causes: rea
 
 const DIGITS = { type: 'object', properties: { a: { type: 'string' }, b: { type: 'string' } } }
 
-/** Each field stands at spec.x; a cause reads `reason field: message`. */
+/** Each schema describes spec.x. A cause reads `reason field: message`. */
 const ROWS: readonly Row[] = [
-  ['a text is a text', { type: 'string' }, 'a'],
+  ['a string is of type string', { type: 'string' }, 'a'],
   ['an integer is a number', { type: 'number' }, 1],
   ['1.0 is an integer', { type: 'integer' }, 1.0],
   ['null where it is allowed', { type: 'string', nullable: true }, null],
   ['anything without a type', { 'x-kubernetes-preserve-unknown-fields': true }, { a: [1] }],
   ['an integer for int-or-string', { 'x-kubernetes-int-or-string': true }, 5],
-  ['a text for int-or-string', { 'x-kubernetes-int-or-string': true }, '50%'],
+  ['a string for int-or-string', { 'x-kubernetes-int-or-string': true }, '50%'],
   ['a format that is not known', { type: 'string', format: 'poem' }, 'roses'],
   ['a string is not of type integer', { type: 'integer' }, 'x', type('integer', 'string')],
   ['an integer is not of type string', { type: 'string' }, 1, type('string', 'integer')],
@@ -66,7 +66,7 @@ const ROWS: readonly Row[] = [
   ],
   ['a large enum', { type: 'integer', enum: [1, 2n ** 60n] }, 2n ** 60n],
   [
-    'none of a large enum',
+    'a value outside a large enum',
     { type: 'integer', enum: [1, 2n ** 60n] },
     2n ** 60n + 1n,
     `FieldValueNotSupported spec.x: Unsupported value: ${2n ** 60n + 1n}: supported values: "1", "${2n ** 60n}"`,
@@ -121,7 +121,7 @@ const ROWS: readonly Row[] = [
   ['cidr', { type: 'string', format: 'cidr' }, '10.0.0.0/33', format('cidr', '10.0.0.0/33')],
   ['mac', { type: 'string', format: 'mac' }, '00:11:22:33:44', format('mac', '00:11:22:33:44')],
   ['uuid', { type: 'string', format: 'uuid' }, 'x', format('uuid', 'x')],
-  ['uuid4 is no uuid3', { type: 'string', format: 'uuid3' }, uuid('4'), format('uuid3', uuid('4'))],
+  ['uuid4 is not uuid3', { type: 'string', format: 'uuid3' }, uuid('4'), format('uuid3', uuid('4'))],
   ['byte', { type: 'string', format: 'byte' }, 'a===', format('byte', 'a===')],
   ['byte kept', { type: 'string', format: 'byte' }, 'aGk='],
   ['email', { type: 'string', format: 'email' }, 'me', format('email', 'me')],
@@ -135,7 +135,7 @@ const ROWS: readonly Row[] = [
     '4111111111111112',
     format('creditcard', '4111111111111112'),
   ],
-  ['int32 is a remark', { type: 'integer', format: 'int32' }, 2 ** 31],
+  ['int32 is not enforced', { type: 'integer', format: 'int32' }, 2 ** 31],
   [
     'anyOf: the branch that came closest, then the junctor',
     { ...DIGITS, anyOf: [{ required: ['a', 'b'] }, { required: ['a'] }] },
@@ -262,7 +262,7 @@ function uuid(version: string): string {
   return `11111111-2222-${version}333-8444-555555555555`
 }
 
-/** As kube-apiserver takes and refuses them. */
+/** Values that kube-apiserver accepts and rejects. */
 const FORMATS: Readonly<Record<string, { readonly takes: readonly string[]; readonly refuses: readonly string[] }>> = {
   duration: {
     takes: [

@@ -42,7 +42,7 @@ for (const [what, changed, isLeftOut] of [
   ['a renewal by update', { verb: 'update' }, true],
   ['a renewal that was refused', { code: 409 }, false],
   ['a new Lease', { verb: 'create', code: 201 }, false],
-  ['a Lease that goes', { verb: 'delete' }, false],
+  ['a Lease deletion', { verb: 'delete' }, false],
   ['a Lease of another group', { group: 'example.dev' }, false],
 ] as const)
   test(`without heartbeats, ${what} is ${isLeftOut ? 'omitted' : 'logged'}; by default it is logged`, async () => {

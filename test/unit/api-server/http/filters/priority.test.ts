@@ -23,7 +23,7 @@ const OPTIONS: LevelOptions = {
 interface Run {
   readonly started: string[]
   readonly refused: Error[]
-  /** Enters `user`'s request; its name is told in `started`. */
+  /** Submits `user`'s request, and records its name in `started` when it starts. */
   enter(name: string, seats?: number): QueuedRequest
 }
 

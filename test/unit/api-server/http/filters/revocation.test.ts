@@ -17,7 +17,7 @@ const place = (namespace: string) => ({ kind: KIND, namespace, name: 'key' })
 const create = (registry: Registry, namespace: string) =>
   registry.create(KIND, namespace, { apiVersion: 'v1', kind: 'Secret', metadata: { name: 'key', namespace } })
 
-/** Somebody who counts while Secret `default/key` is there. */
+/** An identity that is valid while Secret `default/key` exists. */
 function holder(grounds: RevocationWatcher): () => Credential {
   return () => {
     if (grounds.find(place('default')) === undefined) throw unauthorized('it is gone')

@@ -10,7 +10,7 @@ const RUNS = 5_000
 
 const bodies = Object.values(recorded).map(({ base64 }) => Buffer.from(base64, 'base64'))
 
-/** A field with bytes in it, as the wire has it. */
+/** A length-delimited field in wire format. */
 function field(number: number, content: Buffer): Buffer {
   return Buffer.concat([varint(number * 8 + 2), varint(content.length), content])
 }
@@ -77,7 +77,7 @@ hostile('a real body cut anywhere is decoded or refused', () => {
     for (let length = 0; length < body.length; length++) assert.ok(survives(body.subarray(0, length)))
 })
 
-hostile('what is no envelope is refused with the reason', () => {
+hostile('a body without an envelope is refused with the reason', () => {
   assert.match(refusal(Buffer.from('{}')), '400 protobuf parse error: it does not begin with "k8s\\0"')
   assert.match(refusal(Buffer.from('k8s\0')), 'apiVersion or kind is missing')
   assert.match(refusal(configMap(Buffer.from([0x0a, 0x7f]))), 'it ends 127 bytes too early')
@@ -106,13 +106,13 @@ hostile('a key named __proto__ is a key', () => {
   assert.is(Object.getPrototypeOf(data), Object.prototype)
 })
 
-hostile('the name of a kind is shown only in part when it is long', () => {
+hostile('a long kind name is truncated in the error', () => {
   const text = refusal(envelope('v1', 'K'.repeat(100_000), Buffer.alloc(0)))
   assert.match(text, '415 KKKK')
   assert.ok(text.length < 400)
 })
 
-hostile('fields that no table knows are passed over', () => {
+hostile('unknown fields are skipped', () => {
   const unknown = Buffer.concat([Buffer.from([0xf9, 0x01]), Buffer.alloc(8), field(99, Buffer.from('x'))])
   assert.equal(decodeProtobuf(configMap(unknown)), { apiVersion: 'v1', kind: 'ConfigMap' })
 })

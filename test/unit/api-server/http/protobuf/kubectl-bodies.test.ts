@@ -197,15 +197,15 @@ const MEANT: Partial<Record<keyof typeof recorded, object>> = {
 const bodies = suite('protobuf bodies from kubectl 1.32')
 
 for (const [name, meant] of Object.entries(MEANT))
-  bodies(`${recorded[name as keyof typeof recorded].command} is read as it was meant`, () => {
+  bodies(`${recorded[name as keyof typeof recorded].command} is decoded correctly`, () => {
     assert.equal(decodeProtobuf(bodyOf(name as keyof typeof recorded)), meant)
   })
 
-bodies('a pod is read with every field that pods have here', () => {
+bodies('a pod is decoded with every supported field', () => {
   assert.equal(decodeProtobuf(Buffer.from(pod.base64, 'base64')), pod.means)
 })
 
-bodies('a kind that is not known is refused by its name', () => {
+bodies('an unknown kind is rejected by name', () => {
   const sent = bodyOf('token').toString('latin1').replace('TokenRequest', 'TokenBequest')
   const body = Buffer.from(sent, 'latin1')
   const kind = 'TokenBequest (authentication.k8s.io/v1)'
@@ -218,7 +218,7 @@ bodies('a kind that is not known is refused by its name', () => {
   )
 })
 
-bodies('every recorded command is among them', () => {
+bodies('every recorded command is tested', () => {
   assert.equal(Object.keys({ ...MEANT, 'secret-docker-registry': {} }).sort(), Object.keys(recorded).sort())
   assert.is(decodeProtobuf(bodyOf('secret-docker-registry')).type, 'kubernetes.io/dockerconfigjson')
 })

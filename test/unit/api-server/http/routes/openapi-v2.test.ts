@@ -44,7 +44,7 @@ const TABLE: readonly (readonly [string, object, string])[] = [
     { 'x-kubernetes-group-version-kind': [{ kind: 'Unit' }] },
     field(31, field(1, hex('x-kubernetes-group-version-kind')) + field(2, field(2, hex('[{"kind":"Unit"}]')))),
   ],
-  ['nothing for what Swagger 2 does not know', { oneOf: [{}], nullable: true, toString: 1 }, ''],
+  ['nothing for keywords that Swagger 2 lacks', { oneOf: [{}], nullable: true, toString: 1 }, ''],
 ]
 
 for (const [title, schema, content] of TABLE) {

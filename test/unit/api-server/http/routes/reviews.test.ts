@@ -16,7 +16,10 @@ const test = suite('reviews')
 const READ = ['get', 'list', 'watch']
 const CONFIG_MAPS = { verbs: READ, apiGroups: [''], resources: ['configmaps'] }
 
-/** ann reads ConfigMaps in `team`, one of them everywhere; she and the keepers read logs; a role that does not exist is bound to dan there. */
+/**
+ * ann can read ConfigMaps in `team`, and one named ConfigMap in all namespaces. She and the keepers can read logs. dan
+ * is bound to a missing role in `team`.
+ */
 function grants(): Grants {
   const given = new Grants()
   given.setRole('team', { metadata: { name: 'reads' }, rules: [CONFIG_MAPS] })
@@ -46,7 +49,7 @@ async function ownerOfToken(token: string): Promise<TokenOwner> {
   throw unauthorized('Unauthorized: not known')
 }
 
-/** The answer to a review of `kind` with this spec, asked by `user`. */
+/** Returns the result of a review of `kind` that `user` requests. */
 async function review(kind: string, spec: object, user = 'ann'): Promise<Answer> {
   const identity: Identity = { user, groups: ['system:authenticated'] }
   const access = { authorizer, authorizeVirtual: () => ({ identity }), ownerOfToken } as unknown as Access
@@ -63,7 +66,7 @@ const configMaps = (rest: object) => ({ resourceAttributes: { resource: 'configm
 const QUESTIONS: Readonly<Record<string, readonly [spec: object, allowed: boolean]>> = {
   'in the namespace of the binding': [configMaps({ namespace: 'team' }), true],
   'in another namespace': [configMaps({ namespace: 'other' }), false],
-  'everywhere at once': [configMaps({}), false],
+  'in all namespaces': [configMaps({}), false],
   'a verb that the role lacks': [configMaps({ namespace: 'team', verb: 'delete' }), false],
   'any verb': [configMaps({ namespace: 'team', verb: '*' }), false],
   'a subresource that the role lacks': [configMaps({ namespace: 'team', subresource: 'status' }), false],
@@ -71,7 +74,7 @@ const QUESTIONS: Readonly<Record<string, readonly [spec: object, allowed: boolea
   'the one object that a rule names': [configMaps({ namespace: 'other', name: 'one' }), true],
   'another object than the one named': [configMaps({ namespace: 'other', name: 'two' }), false],
   'a path below the one given': [{ nonResourceAttributes: { path: '/logs/today', verb: 'get' } }, true],
-  'a path beside it': [{ nonResourceAttributes: { path: '/metrics', verb: 'get' } }, false],
+  'an unrelated path': [{ nonResourceAttributes: { path: '/metrics', verb: 'get' } }, false],
 }
 
 for (const [what, [spec, allowed]] of Object.entries(QUESTIONS))

@@ -39,7 +39,7 @@ async function makeBudget(registry: Registry, spec: object, name = 'keep'): Prom
   await registry.create(BUDGET, 'default', budget as ApiObject)
 }
 
-/** The code of the answer: 201 when the pod may go. */
+/** Returns the status code: 201 if the eviction is allowed. */
 async function evict(registry: Registry, name: string): Promise<number | undefined> {
   const claim = reserveDisruption(registry, objectOf(registry.get(at(POD, name))), false)
   return claim.then(

@@ -29,16 +29,16 @@ type Row = [what: string, pod: Pod, request: string, answer: string]
 const ROWS: readonly Row[] = [
   ['the log of the only container', RUNS, 'log', `/containers/${ID.now}/log`],
   ['the log of a named one', TWO, 'log?container=d', `/containers/${ID.now}/log`],
-  ['the log of the start before', RESTARTED, 'log?previous=true', `/containers/${ID.last}/log`],
-  ['the log of one that waits for its next start', FALLS, 'log', `/containers/${ID.last}/log`],
-  ['the log of one that has ended', podOf(['c'], ended(ID.now)), 'log', `/containers/${ID.now}/log`],
+  ['the log of the previous run', RESTARTED, 'log?previous=true', `/containers/${ID.last}/log`],
+  ['the log of a container awaiting restart', FALLS, 'log', `/containers/${ID.last}/log`],
+  ['the log of a terminated container', podOf(['c'], ended(ID.now)), 'log', `/containers/${ID.now}/log`],
   ['a command', RUNS, 'exec?container=c', `/containers/${ID.now}/exec`],
   ['ports', TWO, 'portforward', `/containers/${ID.now}/portforward`],
   ['one of several', TWO, 'log', 'a container name must be specified for pod p, choose one of: [c d]'],
-  ['one that is not there', RUNS, 'exec?container=x', 'container x is not valid for pod p'],
-  ['no start before', RUNS, 'log?previous=true', 'previous terminated container "c" in pod "p" not found'],
+  ['an unknown container', RUNS, 'exec?container=x', 'container x is not valid for pod p'],
+  ['no previous run', RUNS, 'log?previous=true', 'previous terminated container "c" in pod "p" not found'],
   [
-    'one that is being made',
+    'a container that is being created',
     waits('ContainerCreating'),
     'log',
     'container "c" in pod "p" is waiting to start: ContainerCreating',
@@ -50,9 +50,9 @@ const ROWS: readonly Row[] = [
     'log',
     'container "c" in pod "p" is waiting to start: trying and failing to pull image',
   ],
-  ['a pod that nobody has begun', NEW, 'log', 'container "c" in pod "p" is not available'],
-  ['a command where nothing runs', FALLS, 'exec', 'container not found ("c")'],
-  ['ports where nothing runs', NEW, 'portforward', 'no container of pod "p" is running'],
+  ['a pod that has not started', NEW, 'log', 'container "c" in pod "p" is not available'],
+  ['exec without a running container', FALLS, 'exec', 'container not found ("c")'],
+  ['port forwarding without a running container', NEW, 'portforward', 'no container of pod "p" is running'],
 ]
 
 for (const [what, pod, request, answer] of ROWS)

@@ -22,24 +22,24 @@ const ROWS: readonly (readonly [
   after: string | undefined,
   isOwn: boolean,
 ])[] = [
-  ['the first one, as locksmith makes it', undefined, NEW, true],
-  ['the first one, taken at once', undefined, free(0, 1, 'me'), true],
-  ['the first one, with more than a turn', undefined, free(2, 2), false],
+  ['a new semaphore, as locksmith creates it', undefined, NEW, true],
+  ['a new semaphore that is already acquired', undefined, free(0, 1, 'me'), true],
+  ['a new semaphore with several slots', undefined, free(2, 2), false],
   ['nothing changed', free(0, 1, 'you'), free(0, 1, 'you'), true],
-  ['taken', free(1, 2, 'you'), free(0, 2, 'me', 'you'), true],
-  ['given back', free(0, 2, 'me', 'you'), free(1, 2, 'you'), true],
-  ['in another order', free(0, 3, 'a', 'b', 'me'), free(1, 3, 'b', 'a'), true],
-  ['taken though none was free', free(0, 1, 'you'), free(-1, 1, 'me', 'you'), false],
-  ['taken twice', free(2, 2), free(0, 2, 'me', 'me'), false],
-  ["another's taken", free(1, 1), free(0, 1, 'you'), false],
-  ["another's given back", free(0, 1, 'you'), free(1, 1), false],
-  ["another's taken over", free(0, 1, 'you'), free(0, 1, 'me'), false],
-  ['more turns', free(1, 1), free(2, 2), false],
-  ['a number that is no count', free(1, 1), free(9, 1), false],
-  ['gone', free(1, 1), undefined, false],
-  ['no JSON', free(1, 1), 'x', false],
+  ['acquiring the lock', free(1, 2, 'you'), free(0, 2, 'me', 'you'), true],
+  ['releasing the lock', free(0, 2, 'me', 'you'), free(1, 2, 'you'), true],
+  ['releasing with reordered holders', free(0, 3, 'a', 'b', 'me'), free(1, 3, 'b', 'a'), true],
+  ['acquiring without a free slot', free(0, 1, 'you'), free(-1, 1, 'me', 'you'), false],
+  ['acquiring twice', free(2, 2), free(0, 2, 'me', 'me'), false],
+  ['acquiring for another machine', free(1, 1), free(0, 1, 'you'), false],
+  ['releasing for another machine', free(0, 1, 'you'), free(1, 1), false],
+  ["taking over another machine's lock", free(0, 1, 'you'), free(0, 1, 'me'), false],
+  ['raising the limit', free(1, 1), free(2, 2), false],
+  ['an inconsistent count', free(1, 1), free(9, 1), false],
+  ['deleting the semaphore', free(1, 1), undefined, false],
+  ['invalid JSON', free(1, 1), 'x', false],
   ['JSON of another kind', free(1, 1), 'null', false],
-  ['no JSON before', 'x', free(1, 1), false],
+  ['an invalid previous value', 'x', free(1, 1), false],
 ]
 
 for (const [what, before, after, isOwn] of ROWS)
@@ -57,7 +57,7 @@ function policy(maxUnavailable: number | string, holders: string[]): UpdatePolic
   return { apiVersion: 'flotilla.dev/v1', kind: 'UpdatePolicy', metadata: { name: 'p' }, spec, status }
 }
 
-test("a policy's turns are locksmith's JSON, to the letter", () => {
+test("a policy's reboot slots are rendered exactly as locksmith's JSON", () => {
   assert.is(semaphoreText(policy(1, [])), '{"semaphore":1,"max":1,"holders":[]}')
   assert.is(semaphoreText(policy('25%', ['b', 'a'])), '{"semaphore":0,"max":2,"holders":["a","b"]}')
   assert.ok(matchesPolicyLocks(policy(3, ['a', 'b']), '{"holders":["b","a"],"max":3,"semaphore":1}'))

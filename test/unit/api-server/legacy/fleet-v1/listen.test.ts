@@ -41,11 +41,11 @@ const SLOPPY: Readonly<Record<string, readonly [sent: string, wanted: RegExp]>> 
     /GET \/fleet\/v1\/units\/%C3%A9.service ;/,
   ],
   'a header that is folded': [`GET /a HTTP/1.1\r\n${HOST}\r\nX-A: b\r\n c\r\n\r\n`, /GET \/a ;/],
-  'a length said twice': [
+  'a repeated Content-Length': [
     `PUT /a HTTP/1.1\r\n${HOST}\r\nContent-Length: 2\r\nContent-Length: 2\r\n\r\n{}`,
     /PUT \/a \{\};/,
   ],
-  'an empty line behind a body': [
+  'an empty line after a body': [
     `PUT /a HTTP/1.1\r\n${HOST}\r\nContent-Length: 2\r\n\r\n{}\r\nGET /b HTTP/1.1\r\n${HOST}\r\n\r\n`,
     /PUT \/a \{\};.*GET \/b ;/s,
   ],

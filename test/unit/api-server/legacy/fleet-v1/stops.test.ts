@@ -6,24 +6,24 @@ const test = suite('recently stopped units')
 
 /** Each poll's time in milliseconds, and whether the unit is shown as running. */
 const LOOKS: readonly (readonly [title: string, looks: readonly (readonly [atMs: number, isRunning: boolean])[]])[] = [
-  ['fleetctl restart finds it running at its only look', [[250, true]]],
-  ['also on a busy machine', [[3_000, true]]],
+  ['fleetctl restart sees the unit running at its only poll', [[250, true]]],
+  ['the unit is also shown as running on a busy machine', [[3_000, true]]],
   [
-    'fleetctl stop finds it stopped at its second look',
+    'fleetctl stop sees the unit stopped at its second poll',
     [
       [250, true],
       [500, false],
     ],
   ],
   [
-    'somebody else who looks takes nothing from fleetctl',
+    'polls by another client do not affect fleetctl',
     [
       [10, true],
       [250, true],
       [500, false],
     ],
   ],
-  ['who looks later sees what is', [[6_000, false]]],
+  ['a later poll sees the actual state', [[6_000, false]]],
 ]
 
 for (const [title, looks] of LOOKS)

@@ -49,7 +49,7 @@ test('an empty list, or one empty entry, resets it', () => {
 })
 
 const IGNORED: readonly [why: string, given: unknown][] = [
-  ['an operation that there is not', [entry('m', { operation: 'Delete' as 'Apply' })]],
+  ['an unknown operation', [entry('m', { operation: 'Delete' as 'Apply' })]],
   ['no operation', [{ manager: 'm', fieldsV1: {} }]],
   ['another type of fields', [{ ...entry('m'), fieldsType: 'FieldsV2' }]],
   ['an empty type of fields', [{ ...entry('m'), fieldsType: '' }]],
@@ -69,7 +69,7 @@ const many = Object.fromEntries(Array.from({ length: 11_000 }, (_, at) => [`f:${
 const REFUSED: readonly [why: string, code: number, given: unknown][] = [
   ['no list', 400, 'x'],
   ['an object', 400, {}],
-  ['a list of no objects', 400, [1]],
+  ['a list of non-objects', 400, [1]],
   ['a manager that is a number', 400, [{ ...entry('m'), manager: 1 }]],
   ['an invalid time', 400, [entry('m', { time: 'yesterday' })]],
   ['too many entries', 422, Array.from({ length: 1_001 }, () => entry('m'))],

@@ -80,7 +80,7 @@ test('a serialized set parses back in sorted order', async () => {
   )
 })
 
-test('a path and the paths below it are told apart', () => {
+test('a path is distinguished from the paths below it', () => {
   const set = setOf([['f:a'], ['f:a', 'f:b'], ['f:c', 'f:d']])
   assert.equal(JSON.parse(JSON.stringify(sortFieldSet(set))), { 'f:a': { '.': {}, 'f:b': {} }, 'f:c': { 'f:d': {} } })
   assert.equal([has(set, 'f:a'), has(set, 'f:c'), has(set, 'f:x')], [true, false, false])

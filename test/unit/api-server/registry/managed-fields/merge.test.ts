@@ -68,7 +68,7 @@ const COMPARISONS: readonly Case[] = [
     removed: ['.free.a', '.free.a.b'],
   },
   {
-    title: 'duplicates as one thing',
+    title: 'duplicates as one atomic value',
     before: { env: [{ name: 'a' }, { name: 'a', value: '1' }] },
     after: { env: [{ name: 'a' }, { name: 'a', value: '2' }] },
     changed: ['.env[name="a"]'],
@@ -152,13 +152,13 @@ const MERGES: readonly Merge[] = [
     merged: { labels: { a: '1', b: '2' } },
   },
   {
-    title: 'an empty map takes nothing',
+    title: 'an empty map removes nothing',
     live: { labels: { a: '1' } },
     config: { labels: {} },
     merged: { labels: { a: '1' } },
   },
   {
-    title: 'null takes nothing from a map',
+    title: 'null removes nothing from a map',
     live: { labels: { a: '1' } },
     config: { labels: null },
     merged: { labels: { a: '1' } },
@@ -180,7 +180,7 @@ const MERGES: readonly Merge[] = [
     merged: { free: { a: { b: 1 } } },
   },
   {
-    title: 'live duplicates stay where they are not spoken of',
+    title: 'live duplicates stay unless the configuration names them',
     live: { env: [{ name: 'a' }, { name: 'a' }] },
     config: { env: [{ name: 'b' }] },
     merged: { env: [{ name: 'a' }, { name: 'a' }, { name: 'b' }] },

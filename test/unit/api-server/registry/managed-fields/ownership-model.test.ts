@@ -33,7 +33,7 @@ const keyed = <T>(value: fc.Arbitrary<T>, key: (one: T) => unknown) =>
 
 const variable = fc.record({ name: word, value: word, more: word }, { requiredKeys: ['name'] })
 const port = fc.record({ port: fc.constantFrom(1, 2), protocol: fc.constantFrom('TCP', 'UDP') })
-/** Lists that are owned by element are never empty here: as in Kubernetes, an empty one says nothing. */
+/** Lists that are owned per element are never empty here: as in Kubernetes, an empty list claims no fields. */
 const anyObject: fc.Arbitrary<Json> = fc
   .record({
     image: optional(word),
@@ -129,7 +129,7 @@ test('only existing fields are owned, and no entry is empty or duplicated', () =
   )
 })
 
-/** What an update emptied is left behind, owned by nobody. */
+/** A map or list that an update emptied remains, without an owner. */
 function withoutEmptyMaps(value: unknown): unknown {
   if (value === null || typeof value !== 'object' || Array.isArray(value)) return value
   const entries = Object.entries(value).map(([key, inner]) => [key, withoutEmptyMaps(inner)])
@@ -178,7 +178,7 @@ test('an apply that is repeated changes nothing at all', () => {
   )
 })
 
-/** Whoever made a list element may take it away, with what others wrote into it. */
+/** The manager that created a list element can remove it, including fields that other managers set in it. */
 test('an apply without force takes no remaining field from another manager', () => {
   fc.assert(
     fc.property(anyWrites, (writes) => {

@@ -98,7 +98,7 @@ const CASES: readonly (readonly [string, unknown, unknown, unknown])[] = [
     { strategy: { $retainKeys: ['type'], type: 'b' } },
     { strategy: { type: 'b' } },
   ],
-  ['an object that is one thing is replaced', { selector: { a: 1 } }, { selector: { b: 2 } }, { selector: { b: 2 } }],
+  ['an atomic object is replaced', { selector: { a: 1 } }, { selector: { b: 2 } }, { selector: { b: 2 } }],
   [
     'a list named like a prototype member is a list',
     {},
@@ -123,14 +123,14 @@ const BUILT_IN: readonly (readonly [string, Kind, unknown, unknown, unknown])[] 
     { spec: { ports: [{ port: 1, name: 'x', nodePort: 2 }] } },
   ],
   [
-    'tolerations are one list',
+    'tolerations are atomic',
     Pod as unknown as Kind,
     { spec: { tolerations: [{ key: 'a' }] } },
     { spec: { tolerations: [{ key: 'b' }] } },
     { spec: { tolerations: [{ key: 'b' }] } },
   ],
   [
-    'taints are one list, because kubectl taint sends all of them',
+    'taints are atomic, because kubectl taint sends all of them',
     Node as unknown as Kind,
     { spec: { taints: [{ key: 'a', effect: 'NoSchedule' }, { key: 'b' }] } },
     { spec: { taints: [{ key: 'a', effect: 'NoExecute' }] } },

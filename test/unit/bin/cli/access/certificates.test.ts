@@ -1,4 +1,4 @@
-/** Operators see when each certificate of a host ends. */
+/** Operators can see when each certificate of a host expires. */
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'

@@ -82,7 +82,7 @@ test('an entry survives a round trip, and invalid input is ignored', () => {
   assert.is(parseEntry('{"MESSAGE":[104,105]}')?.message, 'hi')
 })
 
-test('several units are told apart by machine and name, each in its colour', () => {
+test('units are distinguished by machine, name and color', () => {
   const plain = lineRenderer({ output: 'short', isTerminal: false, isColoured: false, isMixed: true })
   assert.match(plain(line('m1', 0, 'hello')), / m1 web\.m1\.service sh: hello\n$/)
   const coloured = lineRenderer({ output: 'short', isTerminal: true, isColoured: true, isMixed: true })

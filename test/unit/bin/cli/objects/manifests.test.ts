@@ -8,7 +8,7 @@ import { tempDir } from '../../../../support/temp-dir.ts'
 
 const test = suite('manifests')
 
-/** What standard input holds, each object as kind/name. */
+/** Returns the objects on standard input as kind/name. */
 async function namesOf(text: string): Promise<string[]> {
   const found = await readManifests(['-'], { stdin: Readable.from([Buffer.from(text)]) })
   return found.map((one) => ('error' in one ? one.error.message : `${one.object.kind}/${one.object.metadata.name}`))
@@ -25,7 +25,7 @@ test('a list holds objects, which need not repeat the kind that the list names',
   for (const [yaml, names] of Object.entries(lists)) assert.equal(await namesOf(`apiVersion: v1\n${yaml}`), names, yaml)
 })
 
-test('a folder is read with its links, and a unit file with its drop-ins', async () => {
+test('a directory is read with its symlinks, and a unit file with its drop-ins', async () => {
   const folder = tempDir()
   const dropIns = join(folder, 'web.service.d')
   mkdirSync(dropIns)

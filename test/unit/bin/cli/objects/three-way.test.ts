@@ -18,15 +18,15 @@ const CASES: readonly Case[] = [
   { title: 'a changed field', last: { a: 1 }, current: { a: 1 }, wanted: { a: 2 }, patch: { a: 2 } },
   { title: 'a field that others changed back', last: { a: 1 }, current: { a: 9 }, wanted: { a: 1 }, patch: { a: 1 } },
   {
-    title: 'a field no more wanted',
+    title: 'a field dropped from the manifest',
     last: { a: 1, b: 1 },
     current: { a: 1, b: 1 },
     wanted: { a: 1 },
     patch: { b: null },
   },
-  { title: 'no more wanted and gone already', last: { a: 1 }, current: {}, wanted: {}, patch: undefined },
+  { title: 'a dropped field that is already absent', last: { a: 1 }, current: {}, wanted: {}, patch: undefined },
   {
-    title: 'fields of others stay, deep down',
+    title: 'nested fields of other writers stay',
     last: {},
     current: { s: { x: 1 } },
     wanted: { s: { y: 2 } },
@@ -47,13 +47,19 @@ const CASES: readonly Case[] = [
     patch: { a: { b: 1 } },
   },
   {
-    title: 'null removes what was applied',
+    title: 'null removes an applied field',
     last: { a: 1 },
     current: { a: 1 },
     wanted: { a: null },
     patch: { a: null },
   },
-  { title: 'null leaves what others set', last: {}, current: { a: 1 }, wanted: { a: null }, patch: undefined },
+  {
+    title: 'null keeps a value that another writer set',
+    last: {},
+    current: { a: 1 },
+    wanted: { a: null },
+    patch: undefined,
+  },
   { title: 'an empty object is a value', last: {}, current: {}, wanted: { a: {} }, patch: { a: {} } },
 ]
 

@@ -24,7 +24,7 @@ test('later rows align with earlier ones and repeat no header', () => {
   assert.is(printer.print([{ cells: ['a', 'y'] }]), 'a           y\n')
 })
 
-test('colours are for terminals, and not where NO_COLOR or TERM=dumb say otherwise', () => {
+test('colors are used only on terminals, unless NO_COLOR or TERM=dumb disables them', () => {
   const terminal = { isTTY: true } as NodeJS.WriteStream
   assert.is(paintFor(terminal, {})('good', 'x'), `${ESC}[32mx${ESC}[0m`)
   assert.is(paintFor(terminal, { NO_COLOR: '1' })('good', 'x'), 'x')

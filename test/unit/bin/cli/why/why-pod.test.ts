@@ -1,4 +1,4 @@
-/** `flotilla why pod/…`: what stands in the way, and the next step, by the scheduler's own rules. */
+/** `flotilla why pod/…` reports the obstacle and the next step, using the scheduler's rules. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { explainPod } from '../../../../../bin/cli/why/why-pod.ts'
@@ -30,7 +30,7 @@ const asking = (cpu: string, spec: object = {}) => ({
 const beside = (peer: string) => ({ annotations: { 'flotilla.dev/machine-of': peer } })
 const tainted = host('m1', undefined, { spec: { taints: [{ key: 'gpu', effect: 'NoSchedule' }] } })
 
-/** What is to be found in the answer, the last of it as the next step. */
+/** Expected parts of the output. The last one is the next step. */
 type Row = readonly [title: string, pod: Pod, because: RegExp, next: RegExp, machines?: readonly Machine[]]
 const ROWS: readonly Row[] = [
   [
@@ -40,7 +40,7 @@ const ROWS: readonly Row[] = [
     /request at most 300m of cpu, or free some on m1/,
   ],
   [
-    'no room at all',
+    'no machine has capacity',
     pod('p', asking('1')),
     /\(0 free\)/,
     /^ *free some cpu on m1, or add a machine$/m,
@@ -48,7 +48,7 @@ const ROWS: readonly Row[] = [
   ],
   ['priority', pod('p', asking('3', { priority: 5 })), /running workloads are not preempted/, /free some on m1/],
   [
-    'as many pods as there may be',
+    'the pod limit is reached',
     pod('p'),
     /m1: has reached its pod limit \(1\)/,
     /move pods off m1/,
@@ -70,13 +70,13 @@ const ROWS: readonly Row[] = [
     [host('m1', { pods: '1' }), host('m2')],
   ],
   [
-    'a peer that is not there',
+    'a missing peer',
     pod('p', {}, beside('a.service')),
     /a\.service is not placed/,
     /remove flotilla.dev\/machine-of: a\.service/,
   ],
   [
-    'a peer that waits itself',
+    'a pending peer',
     pod('p', {}, beside('pod/default/waits')),
     /waits is not placed/,
     /flotilla why pod\/default\/waits/,

@@ -60,7 +60,7 @@ const outside: Machine = {
 }
 
 const ROWS: readonly (readonly [title: string, objects: Objects, verdict: RegExp, because: RegExp, next: RegExp])[] = [
-  ['all is well', served, /^routes to 1 endpoint$/, /^$/, /^$/],
+  ['a healthy Service', served, /^routes to 1 endpoint$/, /^$/, /^$/],
   [
     'another name',
     { service: service({ type: 'ExternalName', externalName: 'db.example.org' }) },
@@ -70,20 +70,20 @@ const ROWS: readonly (readonly [title: string, objects: Objects, verdict: RegExp
   ],
   ['no ports', { service: service({ ports: [] }) }, /^has no working endpoints$/, /has no ports/, /spec\.ports/],
   [
-    'no selector, and nobody wrote endpoints',
+    'no selector and no endpoints',
     { service: service({ selector: undefined }) },
     /^has no working endpoints$/,
     /no selector/,
     /create Endpoints named web/,
   ],
   [
-    'no selector, and somebody did',
+    'no selector, with manual endpoints',
     { service: service({ selector: undefined }), slices: [slice('Pod/a')] },
     /^routes to 1 endpoint$/,
     /its endpoints are managed manually/,
     /^$/,
   ],
-  ['nobody there', {}, /^has no working endpoints$/, /nothing .* has the labels app=web/, /--show-labels/],
+  ['no matching backends', {}, /^has no working endpoints$/, /nothing .* has the labels app=web/, /--show-labels/],
   [
     'a mistyped label',
     { pods: [pod('other', { labels: { app: 'mail' } }), pod('a', { labels: { app: 'weeb' } })] },
@@ -113,14 +113,14 @@ const ROWS: readonly (readonly [title: string, objects: Objects, verdict: RegExp
     /pod\/default\/b/,
   ],
   [
-    'a port of a name that no container has',
+    'a port name that no container declares',
     { pods: [pod('a', { port: 'web' })] },
     /^has no working endpoints$/,
     /pod\/a has no TCP port named http; it has web \(8080\)/,
     /set targetPort/,
   ],
   [
-    'endpoints that nobody writes',
+    'endpoints that no controller writes',
     { pods: [pod('a')] },
     /^has no working endpoints$/,
     /not been created yet/,
@@ -149,7 +149,7 @@ const ROWS: readonly (readonly [title: string, objects: Objects, verdict: RegExp
     /flotilla why unit\/db\.service/,
   ],
   [
-    'a port on which nobody listens',
+    'a port without a listener',
     { ...served, attempts: attempts({ m1: 'refused', m2: 'refused' }) },
     /^has no working endpoints$/,
     /pod\/a does not listen on port 8080/,
@@ -170,14 +170,14 @@ const ROWS: readonly (readonly [title: string, objects: Objects, verdict: RegExp
     /why machine\/m2/,
   ],
   [
-    'who may not run commands is told that nobody tried',
+    'a user without exec permission sees that no probe ran',
     { ...served, attempts: undefined },
     /^routes to 1 endpoint$/,
     /connectivity was not tested/,
     /^$/,
   ],
   [
-    'a policy that lets nobody in',
+    'a policy that denies all ingress',
     { ...served, policies: [policy('deny', { policyTypes: ['Ingress'] })] },
     /^has no working endpoints$/,
     /pod\/a denies all traffic to port 8080 because of NetworkPolicy deny/,

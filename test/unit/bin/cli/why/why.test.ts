@@ -84,11 +84,11 @@ const CASES: readonly (readonly [
   ],
   ['its machine does not exist', unit({ machineName: 'm9' }), undefined, /m9 does not exist/, /flotilla get machines/],
   ['its machine is lost', unit({ machineName: 'm1' }), LOST, /m1 is not ready/, /why machine\/m1/],
-  ['on its way', unit({ machineName: 'm1' }), READY, /moving to m1/, /watch unit\/web\.service/],
+  ['it is in progress', unit({ machineName: 'm1' }), READY, /moving to m1/, /watch unit\/web\.service/],
   ['failed', onM1('Failed'), READY, /^has failed on m1/, /flotilla journal web\.service -n 50/],
   ['refused', onM1('Refused'), READY, /refused by systemd/, /fix the reported error in spec\.content/],
   [
-    'what it requires is elsewhere',
+    'a required unit is on another machine',
     onM1('Refused', 'False', 'Unit db.service not found here: if the fleet has it, …'),
     READY,
     /refused/,
@@ -104,7 +104,7 @@ const CASES: readonly (readonly [
   ['skipped', onM1('Skipped'), READY, /^was skipped on m1/, /satisfy the condition on m1.*flotilla start web/],
   ['stopped', onM1('Stopped'), READY, /^is stopped on m1/, /^flotilla start web\.service$/],
   ['running', onM1('Running', 'True'), READY, /^runs on m1/, /^$/],
-  ['unknown words of a newer agent', onM1('Meditating', 'True'), READY, / on m1/, /^$/],
+  ['an unknown reason from a newer agent', onM1('Meditating', 'True'), READY, / on m1/, /^$/],
 ]
 
 for (const [title, subject, host, verdict, next] of CASES)

@@ -11,7 +11,7 @@ import { createFakeClock } from '../../../../support/fakes/fake-clock.ts'
 const test = suite('CronJobs by the clock')
 const MINUTE_MS = 60_000
 
-/** What an informer shows, written by the test. */
+/** A fake informer whose contents the test sets. */
 function objects<T extends ApiObject>() {
   const all = new Map<string, T>()
   const told = new Set<(key: string) => void>()

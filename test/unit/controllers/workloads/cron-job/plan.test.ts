@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { plan, SCHEDULED } from '../../../../../controllers/workloads/cron-job/plan.ts'
 import type { CronJob, Job } from '../../../../../crds/kubernetes/index.ts'
 
-const test = suite('what a CronJob does next')
+const test = suite('CronJob plan')
 const DAY = '2026-01-01'
 const at = (time: string) => `${DAY}T${time}Z`
 
@@ -12,7 +12,7 @@ interface Facts {
   readonly byHand?: boolean
 }
 
-/** Made for that start, over a minute later. */
+/** A Job for the given schedule time. */
 function job(time: string, { end, byHand = false }: Facts = {}): Job {
   const startTime = at(`${time}:00`)
   return {
@@ -30,7 +30,7 @@ function job(time: string, { end, byHand = false }: Facts = {}): Job {
 
 interface Row {
   readonly title: string
-  /** Made at midnight. */
+  /** The CronJob is created at midnight. */
   readonly now: string
   readonly spec?: object
   readonly last?: string
@@ -45,10 +45,10 @@ const rows: readonly Row[] = [
   { title: 'waits for the first start', now: '00:04:00', requeueAfterS: 360 },
   { title: 'starts on time', now: '00:10:00', starts: '00:10', requeueAfterS: 600 },
   { title: 'starts once', now: '00:10:01', last: '00:10:00', requeueAfterS: 599 },
-  { title: 'knows by its Job what nobody wrote down', now: '00:10:01', jobs: [job('00:10')], requeueAfterS: 599 },
-  { title: 'makes up for the latest missed start only', now: '00:45:00', starts: '00:40', requeueAfterS: 300 },
+  { title: 'detects an unrecorded start from its Job', now: '00:10:01', jobs: [job('00:10')], requeueAfterS: 599 },
+  { title: 'runs only the latest missed start', now: '00:45:00', starts: '00:40', requeueAfterS: 300 },
   {
-    title: 'of hundreds that were missed too, and warns',
+    title: 'runs the latest of hundreds of missed starts, and warns',
     now: '23:55:30',
     spec: { schedule: '* * * * *' },
     starts: '23:55',
@@ -56,22 +56,28 @@ const rows: readonly Row[] = [
     events: ['TooManyMissedTimes'],
   },
   {
-    title: 'nothing that is too late',
+    title: 'skips a start past its deadline',
     now: '00:15:00',
     spec: { startingDeadlineSeconds: 200 },
     requeueAfterS: 300,
   },
   {
-    title: 'but a late start within the deadline',
+    title: 'starts late within the deadline',
     now: '00:13:00',
     spec: { startingDeadlineSeconds: 200 },
     starts: '00:10',
     requeueAfterS: 420,
   },
-  { title: 'suspended it starts nothing and needs no timer', now: '00:10:00', spec: { suspend: true } },
-  { title: 'lets Jobs run side by side', now: '00:20:00', jobs: [job('00:10')], starts: '00:20', requeueAfterS: 600 },
+  { title: 'starts nothing and needs no timer while suspended', now: '00:10:00', spec: { suspend: true } },
   {
-    title: 'or waits for the one that runs',
+    title: 'allows concurrent Jobs by default',
+    now: '00:20:00',
+    jobs: [job('00:10')],
+    starts: '00:20',
+    requeueAfterS: 600,
+  },
+  {
+    title: 'Forbid waits for the running Job',
     now: '00:20:00',
     spec: { concurrencyPolicy: 'Forbid' },
     jobs: [job('00:10')],
@@ -79,7 +85,7 @@ const rows: readonly Row[] = [
     events: ['JobAlreadyActive'],
   },
   {
-    title: 'and starts when that has ended',
+    title: 'Forbid starts after the running Job finishes',
     now: '00:22:00',
     spec: { concurrencyPolicy: 'Forbid' },
     jobs: [job('00:10', { end: 'Complete' })],
@@ -87,7 +93,7 @@ const rows: readonly Row[] = [
     requeueAfterS: 480,
   },
   {
-    title: 'or replaces it',
+    title: 'Replace deletes the running Job',
     now: '00:20:00',
     spec: { concurrencyPolicy: 'Replace' },
     jobs: [job('00:10')],
@@ -112,7 +118,7 @@ const rows: readonly Row[] = [
     requeueAfterS: 540,
   },
   {
-    title: 'every so often, counted from the last',
+    title: '@every is measured from the last start',
     now: '00:07:30',
     spec: { schedule: '@every 3m' },
     last: '00:01:00',
@@ -120,7 +126,7 @@ const rows: readonly Row[] = [
     requeueAfterS: 150,
   },
   {
-    title: 'a time zone that was stored and is none',
+    title: 'reports a stored invalid time zone',
     now: '00:10:00',
     spec: { timeZone: 'Mars/Base' },
     events: ['UnknownTimeZone'],
@@ -146,7 +152,7 @@ for (const row of rows)
     )
   })
 
-test('events what runs, when it started last, and when one last ended well', () => {
+test('the status lists active Jobs, the last start and the last success', () => {
   const jobs = [job('00:10', { end: 'Complete' }), job('00:20', { end: 'Failed' }), job('00:30')]
   const cronJob = { metadata: {}, spec: { schedule: '@hourly' } } as unknown as CronJob
   const { active, ...times } = plan({ cronJob, jobs, nowMs: Date.parse(at('00:31:00')) }).status

@@ -6,12 +6,12 @@ import { planHistory, REVISION_HASH } from '../../../../../controllers/workloads
 import type { ControllerRevision, DaemonSet, Pod } from '../../../../../crds/kubernetes/index.ts'
 import { machine } from '../../../../support/objects.ts'
 
-const test = suite('what a DaemonSet does next')
+const test = suite('DaemonSet plan')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')
 const before = (seconds: number) => new Date(NOW_MS - seconds * 1_000).toISOString()
 
 interface Facts {
-  /** Of an earlier template. */
+  /** Whether the pod has an earlier template. */
   readonly old?: boolean
   readonly ready?: boolean
   readonly readyAgo?: number
@@ -49,47 +49,56 @@ interface Row {
 }
 
 const rows: readonly Row[] = [
-  { title: 'one on each machine', expect: '+m1 +m2 +m3' },
-  { title: 'none where there is one', pods: [pod('m2')], expect: '+m1 +m3' },
-  { title: 'the next when the last is gone', pods: [pod('m1', GOING), pod('m2'), pod('m3')], expect: '' },
-  { title: 'not where it does not belong', shouldRun: [], pods: [pod('m4')], expect: '-m4' },
-  { title: 'what is there may stay where nothing new would come', shouldRun: [], pods: [pod('m3')], expect: '' },
-  { title: 'one after the other', pods: OLD, expect: '-m1 old' },
-  { title: 'the next when that one is ready', pods: [pod('m1', { ready: false }), ...OLD.slice(1)], expect: '' },
+  { title: 'creates one pod on each machine', expect: '+m1 +m2 +m3' },
+  { title: 'skips a machine that has a pod', pods: [pod('m2')], expect: '+m1 +m3' },
   {
-    title: 'or has been for long enough',
+    title: 'waits for a terminating pod before replacing it',
+    pods: [pod('m1', GOING), pod('m2'), pod('m3')],
+    expect: '',
+  },
+  { title: 'deletes a pod from an ineligible machine', shouldRun: [], pods: [pod('m4')], expect: '-m4' },
+  { title: 'keeps a pod where no new one may start', shouldRun: [], pods: [pod('m3')], expect: '' },
+  { title: 'updates one pod at a time', pods: OLD, expect: '-m1 old' },
+  { title: 'waits for the updated pod to be ready', pods: [pod('m1', { ready: false }), ...OLD.slice(1)], expect: '' },
+  {
+    title: 'waits for minReadySeconds',
     spec: { minReadySeconds: 30 },
     pods: [pod('m1', { readyAgo: 20 }), ...OLD.slice(1)],
     expect: '',
     requeueAfterMs: 10_000,
   },
-  { title: 'several at once', spec: rolling({ maxUnavailable: '50%' }), pods: OLD, expect: '-m1 old -m2 old' },
   {
-    title: 'unavailable pods first',
+    title: 'updates up to maxUnavailable pods at once',
+    spec: rolling({ maxUnavailable: '50%' }),
+    pods: OLD,
+    expect: '-m1 old -m2 old',
+  },
+  {
+    title: 'updates unavailable pods first',
     pods: [pod('m1', { old: true }), pod('m2', { old: true, ready: false }), pod('m3')],
     expect: '-m2 old',
   },
-  { title: 'none by itself', spec: { updateStrategy: { type: 'OnDelete' } }, pods: OLD, expect: '' },
+  { title: 'OnDelete updates no pod', spec: { updateStrategy: { type: 'OnDelete' } }, pods: OLD, expect: '' },
   {
-    title: 'the new one beside the old one',
+    title: 'maxSurge starts the new pod beside the old one',
     spec: rolling({ maxSurge: 1, maxUnavailable: 0 }),
     pods: OLD,
     expect: '+m1',
   },
   {
-    title: 'which goes when the new one is ready',
+    title: 'maxSurge deletes the old pod when the new one is ready',
     spec: rolling({ maxSurge: 1, maxUnavailable: 0 }),
     pods: [pod('m1'), ...OLD],
     expect: '+m2 -m1 old',
   },
   {
-    title: 'a failed one after a pause',
+    title: 'keeps a failed pod during its backoff',
     pods: [pod('m1', { phase: 'Failed', ready: false, readyAgo: 4 }), pod('m2'), pod('m3')],
     expect: '',
     requeueAfterMs: 6_000,
   },
   {
-    title: 'then it goes',
+    title: 'deletes a failed pod after its backoff',
     pods: [pod('m1', { phase: 'Failed', ready: false, readyAgo: 10 }), pod('m2'), pod('m3')],
     expect: '-m1',
   },

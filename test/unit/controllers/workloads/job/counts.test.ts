@@ -1,4 +1,4 @@
-/** Whatever is lost on the way, each pod counts once: writes fail, objects go, and controllers stop half-way. */
+/** Each pod is counted exactly once, despite failed writes, deleted objects and controller crashes. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { INDEX } from '../../../../../controllers/workloads/job/indexes.ts'
@@ -8,7 +8,7 @@ import { isTracked, TRACKING_FINALIZER } from '../../../../../controllers/worklo
 import type { Job, Pod } from '../../../../../crds/kubernetes/index.ts'
 import { seeded } from '../../../../support/random.ts'
 
-const test = suite('pods of a Job that are counted')
+const test = suite('pod accounting of a Job')
 
 interface World {
   job: Job
@@ -36,7 +36,7 @@ const MAKING = { template: {}, backoffLimit: 1_000 }
 
 for (const [title, spec] of Object.entries({
   'a Job that needs 20': { completions: 20, parallelism: 6 },
-  'one by index': { completions: 20, parallelism: 6, completionMode: 'Indexed' },
+  'an indexed Job': { completions: 20, parallelism: 6, completionMode: 'Indexed' },
 }))
   test(title, () => {
     for (let seed = 1; seed <= 40; seed++) {
@@ -49,7 +49,7 @@ for (const [title, spec] of Object.entries({
         world.job = { ...world.job, status: JSON.parse(JSON.stringify(status)) }
         for (const action of actions.slice(0, Math.floor(random() * (actions.length + 1)))) apply(world, action)
         for (const pod of world.pods) if (pod.status?.phase === 'Running' && random() < 0.3) end(world, pod, random)
-        // What nothing keeps may go at any time.
+        // A pod without a finalizer can be removed at any time.
         world.pods = world.pods.filter((pod) => isTracked(pod) || pod.status?.phase === 'Running' || random() < 0.7)
       }
       const { succeeded, failed, uncountedTerminatedPods } = world.job.status ?? {}

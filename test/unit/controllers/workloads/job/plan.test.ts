@@ -5,7 +5,7 @@ import { type Plan, plan } from '../../../../../controllers/workloads/job/plan.t
 import { TRACKING_FINALIZER } from '../../../../../controllers/workloads/job/tracking-finalizer.ts'
 import type { Job, Pod } from '../../../../../crds/kubernetes/index.ts'
 
-const test = suite('what a Job does next')
+const test = suite('Job plan')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')
 const before = (seconds: number) => new Date(NOW_MS - seconds * 1_000).toISOString()
 
@@ -66,64 +66,64 @@ interface Row {
 
 const rows: readonly Row[] = [
   {
-    title: 'begins with as many as may run at once',
+    title: 'starts pods up to its parallelism',
     spec: { completions: 5, parallelism: 2 },
     expect: ['status', 'create', 'create'],
   },
   {
-    title: 'by index: the first that are missing',
+    title: 'starts the lowest missing indexes',
     spec: { completions: 5, parallelism: 2, completionMode: 'Indexed' },
     pods: [pod('Running', { index: 0 })],
     expect: ['status', 'create 1'],
   },
   {
-    title: 'needs no more than are left',
+    title: 'starts no more pods than completions remain',
     spec: { completions: 5, parallelism: 4 },
     status: { succeeded: 4 },
     expect: ['status', 'create'],
   },
   {
-    title: 'has fewer when fewer may run',
+    title: 'deletes pods above its parallelism',
     spec: { completions: 5, parallelism: 1 },
     pods: [pod('Running'), pod('Running')],
     expect: ['status', 'delete'],
   },
   { title: 'waits after a failure', pods: [pod('Failed', { endedAgo: 4 })], expect: ['status'], requeueAfterMs: 6_000 },
   {
-    title: 'and longer after the next',
+    title: 'backs off longer after a second failure',
     pods: [pod('Failed', { endedAgo: 4 }), pod('Failed', { endedAgo: 30 })],
     expect: ['status'],
     requeueAfterMs: 16_000,
   },
-  { title: 'replaces at once what somebody deleted', pods: [pod('Running', GOING)], expect: ['status', 'create'] },
+  { title: 'replaces a deleted pod immediately', pods: [pod('Running', GOING)], expect: ['status', 'create'] },
   {
-    title: 'waits for it if the policy requires that',
+    title: 'waits for a terminating pod under podReplacementPolicy Failed',
     spec: { podReplacementPolicy: 'Failed' },
     pods: [pod('Running', GOING)],
     expect: ['status'],
   },
   {
-    title: 'gives up after so many failures',
+    title: 'fails at its backoffLimit',
     spec: { backoffLimit: 1 },
     status: { failed: 1 },
     pods: [pod('Failed'), pod('Running')],
     expect: ['status FailureTarget=BackoffLimitExceeded', 'delete'],
   },
   {
-    title: 'also of containers that are started again in their pod',
+    title: 'counts container restarts toward its backoffLimit',
     spec: { backoffLimit: 2, template: { spec: { restartPolicy: 'OnFailure' } } },
     pods: [pod('Running', { restarts: 2 })],
     expect: ['status FailureTarget=BackoffLimitExceeded', 'delete'],
   },
   {
-    title: 'gives up when its time has passed',
+    title: 'fails at its active deadline',
     spec: { activeDeadlineSeconds: 60 },
     status: { startTime: before(60) },
     pods: [pod('Running')],
     expect: ['status FailureTarget=DeadlineExceeded', 'delete'],
   },
   {
-    title: 'looks again when it will have',
+    title: 'is requeued for its active deadline',
     spec: { activeDeadlineSeconds: 60 },
     status: { startTime: before(59) },
     pods: [pod('Running')],
@@ -136,7 +136,7 @@ const rows: readonly Row[] = [
     expect: ['status Failed=Why'],
   },
   {
-    title: 'not while a pod still ends',
+    title: 'does not report failure while a pod is terminating',
     status: { conditions: [said('FailureTarget', 'Why', 9)], failed: 1 },
     pods: [pod('Running', { metadata: { ...GOING.metadata, finalizers: [] } })],
     expect: ['status'],
@@ -152,25 +152,25 @@ const rows: readonly Row[] = [
     expect: ['status SuccessCriteriaMet=CompletionsReached'],
   },
   {
-    title: 'without a number: when the first has succeeded and none runs',
+    title: 'without completions waits for running pods after the first success',
     spec: { completions: undefined, parallelism: 3 },
     pods: [pod('Succeeded'), pod('Running')],
     expect: ['status'],
   },
   {
-    title: 'suspended, it has no pods',
+    title: 'has no pods while suspended',
     spec: { suspend: true },
     pods: [pod('Running')],
     expect: ['status Suspended=JobSuspended', 'delete'],
   },
   {
-    title: 'goes when its time after the end has passed',
+    title: 'is deleted after its TTL',
     spec: { ttlSecondsAfterFinished: 10 },
     status: { conditions: [said('Complete', 'Done', 10)] },
     expect: ['expire'],
   },
   {
-    title: 'not before',
+    title: 'is kept until its TTL expires',
     spec: { ttlSecondsAfterFinished: 10 },
     status: { conditions: [said('Complete', 'Done', 8)] },
     expect: [],
@@ -192,14 +192,14 @@ const rows: readonly Row[] = [
     expect: ['status', 'untrack', 'create'],
   },
   {
-    title: 'gives up an index by itself, and fails in the end',
+    title: 'fails after an index exceeds backoffLimitPerIndex',
     spec: { completions: 2, parallelism: 2, completionMode: 'Indexed', backoffLimitPerIndex: 0 },
     status: { completedIndexes: '0' },
     pods: [pod('Failed', { index: 1 })],
     expect: ['status FailureTarget=FailedIndexes'],
   },
   {
-    title: 'succeeds by some of its indexes',
+    title: 'succeeds when its successPolicy is met',
     spec: {
       completions: 3,
       parallelism: 3,
@@ -227,6 +227,6 @@ for (const [text, indexes] of Object.entries({ '': [], '3': [3], '0,1': [0, 1], 
     assert.equal([...parseIndexes(text, 10)], indexes)
   })
 
-test('indexes beyond the last are none', () => assert.equal([...parseIndexes('1-4000000000', 3)], [1, 2]))
+test('indexes beyond the last are ignored', () => assert.equal([...parseIndexes('1-4000000000', 3)], [1, 2]))
 
 test.run()

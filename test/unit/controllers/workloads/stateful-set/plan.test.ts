@@ -5,7 +5,7 @@ import { plan } from '../../../../../controllers/workloads/stateful-set/plan.ts'
 import { claimOwners, newClaims, newPod } from '../../../../../controllers/workloads/stateful-set/pod.ts'
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../../crds/kubernetes/index.ts'
 
-const test = suite('what a StatefulSet does next')
+const test = suite('StatefulSet plan')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')
 const before = (seconds: number) => new Date(NOW_MS - seconds * 1_000).toISOString()
 
@@ -51,62 +51,72 @@ interface Row {
   readonly title: string
   readonly spec?: object
   readonly pods: readonly Pod[]
-  /** `+ordinal revision` for what is made, `-name` for what goes. */
+  /** `+ordinal revision` for a created pod, `-name` for a deleted one. */
   readonly expect: string
   readonly requeueAfterMs?: number
 }
 
 const rows: readonly Row[] = [
-  { title: 'the first comes first', pods: [], expect: '+0 new' },
-  { title: 'the next when it is ready', pods: pods({}), expect: '+1 new' },
-  { title: 'and not before', pods: pods(NOT_READY), expect: '' },
+  { title: 'creates the lowest ordinal first', pods: [], expect: '+0 new' },
+  { title: 'creates the next pod when the previous one is ready', pods: pods({}), expect: '+1 new' },
+  { title: 'waits for the previous pod to be ready', pods: pods(NOT_READY), expect: '' },
   {
-    title: 'or has been for long enough',
+    title: 'waits for minReadySeconds',
     spec: { minReadySeconds: 30 },
     pods: pods({ readyAgo: 20 }),
     expect: '',
     requeueAfterMs: 10_000,
   },
   { title: 'a gap is filled first', pods: [pod(0), pod(2)], expect: '+1 new' },
-  { title: 'nothing is made beside one that is going', pods: pods({}, { isGoing: true }, {}), expect: '' },
-  { title: 'one that has ended makes room', pods: pods({}, { phase: 'Failed', ready: false }, {}), expect: '-db-1' },
-  { title: 'all at once in parallel', spec: parallel, pods: [], expect: '+0 new +1 new +2 new' },
-  { title: 'numbers may begin elsewhere', spec: { ordinals: { start: 5 } }, pods: [], expect: '+5 new' },
-  { title: 'the last goes first', spec: { replicas: 1 }, pods: pods({}, {}, {}), expect: '-db-2' },
-  { title: 'the next when it is gone', spec: { replicas: 1 }, pods: pods({}, {}, { isGoing: true }), expect: '' },
-  { title: 'none while one that stays is unwell', spec: { replicas: 1 }, pods: pods(NOT_READY, {}), expect: '' },
-  { title: 'all go in parallel', spec: { ...parallel, replicas: 1 }, pods: pods({}, {}, {}), expect: '-db-2 -db-1' },
-  { title: 'a template reaches the last first', pods: pods(OLD, OLD, OLD), expect: '-db-2' },
-  { title: 'then the one before', pods: pods(OLD, OLD, {}), expect: '-db-1' },
-  { title: 'not those before the partition', spec: rolling({ partition: 2 }), pods: pods(OLD, OLD, {}), expect: '' },
+  { title: 'creates nothing while a pod is terminating', pods: pods({}, { isGoing: true }, {}), expect: '' },
+  { title: 'deletes a failed pod', pods: pods({}, { phase: 'Failed', ready: false }, {}), expect: '-db-1' },
+  { title: 'Parallel creates all pods at once', spec: parallel, pods: [], expect: '+0 new +1 new +2 new' },
+  { title: 'ordinals can have another start', spec: { ordinals: { start: 5 } }, pods: [], expect: '+5 new' },
+  { title: 'deletes the highest ordinal first', spec: { replicas: 1 }, pods: pods({}, {}, {}), expect: '-db-2' },
+  { title: 'deletes one pod at a time', spec: { replicas: 1 }, pods: pods({}, {}, { isGoing: true }), expect: '' },
   {
-    title: 'which come again as they were',
+    title: 'does not scale down while a remaining pod is unready',
+    spec: { replicas: 1 },
+    pods: pods(NOT_READY, {}),
+    expect: '',
+  },
+  {
+    title: 'Parallel deletes all surplus pods at once',
+    spec: { ...parallel, replicas: 1 },
+    pods: pods({}, {}, {}),
+    expect: '-db-2 -db-1',
+  },
+  { title: 'updates the highest ordinal first', pods: pods(OLD, OLD, OLD), expect: '-db-2' },
+  { title: 'updates the next lower ordinal afterwards', pods: pods(OLD, OLD, {}), expect: '-db-1' },
+  { title: 'skips pods below the partition', spec: rolling({ partition: 2 }), pods: pods(OLD, OLD, {}), expect: '' },
+  {
+    title: 'recreates pods below the partition from the old revision',
     spec: rolling({ partition: 2 }),
     pods: [pod(0, OLD), pod(2)],
     expect: '+1 old',
   },
   {
-    title: 'several at once where that is allowed',
+    title: 'updates up to maxUnavailable pods at once',
     spec: rolling({ maxUnavailable: 2 }),
     pods: pods(OLD, OLD, OLD),
     expect: '-db-2 -db-1',
   },
-  { title: 'a bad template stops at the first', pods: pods(OLD, OLD, NOT_READY), expect: '' },
-  { title: 'in parallel too', spec: parallel, pods: pods(OLD, OLD, NOT_READY), expect: '' },
+  { title: 'a bad template stops at the first pod', pods: pods(OLD, OLD, NOT_READY), expect: '' },
+  { title: 'a bad template also stops under Parallel', spec: parallel, pods: pods(OLD, OLD, NOT_READY), expect: '' },
   {
-    title: 'where a better one replaces it',
+    title: 'a newer template replaces the unready pod under Parallel',
     spec: parallel,
     pods: pods(OLD, OLD, { ...OLD, ...NOT_READY }),
     expect: '-db-2',
   },
   {
-    title: 'people delete them themselves',
+    title: 'OnDelete updates no pod',
     spec: { updateStrategy: { type: 'OnDelete' } },
     pods: pods(OLD, OLD, OLD),
     expect: '',
   },
   {
-    title: 'and get the new template',
+    title: 'OnDelete recreates a deleted pod from the new template',
     spec: { updateStrategy: { type: 'OnDelete' } },
     pods: pods(OLD, OLD),
     expect: '+2 new',
@@ -122,7 +132,7 @@ for (const { title, spec, pods: given, expect, requeueAfterMs } of rows)
     assert.is(next.requeueAfterMs, requeueAfterMs)
   })
 
-test('its status says how far a template has come', () => {
+test('the status reports rollout progress', () => {
   const status = (given: readonly Pod[]) => plan({ set: setOf(), pods: given, update: 'db-new', nowMs: NOW_MS }).status
   const half = status(pods(OLD, OLD, {}))
   assert.equal([half.currentReplicas, half.updatedReplicas, half.currentRevision], [2, 1, 'db-old'])
@@ -134,7 +144,7 @@ const CLAIMING = {
   volumeClaimTemplates: [{ metadata: { name: 'data' }, spec: { accessModes: ['ReadWriteOnce'] } }],
 }
 
-test('a member has a lasting name, and claims of its own', () => {
+test('a pod has a stable name and its own claims', () => {
   const set = setOf(CLAIMING)
   const template = { metadata: { labels: { app: 'db' } }, spec: { containers: [], volumes: [{ name: 'data' }] } }
   const { metadata, spec } = newPod(set, { ordinal: 1, revision: 'db-new' }, template as never)
@@ -152,9 +162,9 @@ test('a member has a lasting name, and claims of its own', () => {
 
 for (const [title, policy, isSurplus, expect] of [
   ['stay', {}, true, undefined],
-  ['go with the set', { whenDeleted: 'Delete' }, false, 'StatefulSet'],
-  ['go with a pod that is given up', { whenScaled: 'Delete' }, true, 'Pod'],
-  ['stay with a pod that stays', { whenScaled: 'Delete' }, false, undefined],
+  ['are deleted with the set', { whenDeleted: 'Delete' }, false, 'StatefulSet'],
+  ['are deleted with a scaled-down pod', { whenScaled: 'Delete' }, true, 'Pod'],
+  ['are kept for a remaining pod', { whenScaled: 'Delete' }, false, undefined],
 ] as const)
   test(`claims ${title}`, () => {
     const claim = { metadata: { name: 'data-db-1' } } as PersistentVolumeClaim

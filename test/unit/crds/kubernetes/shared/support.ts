@@ -5,7 +5,7 @@ import { dropNulls } from '../../../../../crds/kubernetes/shared/built-in.ts'
 
 export interface Taken {
   readonly object: ApiObject
-  /** `spec.ports[0].name FieldValueRequired`: where and what. */
+  /** The field and reason, such as `spec.ports[0].name FieldValueRequired`. */
   readonly refused: readonly string[]
 }
 

@@ -8,7 +8,7 @@ import { until } from '../../../../support/until.ts'
 
 const test = suite('connections of legacy clients')
 
-/** Answers at once, but for /wait. */
+/** Responds immediately, except on /wait. */
 async function serve(max: number, idleMs: number) {
   const server = createServer(LENIENT, ({ url }, response) => {
     if (url === '/wait') response.flushHeaders()

@@ -20,14 +20,14 @@ function read(text: string, reader = createReader()) {
   return { ...request, headers: { ...request.headers }, body: request.body.toString('latin1') }
 }
 
-test('a whole one is taken as it came', () => {
+test('a complete request is parsed unchanged', () => {
   const headers = { host: 'x', 'content-type': FORM, 'content-length': '7', accept: '\xe9' }
   const request = { method: 'PUT', url: '/v2/keys/a?x', headers, body: 'value=\xff', end: PUT.length }
   assert.equal(read(PUT), request)
   assert.equal(read(`${PUT}GET /`), request)
 })
 
-test('one that is cut anywhere is known to be, and how long it is at least', () => {
+test('a truncated request is detected, with its minimum length', () => {
   for (let length = 1; length < PUT.length; length += 1) {
     const least = read(PUT.slice(0, length))
     assert.ok(typeof least === 'number' && least > length && least <= PUT.length, `${length}`)
@@ -45,22 +45,22 @@ const NOT_PLAIN: Readonly<Record<string, string>> = {
   'a hexadecimal length': 'PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\nContent-Length: 0x0\r\n\r\n',
   chunks: 'PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n',
   'chunks and a length': 'PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nTransfer-Encoding: chunked\r\n\r\n',
-  'a coding in disguise': `${LINE}Host: x\r\nTransfer-Encoding : chunked\r\n\r\n`,
+  'a disguised transfer coding': `${LINE}Host: x\r\nTransfer-Encoding : chunked\r\n\r\n`,
   'a folded header': `${LINE}Host: x\r\n Transfer-Encoding: chunked\r\n\r\n`,
   'a bare line feed': `${LINE}Host: x\nTransfer-Encoding: chunked\r\n\r\n`,
   'a bare carriage return': `${LINE}Host: x\rTransfer-Encoding: chunked\r\n\r\n`,
   'a null byte': `${LINE}Host: x\0\r\n\r\n`,
   'a header without a name': `${LINE}Host: x\r\n: y\r\n\r\n`,
   'an expectation': 'PUT /a HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 0\r\n\r\n',
-  'a web page': `${LINE}Host: x\r\nOrigin: http://x\r\n\r\n`,
+  'an Origin header': `${LINE}Host: x\r\nOrigin: http://x\r\n\r\n`,
   'an upgrade': `${LINE}Host: x\r\nConnection: upgrade\r\nUpgrade: h2c\r\n\r\n`,
   'a goodbye': `${LINE}Host: x\r\nConnection: close\r\n\r\n`,
-  'a goodbye among others': `${LINE}Host: x\r\nConnection: keep-alive, close\r\n\r\n`,
+  'close among Connection options': `${LINE}Host: x\r\nConnection: keep-alive, close\r\n\r\n`,
   'two headers of one name': `${LINE}Host: x\r\nAccept: x\r\naccept: y\r\n\r\n`,
   'another method': 'HEAD /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n',
   'an older protocol': 'GET /v2/keys/a HTTP/1.0\r\nHost: x\r\n\r\n',
-  'the next protocol': 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n',
-  'a whole URL': 'GET http://x/v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n',
+  'the HTTP/2 preface': 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n',
+  'an absolute URL': 'GET http://x/v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n',
   'two spaces': 'GET  /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n',
   'an empty line before': `\r\n${LINE}Host: x\r\n\r\n`,
   'a byte beyond ASCII in the path': 'GET /v2/keys/\xe9 HTTP/1.1\r\nHost: x\r\n\r\n',
@@ -68,7 +68,7 @@ const NOT_PLAIN: Readonly<Record<string, string>> = {
 }
 
 for (const [name, text] of Object.entries(NOT_PLAIN))
-  test(`${name}: node:http's`, () => {
+  test(`${name}: left to node:http`, () => {
     assert.is(read(text), undefined)
     const reader = createReader()
     read(PUT, reader)
@@ -76,7 +76,7 @@ for (const [name, text] of Object.entries(NOT_PLAIN))
     assert.is(read(text, reader), undefined, 'nor when it is repeated')
   })
 
-test('headers are remembered, yet never for others', () => {
+test('cached headers are never applied to a different request', () => {
   const reader = createReader()
   const put = (length: number, body: string) => {
     const request = read(`PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: ${length}\r\n\r\n${body}`, reader)
@@ -88,7 +88,7 @@ test('headers are remembered, yet never for others', () => {
   assert.is(put(1, 'de'), 'd')
 })
 
-/** What node:http makes of the bytes: the whole requests, each with its body. */
+/** Returns the complete requests that node:http parses from the bytes, with their bodies. */
 async function asNodeReads(bytes: Buffer): Promise<string[]> {
   const seen: string[] = []
   const server = createServer((request: IncomingMessage, response: ServerResponse) => {
@@ -135,7 +135,7 @@ const HEADS = [
   'Expect: 100-continue\r\n',
 ]
 
-test('a key is not got, deleted or patched with a body', () => {
+test('GET, DELETE and PATCH requests with a body are not accepted', () => {
   const asked = (line: string, length: number) => {
     const bytes = Buffer.from(
       `${line} /v2/keys/a HTTP/1.1\r\nHost: x\r\nContent-Length: ${length}\r\n\r\n${'x'.repeat(length)}`,
@@ -147,7 +147,7 @@ test('a key is not got, deleted or patched with a body', () => {
   for (const line of ['GET', 'DELETE', 'PATCH']) assert.is(asked(line, 1), undefined, line)
 })
 
-test('whatever is taken, node:http reads the same', async () => {
+test('node:http parses every accepted request identically', async () => {
   const random = seeded(20_261_121)
   let taken = 0
   for (let round = 0; round < 1_500; round += 1) {

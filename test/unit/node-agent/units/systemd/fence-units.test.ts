@@ -8,7 +8,7 @@ const test = suite('fence units and drop-ins')
 const TIMES = fenceTimes(8_000)
 const PLAIN = '[Service]\nExecStart=/bin/sleep 1\n'
 
-/** As systemd reads it, the drop-in included. */
+/** The unit as systemd reads it, including the drop-in. */
 function whole(content: string, name = 'web.service') {
   const dropIn = fenceDropIn({ name, content }, { uid: 'u1', token: '42' }, TIMES)
   return parseUnit({ content, dropIns: [dropIn] })

@@ -8,7 +8,7 @@ const cursor = (journal: string, number: number) => `s=${journal};i=${number};b=
 const entry = (journal: string, number: number) =>
   `${JSON.stringify({ __CURSOR: cursor(journal, number), __REALTIME_TIMESTAMP: '7', MESSAGE: `line ${number}` })}\n`
 
-/** What is handed on, whatever the pieces in which journalctl writes. */
+/** Returns the forwarded output for the given chunking of journalctl's output. */
 async function messagesBehind(at: string, output: string, pieceLength: number): Promise<string[]> {
   const pieces = (async function* () {
     for (let from = 0; from < output.length; from += pieceLength)

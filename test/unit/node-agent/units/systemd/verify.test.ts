@@ -4,7 +4,7 @@ import { ignoredLines, parseLoadErrors } from '../../../../../node-agent/units/s
 
 const test = suite('output of systemd-analyze verify')
 
-/** As systemd 252 says it, with the folder of the candidates taken out. */
+/** Output of systemd 252, without the directory of the candidate files. */
 const SAID: readonly (readonly [title: string, said: string, refused: Readonly<Record<string, string>>])[] = [
   ['empty output rejects nothing', '', {}],
   [

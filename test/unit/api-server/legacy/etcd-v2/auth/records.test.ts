@@ -50,25 +50,19 @@ changes('duplicate grants, revocations of missing roles and empty updates are re
   assert.throws(() => changedUser({ ...user, roles: ['a'] }, none), isRefused(/User not updated/))
 })
 
-changes(
-  'a role is granted what it has not; revoking what it has not is no fault, unless nothing is left to change',
-  () => {
-    const grant = { read: ['/b'], write: ['/w'] }
-    assert.equal(changedRole({ role: 'r', permissions: { read: ['/c'], write: null } }, { grant }).permissions, {
-      read: ['/b', '/c'],
-      write: ['/w'],
-    })
-    const role = { role: 'r', permissions: { read: ['/a'], write: [] } }
-    assert.equal(changedRole(role, { revoke: { read: ['/a', '/x'], write: null } }).permissions, {
-      read: [],
-      write: [],
-    })
-    assert.throws(() => changedRole(role, { revoke: { read: ['/x'], write: null } }), isRefused(/Role not updated/))
-    assert.throws(
-      () => changedRole(role, { grant: { read: ['/a'], write: [] } }),
-      isRefused(/duplicate read permission/),
-    )
-  },
-)
+changes('a role gains only new permissions; revoking a missing one is an error only if nothing else changes', () => {
+  const grant = { read: ['/b'], write: ['/w'] }
+  assert.equal(changedRole({ role: 'r', permissions: { read: ['/c'], write: null } }, { grant }).permissions, {
+    read: ['/b', '/c'],
+    write: ['/w'],
+  })
+  const role = { role: 'r', permissions: { read: ['/a'], write: [] } }
+  assert.equal(changedRole(role, { revoke: { read: ['/a', '/x'], write: null } }).permissions, {
+    read: [],
+    write: [],
+  })
+  assert.throws(() => changedRole(role, { revoke: { read: ['/x'], write: null } }), isRefused(/Role not updated/))
+  assert.throws(() => changedRole(role, { grant: { read: ['/a'], write: [] } }), isRefused(/duplicate read permission/))
+})
 
 changes.run()

@@ -47,7 +47,7 @@ const SHOWN: readonly (readonly [what: string, object: ApiObject, key: string, v
     END,
   ],
   [
-    'a reservation, whatever its status says',
+    'a reservation, regardless of its status',
     subnet({ cidr: '10.1.6.0/24', parent: 'r', publicIP: '192.0.2.2', reservation: true }, { expiry: END }),
     `${SUBNETS}/10.1.6.0-24`,
     { PublicIP: '192.0.2.2', BackendType: 'host-gw' },
@@ -70,11 +70,11 @@ const UNSHOWN: readonly (readonly [what: string, object: ApiObject, fault?: RegE
   ['no range', subnet({ cidr: 'somewhere' }), /spec\.cidr "somewhere"/],
   ['bits beyond the length', subnet({ cidr: '10.1.5.1/24', parent: 'r' }), /without host bits/],
   ['a path for a range', subnet({ cidr: '10.0.0.0/8/../../x', parent: 'r' }), /spec\.cidr/],
-  ['an end that is no time', subnet({ cidr: '10.1.5.0/24', parent: 'r' }, { expiry: 'soon' }), /status\.expiry "soon"/],
-  ['an end long ago', subnet({ cidr: '10.1.5.0/24', parent: 'r' }, { expiry: '0001-01-01T00:00:00Z' }), /expiry/],
+  ['an invalid expiry', subnet({ cidr: '10.1.5.0/24', parent: 'r' }, { expiry: 'soon' }), /status\.expiry "soon"/],
+  ['an ancient expiry', subnet({ cidr: '10.1.5.0/24', parent: 'r' }, { expiry: '0001-01-01T00:00:00Z' }), /expiry/],
   ['a prefix for IPv6', subnet({ cidr: '10.1.0.0/16', prefixLength: 64 }), /SubnetLen/],
-  ['an address that is none', subnet({ cidr: '10.1.5.0/24', parent: 'r', publicIP: 'me' }), /PublicIP: "me"/],
-  ['a MAC that is none', subnet({ cidr: '10.1.5.0/24', parent: 'r', vtepMAC: 'x' }), /VtepMAC: "x"/],
+  ['an invalid address', subnet({ cidr: '10.1.5.0/24', parent: 'r', publicIP: 'me' }), /PublicIP: "me"/],
+  ['an invalid MAC', subnet({ cidr: '10.1.5.0/24', parent: 'r', vtepMAC: 'x' }), /VtepMAC: "x"/],
 ]
 
 for (const [what, object, fault] of UNSHOWN)
@@ -84,7 +84,7 @@ for (const [what, object, fault] of UNSHOWN)
     else assert.match(isFault(showing) ? showing.fault : '', fault)
   })
 
-test("flanneld's lease becomes an object that ends when the key does", () => {
+test("flanneld's lease becomes an object that expires with the key", () => {
   const value = '{"PublicIP":"192.0.2.1","BackendType":"vxlan","BackendData":{"VNI":1,"VtepMAC":"0a:1b:2c:3d:4e:5f"}}'
   const node = { key: `${SUBNETS}/10.1.5.0-24`, value, expires: Date.parse(END) }
   const spec = {
@@ -206,7 +206,7 @@ const lease = fc.record(
 test('writing back a projected value never changes the object', () => {
   fc.assert(
     fc.property(fc.oneof(root, lease), status, (spec, itsStatus) => {
-      const object = structuredClone(subnet(spec, itsStatus)) // of ordinary objects, as JSON gives them
+      const object = structuredClone(subnet(spec, itsStatus)) // plain objects, as JSON.parse returns them
       const showing = FLANNEL.toNodes(object)
       assert.not(isFault(showing), isFault(showing) ? showing.fault : '')
       for (const node of isFault(showing) ? [] : showing) assert.equal(FLANNEL.toObject(node, object, nobody), object)

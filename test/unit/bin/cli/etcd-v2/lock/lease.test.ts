@@ -14,7 +14,7 @@ const test = suite('lease of a held key')
 /** TTL 30 s: renewed every 10, terminated at 22.5 and killed at 28.5, measured from the request. */
 const TERMS = computeLockTiming(30_000)
 
-/** Inputs at times, and every effect with the time it came at. */
+/** Timed inputs, and every effect with its time. */
 function play(inputs: readonly (readonly [atMs: number, input: Input])[]): {
   effects: (readonly [number, Effect])[]
   state: State

@@ -62,7 +62,7 @@ test('renewals are retried until the deadline, and the command stops before the 
 const LOSSES: readonly (readonly [string, string, () => Promise<Answer>])[] = [
   ['gone', 'is gone', async () => Promise.reject(refusal(100))],
   ["another's", 'was taken by another', async () => Promise.reject(refusal(101))],
-  ['made anew with the same value', 'was recreated by another holder', async () => answer(9)],
+  ['recreated with the same value', 'was recreated by another holder', async () => answer(9)],
 ]
 
 function refusal(errorCode: number): KeysError {

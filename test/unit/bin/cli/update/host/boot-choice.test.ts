@@ -8,7 +8,7 @@ import { nextSlot } from '../../../../../../node-agent/update/rauc/grubenv.ts'
 import { suiteOf } from '../../../../../support/requirements.ts'
 import { tempDir } from '../../../../../support/temp-dir.ts'
 
-/** `A B` in order; of each slot whether it is OK and how often it was tried: `1.0` is good and untried. */
+/** Boot order, such as `A B`. Each slot is `OK.tries`: `1.0` is good and untried. */
 interface Row {
   readonly is: string
   readonly order?: string
@@ -16,23 +16,23 @@ interface Row {
   readonly b: string
   readonly more?: Readonly<Record<string, string>>
   readonly boots: string
-  /** Tries of both afterwards, where they are written. */
+  /** The try counts of both slots afterwards, if they are written. */
   readonly tries?: string
 }
 
 const ROWS: readonly Row[] = [
   { is: 'the first in order', a: '1.0', b: '1.0', boots: 'A', tries: '1 0' },
   { is: 'the first that is good', a: '0.0', b: '1.0', boots: 'B', tries: '0 1' },
-  { is: 'an activated one before the one that runs', order: 'B A', a: '1.0', b: '1.0', boots: 'B', tries: '0 1' },
-  { is: 'once more', order: 'B A', a: '1.0', b: '1.1', boots: 'B', tries: '0 2' },
-  { is: 'for the last time', order: 'B A', a: '1.0', b: '1.2', boots: 'B', tries: '0 3' },
+  { is: 'an activated slot before the running one', order: 'B A', a: '1.0', b: '1.0', boots: 'B', tries: '0 1' },
+  { is: 'a slot on its second try', order: 'B A', a: '1.0', b: '1.1', boots: 'B', tries: '0 2' },
+  { is: 'a slot on its last try', order: 'B A', a: '1.0', b: '1.2', boots: 'B', tries: '0 3' },
   { is: 'the other one after three tries', order: 'B A', a: '1.0', b: '1.3', boots: 'A', tries: '1 3' },
-  { is: 'more tries where they are given', a: '1.7', b: '1.0', more: { TRIES: '9' }, boots: 'A', tries: '8 0' },
-  { is: 'a proven one, however often', a: '1.3', b: '1.0', more: { PROVEN: 'A' }, boots: 'A' },
+  { is: 'a slot with a raised try limit', a: '1.7', b: '1.0', more: { TRIES: '9' }, boots: 'A', tries: '8 0' },
+  { is: 'a proven slot regardless of its tries', a: '1.3', b: '1.0', more: { PROVEN: 'A' }, boots: 'A' },
   { is: 'a proven one after a failed one', order: 'B A', a: '1.0', b: '1.3', more: { PROVEN: 'A' }, boots: 'A' },
-  { is: 'no proven one that was marked bad', a: '0.0', b: '1.0', more: { PROVEN: 'A' }, boots: 'B', tries: '0 1' },
-  { is: 'the older one when all tries are over', order: 'B A', a: '1.3', b: '1.3', boots: 'A', tries: '0 0' },
-  { is: 'the good one when its tries are over', order: 'B A', a: '0.0', b: '1.3', boots: 'B', tries: '0 0' },
+  { is: 'no proven slot that was marked bad', a: '0.0', b: '1.0', more: { PROVEN: 'A' }, boots: 'B', tries: '0 1' },
+  { is: 'the older slot when all tries are used', order: 'B A', a: '1.3', b: '1.3', boots: 'A', tries: '0 0' },
+  { is: 'the good slot when its tries are used', order: 'B A', a: '0.0', b: '1.3', boots: 'B', tries: '0 0' },
   { is: 'A when nothing is known', a: '0.0', b: '0.0', boots: 'A', tries: '0 0' },
 ]
 
@@ -63,7 +63,7 @@ for (const row of ROWS) {
 test.run()
 
 const grub = suiteOf('boot choice in GRUB', { needs: ['rauc'] })
-grub('is a script of GRUB', async () => {
+grub('is a valid GRUB script', async () => {
   const file = join(tempDir(), 'grub.cfg')
   writeFileSync(file, bootChoice)
   await runOrThrow('grub-script-check', [file])
