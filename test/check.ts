@@ -1,6 +1,6 @@
 /**
- * `npm run check`: what can be judged without running the product. All checks run at once; each prints one line, and
- * what it found where it found something.
+ * `npm run check`: static checks that do not run the product. All checks run concurrently; each prints a summary line
+ * and its problems.
  */
 import { join, resolve } from 'node:path'
 import type { Check, Outcome } from './checks/check.ts'
@@ -37,7 +37,7 @@ const checks: readonly Check[] = [
 
 const indented = (text: string) => text.replaceAll(/^(?=.)/gm, '    ')
 
-/** Runs one check and prints what it found. A check that cannot be made has failed. */
+/** Runs one check and prints its problems. A check that cannot run fails. */
 async function passes({ name, run }: Check): Promise<boolean> {
   const begun = performance.now()
   const { problems, looked } = await run().catch(

@@ -118,7 +118,7 @@ async function manyAtOnce(collect: Collector, run: Run, count: number): Promise<
   return Math.max(...stories.map(({ activeMs }) => activeMs)) - sentMs
 }
 
-/** From the first answered DELETE until none runs on any machine, and until no file of them is left there. */
+/** Measures the time from the first DELETE response until all units have stopped, and until their files are removed. */
 async function destroy(collect: Collector, run: Run): Promise<void> {
   const { flotilla, agents } = run
   const firstNumber = run.numbers.next(DESTROYED)

@@ -1,7 +1,7 @@
-/** What one check found: each problem is one line or block for a person to act on. */
+/** The result of one check. Each problem is one actionable line or block. */
 export interface Outcome {
   readonly problems: readonly string[]
-  /** What was looked at, in a few words, for the summary line. */
+  /** A short description of the checked items, for the summary line. */
   readonly looked: string
 }
 

@@ -8,14 +8,14 @@ interface Manifest {
   readonly devDependencies?: Readonly<Record<string, string>>
 }
 
-/** Commands and types, which the other checks run; what only tests import; what needs a browser. */
+/** Not imported here: commands and types (the other checks cover them), test-only and browser-only packages. */
 const NOT_IMPORTED =
   /^@types\/|^@biomejs\/biome$|^typescript$|^tsx$|^oidc-provider$|^playwright-core$|^axe-core$|^uplot$|^@xterm\//
 /** x509's decorators read it while they load. */
 const FIRST = 'reflect-metadata'
 const TIMEOUT_MS = 60_000
 
-/** The packages to import; what lives in this repository (`file:`) is imported by what uses it. */
+/** The packages to import. Local (`file:`) packages are covered through their importers. */
 export function importable({ dependencies = {}, devDependencies = {} }: Manifest): string[] {
   const names = Object.entries({ ...dependencies, ...devDependencies })
     .filter(([name, version]) => !version.startsWith('file:') && !NOT_IMPORTED.test(name))

@@ -8,14 +8,14 @@ export interface Import {
   readonly specifier: string
 }
 
-/** Statements begin a line in formatted code, which keeps imports quoted in comments and strings out of sight. */
+/** Statements start a line in formatted code, so imports quoted in comments and strings do not match. */
 const FORMS = [
   /^(?:import|export)\s+(?:type\s+)?(?:[\w$]+\s*,?\s*)?(?:\{[^}]*\}|\*(?:\s+as\s+[\w$]+)?)?\s*from\s*['"](?<specifier>[^'"\n]+)['"]/gm,
   /^import\s*['"](?<specifier>[^'"\n]+)['"]/gm,
   /\bimport\(\s*['"](?<specifier>[^'"\n]+)['"]\s*\)/g,
 ]
 
-/** All imports and re-exports of a file: static, of types only, for their effect, and by import(). */
+/** Returns all imports and re-exports of a file: static, type-only, side-effect and dynamic. */
 export function importsOf({ path, text }: Source): Import[] {
   return FORMS.flatMap((form) => [...text.matchAll(form)]).map(({ groups }) => ({
     from: path,
@@ -29,7 +29,7 @@ function target({ from, specifier }: Import): string {
   return posix.normalize(posix.join(posix.dirname(from), specifier))
 }
 
-/** The parts of the source, the most particular first; a file belongs to the first that holds it. */
+/** The source layers, most specific first. A file belongs to the first one that contains it. */
 const PARTS = [
   'crds',
   'lib',
@@ -48,10 +48,10 @@ const PARTS = [
 
 type Part = (typeof PARTS)[number]
 
-/** Files at the top of api-server that an API uses (its version, say) are leaves: the search for cycles sees to it. */
+/** Top-level api-server files that an API uses (such as its version) must be leaves; the cycle check enforces it. */
 const SERVER_API = ['crds', 'lib', 'api-server', 'api-server/auth', 'api-server/registry'] as const
 
-/** What each part may use besides itself. `*` is everything. */
+/** The other layers that each layer may import. `*` allows all. */
 const MAY_USE: Readonly<Record<Part, readonly (Part | '*')[]>> = {
   crds: [],
   lib: ['crds'],
@@ -92,7 +92,7 @@ function suffixProblem({ from, specifier }: Import): string | undefined {
   return /\.(?:tsx?|mjs|json|css)$/.test(specifier) ? undefined : `${from}: import '${specifier}' with its .ts suffix`
 }
 
-/** Groups of files that load each other, each told once as a path that leads back to its beginning. */
+/** Finds import cycles. Each is reported once, as a path that returns to its start. */
 export function cyclesAmong(edges: ReadonlyMap<string, readonly string[]>): string[][] {
   const cycles: string[][] = []
   const finished = new Set<string>()
@@ -107,14 +107,14 @@ export function cyclesAmong(edges: ReadonlyMap<string, readonly string[]>): stri
   return cycles
 }
 
-/** Types and import() count, too: files that need each other are one subject, or hide a third one. */
+/** Type-only and dynamic imports are included: mutually dependent files should be merged or share a third file. */
 function edgesOf(imports: readonly Import[]): Map<string, string[]> {
   const edges = new Map<string, string[]>()
   for (const each of imports) edges.set(each.from, [...(edges.get(each.from) ?? []), target(each)])
   return edges
 }
 
-/** Judges who imports whom. Pure. */
+/** Checks the import graph. Pure. */
 export function importRules(sources: readonly Source[]): Outcome {
   const scripts = sources.filter(({ path }) => /\.(?:tsx?|mjs)$/.test(path))
   const imports = scripts.flatMap(importsOf).filter(({ specifier }) => isOurs(specifier))

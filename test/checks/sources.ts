@@ -24,7 +24,7 @@ async function read(root: string, path: string): Promise<Source | undefined> {
   }
 }
 
-/** Every file of the repository, tracked or about to be, as git sees it. A picture has no text. */
+/** Returns every repository file that git tracks or does not ignore. Images have no text. */
 export async function repositorySources(root: string): Promise<Source[]> {
   const args = ['ls-files', '-z', '--cached', '--others', '--exclude-standard']
   const { stdout } = await run('git', args, { cwd: root, timeout: LIST_TIMEOUT_MS, maxBuffer: LIST_MAX_BYTES })

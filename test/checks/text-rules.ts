@@ -11,7 +11,7 @@ const MAX_LINES = 400
 
 const isScript = (path: string) => /\.(?:tsx?|mjs)$/.test(path)
 const isTest = (path: string) => path.endsWith('.test.ts')
-/** Prose and licence texts may speak of what code may not do. */
+/** Prose and license texts may mention constructs that are banned in code. */
 const isProse = (path: string) => path.endsWith('.md') || path === 'LICENSE'
 const isSetUp = (path: string) => /(?:^|\/)\.npmrc$|^\.ci\/|\.sh$/.test(path)
 
@@ -58,7 +58,7 @@ function breaches({ path, text }: Source): string[] {
   })
 }
 
-/** The comment that opens a file (behind what tells the test runner about it), in which a long file states its reason. */
+/** Returns a file's header comment (after any runner directive), in which a long file justifies its length. */
 function statesReason(text: string): boolean {
   const header =
     /^(?:#![^\n]*\n)?(?:\/\/ (?:ci|deadline)\b[^\n]*\n)?(?:\/\*\*?[\s\S]*?\*\/|(?:\/\/[^\n]*\n)+)/.exec(text)?.[0] ?? ''
@@ -71,7 +71,7 @@ function lengthProblem({ path, text }: Source): string[] {
   return [`${path}: ${lines} lines: split it, or say in its first comment why it is longer than ${MAX_LINES} lines`]
 }
 
-/** Judges the text of every file: bounds, and what must not be written. Pure. */
+/** Checks every file for size limits and banned text. Pure. */
 export function textRules(sources: readonly Source[]): Outcome {
   const problems = sources.flatMap((source) => [...breaches(source), ...lengthProblem(source)])
   return { problems, looked: `${sources.length} files` }

@@ -10,7 +10,7 @@ import { flotilla, type Product } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('replacing the authority of three servers', { needs: ['etcd'] })
+const test = suiteOf('CA rotation with three servers', { needs: ['etcd'] })
 const CALLERS = 2
 const IN = { namespace: 'kube-system' }
 let servers: Product[]

@@ -10,7 +10,7 @@ const ROUNDS = 300
 
 const embedded = suite('embedded store: kill -9, long')
 
-embedded(`of ${ROUNDS} kills no acknowledged write is lost and none is half there`, async () => {
+embedded(`no acknowledged write is lost or partially applied in ${ROUNDS} kills`, async () => {
   console.log(await killRounds(tempDir(), ROUNDS))
 })
 
@@ -18,7 +18,7 @@ embedded.run()
 
 const etcd = suiteOf('etcd store: kill -9 of the server, long', { needs: ['etcd'] })
 
-etcd(`of ${ROUNDS} kills no acknowledged write is lost and none is half there`, async () => {
+etcd(`no acknowledged write is lost or partially applied in ${ROUNDS} kills`, async () => {
   await using member = await startEtcd()
   console.log(await killRounds(member.url, ROUNDS))
 })

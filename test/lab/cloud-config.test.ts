@@ -137,16 +137,16 @@ coreos:
 
 const AT_BOOT = ['present.service', 'ended.service']
 const SLEEPER = '[Service]\nExecStart=/bin/sleep infinity\n'
-/** The network is that of the lab, not of systemd-networkd: this one shows what that would have found. */
+/** The lab configures the network, not systemd-networkd. This unit shows the files that networkd would have found. */
 const NETWORKD = `[Service]
 Type=oneshot
 ExecStart=/bin/sh -c 'systemctl is-active started >/var/lib/before-network; cp /etc/systemd/network/*.network /var/lib/'
 `
 
-/** An account that was there keeps its shell. */
+/** An existing account keeps its shell. */
 const PASSWD = '/home/plain:/bin/bash\n/home/homeless:/bin/bash\n/usr/sbin:/usr/sbin/nologin'
 
-/** A question to the machine, and its answer. */
+/** A command to run on the machine, and its expected output. */
 const AFTERWARDS: readonly (readonly [command: string, answer: string])[] = [
   ['hostname', 'web-7'],
   ['cat /etc/hosts', '127.0.0.1 web-7'],
@@ -176,7 +176,7 @@ async function on(machine: LabMachine, script: string): Promise<string> {
   return stdout.trim()
 }
 
-/** What a command prints on the server. */
+/** Returns the output of a command on the server. */
 const ask = (words: string) => on(server, `KUBECONFIG=/var/lib/flotilla/kubeconfig ${PROGRAM} ${words}`)
 const get = async <T>(words: string): Promise<T> => JSON.parse(await ask(`get ${words} -o json`)) as T
 const machineSeen = () => get<Machine>('machine web-7')
@@ -205,7 +205,7 @@ function boot(name: string, config: string, units: Readonly<Record<string, strin
   })
 }
 
-/** The file is a part of the boot. */
+/** The file is applied during boot. */
 async function applied(machine: LabMachine): Promise<void> {
   await machine.waitRunning(BOOT_TIMEOUT_MS)
   if ((await on(machine, 'systemctl is-active flotilla-cloud-config || true')) !== 'active')

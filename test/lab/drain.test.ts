@@ -35,7 +35,7 @@ test.before(async () => {
 })
 
 test.after(async () => {
-  if (product === undefined) return // it never became ready, which is told already
+  if (product === undefined) return // startup failed, which is already reported
   await product.stop()
   assert.equal(await findLabResources(product.dataDir), [])
 })
@@ -52,13 +52,13 @@ async function onMachine(machine: string, ...words: readonly string[]): Promise<
 
 const OURS = ['web@*.service', 'db.service', 'backup.service', 'local.service', 'vip.service', 'probe.service']
 
-/** Names of what its systemd runs, whatever the API server believes. */
+/** The units that the machine's systemd runs, regardless of their status in the API. */
 async function runningOn(machine: string): Promise<string[]> {
   const text = await onMachine(machine, 'systemctl', 'list-units', '--state=active', '--plain', '--no-legend', ...OURS)
   return text.split('\n').flatMap((line) => line.split(' ')[0] || [])
 }
 
-/** How many of these ran after each turn, by what the machines' systemds wrote into their journals, from the first on. */
+/** How many of these units ran after each transition, according to the machines' journals from the start. */
 async function ranAtOnce(pattern: string, end: 'Stopping' | 'Stopped'): Promise<number[]> {
   const journal = (machine: string) =>
     onMachine(machine, 'journalctl', '--no-pager', '-q', '-o', 'short-unix', '-u', pattern)
@@ -82,7 +82,7 @@ async function fewestInstances(): Promise<number> {
   return Math.min(...counts.slice(counts.indexOf(3)))
 }
 
-/** What the API server believes, to wait by: asking the machines takes longer. */
+/** The state in the API. It is used for waiting, because querying the machines is slower. */
 async function activeUnits(): Promise<Unit[]> {
   const { items } = await product.admin.list(Unit)
   return items.filter(
@@ -90,7 +90,10 @@ async function activeUnits(): Promise<Unit[]> {
   )
 }
 
-/** Seven that are not Global: all active, none but `staying` on the machine, no two of one, and the pair together. */
+/**
+ * The seven non-Global units are active, only `staying` is on the machine, none is duplicated, and the pair is
+ * together.
+ */
 async function isTrueAndWhole(machine: string, staying: readonly string[]): Promise<void> {
   const notGlobal = ({ metadata }: Unit) => !metadata.name.startsWith('probe.')
   await until(async () => (await activeUnits()).filter(notGlobal).length === 7, {
@@ -98,7 +101,7 @@ async function isTrueAndWhole(machine: string, staying: readonly string[]): Prom
     timeoutMs: 10_000,
   })
   const twice: string[] = []
-  // What an agent has told may be a moment older than what its systemd does.
+  // An agent's report may lag slightly behind its systemd.
   const lists = await until(
     async () => {
       const seen = await Promise.all(MACHINES.map(runningOn))
@@ -115,7 +118,7 @@ async function isTrueAndWhole(machine: string, staying: readonly string[]): Prom
 }
 
 for (const client of clients.filter(({ version }) => version !== '1.20'))
-  test(`kubectl ${client.version} drain moves all but what stays, peers together, two of three instances running`, async () => {
+  test(`kubectl ${client.version} drain moves all movable units, peers together, with two of three instances running`, async () => {
     const kubectl = bindKubectl(client, () => product.kubeconfig)
     const { code, stdout, stderr } = await kubectl.ends('drain', 'm1', '--ignore-daemonsets', '--timeout=25s')
     assert.is(code, 0, stdout + stderr)

@@ -1,8 +1,8 @@
 // deadline: 120 s
-// One file, and longer for it, because all its tests share one lab.
+// The file is long because all its tests share one lab.
 /**
- * What breaks inside a machine while the machine lives: its agent, its D-Bus, its systemd, its journal, its disk. And a
- * control plane that stands still. Units are not to notice any of it.
+ * Failures inside a running machine (agent, D-Bus, systemd, journal, disk) and a frozen control plane. None of them may
+ * affect units.
  */
 import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine/machine.ts'
@@ -33,7 +33,7 @@ test.before(async () => {
 })
 
 test.after(async () => {
-  if (product === undefined) return // it never became ready, which is told already
+  if (product === undefined) return // startup failed, which is already reported
   await faults.restore()
   await product.stop()
   assert.equal(await findLabResources(product.dataDir), [])
@@ -43,7 +43,7 @@ async function isActive(name: string): Promise<boolean> {
   return (await sight.active(name)).has(name)
 }
 
-/** Its systemd's answer in the object: the agent there sees and says again what happens. */
+/** Waits for systemd's result in the status, which proves that the machine's agent observes and reports again. */
 async function createdAndActive(name: string, machineName: string): Promise<void> {
   await sight.create(name, { machineName })
   await until(() => isActive(name), { what: `${name} active`, timeoutMs: 10_000 })
@@ -182,7 +182,7 @@ test('failed units start automatically when disk space is available again', asyn
       )
 })
 
-/** The agent's own command line, for another machine's name, with that one's credentials. */
+/** The agent's command line, with another machine's name and credentials. */
 const IMPOSTOR = `agent=$(systemctl show -P MainPID flotilla-agent.service)
 command=$(tr '\\0' ' ' </proc/$agent/cmdline | sed -e 's,--name m2,--name m1,' -e 's,/etc/flotilla/kubeconfig,/run/impostor.kubeconfig,' \
   -e 's,/var/lib/flotilla,/run/impostor,' -e 's,--listen [^ ]*,--listen 127.0.0.1:0,')

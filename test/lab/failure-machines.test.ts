@@ -1,8 +1,8 @@
 // deadline: 150 s
-// One file, and longer for it, because all its tests share one lab.
+// The file is long because all its tests share one lab.
 /**
- * Machines that fall silent, in every way, several at a time: five with their own systemd, and what became of their units,
- * asked of those systemds themselves and not only of the objects.
+ * Five machines with their own systemd become unreachable in different ways, several at a time. The state of their
+ * units is verified against systemd as well as the API.
  */
 import * as assert from 'uvu/assert'
 import { Event } from '../../crds/kubernetes/index.ts'
@@ -17,9 +17,9 @@ import { until } from '../support/until.ts'
 
 const MACHINES = ['m1', 'm2', 'm3', 'm4', 'm5']
 const BLIP_MS = 2_000
-/** Long enough for a reboot on a busy box: what comes back in time is not moved. */
+/** Long enough for a reboot on a busy host: the units of a machine that returns in time are not moved. */
 const LEASE_MS = 16_000
-const test = suiteOf('machines that fall silent', { needs: FAULT_REQUIREMENTS })
+const test = suiteOf('unreachable machines', { needs: FAULT_REQUIREMENTS })
 let product: Product
 let faults: LabFaults
 let sight: LabInspector
@@ -42,7 +42,7 @@ test.before(async () => {
 })
 
 test.after(async () => {
-  if (product === undefined) return // it never became ready, which is told already
+  if (product === undefined) return // startup failed, which is already reported
   await faults.restore()
   await product.stop()
   assert.equal(await findLabResources(product.dataDir), [])
@@ -71,7 +71,7 @@ test('any outage of two seconds moves and restarts nothing', async () => {
 let healthyRuns: Run[] = []
 
 test('after a power loss or a partition in either direction, units move, also from a cordoned machine', async () => {
-  // So that no unit goes from one lost machine to another that is not known to be lost yet.
+  // Prevents a unit from moving to another lost machine that is not detected yet.
   await Promise.all(['m2', 'm3', 'm4'].map((machine) => cordon(machine, true)))
   const beganMs = performance.now()
   await Promise.all([
@@ -154,7 +154,7 @@ test('returning machines stop all moved units within seconds', async () => {
   )
 })
 
-/** Every status that a moved unit is ever given from now on. */
+/** Records every subsequent status of a moved unit. */
 async function watchStatuses() {
   const stop = new AbortController()
   const seen: { name: string; holder: string | undefined; active: string | undefined }[] = []
@@ -239,7 +239,7 @@ test('when the control plane returns, nothing moves or restarts and the status i
   assert.is((await sight.unit('u-g-m2.service')).status?.systemd?.mainPID, run?.pid)
 })
 
-test('a clean reboot and a crash with a quick return: the units run there again, and no other was touched', async () => {
+test('after a clean reboot or a brief crash, the units run there again and no other unit is affected', async () => {
   const [before, bound] = [await sight.runsOn(['m3', 'm4', 'm5'], 'u-'), await bindings()]
   const invocations = (await sight.runsOn(['m1', 'm2'], 'u-g-')).map(({ invocation }) => invocation)
   await Promise.all([faults.reboot('m1'), faults.reboot('m2', { abrupt: true })])

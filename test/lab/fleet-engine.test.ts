@@ -1,14 +1,12 @@
 // deadline: 120 s
-/**
- * What fleet's engine did with units, and where it went wrong, on three real machines.
- */
+/** The scheduling behavior of fleet's engine, and the cases that it got wrong, on three real machines. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isActive, type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-/** Of a change to a machine's metadata until systemd has followed, on both machines. fleet took 3 s. */
+/** Time from a change of machine metadata until systemd has applied it on both machines. fleet took 3 s. */
 const FOLLOWS_WITHIN_MS = 2_000
 
 const test = suiteOf("fleet's engine", { needs: ['lab'] })
@@ -58,7 +56,7 @@ test('loaded units count as load', async () => {
   await lab.clear()
 })
 
-test('fifty equal units run seventeen, seventeen and sixteen', async () => {
+test('fifty equal units are spread 17, 17 and 16', async () => {
   const names = numbered('equal', ...Array.from({ length: 50 }, (_, i) => i + 1))
   await lab.apply(all(names, {}))
   const machines = await lab.activeOn(...names)
@@ -74,7 +72,7 @@ test('fifty destroyed units leave nothing on any machine', async () => {
 
 // Conflicts
 
-test('of a conflict set of four on three machines three run, and the fourth is launched, on no machine', async () => {
+test('three of four conflicting units run on three machines, and the fourth is launched but unscheduled', async () => {
   await lab.apply(all(numbered('lone', 1, 2, 3), { xFleet: 'Conflicts=lone@*.service' }))
   const machines = await lab.activeOn(...numbered('lone', 1, 2, 3))
   assert.equal(machines.toSorted(), ['m1', 'm2', 'm3'])
@@ -95,7 +93,7 @@ test('the fourth starts automatically on the machine where one is destroyed', as
 
 // Followers
 
-test('a follower waits without its leader, and comes with it', async () => {
+test('a follower is pending without its leader and starts with it', async () => {
   await lab.apply({ 'follower.service': { xFleet: 'MachineOf=leader.service' } })
   assert.match(await lab.waits('follower.service'), /m1: leader\.service is not placed; m2: /)
   await lab.apply({ 'leader.service': { xFleet: to('m3') } })
@@ -110,7 +108,7 @@ test('stopping the leader keeps the follower running', async () => {
   await lab.fleet.start('leader.service')
 })
 
-test('the follower goes where its leader goes', async () => {
+test('the follower moves with its leader', async () => {
   await lab.apply({ 'leader.service': { xFleet: to('m1') } })
   await lab.unitWhen('follower.service', (unit) => unit.spec.machineName === 'm1' && isActive(unit))
   assert.equal(await lab.activeOn('leader.service', 'follower.service'), ['m1', 'm1'])
@@ -184,7 +182,7 @@ test('a Global unit has one row per machine', async () => {
   assert.equal((await lab.running())['everywhere.service'], ['m1', 'm2', 'm3'])
 })
 
-test('list-unit-files has it once, with neither a state of its own nor a machine', async () => {
+test('list-unit-files lists the Global unit once, without a state or a machine', async () => {
   const files = (await lab.fleet.listUnitFiles()).filter(({ name }) => name.startsWith('everywhere'))
   assert.equal(
     files.map(({ name, desiredState, currentState, machineID }) => [name, desiredState, currentState, machineID]),
@@ -194,7 +192,7 @@ test('list-unit-files has it once, with neither a state of its own nor a machine
 
 const SHOW_EVERYWHERE = 'systemctl show -P LoadState,ActiveState,SubState everywhere.service | xargs'
 
-test('stopped, it has three rows that are inactive and dead; unloaded, none', async () => {
+test('a stopped Global unit has three inactive and dead rows, and an unloaded one has none', async () => {
   await lab.ask('PUT', 'units/everywhere.service', { name: 'everywhere.service', desiredState: 'loaded' })
   await rows('everywhere.service', 'm1 inactive', 'm2 inactive', 'm3 inactive')
   const states = await Promise.all(lab.machines.map((machine) => lab.on(machine, SHOW_EVERYWHERE)))
@@ -204,7 +202,7 @@ test('stopped, it has three rows that are inactive and dead; unloaded, none', as
   assert.equal(await seen('everywhere.service'), [])
 })
 
-test('launched again it is everywhere again, and destroyed it leaves nothing', async () => {
+test('a relaunched Global unit runs everywhere again, and a destroyed one leaves nothing', async () => {
   await lab.ask('PUT', 'units/everywhere.service', { name: 'everywhere.service', desiredState: 'launched' })
   await rows('everywhere.service', 'm1 active', 'm2 active', 'm3 active')
   await lab.fleet.destroy('everywhere.service')
@@ -221,7 +219,7 @@ test('a Global unit that is only loaded counts as load where it is', async () =>
   await lab.clear()
 })
 
-test('an ordinary unit that was there first stays, and a Global one that conflicts leaves its machine out', async () => {
+test('an existing ordinary unit stays, and a conflicting Global unit skips its machine', async () => {
   await lab.apply({ 'm-first.service': { xFleet: to('m2') } })
   await lab.activeOn('m-first.service')
   const wanted = { xFleet: ['Global=true', 'Conflicts=m-first.service'] }
@@ -252,7 +250,7 @@ test('of two conflicting Global units, the name that sorts first runs on every m
     'g-major.service': { xFleet: ['Global=true', 'Conflicts=g-lesser.service'] },
   })
   await rows('g-lesser.service', 'm1 active', 'm2 active', 'm3 active')
-  // It may have come first, and be on its way out.
+  // The other unit may have started first and still be stopping.
   const hasLeft = async () => (await lab.running())['g-major.service'] === undefined
   await until(hasLeft, { what: 'the other one runs nowhere' })
   await lab.clear()

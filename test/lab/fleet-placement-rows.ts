@@ -1,6 +1,6 @@
 /**
- * Placement as a table: what is asked for, in [X-Fleet] or in spec.placement, and where systemd is to run it (specifiers
- * included). Longer than other files, for it is a table. Each row is a promise of fleet-placement.test.ts.
+ * Placement cases: the request, in [X-Fleet] or spec.placement (including specifiers), and the machines that must run
+ * the unit. Each row is a test of fleet-placement.test.ts. The file is long because it is a data table.
  */
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { TestUnitSpec } from '../support/lab/lab-fleet.ts'
@@ -21,7 +21,7 @@ export const LABELS = {
 const WEST = 'MachineMetadata=region=west'
 const EAST = 'MachineMetadata=region=east'
 
-/** There before all others, so that those have something to follow and to avoid. */
+/** Created first, so that the other units have something to follow and to avoid. */
 export const FIRST: Readonly<Record<string, TestUnitSpec>> = {
   'lead-a.service': x(WEST),
   'lead-b.service': x(WEST),
@@ -34,10 +34,10 @@ export const FIRST: Readonly<Record<string, TestUnitSpec>> = {
   'grim.service': x(WEST, 'Conflicts=victim*'),
 }
 
-/** Whole ID of a machine, known once it has booted. */
+/** The full ID of a machine, known once it has booted. */
 type MachineId = (machine: string) => string
 
-/** Machines on which systemd runs it, `*` for any one; or why it waits. */
+/** The machines that must run the unit (`*` for any one), or the reason why it is pending. */
 type Outcome = string | RegExp
 export type Row = readonly [
   promise: string,
@@ -56,15 +56,15 @@ export const ROWS: readonly Row[] = [
     /not machine/,
   ],
   [
-    'MachineID: given twice, the first counts',
+    'MachineID: if given twice, the first applies',
     'id-twice.service',
     (id) => x(`MachineID=${id('m1')}`, `MachineID=${id('m2')}`),
     'm1',
   ],
-  ['X-ConditionMachineID still counts', 'id-old.service', (id) => x(`X-ConditionMachineID=${id('m3')}`), 'm3'],
+  ['X-ConditionMachineID is still supported', 'id-old.service', (id) => x(`X-ConditionMachineID=${id('m3')}`), 'm3'],
   ['X-ConditionMachineBootID too', 'id-boot.service', (id) => x(`X-ConditionMachineBootID=${id('m1')}`), 'm1'],
   [
-    'of the old spellings and the new the new one wins',
+    'the new spelling overrides the old ones',
     'id-both.service',
     (id) => x(`X-ConditionMachineID=${id('m1')}`, `MachineID=${id('m2')}`),
     'm2',
@@ -91,7 +91,7 @@ export const ROWS: readonly Row[] = [
 
   ['MachineMetadata finds its machine', 'meta.service', x(WEST), 'm2'],
   [
-    'MachineMetadata: values of one key are alternatives, keys all count',
+    'MachineMetadata: values of one key are alternatives, and all keys must match',
     'meta-or-and.service',
     x('MachineMetadata="region=north" "disk=ssd"', 'MachineMetadata=region=west'),
     'm2',
@@ -103,13 +103,13 @@ export const ROWS: readonly Row[] = [
     'm3',
   ],
   [
-    'MachineMetadata that no machine has is waited for',
+    'MachineMetadata that no machine has leaves the unit pending',
     'meta-none.service',
     x('MachineMetadata=region=south'),
     /m1: has no metadata region=south; m2: .*; m3: /,
   ],
   [
-    'MachineMetadata that is no key=value is passed over',
+    'MachineMetadata that is not key=value is ignored',
     'meta-loose.service',
     x('MachineMetadata=region=south disk=tape'),
     '*',
@@ -127,7 +127,7 @@ export const ROWS: readonly Row[] = [
     'm1',
   ],
   [
-    'labels with a domain are no metadata',
+    'labels with a domain are not metadata',
     'meta-domain.service',
     x('MachineMetadata=kubernetes.io/hostname=m1'),
     /has no metadata kubernetes\.io/,
@@ -135,20 +135,25 @@ export const ROWS: readonly Row[] = [
 
   ['MachineOf follows its leader', 'f-one.service', x('MachineOf=lead-a.service'), 'm2'],
   [
-    'MachineOf: all of several leaders count',
+    'MachineOf: all of several leaders are required',
     'f-all.service',
     x('MachineOf=lead-a.service', 'MachineOf=lead-b.service'),
     'm2',
   ],
   [
-    'MachineOf: leaders that are apart have no follower',
+    'MachineOf: leaders on different machines leave the follower pending',
     'f-apart.service',
     x('MachineOf=lead-a.service', 'MachineOf=lead-c.service'),
     /lead-[ac]\.service is on m/,
   ],
-  ['MachineOf: blanks part no names', 'f-blank.service', x('MachineOf=lead-a.service lead-b.service'), /is not placed/],
   [
-    'MachineOf: a glob is no name',
+    'MachineOf: spaces do not separate names',
+    'f-blank.service',
+    x('MachineOf=lead-a.service lead-b.service'),
+    /is not placed/,
+  ],
+  [
+    'MachineOf: globs are not expanded',
     'f-glob.service',
     x('MachineOf=lead-*.service'),
     /lead-\*\.service is not a unit name/,
@@ -160,9 +165,9 @@ export const ROWS: readonly Row[] = [
     x('MachineOf=lead-global.service'),
     'm3',
   ],
-  ['X-ConditionMachineOf still counts', 'f-old.service', x('X-ConditionMachineOf=lead-c.service'), 'm1'],
+  ['X-ConditionMachineOf is still supported', 'f-old.service', x('X-ConditionMachineOf=lead-c.service'), 'm1'],
   ['MachineOf: a follower may be followed', 'f-chain.service', x('MachineOf=f-one.service'), 'm2'],
-  ['MachineOf: its own name means nothing', 'f-self.service', x('MachineOf=f-self.service', EAST), 'm1'],
+  ["MachineOf: the unit's own name is ignored", 'f-self.service', x('MachineOf=f-self.service', EAST), 'm1'],
   ['MachineOf=web@%i pairs side@1 with web@1', 'side@1.service', x('MachineOf=web@%i.service'), 'm2'],
   ['MachineOf=web@%i pairs side@2 with web@2', 'side@2.service', x('MachineOf=web@%i.service'), 'm1'],
   ['placement.machineOf is MachineOf', 'f-field.service', { placement: { machineOf: ['lead-c.service'] } }, 'm1'],
@@ -172,7 +177,12 @@ export const ROWS: readonly Row[] = [
     x('MachineOf=cycle-b.service'),
     'm3',
   ],
-  ['and so is its other half', 'cycle-b.service', x('MachineOf=cycle-a.service', 'MachineMetadata=region=north'), 'm3'],
+  [
+    'the other unit of the MachineOf cycle is placed too',
+    'cycle-b.service',
+    x('MachineOf=cycle-a.service', 'MachineMetadata=region=north'),
+    'm3',
+  ],
 
   [
     'Conflicts avoids the units that it names',
@@ -199,7 +209,7 @@ export const ROWS: readonly Row[] = [
     /m2: conflicts with base\.service/,
   ],
   ['Conflicts: a bad pattern matches nothing', 'c-bad.service', x(WEST, 'Conflicts=base['), 'm2'],
-  ['Conflicts never means the unit itself', 'c-own.service', x(WEST, 'Conflicts=c-own*'), 'm2'],
+  ['Conflicts never matches the unit itself', 'c-own.service', x(WEST, 'Conflicts=c-own*'), 'm2'],
   ['Conflicts is symmetric', 'victim.service', x(WEST), /m2: conflicts with grim\.service/],
   [
     'a unit with an alternative avoids units whose Conflicts name it',
@@ -234,7 +244,7 @@ export const ROWS: readonly Row[] = [
       'm1,m2',
     ],
   ),
-  ['Global: its last value counts', 'g-last.service', x('Global=true', 'Global=no', WEST), 'm2'],
+  ['Global: the last value applies', 'g-last.service', x('Global=true', 'Global=no', WEST), 'm2'],
   [
     'placement.global is Global',
     'g-field.service',
@@ -242,7 +252,7 @@ export const ROWS: readonly Row[] = [
     'm1,m2',
   ],
   [
-    'Global with Conflicts leaves out where those are',
+    'Global with Conflicts skips machines with conflicting units',
     'g-conflict.service',
     x('Global=true', 'Conflicts=base.service'),
     'm1,m3',
@@ -252,7 +262,7 @@ export const ROWS: readonly Row[] = [
   ['%p is the part before the @', 'm1@any.service', x('MachineMetadata=box=%p'), 'm1'],
   ['%N is the name without its type', 'm2.service', x('MachineMetadata=box=%N'), 'm2'],
   ['%n is the whole name', 'full.service', x('MachineMetadata=whole=%n'), 'm2'],
-  ['unknown options of [X-Fleet] are passed over', 'bogus.service', x('Bogus=1', EAST), 'm1'],
+  ['unknown options of [X-Fleet] are ignored', 'bogus.service', x('Bogus=1', EAST), 'm1'],
   [
     'sections and options are case-sensitive',
     'case.service',
@@ -285,7 +295,7 @@ export const ROWS: readonly Row[] = [
   ],
   ['machineSelector: Exists', 's-exists.service', selecting({ key: 'gpu', operator: 'Exists' }), 'm2'],
   [
-    'machineSelector: all expressions hold, and DoesNotExist is one',
+    'machineSelector: all expressions must match, including DoesNotExist',
     's-absent.service',
     selecting({ key: 'gpu', operator: 'DoesNotExist' }, { key: 'disk', operator: 'In', values: ['ssd'] }),
     'm1',
@@ -322,7 +332,7 @@ export const ROWS: readonly Row[] = [
     'm2',
   ],
   [
-    'preferred that cannot be met hinders nothing',
+    'an unsatisfiable preference does not block scheduling',
     'p-none.service',
     { ...x(EAST), placement: { preferred: [{ weight: 100, machineSelector: { matchLabels: { region: 'west' } } }] } },
     'm1',

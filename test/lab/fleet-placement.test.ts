@@ -1,7 +1,7 @@
 // deadline: 90 s
 /**
- * Every rule of placement on three real machines, in [X-Fleet] and in spec.placement. One cluster, and everything is
- * asked for at once: each row is then one promise about where systemd runs it.
+ * Every placement rule on three real machines, in [X-Fleet] and in spec.placement. All units are created together in
+ * one cluster; each row then checks where systemd runs its unit.
  */
 import * as assert from 'uvu/assert'
 import { isActive, type LabFleet, startLabFleet, type TestUnitSpecs } from '../support/lab/lab-fleet.ts'

@@ -1,6 +1,6 @@
 // deadline: 120 s
 /**
- * What fleet's users missed, on five real machines: sets that scale and roll, spreading, taints, cordon, room.
+ * Features that fleet lacked, on five real machines: scaling and rolling sets, spreading, taints, cordon and capacity.
  */
 import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine/machine.ts'
@@ -31,7 +31,7 @@ const setOf = (replicas: number, wanted: TestUnitSpec = {}): TestUnitSpec => ({
   spec: { replicas, ...wanted.spec },
 })
 
-/** Once the set says so of its spec of now. */
+/** Waits until the set reports this for its current spec. */
 function progressing(name: string, reason: string): Promise<Unit> {
   const isSo = ({ status, metadata }: Unit) => {
     const said = findCondition(status?.conditions, 'Progressing')
@@ -48,7 +48,7 @@ interface Down {
   readonly toUs: number
 }
 
-/** When a unit was last down, by the clock that all machines of this box share. */
+/** When a unit was last down, by the host clock that all machines share. */
 async function downTime(unit: string, machine: string): Promise<Down> {
   const stamp = (what: string) => lab.on(machine, `systemctl show -P ${what}TimestampMonotonic ${unit}`)
   const [fromUs = 0, toUs = 0] = (await Promise.all(['ActiveExit', 'ActiveEnter'].map(stamp))).map(Number)
@@ -60,7 +60,7 @@ async function downTimes(names: readonly string[]): Promise<Down[]> {
   return Promise.all(names.map((name) => downTime(name, running[name]?.[0] ?? '')))
 }
 
-/** How many were down at once, at most. */
+/** The largest number of instances that were down simultaneously. */
 function mostDown(downs: readonly Down[]): number {
   return Math.max(
     ...downs.map(({ fromUs }) => downs.filter((each) => each.fromUs <= fromUs && fromUs < each.toUs).length),
@@ -122,7 +122,9 @@ test('maxUnavailable 0 holds a rollout until it is raised', async () => {
   assert.equal(new Set(await commandsOf(numbered('web', 5))), new Set(['/bin/sleep 1004']))
 })
 
-/** systemd calls a service of the plain type active before it has tried to run its program, and a roll may go on then. */
+/**
+ * systemd reports a simple service as active before it executes the program, so a rollout may proceed at that point.
+ */
 const BROKEN = ['Type=exec', 'ExecStart=/no/such/program']
 
 test('a rollout stops at the first failed instance, reports it, and leaves the others unchanged', async () => {
@@ -207,7 +209,7 @@ test('a Global unit on a cordoned machine stays there', async () => {
   await lab.clear()
 })
 
-// Cordon, taints, spreading, room
+// Cordon, taints, spreading, capacity
 
 const taint = (machine: string, effect?: string) =>
   lab.kubectl(
@@ -224,7 +226,7 @@ const at = (machine: string, wanted: TestUnitSpec = {}): TestUnitSpec => ({
   xFleet: `MachineMetadata=box=${machine}`,
 })
 
-test('a cordoned machine keeps what it has and gets nothing new; uncordoned, it is used again and nothing moves', async () => {
+test('a cordoned machine keeps its units and gets no new ones; after uncordon it is used again and nothing moves', async () => {
   await lab.apply({ 'was.service': at('m1') })
   await lab.activeOn('was.service')
   const before = await lab.mainPid('was.service', 'm1')

@@ -1,7 +1,7 @@
 // deadline: 90 s
 /**
- * What fleet's users know of units, on three real machines: texts, names, templates, states and hashes. Longer
- * than 400 lines, because all of it shares one cluster.
+ * fleet-compatible unit behavior on three real machines: content, names, templates, states and hashes. Longer than 400
+ * lines, because all tests share one cluster.
  */
 import { createHash } from 'node:crypto'
 import * as assert from 'uvu/assert'
@@ -11,7 +11,7 @@ import { becauseOf, contentOf, isActive, type LabFleet, startLabFleet } from '..
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('units as fleet had them', { needs: ['lab'] })
+const test = suiteOf('fleet-compatible units', { needs: ['lab'] })
 let lab: LabFleet
 
 test.before(async () => {
@@ -348,7 +348,7 @@ test('the fleet API can stop and change a unit created with kubectl, and preserv
   assert.match(await lab.on('m2', 'systemctl show -P ExecStart both.service'), /sleep 5432/)
 })
 
-test('destroy of a running unit: out of list-unit-files at once, and soon off its machine', async () => {
+test('a destroyed running unit leaves list-unit-files immediately and its machine soon after', async () => {
   await lab.fleet.destroy('life.service')
   assert.is(await fileOf('life.service'), undefined)
   await until(async () => (await statesOf('life.service')).length === 0, { what: 'its state to go' })

@@ -21,7 +21,7 @@ test.after(async () => {
   await hosts?.[Symbol.asyncDispose]()
 })
 
-test('a package brings the command and its licences, and starts nothing by itself', async () => {
+test('a package installs the command and its licenses, and starts no service', async () => {
   await on('first', 'apt install ./flotilla_*.deb')
   assert.match(await on('first', 'flotilla --version'), /^\d+\.\d+\.\d+$/)
   assert.match(await on('first', 'cat /usr/lib/flotilla/licences/packages.txt'), /^== fastify$[\s\S]*^== lmdb$/m)

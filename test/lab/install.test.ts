@@ -24,12 +24,12 @@ const on = (name: string, script: string) => hosts.on(name, script)
 const pidsOf = (name: string, ...services: readonly string[]) =>
   on(name, `systemctl show -P MainPID ${services.join(' ')}`)
 const isActive = (name: string, unit: string) => on(name, `systemctl is-active ${unit} || true`)
-/** The words behind `flotilla`. */
+/** The arguments after `flotilla`. */
 const joinLine = async (server: string, options = '') =>
   /^flotilla (join .*)$/m.exec(await on(server, `flotilla token create ${options}`))?.[1] ?? ''
 /** The machine that runs the unit of the manual. */
 const holder = () => on('server', "flotilla get units --no-headers | awk '{ print $3 }'")
-/** A host's own files, from here. */
+/** The path of a lab host's files, as seen by the test. */
 const filesOf = (name: string, path: string) => join(`/proc/${hosts.machine(name).pid()}/root`, path)
 
 test.before(async () => {

@@ -93,7 +93,7 @@ function processes(id: string): string[] {
     try {
       return readFileSync(path, 'utf8')
     } catch {
-      return '' // gone meanwhile
+      return '' // the process has exited
     }
   }
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name) && isAlive(Number(name)))
@@ -211,7 +211,7 @@ test('reboot starts a new boot on the same disk', async () => {
   const endings: string[] = []
   const unsubscribe = m2.onEnding((ending) => endings.push(ending))
   await m2.reboot()
-  await m2.reboot() // asked for while it still boots
+  await m2.reboot() // requested while it is still booting
   unsubscribe()
   assert.is(await m2.waitRunning(RUNNING_TIMEOUT_MS), 'running')
   assert.equal(endings, ['reboot', 'reboot'])

@@ -188,7 +188,7 @@ promise("kill -9 of the unit's process shows the restart in its status within 2 
   assert.is(row?.restarts, String(restarts + 1))
 })
 
-promise("a unit that systemd refuses says why in systemd's words and disturbs no other", async (kubectl) => {
+promise("a unit that systemd rejects reports systemd's message and affects no other unit", async (kubectl) => {
   const pids = async () => {
     const { items } = await product.admin.list(Unit, { labelSelector: 'app' })
     return items.map((unit) => [unit.metadata.name, pidOf(unit), unit.status?.systemd?.restarts])

@@ -19,7 +19,7 @@ const BYTES = 200_000
 const LARGEST_PING = 1_422
 const HEALED_WITHIN_MS = 10_000
 
-/** It asks for a network, and for a machine that there is not. */
+/** Requests a network, and a machine that does not exist. */
 const POD = JSON.stringify({
   apiVersion: 'v1',
   kind: 'Pod',
@@ -88,7 +88,7 @@ async function allReached(what: string): Promise<void> {
 const root = () => fleet.product.admin.get(Subnet, ROOT)
 const setRoot = (spec: object) => fleet.kubectl('patch', 'subnet', ROOT, '--type=merge', '-p', JSON.stringify({ spec }))
 
-/** Once its Ready condition says so. */
+/** Waits until the Ready condition matches. */
 async function told(name: string, pattern: RegExp): Promise<string> {
   const look = async () => {
     const ready = findCondition((await fleet.product.admin.get(Subnet, name)).status?.conditions, 'Ready')
@@ -114,7 +114,7 @@ test('the first Pod creates the network, and every machine leases a range', asyn
   await told(ROOT, /^True Ready/)
 })
 
-test('over vxlan every machine reaches the addresses of all', async () => {
+test('over vxlan every machine reaches the addresses of all others', async () => {
   await allReached('9 of 9 over vxlan')
   assert.match(
     await fleet.on('m1', 'ip route show proto 44'),
@@ -123,7 +123,7 @@ test('over vxlan every machine reaches the addresses of all', async () => {
 })
 
 test('traffic that leaves the pod network is masqueraded', async () => {
-  // This box has no way back to the network: the API server answers only what comes from a machine.
+  // The host has no route back to the network, so the API server replies only to traffic from a machine's address.
   const kubeconfig = await fleet.on('m1', 'cat /etc/flotilla/kubeconfig')
   const [, host, port] = /server: "https:\/\/([\d.]+):(\d+)"/.exec(kubeconfig) ?? []
   await fleet.on('m1', `ip netns exec c timeout 3 bash -c "exec 3<>/dev/tcp/${host}/${port}"`)
@@ -174,7 +174,7 @@ test('kernel state owned by others is left alone', async () => {
   assert.is(await fleet.on('m2', look), 'blackhole 198.51.100.0/24 \ntable ip theirs\n theirs')
 })
 
-test('over host-gw every machine reaches the addresses of all', async () => {
+test('over host-gw every machine reaches the addresses of all others', async () => {
   await allReached('9 of 9 over host-gw')
   assert.match(await fleet.on('m1', 'ip route show proto 44'), /^10\.244\.\d+\.0\/24 via 10\.77\.\d+\.\d+ dev eth0/)
   await setRoot({ backend: { type: 'vxlan', directRouting: true, vni: 7 } })

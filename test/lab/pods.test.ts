@@ -1,7 +1,7 @@
 // deadline: 120 s
 /**
- * Real machines with Docker: programs in their pods reach the API and Services with nothing but what every pod gets, and lose
- * nothing when agents, servers and machines fail.
+ * Real machines with Docker: pods reach the API and Services with only the default pod configuration, and keep working
+ * when agents, servers and machines fail.
  */
 import * as assert from 'uvu/assert'
 import { NetworkPolicy, Pod, RoleBinding, Service } from '../../crds/index.ts'
@@ -66,7 +66,7 @@ test('a program in a pod finds and trusts the API server, and has the permission
   assert.is(await exitCodeOf('asks'), 1)
 })
 
-/** A folder of the machine: what is served there is ready while there is a file `yes`. */
+/** A directory on the machine. The server that uses it is ready while the file `yes` exists. */
 const READY = '/run/ready'
 const ANNOUNCED = { 'flotilla.dev/announce': 'both' }
 const clusterIP = '10.96.1.1'
@@ -165,7 +165,7 @@ createServer(async (asker) => {
   }
   asker.end(reached > 0 ? 'reached' : 'never')
 }).listen(8091)`
-/** The first thing that it does is to ask for calls: exits with 7 where one came through. */
+/** Requests inbound connections as soon as it starts, and exits with 7 if one succeeded. */
 const IS_CALLED = `
 const { connect, createServer } = require('node:net')
 const ask = () => connect(8091, process.argv[1])

@@ -11,7 +11,7 @@ import { BUNDLE, flotilla, type Product, startFlotilla, startProduct } from '../
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('reach without SSH', { needs: ['lab'] })
+const test = suiteOf('operating units without SSH', { needs: ['lab'] })
 const MEGABYTE = 1024 * 1024
 let product: Product
 
@@ -65,7 +65,7 @@ async function run(...args: readonly string[]): Promise<string> {
   return stdout
 }
 
-test('a global and a replicated unit are one journal, by time, with machines and instances', async () => {
+test('the logs of a global and a replicated unit merge by time, labeled with machines and instances', async () => {
   const lines = (await run('journal', 'everywhere.service', 'web@.service', '-n', '60', '-o', 'json'))
     .trim()
     .split('\n')

@@ -49,7 +49,7 @@ function isAlive(pid: number): boolean {
   try {
     return process.kill(pid, 0)
   } catch {
-    return false // ESRCH: that is the answer
+    return false // ESRCH: the process has exited
   }
 }
 
@@ -98,7 +98,7 @@ function pidOf(name: string): number {
   return Number(manager('show', '--property=MainPID', '--value', name))
 }
 
-/** A unit as packages bring them: its file lies below all that is linked, and it is there after every reload and boot. */
+/** Simulates a packaged unit: its file has lower priority than linked units, and survives reloads and reboots. */
 function packageUnit(name: string, content: string): void {
   const folder = '/etc/systemd/system-generators'
   mkdirSync(folder, { recursive: true })
@@ -108,7 +108,7 @@ function packageUnit(name: string, content: string): void {
 
 const dump = `/run/environment-${way}`
 
-/** Whatever systemd's syntax gives a meaning to, alone and at random. */
+/** Characters that are special in systemd's syntax, alone and in random combinations. */
 function unitOfOddValues() {
   const random = seeded(6)
   const parts = [
@@ -364,7 +364,7 @@ test('a process sees every value of its environment exactly as it was written', 
     for (const { name, value } of environment) assert.ok(seen.includes(`${name}=${value}`), JSON.stringify(value))
   }))
 
-test('units of other types are observed by what their interface has', () =>
+test('units of other types are observed through the properties of their interface', () =>
   withDriver(async (driver) => {
     await driver.install([
       { name: 'a.service', content: '[Service]\nType=oneshot\nExecStart=/bin/true\n' },

@@ -163,7 +163,7 @@ test('a new Secret value restarts nothing and applies from the next start', asyn
   assert.match(await onM1('cat /run/login'), sha256(NEXT_TOKEN))
 })
 
-/** What the agent of that machine is to the API server. */
+/** The API identity of that machine's agent. */
 function agentOf(machine: string): ApiClient {
   const disk = join(product.dataDir, 'machines', machine)
   const text = readFileSync(join(disk, 'etc/flotilla/kubeconfig'), 'utf8').replaceAll('"/etc/', `"${disk}/etc/`)

@@ -1,6 +1,6 @@
 // deadline: 60 s
-// Longer than other files because it is one story on one machine: a second file would cost another start of it.
-/** Every type of systemd unit on a real machine: what its status says, what new content does to it, limits and [Install]. */
+// The file is long because its tests share one machine; a second file would have to boot another.
+/** Every systemd unit type on a real machine: status, content changes, limits and [Install]. */
 import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
@@ -27,7 +27,7 @@ test.before(async () => {
 })
 
 test.after(async () => {
-  if (product === undefined) return // it never became ready, which is told already
+  if (product === undefined) return // startup failed, which is already reported
   assert.is((await product.stop()).code, 0)
   assert.equal(await findLabResources(product.dataDir), [])
 })
@@ -52,7 +52,7 @@ function active({ metadata, status }: Unit) {
   return condition?.observedGeneration === metadata.generation ? condition : undefined
 }
 
-/** The unit once its Active condition speaks of the present spec, with this reason. */
+/** Returns the unit once its Active condition has this reason for the current spec. */
 function unitWhen(name: string, reason: string, isSo: (unit: Unit) => boolean = () => true): Promise<Unit> {
   const look = async () => {
     const unit = await product.admin.get(Unit, name)
@@ -66,7 +66,7 @@ const messageOf = (unit: Unit): string => active(unit)?.message ?? ''
 const pidOf = ({ status }: Unit): number => status?.systemd?.mainPID ?? 0
 const sub = ({ status }: Unit): string => `${status?.systemd?.activeState}/${status?.systemd?.subState}`
 
-/** In the machine's namespaces without the way through its agent, which costs a process of ours each time. */
+/** Runs in the machine's namespaces directly, because going through its agent starts a Flotilla process each time. */
 async function inside(script: string): Promise<string> {
   const argv = ['nsenter', '--all', `--target=${machinePid}`, '--wd=/', 'sh', '-c', script]
   return (await runProcess(argv, { timeoutMs: 10_000 })).stdout.trim()
@@ -76,7 +76,7 @@ function show(unit: string, property: string): Promise<string> {
   return inside(`systemctl show -P ${property} '${unit}'`)
 }
 
-/** What the kernel enforces for the unit's cgroup: v1 or v2, as the machine has it. */
+/** The limits that the kernel enforces for the unit's cgroup, with cgroup v1 or v2. */
 async function enforced(unit: string): Promise<{ cpu: string; memory: number; tasks: number }> {
   const group = await show(unit, 'ControlGroup')
   const files = ['memory.limit_in_bytes memory.max', 'pids.max', 'cpu.cfs_quota_us cpu.max']
@@ -213,7 +213,7 @@ test('restoring the old content causes no restart, and valid new content replace
   await unitWhen('web.service', 'Running', (unit) => ![0, Number(pid)].includes(pidOf(unit)))
 })
 
-test('a bad drop-in, and a bad socket beside a good service, are refused alike', async () => {
+test('a bad drop-in, and a bad socket for a valid service, are both rejected', async () => {
   const pid = pidOf(await unitWhen('web.service', 'Running'))
   await change('web.service', { dropIns: [{ name: 'bad.conf', content: '[Service]\nType=oneshot\nRestart=always\n' }] })
   assert.match(messageOf(await unitWhen('web.service', 'Refused')), /Type=oneshot/)
@@ -224,7 +224,7 @@ test('a bad drop-in, and a bad socket beside a good service, are refused alike',
   assert.is(pidOf(await unitWhen('web.service', 'Running')), pid)
 })
 
-test('limits are in force at once, without a restart, and stay after a daemon-reload', async () => {
+test('limits apply immediately without a restart, and survive a daemon-reload', async () => {
   const pid = pidOf(await unitWhen('web.service', 'Running'))
   const limits = { cpu: '500m', memory: '64Mi', tasks: 30 }
   await change('web.service', { resources: { limits } })
@@ -236,7 +236,7 @@ test('limits are in force at once, without a restart, and stay after a daemon-re
   assert.is(pidOf(await unitWhen('web.service', 'Running')), pid)
 })
 
-test('a changed limit changes, one that is taken away leaves what the content says', async () => {
+test('a changed limit is applied, and a removed one reverts to the value in the content', async () => {
   const pid = pidOf(await unitWhen('web.service', 'Running'))
   await change('web.service', { resources: { limits: { cpu: 2, memory: null } } })
   await until(async () => (await enforced('web.service')).memory > 64 * MIB, { what: 'memory to be free again' })

@@ -57,7 +57,7 @@ test('Ctrl-C at a terminal leaves no process, mount, namespace, cgroup or interf
   const { admin, dataDir, process: up } = running
   assert.ok((await findLabResources(dataDir)).length > 10, 'while it runs there is much to see')
   await admin.close()
-  process.kill(-up.pid, 'SIGINT') // a terminal tells the whole process group
+  process.kill(-up.pid, 'SIGINT') // a terminal signals the whole process group
   assert.is((await up.exited).code, 0)
   assert.equal(await findLabResources(dataDir), [])
 })

@@ -27,7 +27,7 @@ test.after.each(async () => {
     await product.admin.delete(UpdatePolicy, metadata.name)
 })
 test.after(async () => {
-  if (product === undefined) return // it never became ready, which is told already
+  if (product === undefined) return // startup failed, which is already reported
   await product.stop()
   assert.equal(await findLabResources(product.dataDir), [])
 })
@@ -89,7 +89,7 @@ test('a reboot for packages waits for a policy and for shutdown inhibitors', asy
   const phases = await Promise.all(NAMES.map(async (name) => (await update(name))?.phase))
   const spared = NAMES.find((_, at) => phases[at] !== 'FellBack') ?? ''
   await inside(spared, `rm /etc/rauc/system.conf; ${ASK}; ${BLOCK}`)
-  // Without slots its packages are replaced in place. The agent carries this command, and ends before it can answer.
+  // Without slots, packages are replaced in place. The agent runs this command and exits before it can respond.
   await flotilla(['exec', spared, '--', 'systemctl', 'restart', 'flotilla-agent'], product)
   const before = await reaches(spared, 'Staged', PACKAGE)
   await product.admin.create(UpdatePolicy, { metadata: { name: 'packages' }, spec: USUAL })

@@ -13,7 +13,7 @@ interface Written {
   readonly value: string
 }
 
-/** What was acknowledged, by key. */
+/** The acknowledged writes, by key. */
 type Acknowledged = Map<string, Written>
 
 interface Answer {

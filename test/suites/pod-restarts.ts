@@ -67,7 +67,7 @@ async function restartDocker({ dockerd, engineStates, admin }: PodsMachine, time
 
 export function podRestarts(times: Times): void {
   moveToOwnNetwork()
-  const test = suiteOf('nothing restarts for nothing', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
+  const test = suiteOf('no unnecessary restarts', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
   let machine: PodsMachine
   let before: string
   test.before(async () => {

@@ -18,8 +18,8 @@ const UNFIT: Readonly<Record<string, Transaction>> = {
   'a key twice': { compare: [], operations: [put('/a'), remove('/a')] },
   'an empty key': { compare: [], operations: [put('')] },
   'a key that is too long': { compare: [], operations: [put(`/${'x'.repeat(1024)}`)] },
-  'a key that is no Unicode': { compare: [], operations: [put('/\ud800')] },
-  'an unfit key in a compare': { compare: [{ key: '', modified: 0n }], operations: [put('/a')] },
+  'a key that is not valid Unicode': { compare: [], operations: [put('/\ud800')] },
+  'an invalid key in a compare': { compare: [{ key: '', modified: 0n }], operations: [put('/a')] },
 }
 
 async function increment(store: Store, key: string): Promise<void> {
@@ -106,7 +106,7 @@ export const BASICS: ContractTests = {
     assert.equal(await keysOf(start, end), ['/a/b'])
   },
 
-  'a limited list says whether there is more': async (store) => {
+  'a limited list reports whether more keys exist': async (store) => {
     await write(store, put('/a'), put('/b'), put('/c'))
     const page = await store.list(ALL, { limit: 2 })
     assert.equal([page.items.map(({ key }) => key), page.more], [['/a', '/b'], true])
@@ -153,28 +153,29 @@ export const BASICS: ContractTests = {
     assert.is((await store.get('/a')).kv, undefined)
   },
 
-  'the newest revision that is asked for is at least that of every write answered before, and watches have had it':
-    async (store) => {
-      const seen: bigint[] = []
-      const stop = new AbortController()
-      const follow = async () => {
-        for await (const batch of store.watch(ALL, { after: store.revision, signal: stop.signal }))
-          seen.push(...batch.map(({ kv }) => kv.modified))
-      }
-      const following = follow()
-      assert.is(await store.readRevision(), store.revision)
-      for (let i = 0; i < 5; i++) {
-        const revision = await write(store, put('/a', String(i)))
-        const [first, second] = await Promise.all([store.readRevision(), store.readRevision()])
-        assert.equal([first, second], [revision, revision])
-        await nextTurn()
-        assert.is(seen.at(-1), revision)
-      }
-      const reason = new Error('enough')
-      assert.is(await failure(store.readRevision({ signal: AbortSignal.abort(reason) })), reason)
-      stop.abort()
-      await following
-    },
+  'the newest revision is at least that of every acknowledged write, and has been delivered to watches': async (
+    store,
+  ) => {
+    const seen: bigint[] = []
+    const stop = new AbortController()
+    const follow = async () => {
+      for await (const batch of store.watch(ALL, { after: store.revision, signal: stop.signal }))
+        seen.push(...batch.map(({ kv }) => kv.modified))
+    }
+    const following = follow()
+    assert.is(await store.readRevision(), store.revision)
+    for (let i = 0; i < 5; i++) {
+      const revision = await write(store, put('/a', String(i)))
+      const [first, second] = await Promise.all([store.readRevision(), store.readRevision()])
+      assert.equal([first, second], [revision, revision])
+      await nextTurn()
+      assert.is(seen.at(-1), revision)
+    }
+    const reason = new Error('enough')
+    assert.is(await failure(store.readRevision({ signal: AbortSignal.abort(reason) })), reason)
+    stop.abort()
+    await following
+  },
 
   'a closed store rejects writes': async (store) => {
     await store[Symbol.asyncDispose]()

@@ -153,7 +153,7 @@ export const WATCHES: ContractTests = {
     for await (const _ of store.watch(ALL, { after: 0n, signal })) assert.unreachable()
   },
 
-  'a watcher that falls too far behind is cut and can go on from where it was': (_, backend) =>
+  'a watcher that falls too far behind is disconnected and can resume from its last revision': (_, backend) =>
     withStore(
       backend,
       async (store) => {

@@ -1,6 +1,6 @@
 /**
- * The manual as a test: the `console` blocks of a page, run line by line on the hosts that their prompts name. A command
- * has to print what the page shows, where the page shows anything.
+ * Tests the manual: runs the `console` blocks of a page line by line, on the hosts that their prompts name. If the page
+ * shows output for a command, the actual output must match.
  */
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -9,7 +9,7 @@ import { until } from './until.ts'
 export interface ManualCommand {
   /** Such as `docs/install.md:12`. */
   readonly place: string
-  /** What stands before `$`; empty where nothing does. */
+  /** The prompt text before `$`, or empty. */
   readonly host: string
   readonly text: string
   readonly shown: readonly string[]
@@ -27,7 +27,7 @@ const DOCS = resolve(import.meta.dirname, '../../docs')
 const PROMPT = /^([a-z][\w-]*)?\$ +(.*)$/
 const BLOCK = /^```console\n([\s\S]*?)^```$/gm
 
-/** The commands below a heading, in their order. Throws where the page has no such heading, or nothing to run there. */
+/** Returns the commands under a heading, in order. Throws if the heading is missing or has no commands. */
 export function commandsBelow(page: string, heading: string): ManualCommand[] {
   const lines = readFileSync(join(DOCS, page), 'utf8').split('\n')
   const begin = lines.findIndex((line) => line.startsWith('#') && line.replace(/^#+ /, '') === heading)
@@ -53,7 +53,7 @@ export function parseManual(text: string, page: string, firstLine = 1): ManualCo
   })
 }
 
-/** What differs from run to run: how a page shows it, what may stand there, and whether later commands have to say it. */
+/** Values that vary between runs: their form on the page, their allowed form, and whether later commands reuse them. */
 const VALUES = [
   { shown: /sha256:[0-9a-f]+…/, real: 'sha256:[0-9a-f]{64}', isSaidAgain: true },
   { shown: /\b[a-z0-9]{6}\.[a-z0-9]{16}\b/, real: '[a-z0-9]{6}\\.[a-z0-9]{16}', isSaidAgain: true },
@@ -67,13 +67,13 @@ const VALUES = [
 const ANY_VALUE = new RegExp(VALUES.map(({ shown }) => `(${shown.source})`).join('|'), 'g')
 const ANY_LINES = '…'
 
-/** Blanks only part words: columns are as wide as their widest cell. */
+/** Whitespace only separates words, because column widths vary. */
 const plain = (line: string) => line.trim().replaceAll(/\s+/g, ' ')
 const literal = (text: string) => text.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&')
 
 /**
- * Undefined where the output is not as shown; else what stands there in place of the page's own values, by those. A line
- * `…` is any number of lines.
+ * Returns a map from the page's example values to the actual ones, or undefined if the output does not match. A line
+ * `…` matches any number of lines.
  */
 export function compare(shown: readonly string[], output: string): ReadonlyMap<string, string> | undefined {
   const names: string[] = []
@@ -95,7 +95,7 @@ export function compare(shown: readonly string[], output: string): ReadonlyMap<s
   return found ? new Map(names.map((name, at) => [name, found[at + 1] ?? ''])) : undefined
 }
 
-/** Commands that change nothing: who reads the page looks again until it is as shown. */
+/** Read-only commands, which are retried until their output matches. */
 const LOOKS =
   /^(?:kubectl (?:get|logs)|flotilla (?:get|journal|why|cluster status|user list|token list)|systemctl status)\b/
 const LOOKS_TIMEOUT_MS = 30_000
@@ -103,8 +103,8 @@ const LOOKS_TIMEOUT_MS = 30_000
 export type Follow = (commands: readonly ManualCommand[]) => Promise<void>
 
 /**
- * Who follows the manual: rejects with the first command that fails or prints something else. `known` are values of the
- * pages and what stands for them here; more is learned from what is printed.
+ * Follows the manual, and rejects at the first command that fails or prints different output. `known` maps example
+ * values to actual ones; more are learned from the output.
  */
 export function readerOf(shells: Readonly<Record<string, Shell>>, known: ReadonlyMap<string, string>): Follow {
   const values = new Map(known)

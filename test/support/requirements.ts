@@ -140,8 +140,8 @@ function failingSuite<T>(real: Test<T>, reason: string): Test<T> {
 }
 
 /**
- * A uvu suite that states what it needs. Where something is missing its tests are skipped with a printed reason, or,
- * with CI=true, fail. Set-up that needs the machine belongs in `before` hooks, which then do not run either.
+ * A uvu suite with requirements. If one is unmet, its tests are skipped with a printed reason, or fail with CI=true.
+ * Setup that depends on the requirements belongs in `before` hooks, which are then skipped too.
  */
 export function suiteOf<T = Record<string, never>>(
   name: string,

@@ -17,7 +17,7 @@ export async function readCpuSeconds(pid: number): Promise<number> {
 
 const TICKS_PER_SECOND = 100
 
-/** Processes whose command line and cgroup hold these words. */
+/** Returns the processes whose command line and cgroup contain these strings. */
 export async function findProcesses(commandPart: string, cgroupPart: string): Promise<number[]> {
   const pids = (await readdir('/proc')).filter((name) => /^\d+$/.test(name))
   const found = await Promise.all(pids.map((pid) => matches(pid, commandPart, cgroupPart)))
@@ -35,7 +35,7 @@ async function matches(pid: string, commandPart: string, cgroupPart: string): Pr
 
 const SAMPLED_EVERY_MS = 250
 
-/** Samples `measure` until stopped; `stop` answers with the largest value seen. */
+/** Samples `measure` until stopped; `stop` returns the largest value seen. */
 export function peakOf(measure: () => Promise<number>): { stop(): Promise<number> } {
   let peak = 0
   let sampling = Promise.resolve()

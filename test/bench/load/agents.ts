@@ -7,7 +7,7 @@ const STARTED_AT_ONCE = 8
 
 export interface RunningAgents {
   readonly count: number
-  /** What they did since the last call. */
+  /** Returns the agents' statistics since the last call. */
   result(): AgentsResult
   close(): void
 }

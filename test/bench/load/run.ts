@@ -55,7 +55,7 @@ export async function runWatch(job: Watch): Promise<RunningWatch> {
 }
 
 export interface RunningAgents extends AsyncDisposable {
-  /** What the agents did since the last call. */
+  /** Returns the agents' statistics since the last call. */
   result(): Promise<AgentsResult>
 }
 

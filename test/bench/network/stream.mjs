@@ -1,4 +1,7 @@
-/** `stream.mjs serve PORT` takes whatever comes; `stream.mjs send ADDRESS PORT MS` sends so long, and prints bytes a second. */
+/**
+ * `stream.mjs serve PORT` discards its input. `stream.mjs send ADDRESS PORT MS` sends for MS milliseconds and prints
+ * bytes per second.
+ */
 import { connect, createServer } from 'node:net'
 
 const CHUNK = Buffer.alloc(1 << 20)

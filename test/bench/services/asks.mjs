@@ -1,4 +1,4 @@
-/** `asks.mjs NAME COUNT` asks 10.96.0.53 for a name, one question after the other, and prints how many ms each answer took. */
+/** `asks.mjs NAME COUNT` sends sequential DNS queries to 10.96.0.53 and prints the latency of each in ms. */
 import { createSocket } from 'node:dgram'
 import { encode } from 'dns-packet'
 

@@ -1,4 +1,4 @@
-/** `connects.mjs ADDRESS PORT MS` opens connections one after the other, 8 side by side, and prints how many a second. */
+/** `connects.mjs ADDRESS PORT MS` opens connections in 8 concurrent loops and prints the rate per second. */
 import { connect } from 'node:net'
 
 const SIDE_BY_SIDE = 8

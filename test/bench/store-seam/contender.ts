@@ -13,7 +13,7 @@ export interface Contender {
   /** Reads all keys with the prefix in one request and returns their count. */
   range(prefix: string): Promise<number>
   revision(): Promise<bigint>
-  /** Reads the history after `after` until so many events have come. */
+  /** Reads the history after `after` until the given number of events has arrived. */
   replay(after: bigint, events: number): Promise<void>
   close(): Promise<void>
 }

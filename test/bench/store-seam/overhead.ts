@@ -14,7 +14,7 @@ const WATCHERS = 100
 /** Matches no event, because latency is not measured here. */
 const MARKER = '"bench.flotilla.dev/no-stamp":"'
 
-/** The server's CPU time for so many creates, in µs each. */
+/** The server's CPU time per create, in µs. */
 async function microsPerCreate({ api, pid }: Flotilla, firstNumber: number, requests: number): Promise<number> {
   const before = await readCpuSeconds(pid)
   const request = createIdle(api, VALUE_BYTES)

@@ -1,5 +1,5 @@
 // deadline: 90 s
-/** The fleet gets another certificate authority while a machine runs a unit and everybody calls: nobody is refused. */
+/** The CA is rotated while a machine runs a unit and clients send requests. No request is rejected. */
 import { X509Certificate } from 'node:crypto'
 import { copyFileSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -17,11 +17,11 @@ import { until } from '../../support/until.ts'
 const test = suite('CA rotation in a fleet')
 const CALLERS = 4
 const [configDir, agentDir, lateDir, newDir] = [tempDir(), tempDir(), tempDir(), tempDir()]
-/** The administrator's kubeconfig of before, as people carry it about. */
+/** A copy of the administrator's kubeconfig from before the rotation. */
 const carried = join(tempDir(), 'kubeconfig')
 let server: Product
 let agent: RunningProcess
-/** As the controllers, which read the files that their kubeconfig names. */
+/** Like the controllers, reads the files that the kubeconfig references. */
 let client: ApiClient
 let callers: Promise<unknown>
 const stop = new AbortController()
@@ -50,7 +50,7 @@ test.before(async () => {
     while (!stop.signal.aborted) await client.get(Namespace, 'default')
   }
   callers = Promise.all(Array.from({ length: CALLERS }, call))
-  callers.catch(() => undefined) // the last test asks
+  callers.catch(() => undefined) // checked by the last test
 })
 
 test.after(async () => {
@@ -61,7 +61,7 @@ test.after(async () => {
 })
 
 const issuerShown = async () => (await fetchServedCertificate(Number(new URL(server.endpoints.api ?? '').port))).issuer
-/** Asks over a connection of its own. */
+/** Sends a request over a new connection. */
 async function machineAs(kubeconfigPath: string, name: string): Promise<Machine> {
   const own = connect({ kubeconfigPath })
   return own.get(Machine, name).finally(() => own.close())

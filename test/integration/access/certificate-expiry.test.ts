@@ -1,5 +1,5 @@
 // ci
-/** The end of a client's certificate counts at each endpoint: on streams that are open, and on sessions that are resumed. */
+/** Every endpoint enforces client certificate expiry, including on open streams and resumed TLS sessions. */
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { Agent, request } from 'node:https'
@@ -58,7 +58,7 @@ async function get(agent: Agent, port: number, path: string): Promise<{ answer: 
   return { answer, resumed: (answer.socket as TLSSocket).isSessionReused() }
 }
 
-/** Who may do everything everywhere, for a few seconds. */
+/** An identity with full permissions that expires after a few seconds. */
 async function shortLived(): Promise<Agent> {
   const days = LIFE_SECONDS / 86_400
   const who = { commonName: 'flotilla:api-server', organizations: ['system:masters'], days }

@@ -54,7 +54,7 @@ const ROWS = [
 ] as const
 
 for (const [path, protectedObject, ordinary] of ROWS)
-  test(`${path}/${protectedObject.metadata.name} takes a cluster-wide permission`, async () => {
+  test(`${path}/${protectedObject.metadata.name} requires a cluster-wide permission`, async () => {
     const item = `${path}/${protectedObject.metadata.name}`
     const patch = { type: MERGE, body: { metadata: { annotations: { changed: 'yes' } } } }
     const apply = { type: 'application/apply-patch+yaml', headers: tenant }

@@ -1,4 +1,4 @@
-/** Run in network and mount namespaces of its own, see join-ipv6.test.ts: a host that has IPv6 alone, and a disk that is full. */
+/** Simulates an IPv6-only host and a full disk. Runs in private network and mount namespaces; see join-ipv6.test.ts. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/machine/machine.ts'

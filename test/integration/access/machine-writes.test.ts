@@ -74,7 +74,7 @@ const event = { metadata: { name: 'e' }, involvedObject: { kind: 'Machine', name
 const masters = [{ kind: 'Group', name: MACHINES_GROUP }]
 const clusterAdmin = { kind: 'ClusterRole', name: 'cluster-admin' }
 
-/** What it runs from a file of its own, and how it is shown. */
+/** The mirror of a static workload. */
 const MARK = { annotations: { 'kubernetes.io/config.mirror': 'file-1' } }
 const shown = (name: string, spec: object = {}, metadata: object = {}) =>
   unitBody(name, { machineName: 'm1', ...spec }, { ...MARK, ...metadata })
@@ -93,20 +93,20 @@ rows('Kubernetes', [
   ["another's Machine", `PATCH ${MACHINES}/m2`, labels, 403],
   ["another's status", `PATCH ${MACHINES}/m2/status`, { status: { os: 'x' } }, 403],
   ['a new Machine', `POST ${MACHINES}`, { metadata: { name: 'm3' } }, 403],
-  ['an end of its own Machine', `DELETE ${MACHINES}/m1`, undefined, 403],
+  ['deleting its own Machine', `DELETE ${MACHINES}/m1`, undefined, 403],
   ['its own Lease', `POST ${LEASES}`, { metadata: { name: 'm1' }, spec: {} }, 201],
-  ['a renewal of it', `PATCH ${LEASES}/m1`, { spec: { leaseDurationSeconds: 9 } }, 200],
+  ['renewing its own Lease', `PATCH ${LEASES}/m1`, { spec: { leaseDurationSeconds: 9 } }, 200],
   ["another's Lease", `POST ${LEASES}`, { metadata: { name: 'm2' }, spec: {} }, 403],
-  ["a renewal of another's", `PATCH ${LEASES}/m2`, { spec: { leaseDurationSeconds: 9 } }, 403],
+  ["renewing another machine's Lease", `PATCH ${LEASES}/m2`, { spec: { leaseDurationSeconds: 9 } }, 403],
   ['the status of a unit here', `PATCH ${UNITS}/on-m1.service/status`, { status: { machineName: 'm1' } }, 200],
   ['the status of a unit elsewhere', `PATCH ${UNITS}/on-m2.service/status`, { status: { machineName: 'm1' } }, 403],
-  ['what a unit here runs', `PATCH ${UNITS}/on-m1.service`, { spec: { desiredState: 'inactive' } }, 403],
+  ['the spec of a unit here', `PATCH ${UNITS}/on-m1.service`, { spec: { desiredState: 'inactive' } }, 403],
   ['a unit', `POST ${UNITS}`, unitBody('new.service'), 403],
-  ['an end of a unit here', `DELETE ${UNITS}/on-m1.service`, undefined, 403],
+  ['deleting a unit here', `DELETE ${UNITS}/on-m1.service`, undefined, 403],
   ['a mirror of its own unit', `POST ${UNITS}`, shown('web.m1.service'), 201],
-  ['an end of it', `DELETE ${UNITS}/web.m1.service`, undefined, 200],
+  ['deleting the mirror of its own unit', `DELETE ${UNITS}/web.m1.service`, undefined, 200],
   ['a mirror on another machine', `POST ${UNITS}`, shown('web.m1.service', { machineName: 'm2' }), 403],
-  ['a mirror under a name that others look for', `POST ${UNITS}`, shown('web@.service'), 403],
+  ['a mirror under a name that others reference', `POST ${UNITS}`, shown('web@.service'), 403],
   [
     'a mirror that names a Secret',
     `POST ${UNITS}`,
@@ -119,11 +119,11 @@ rows('Kubernetes', [
     shown('web.m1.service', { environment: [{ name: 'A', configMapKeyRef: secretRef }] }),
     403,
   ],
-  ["a mirror as another's own", `POST ${UNITS}`, shown('web.m1.service', {}, ofAnother), 403],
+  ['a mirror owned by another machine', `POST ${UNITS}`, shown('web.m1.service', {}, ofAnother), 403],
   ['a pod', `POST ${CORE}/pods`, { ...shownPod('web-m1'), metadata: { name: 'web-m1' } }, 403],
   ['a mirror of its own pod', `POST ${CORE}/pods`, shownPod('web-m1'), 201],
   ['a token of an account there', `POST ${CORE}/serviceaccounts/default/token`, { spec: {} }, 403],
-  ['an end of its mirror', `DELETE ${CORE}/pods/web-m1`, { gracePeriodSeconds: 0 }, 200],
+  ['deleting the mirror of its own pod', `DELETE ${CORE}/pods/web-m1`, { gracePeriodSeconds: 0 }, 200],
   ['a mirror of a pod on another machine', `POST ${CORE}/pods`, shownPod('web-m1', { nodeName: 'm2' }), 403],
   ['a mirror with an account', `POST ${CORE}/pods`, shownPod('web-m1', { serviceAccountName: 'default' }), 403],
   [
@@ -134,11 +134,11 @@ rows('Kubernetes', [
   ],
   ['the status of a pod here', `PATCH ${CORE}/pods/on-m1/status`, { status: { phase: 'Running' } }, 200],
   ['the status of a pod elsewhere', `PATCH ${CORE}/pods/on-m2/status`, { status: { phase: 'Running' } }, 403],
-  ['an end of a pod that nobody ends', `DELETE ${CORE}/pods/on-m1`, { gracePeriodSeconds: 0 }, 403],
+  ['deleting a pod that is not terminating', `DELETE ${CORE}/pods/on-m1`, { gracePeriodSeconds: 0 }, 403],
   ['its own subnet', `POST ${SUBNETS}`, leased('10.1.1.0/24', 'm1'), 201],
-  ['what it says of it', `PATCH ${SUBNETS}/10.1.1.0-24/status`, { status: { programmedGeneration: 1 } }, 200],
-  ['its subnet given away', `PATCH ${SUBNETS}/10.1.1.0-24`, { spec: { machineName: 'm2' } }, 403],
-  ['its subnet given back', `DELETE ${SUBNETS}/10.1.1.0-24`, undefined, 200],
+  ['the status of its own subnet', `PATCH ${SUBNETS}/10.1.1.0-24/status`, { status: { programmedGeneration: 1 } }, 200],
+  ['reassigning its subnet to another machine', `PATCH ${SUBNETS}/10.1.1.0-24`, { spec: { machineName: 'm2' } }, 403],
+  ['releasing its own subnet', `DELETE ${SUBNETS}/10.1.1.0-24`, undefined, 200],
   ['a subnet for another', `POST ${SUBNETS}`, leased('10.1.3.0/24', 'm2'), 403],
   ["another's subnet", `PATCH ${SUBNETS}/10.1.2.0-24`, { spec: { machineName: 'm1' } }, 403],
   [
@@ -147,7 +147,7 @@ rows('Kubernetes', [
     { ...leased('10.1.2.0/24', 'm1'), metadata: { name: 'x' } },
     403,
   ],
-  ["an end of another's subnet", `DELETE ${SUBNETS}/10.1.2.0-24`, undefined, 403],
+  ["deleting another machine's subnet", `DELETE ${SUBNETS}/10.1.2.0-24`, undefined, 403],
   ['the whole network', `PATCH ${SUBNETS}/flannel`, { spec: { prefixLength: 25 } }, 403],
   ['an event', `POST ${CORE}/events`, event, 201],
   ['a ConfigMap', `POST ${CORE}/configmaps`, { metadata: { name: 'c' } }, 403],
@@ -162,24 +162,24 @@ const turns = (max: number, ...holders: string[]) => ({
 
 rows('etcd v2', [
   ['a plain key', `PUT ${KEYS}/plain`, { value: 'x' }, 201],
-  ['an end of it', `DELETE ${KEYS}/plain`, {}, 200],
+  ['deleting a plain key', `DELETE ${KEYS}/plain`, {}, 200],
   ['a free subnet', `PUT ${NETWORK}/subnets/10.1.4.0-24?prevExist=false`, LEASE, 201],
-  ['a renewal of it', `PUT ${NETWORK}/subnets/10.1.4.0-24?prevExist=true`, LEASE, 200],
-  ['an end of it', `DELETE ${NETWORK}/subnets/10.1.4.0-24`, {}, 200],
+  ['renewing its own subnet', `PUT ${NETWORK}/subnets/10.1.4.0-24?prevExist=true`, LEASE, 200],
+  ['deleting its own subnet', `DELETE ${NETWORK}/subnets/10.1.4.0-24`, {}, 200],
   ["another's subnet", `PUT ${NETWORK}/subnets/10.1.2.0-24`, LEASE, 401],
-  ["an end of another's subnet", `DELETE ${NETWORK}/subnets/10.1.2.0-24`, {}, 401],
-  ['an end of all subnets', `DELETE ${NETWORK}?recursive=true`, {}, 401],
+  ["deleting another machine's subnet", `DELETE ${NETWORK}/subnets/10.1.2.0-24`, {}, 401],
+  ['deleting all subnets', `DELETE ${NETWORK}?recursive=true`, {}, 401],
   ['the whole network', `PUT ${NETWORK}/config`, { value: '{"Network":"10.2.0.0/16"}' }, 401],
   ['the first semaphore', `PUT ${TURNS}/semaphore?prevExist=false`, turns(1), 201],
-  ['its own turn to reboot', `PUT ${TURNS}/semaphore`, turns(1, ID.m1), 200],
-  ['its turn given back', `PUT ${TURNS}/semaphore`, turns(1), 200],
-  ["another's turn", `PUT ${TURNS}/semaphore`, turns(1, ID.m2), 401],
-  ['more turns', `PUT ${TURNS}/semaphore`, turns(2, ID.m1), 401],
-  ['no semaphore', `DELETE ${TURNS}/semaphore`, {}, 401],
-  ['no semaphores at all', `DELETE ${KEYS}/coreos.com/updateengine?recursive=true`, {}, 401],
-  ['semaphores for a second', `PUT ${TURNS}?prevExist=true`, { dir: 'true', ttl: '1' }, 401],
+  ['acquiring its own reboot lock', `PUT ${TURNS}/semaphore`, turns(1, ID.m1), 200],
+  ['releasing its own reboot lock', `PUT ${TURNS}/semaphore`, turns(1), 200],
+  ["acquiring another machine's reboot lock", `PUT ${TURNS}/semaphore`, turns(1, ID.m2), 401],
+  ['adding reboot slots', `PUT ${TURNS}/semaphore`, turns(2, ID.m1), 401],
+  ['deleting the semaphore', `DELETE ${TURNS}/semaphore`, {}, 401],
+  ['deleting all semaphores', `DELETE ${KEYS}/coreos.com/updateengine?recursive=true`, {}, 401],
+  ['a TTL on the semaphore directory', `PUT ${TURNS}?prevExist=true`, { dir: 'true', ttl: '1' }, 401],
   ['a group of its own', `PUT ${TURNS}/groups/db/semaphore?prevExist=false`, turns(1, ID.m1), 201],
-  ['who was overtaken tries again', `PUT ${TURNS}/semaphore?prevIndex=1`, turns(1, ID.m2), 412],
+  ['a write with a stale index', `PUT ${TURNS}/semaphore?prevIndex=1`, turns(1, ID.m2), 412],
 ])
 
 const OPTIONS = [{ section: 'Service', name: 'ExecStart', value: '/bin/true' }]
@@ -187,7 +187,7 @@ const OPTIONS = [{ section: 'Service', name: 'ExecStart', value: '/bin/true' }]
 rows('fleet', [
   ['a unit', `PUT ${FLEET}/units/f.service`, { desiredState: 'launched', options: OPTIONS }, 403],
   ['a state of a unit here', `PUT ${FLEET}/units/on-m1.service`, { desiredState: 'inactive' }, 403],
-  ['an end of a unit', `DELETE ${FLEET}/units/on-m2.service`, undefined, 403],
+  ['deleting a unit', `DELETE ${FLEET}/units/on-m2.service`, undefined, 403],
 ])
 
 test('a denial through etcd v2 uses the etcd format and gives the reason', async () => {

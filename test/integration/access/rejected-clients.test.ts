@@ -36,7 +36,7 @@ const lines = (): Json[] =>
     .filter(Boolean)
     .map((line) => JSON.parse(line))
 
-/** The newest line that says what is asked for. */
+/** Waits for the newest matching line. */
 const recorded = (says: (line: Json) => boolean, what: string): Promise<Json> =>
   until(async () => lines().findLast(says), { what: `a line of ${what}` })
 
@@ -54,7 +54,7 @@ async function forged(alg: string, key: Parameters<SignJWT['sign']>[0], kid = 't
 
 const TOKENS: Readonly<Record<string, readonly [token: () => Promise<string> | string, why: RegExp, claimed: object]>> =
   {
-    'a token that ended': [() => sign(holder, { issuedMs: 0 }), /the token expired at 1970/, { alg: 'ES256' }],
+    'an expired token': [() => sign(holder, { issuedMs: 0 }), /the token expired at 1970/, { alg: 'ES256' }],
     'a token of an unknown key': [
       () => forged('ES256', generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey),
       /was not signed by this installation/,
@@ -66,7 +66,11 @@ const TOKENS: Readonly<Record<string, readonly [token: () => Promise<string> | s
       { alg: 'none' },
     ],
     'a token signed with a password': [() => forged('HS256', Buffer.alloc(32)), /only tokens signed/, { alg: 'HS256' }],
-    'a token for others': [() => sign(holder, { audiences: ['vault'] }), /the token is for vault/, { alg: 'ES256' }],
+    'a token for another audience': [
+      () => sign(holder, { audiences: ['vault'] }),
+      /the token is for vault/,
+      { alg: 'ES256' },
+    ],
     'a token of a deleted account': [
       async () => {
         const token = await sign({ ...holder, serviceaccount: await made('gone') })
@@ -77,13 +81,13 @@ const TOKENS: Readonly<Record<string, readonly [token: () => Promise<string> | s
       { sub: 'system:serviceaccount:default:gone' },
     ],
     'a token that was revoked': [() => 'abcdef.0123456789abcdef', /mistyped or revoked/, { token: 'abcdef' }],
-    'what is no token': [() => 'secret-password', /format is not recognized/, { token: 'of no known form' }],
+    'a malformed token': [() => 'secret-password', /format is not recognized/, { token: 'of no known form' }],
   }
 
 for (const [what, [make, why, claimed]] of Object.entries(TOKENS))
   test(what, async () => {
     const token = await make()
-    // Each from an address of its own: of many from one only a sum is told.
+    // Each uses its own address, because repeated rejections from one address are logged only as a total.
     const { code } = await askWith(token)
     assert.is(code, 401)
     const line = await recorded(({ source }) => source === addressOf(from), what)

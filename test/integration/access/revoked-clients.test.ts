@@ -44,7 +44,7 @@ async function open(path: string, who: RequestOptions): Promise<IncomingMessage>
 }
 const watchAs = async (path: string, who: RequestOptions) => new WatchReader(await open(path, who))
 
-/** A person with a token, and how the token is taken back. */
+/** A user with a token, and the function that revokes it. */
 async function anna(): Promise<[who: RequestOptions, remove: () => Promise<unknown>]> {
   const token = newUserToken()
   await fleet.client.create(Secret, userTokenSecret(token, 'anna', 'kube-system') as never)
@@ -82,7 +82,7 @@ const CALLERS: Readonly<
     },
     /the Secret default\/door that the token belongs to was deleted/,
   ],
-  'a machine that is taken out': [
+  'a machine that is removed': [
     MACHINE_WATCH,
     async () => {
       const { certificate: cert, key } = await machineIdentity(fleet.server, 'm2', fleet.server.url, '127.0.0.1')
@@ -93,7 +93,7 @@ const CALLERS: Readonly<
 }
 
 for (const [who, [path, enter, why]] of Object.entries(CALLERS))
-  test(`the watch of ${who} ends, and says why`, async () => {
+  test(`the watch of ${who} is closed with a reason`, async () => {
     const [caller, remove] = await enter()
     const [watch, other] = [await watchAs(path, caller), await watchAs(path, await adminCertificate())]
     await remove()

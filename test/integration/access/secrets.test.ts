@@ -14,7 +14,7 @@ import { until } from '../../support/until.ts'
 const test = suiteOf('Secrets at rest', { needs: ['etcd'] })
 const IN = { namespace: 'default' }
 const WORDS = 'correct horse battery staple'
-/** As it stands in an object. */
+/** The value as it is stored in an object. */
 const ENCODED = Buffer.from(WORDS).toString('base64')
 
 const create = (client: ApiClient, name: string) =>
@@ -24,7 +24,7 @@ async function words(client: ApiClient, name: string): Promise<string> {
   return Buffer.from((await client.get(Secret, name, IN)).data?.words ?? '', 'base64').toString()
 }
 
-/** Whether any file below the folder holds the words. */
+/** Whether any file under the directory contains the text. */
 function isOnDisk(folder: string): boolean {
   const files = readdirSync(folder, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile())
   return files.some(({ parentPath, name }) => readFileSync(join(parentPath, name)).includes(ENCODED))
@@ -38,7 +38,7 @@ async function run(args: readonly string[], { kubeconfig }: Pick<Product, 'kubec
 
 const NOWHERE = { kubeconfig: '/nowhere' }
 
-/** Reads and writes Secrets by every server until it is stopped; any call that fails then rejects. */
+/** Reads and writes Secrets through every server until stopped. Stopping rejects if any call failed. */
 function startLoad(clients: readonly ApiClient[]) {
   let [hasEnded, calls] = [false, 0]
   const loads = clients.map(async (client, at) => {
@@ -49,7 +49,7 @@ function startLoad(clients: readonly ApiClient[]) {
       assert.is(await words(clients[(at + 1) % clients.length] as ApiClient, name), WORDS)
     }
   })
-  for (const load of loads) load.catch(() => undefined) // told by stop
+  for (const load of loads) load.catch(() => undefined) // reported by stop
   const stop = async () => {
     hasEnded = true
     await Promise.all(loads)
@@ -82,7 +82,7 @@ test('no Secret plaintext is on disk before or after a rotation under load, and 
   const warning = /^the backup is not encrypted and contains the keys of its Secrets: .*--encrypt-with\n$/
   assert.match((await run(['backup', file], product)).stderr, warning)
   await product.stop()
-  // From the files, which are locked with the key beside them.
+  // Reads from the files, which are encrypted with the key in the same directory.
   assert.match((await run(['backup', file, '--data-dir', dataDir], NOWHERE)).stderr, warning)
   await run(['restore', file, '--data-dir', elsewhere], NOWHERE)
   assert.not.ok(isOnDisk(elsewhere))
@@ -92,7 +92,7 @@ test('no Secret plaintext is on disk before or after a rotation under load, and 
   assert.is.not(authorities[0], authorities[1])
 })
 
-/** A new data directory with the authority of another server. */
+/** A new data directory with the CA of another server. */
 function besides({ dataDir }: Product): string {
   const folder = tempDir()
   mkdirSync(join(folder, 'pki'))

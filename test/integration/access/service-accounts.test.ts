@@ -30,7 +30,7 @@ test.before(async () => {
 
 test.after(() => server?.close())
 
-/** kubectl that shows this token and no certificate. */
+/** A kubectl that presents this token and no certificate. */
 function showing(token: string): BoundKubectl {
   const kubeconfig = join(tempDir(), 'program.kubeconfig')
   const { url, pki } = server

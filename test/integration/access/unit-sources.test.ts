@@ -19,7 +19,7 @@ import { until } from '../../support/until.ts'
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('ConfigMap and Secret sources of units')
 const IN_DEFAULT = { namespace: 'default' }
-/** The machine's systemd has its own test (test/lab/unit-files.test.ts); here it only matters what is asked of it. */
+/** Only the requests to systemd matter here; test/lab/unit-files.test.ts covers the real one. */
 const reversed: Encrypt = async (credential, plain) => `${credential}:${Buffer.from(plain).reverse().toString()}`
 
 let server: ApiServer

@@ -19,7 +19,7 @@ test.after(async () => {
 
 const admin = (...args: readonly string[]) => flotilla(args, server)
 
-test('a user has the role that was given, until the user is removed', async () => {
+test('a user has the granted role until the user is removed', async () => {
   const { code, stdout, stderr } = await admin('user', 'create', 'anna', '--role', 'edit')
   assert.is(code, 0, stderr)
   const kubeconfig = join(tempDir(), 'anna.kubeconfig')

@@ -27,7 +27,7 @@ const dataDir = tempDir()
 const machine = new FakeTwoSlots()
 let server: ApiServer
 let admin: ApiClient
-/** What the machine suffers from after its reboot. */
+/** The faults that the machine has after its reboot. */
 let illness: { readonly why: string; readonly withinMs: number } | undefined
 
 const test = suite('the update of a machine')
@@ -103,7 +103,7 @@ const update = async () => (await admin.get(Machine, 'm1')).status?.update
 const reaches = (phase: Phase) =>
   until(async () => ((await update())?.phase === phase ? update() : undefined), { what: `the machine is ${phase}` })
 
-/** As the update controller does it. */
+/** Acts as the update controller. */
 async function want(turn: { allowReboot?: boolean; bootID?: string }): Promise<void> {
   const url = `http://127.0.0.1:${(images.address() as AddressInfo).port}/2.0`
   const body = { spec: { desiredUpdate: { ...RELEASE, url, policy: 'all', ...turn } } }

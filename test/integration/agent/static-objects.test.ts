@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** What a machine runs from files of its own: the real agent with the built-in supervisor, without a server and with one. */
+/** Static objects with the real agent and the built-in supervisor, with and without a server. */
 import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
@@ -32,7 +32,7 @@ let driver: UnitDriver
 let agent: { stop(): Promise<void> }
 
 test.before(async () => {
-  // The machine has joined a fleet whose server is away.
+  // The machine has joined a fleet whose server is unreachable.
   server = await startApiServer({ dataDir: serverDir, listen: '127.0.0.1:0', store: 'embedded', log })
   kubeconfig = (await machineIdentity(server, 'm1', server.url, '127.0.0.1')).kubeconfig
   await server.close()

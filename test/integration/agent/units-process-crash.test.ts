@@ -1,7 +1,5 @@
 // ci
-/**
- * What the process driver promises beyond the shared suite: nothing runs twice or is lost when its agent is killed.
- */
+/** Process driver guarantees beyond the shared suite: killing the agent neither duplicates nor loses a service. */
 
 import { appendFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -51,7 +49,7 @@ function isAlive(pid: number): boolean {
   return existsSync(`/proc/${pid}`) && !/\) Z /.test(readFileSync(`/proc/${pid}/stat`, 'latin1'))
 }
 
-/** Every living process whose environment says that it belongs to a service of ours. */
+/** Returns the live processes whose environment marks them as one of our services. */
 function carriers(marker: string): number[] {
   return readdirSync('/proc')
     .filter((entry) => /^\d+$/.test(entry) && readQuietly(`/proc/${entry}/environ`).includes(marker))
@@ -63,7 +61,7 @@ function readQuietly(path: string): string {
   try {
     return readFileSync(path, 'latin1')
   } catch {
-    return '' // gone, or not ours to read
+    return '' // exited, or not readable
   }
 }
 
@@ -183,7 +181,7 @@ test('starts and stops in quick succession never leave a second process', async 
   const dir = tempDir()
   const marker = `QUICK_TEST=${dir}`
   const driver = await openIn(dir)
-  // Starts by hand count against the start limit, as in systemd.
+  // Manual starts count against the start limit, as in systemd.
   await run(driver, `[Unit]\nStartLimitIntervalSec=0\n${SLEEPER}Environment=${marker}\n`)
   for (let round = 0; round < 20; round++) {
     await driver.restart(['a.service'])

@@ -12,7 +12,7 @@ function isAlive(pid: number): boolean {
   try {
     return process.kill(pid, 0)
   } catch {
-    return false // ESRCH: that is the answer
+    return false // ESRCH: the process has exited
   }
 }
 

@@ -54,7 +54,7 @@ interface AgentParts {
   readonly dataDir?: string
 }
 
-/** A machine's own identity, so that what it may not do is found out here. */
+/** Uses the machine's own identity, so that missing permissions are detected here. */
 async function machineClient(name: string): Promise<ApiClient> {
   const request = { commonName: `machine:${name}`, organizations: ['flotilla:machines'] }
   const issued = await server.pki.issueClient(request)
@@ -407,7 +407,7 @@ test('an exclusive unit is rejected without a systemd that can fence it', () =>
     await admin.patch(Unit, unit, { type: 'merge', body: { metadata: { finalizers: null } } })
   }))
 
-/** An agent of a machine that nothing else is known of; ends with the work, whatever comes of it. */
+/** Runs the agent of an otherwise unknown machine, and stops it when the work succeeds or fails. */
 async function whileRunning(
   parts: { readonly client: ApiClient; readonly dataDir: string },
   work: (driver: FakeUnitDriver) => Promise<void>,
@@ -424,7 +424,7 @@ async function whileRunning(
   }
 }
 
-/** What a reboot leaves is the disk; the manager, made anew, knows nothing. */
+/** Only the disk survives a reboot; the new service manager has no state. */
 test('without a server a machine starts its cached units, except exclusive ones', async () => {
   const own = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
   const parts = { client: connect({ kubeconfigPath: own.kubeconfigPath }), dataDir: tempDir() }
@@ -449,7 +449,7 @@ test('a template is installed and updated while a unit on the machine references
     const file = async (template: string) => (await driver.installed()).get(template)?.content
     const template = (content: string) => ({ content, desiredState: 'inactive' as const })
     const failing = await createUnit(name, { content: `[Unit]\nWants=mail@%n\n${SLEEPS}` })
-    // The files of a folder come one after another: the unit waits a moment for what it names.
+    // The files of a directory arrive one at a time, so the unit waits briefly for those it references.
     await admin.create(Unit, {
       metadata: { name: 'mail@.service' },
       spec: template(`[Unit]\nWants=log@%i.service\n${SLEEPS}`),

@@ -26,12 +26,12 @@ const pod = (container: object, spec: object = {}) => ({
 /** Request fields and their expected values in the response. Undefined means absent. */
 const WRITTEN: readonly (readonly [title: string, path: string, written: object, answered: Json])[] = [
   [
-    'empty maps are left out',
+    'empty maps are omitted',
     `${IN_DEFAULT}/configmaps`,
     { metadata: { labels: {}, annotations: {} }, data: {}, binaryData: {} },
     { metadata: { labels: undefined, annotations: undefined }, data: undefined, binaryData: undefined },
   ],
-  ['a truth that is false stays', `${IN_DEFAULT}/configmaps`, { immutable: false }, { immutable: false }],
+  ['a false boolean is kept', `${IN_DEFAULT}/configmaps`, { immutable: false }, { immutable: false }],
   [
     'line breaks are removed from base64',
     `${IN_DEFAULT}/configmaps`,
@@ -39,13 +39,13 @@ const WRITTEN: readonly (readonly [title: string, path: string, written: object,
     { binaryData: { a: 'eA==' } },
   ],
   [
-    'quantities have one spelling',
+    'quantities are canonicalized',
     `${IN_DEFAULT}/pods`,
     pod(resources({ cpu: '0.5', memory: '1024Mi' }, { cpu: 0.25, memory: '1e3' })),
     { spec: { containers: [resources({ cpu: '500m', memory: '1Gi' }, { cpu: '250m', memory: '1e3' })] } },
   ],
   [
-    'empty lists, texts and numbers are left out',
+    'empty lists, strings and numbers are omitted',
     `${IN_DEFAULT}/pods`,
     pod(
       { command: [], env: [{ name: 'A', value: '' }], workingDir: '', stdin: false, ports: [] },
@@ -64,7 +64,7 @@ const WRITTEN: readonly (readonly [title: string, path: string, written: object,
     },
   ],
   [
-    'structs stay, though empty',
+    'empty structs are kept',
     `${IN_DEFAULT}/pods`,
     pod({ resources: {}, securityContext: {} }, { securityContext: {}, affinity: {} }),
     { spec: { containers: [{ resources: {}, securityContext: {} }], securityContext: {}, affinity: {} } },
@@ -76,7 +76,7 @@ const WRITTEN: readonly (readonly [title: string, path: string, written: object,
     { spec: { containers: [{ imagePullPolicy: 'Always' }], restartPolicy: 'Always', dnsPolicy: 'ClusterFirst' } },
   ],
   [
-    'a port has a name, if an empty one',
+    'a port always has a name, even an empty one',
     `${DISCOVERY}/endpointslices`,
     { addressType: 'IPv4', ports: [{ port: 80 }] },
     { endpoints: [], ports: [{ name: '', port: 80, protocol: 'TCP' }] },
@@ -87,7 +87,7 @@ const WRITTEN: readonly (readonly [title: string, path: string, written: object,
     { roleRef: { kind: 'ClusterRole', name: 'view' }, subjects: [{ kind: 'ServiceAccount', name: 'a' }] },
     { subjects: [{ kind: 'ServiceAccount', name: 'a', namespace: undefined }] },
   ],
-  ['an event need not be about anything', `${IN_DEFAULT}/events`, {}, { involvedObject: {} }],
+  ['an Event needs no involved object', `${IN_DEFAULT}/events`, {}, { involvedObject: {} }],
 ]
 
 function has(answer: Json, expected: Json, path: string): void {

@@ -91,7 +91,7 @@ async function spoken(api: Api, text: string | Buffer): Promise<string> {
 
 for (const [title, text, code] of [
   ['no HTTP at all', '\u0016\u0003\u0001 hello\r\n\r\n', 400],
-  ['a head without end', `GET / HTTP/1.1\r\nhost: x\r\nx: ${'y'.repeat(100_000)}\r\n\r\n`, 431],
+  ['unterminated headers', `GET / HTTP/1.1\r\nhost: x\r\nx: ${'y'.repeat(100_000)}\r\n\r\n`, 431],
   ['two lengths', 'POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nxx', 400],
   [
     'a length and chunks',

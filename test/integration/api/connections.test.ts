@@ -27,7 +27,7 @@ function textOf({ line, headers = '', body }: Asked): string {
   return `${line} HTTP/1.1\r\nhost: x\r\nuser-agent: test/1\r\n${headers}${length}\r\n${content}`
 }
 
-/** One answer, whole. */
+/** One complete response. */
 function answerOn(socket: TLSSocket): Promise<string> {
   let heard = ''
   const whole = new Promise<string>((resolve) => {
@@ -57,7 +57,7 @@ async function answerTo(api: Api, parts: readonly string[]): Promise<string> {
   return heard
 }
 
-/** Without what differs from one request to the next. */
+/** Omits the parts that vary between requests. */
 const withoutMoments = (answer: string) =>
   answer
     .replace(/^(Date|audit-id): .*$/gm, '$1')

@@ -84,21 +84,21 @@ export function collection(group: string, version = 'v1', namespace = 'default')
 
 export const definitionAt = (group: string) => `${DEFINITIONS}/crontabs.${group}`
 
-/** How long tests wait for what takes some milliseconds; what is promised is a second, and measured where it matters. */
+/** The timeout for operations that take milliseconds. The one-second guarantee is measured where it matters. */
 export const SOON_MS = 5_000
 
 export interface CustomKinds {
-  /** The object that was made. */
+  /** The created object. */
   made(path: string, body: Json): Promise<Json>
   /** Resolves when `condition` holds; rejects after `SOON_MS`. */
   served(what: string, condition: () => Promise<boolean>): Promise<unknown>
   answers(path: string, code: number): () => Promise<boolean>
-  /** Makes the definition of `crontabs` in a group, and waits until they are served. */
+  /** Creates the `crontabs` definition in a group and waits until it is served. */
   define(group: string): Promise<void>
   conditions(path: string): Promise<Record<string, Json>>
 }
 
-/** `api` is asked for with each call: a test may restart its server. */
+/** `api` is evaluated on each call, because a test may restart its server. */
 export function customKinds(api: () => Api): CustomKinds {
   const made = async (path: string, body: Json) => {
     const answer = await api().ask('POST', path, { body })

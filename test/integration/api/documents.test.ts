@@ -15,7 +15,7 @@ test.before(async (context) => {
 
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
 
-/** What kubectl 1.32 sends. */
+/** The Accept header of kubectl 1.32. */
 const AGGREGATED =
   'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,application/json'
 const TABLE =
@@ -91,7 +91,7 @@ test('the OpenAPI v3 index leads to one document a group, in which every kind ca
   assert.is((await api.ask('GET', '/openapi/v3/apis/nowhere/v1')).code, 404)
 })
 
-/** What every kubectl sends. */
+/** The Accept header of every kubectl. */
 const OPENAPI_PROTOBUF = 'application/com.github.proto-openapi.spec.v2@v1.0+protobuf'
 
 test('OpenAPI v2 is served as JSON or protobuf and supports ETags', async ({ api }) => {

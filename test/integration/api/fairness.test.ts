@@ -36,7 +36,7 @@ async function fill(): Promise<void> {
   }
 }
 
-/** A machine as it joins: its Machine names the key, its Lease is made by itself. */
+/** Simulates a joining machine: its Machine records the key, and it creates its own Lease. */
 async function join(name: string): Promise<Caller> {
   const pair = await api.server.pki.issueClient({ commonName: `machine:${name}`, organizations: ['flotilla:machines'] })
   const made = await api.ask('POST', '/apis/flotilla.dev/v1/machines', { body: { metadata: { name }, spec: {} } })
@@ -125,7 +125,7 @@ test('with 200 loops that list 10 000 objects leases are renewed in time, and ot
   assert.ok(p99(took) < LEASE_MS, 'no machine would be taken for lost')
 })
 
-/** What one connection hears that asks without waiting for answers. */
+/** Returns the responses to pipelined requests on one connection. */
 async function allAtOnce(): Promise<string> {
   const socket = await api.connect()
   let heard = ''

@@ -1,5 +1,5 @@
 // ci
-/** Clients that take their time: each way of holding a connection without using it has an end. */
+/** Slow clients: every method of holding an idle connection times out. */
 import { connect as connectTcp, type Socket } from 'node:net'
 import { type ConnectionOptions, connect as connectTls } from 'node:tls'
 import { suite } from 'uvu'
@@ -18,12 +18,12 @@ test.before(async (context) => {
 
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
 
-/** However it ends: a reset is an end too, which `once` would reject for. */
+/** Resolves on any close, including a reset, for which `once` would reject. */
 function end(socket: Socket): Promise<void> {
   return new Promise((resolve) => socket.on('error', () => undefined).once('close', () => resolve()))
 }
 
-/** Everything that a connection hears until its end. */
+/** Returns everything that a connection receives until it closes. */
 async function heardBy(socket: Socket): Promise<string> {
   let heard = ''
   socket.setEncoding('latin1').on('data', (text: string) => {

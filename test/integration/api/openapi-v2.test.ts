@@ -93,7 +93,7 @@ const ANSWERS: Readonly<Record<string, unknown>> = {
   },
 }
 
-/** What was POSTed to the units, query included. */
+/** The POST requests for units, including the query. */
 const created: string[] = []
 const openApi = encodeOpenApiV2(DOCUMENT)
 
@@ -146,7 +146,7 @@ const create = (kubectl: Kubectl, spec: object, ...flags: string[]) =>
 for (const kubectl of await kubectls()) {
   const promise = (title: string, run: () => Promise<void>) => test(`kubectl ${kubectl.version}: ${title}`, run)
 
-  promise('explain shows fields, types, descriptions and what is required', async () => {
+  promise('explain shows fields, types, descriptions and required fields', async () => {
     const { code, stdout, stderr } = await kubectl.run(['explain', 'unit.spec'], { kubeconfig })
     assert.is(code, 0, stderr)
     assert.match(stdout, 'What should be.')

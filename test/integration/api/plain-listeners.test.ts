@@ -77,10 +77,10 @@ function send(url: string, { method, path, body }: Sent, headers: Readonly<Recor
 }
 
 const PAGES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
-  'a name that was made to point here': { Host: 'evil.example:4001' },
-  'that name and its page': { Host: 'evil.example', Origin: 'http://evil.example' },
-  'the form of another site': { Origin: 'http://evil.example' },
-  'a page that hides its site': { Origin: 'null' },
+  'a DNS-rebound host name': { Host: 'evil.example:4001' },
+  'a DNS-rebound host name with a matching origin': { Host: 'evil.example', Origin: 'http://evil.example' },
+  'a cross-site form': { Origin: 'http://evil.example' },
+  'a page that hides its origin': { Origin: 'null' },
 }
 
 for (const [name, url, write, done] of LISTENERS) {

@@ -52,7 +52,7 @@ export interface Api extends AsyncDisposable {
   readonly anonymous: Caller
   caller(pair: KeyPair | undefined): Caller
   ask(method: string, path: string, ask?: Ask): Promise<Answer>
-  /** The answer's head, its body still to come. */
+  /** Resolves with the response headers, before the body arrives. */
   open(path: string, ask?: Ask): Promise<IncomingMessage>
   /** A TLS connection with the administrator's certificate, for bytes that no HTTP client would send. */
   connect(): Promise<TLSSocket>
@@ -154,7 +154,7 @@ export interface WatchEvent {
   readonly object: Json
 }
 
-/** Reads a watch's lines as they come; `ended` tells whether the end was clean. */
+/** Reads a watch's lines as they arrive; `ended` reports whether it closed cleanly. */
 export class WatchReader {
   readonly events: WatchEvent[] = []
   readonly response: IncomingMessage
@@ -200,7 +200,7 @@ export function unitBody(name: string, spec: Record<string, unknown> = {}, metad
 
 export const RBAC = '/apis/rbac.authorization.k8s.io/v1'
 
-/** Gives a user a ClusterRole everywhere. */
+/** Grants a user a ClusterRole cluster-wide. */
 export function bindRole(api: Api, name: string, role: string, user: string): Promise<Answer> {
   const body = {
     metadata: { name },

@@ -23,7 +23,7 @@ const post = (path: string, body: unknown, rest: object = {}): Promise<Answer> =
 
 const bind = (name: string, role: string, user: string) => bindRole(api, name, role, user)
 
-/** The audit log's lines, once one says what is asked for. */
+/** Returns the audit log's lines once one of them matches. */
 async function recorded(says: (line: Json) => boolean): Promise<Json> {
   const read = () =>
     readFileSync(join(api.dataDir, 'audit.log'), 'utf8')

@@ -1,5 +1,5 @@
 // ci
-/** What a server keeps over its own end: versions, watches, and every write that it acknowledged. */
+/** Resource versions, watches and every acknowledged write survive a server restart. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -70,7 +70,7 @@ test('UpdatePolicies of an earlier release are paused by the first start, and by
   {
     await using earlier = await startApi({ store: 'embedded', dataDir })
     await earlier.ask('POST', policies, { body: { metadata: { name: 'nightly' }, spec: { strategy: 'reboot' } } })
-    // What such a release has not written.
+    // Such a release did not write this data.
     const operations = [{ do: 'delete', key: '/once/update-policies-paused' } as const]
     await earlier.server.registry.store.txn({ compare: [], operations })
   }

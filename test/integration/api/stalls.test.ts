@@ -1,7 +1,7 @@
 // ci
 /**
- * Requests made to keep the server busy: however large, deep or twisted, nobody else waits long for them. Client and
- * server share this process, so what is measured is more than the server's part.
+ * Large, deeply nested or pathological requests must not delay other clients for long. Client and server share this
+ * process, so the measurement includes the client's work.
  */
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setTimeout as rest } from 'node:timers/promises'
@@ -14,7 +14,7 @@ const test = suite<{ api: Api }>('expensive requests')
 
 /** Less than a machine's lease. Without their bounds these requests take minutes. */
 const LONGEST_STALL_MS = 5_000
-/** A stall of the machine is not the server's: only one that comes every time is. */
+/** The host can stall too, so only a stall that occurs on every attempt is attributed to the server. */
 const ATTEMPTS = 4
 const RESOLUTION_MS = 2
 
@@ -59,14 +59,14 @@ const REQUESTS: Readonly<Record<string, Busy>> = {
   '100 000 lists in each other': post(times('[', 100_000) + times(']', 100_000)),
   '100 000 objects in each other': post(nested(100_000)),
   'three megabytes of opening brackets': post(times('[', 3 * MIB)),
-  'three megabytes of one text': post(unitBody('a.service', { content: times('x', 3 * MIB - 1_000) }), [422]),
+  'a string of three megabytes': post(unitBody('a.service', { content: times('x', 3 * MIB - 1_000) }), [422]),
   'three megabytes of escapes': post(
     `{"metadata":{"name":"a.service"},"spec":{"content":"${times('\\u0041', 500_000)}"}}`,
     [422],
   ),
   'three megabytes of numbers': post(`[${times('1,', 1_500_000)}1]`),
-  'three megabytes of keys that are the same': post(`{${times('"a":1,', 500_000)}"a":1}`),
-  'three megabytes of blanks': post(times(' ', 3 * MIB)),
+  'three megabytes of duplicate keys': post(`{${times('"a":1,', 500_000)}"a":1}`),
+  'three megabytes of whitespace': post(times(' ', 3 * MIB)),
   'more than three megabytes': post(times(' ', 4 * MIB), [413]),
   '20 000 unknown fields': post(unitBody('a.service', object(20_000, 1)), [201, 400, 409]),
   '20 000 labels': post(unitBody('b.service', {}, { labels: object(20_000, '-') }), [422]),
@@ -79,19 +79,15 @@ const REQUESTS: Readonly<Record<string, Busy>> = {
     [400, 422],
   ),
   'YAML of 100 000 lists': post(times('[', 100_000) + times(']', 100_000), [400], YAML),
-  'YAML of 2 000 lists in each other by lines': post(
-    many(400, (at) => `${times(' ', at)}a:`).join('\n'),
-    [400, 422],
-    YAML,
-  ),
+  'YAML of 2 000 nested block lists': post(many(400, (at) => `${times(' ', at)}a:`).join('\n'), [400, 422], YAML),
   'a YAML bomb of nine levels': post(aliases(9, 9), [400], YAML),
   'a YAML bomb of two wide levels': post(aliases(3, 300), [400], YAML),
   'YAML of 20 000 keys': post(many(20_000, (at) => `k${at}: ${at}`).join('\n'), [400], YAML),
-  'YAML as long as may be': post(many(2_900, (at) => `k${at}: ${at}`).join('\n'), [400, 422], YAML),
+  'YAML of the maximum length': post(many(2_900, (at) => `k${at}: ${at}`).join('\n'), [400, 422], YAML),
   'YAML of 80 000 tags': post(`a: ${times('!x ', 80_000)}`, [400], YAML),
   'YAML beyond its limit': post(times('a: b\n', 100_000), [413], YAML),
-  'protobuf that goes down for ever': post(protobufOfDepth(100_000), [400], PROTOBUF),
-  'protobuf of a megabyte of nothing': post(Buffer.concat([Buffer.from('k8s\0'), Buffer.alloc(MIB)]), [400], PROTOBUF),
+  'deeply nested protobuf': post(protobufOfDepth(100_000), [400], PROTOBUF),
+  'a megabyte of empty protobuf': post(Buffer.concat([Buffer.from('k8s\0'), Buffer.alloc(MIB)]), [400], PROTOBUF),
   '10 000 operations': busy(
     `PATCH ${MAP}`,
     many(10_000, (at) => ({ op: 'add', path: `/data/k${at}`, value: 'x' })),
@@ -117,18 +113,18 @@ const REQUESTS: Readonly<Record<string, Busy>> = {
     [422],
     JSON_PATCH,
   ),
-  '15 000 items with a field that nobody knows': busy(
+  '15 000 items with an unknown field': busy(
     `POST ${CONFIG_MAPS}?dryRun=All`,
     { metadata: { name: 'x', ownerReferences: many(15_000, (at) => ({ uid: `u${at}`, bogus: 1 })) } },
     [422],
   ),
-  '40 000 fields that nobody knows': busy(
+  '40 000 unknown fields': busy(
     `POST ${CONFIG_MAPS}?dryRun=All`,
     { ...object(40_000, 1), metadata: { name: 'x' } },
     [201],
   ),
-  'a merge patch of 40 000 nothings': busy(`PATCH ${MAP}`, { data: object(40_000, null) }, [200], MERGE),
-  'a merge patch as deep as may be': busy(
+  'a merge patch of 40 000 nulls': busy(`PATCH ${MAP}`, { data: object(40_000, null) }, [200], MERGE),
+  'a merge patch of the maximum depth': busy(
     `PATCH ${THERE}`,
     nested(120).replace('a.service', 'there.service'),
     [200, 422],
@@ -157,7 +153,7 @@ const REQUESTS: Readonly<Record<string, Busy>> = {
     with: {},
     codes: [200],
   },
-  'a selector that goes back and forth': {
+  'a selector that causes backtracking': {
     ask: `GET ${UNITS}?labelSelector=${encodeURIComponent(`a${times(' ', 8_000)}in${times(' ', 8_000)}x`)}`,
     with: {},
     codes: [400],
@@ -177,12 +173,12 @@ const REQUESTS: Readonly<Record<string, Busy>> = {
   '5 000 parameters': { ask: `GET ${UNITS}?${times('limit=1&', 5_000)}`, with: {}, codes: [200] },
 }
 
-/** The longest that a turn of the event loop took while the request was answered. */
+/** The longest event loop iteration while the request was served. */
 async function stallOf(api: Api, { ask, with: sent, codes }: Busy): Promise<number> {
   const [method = '', path = ''] = ask.split(/ (.*)/s)
   const delay = monitorEventLoopDelay({ resolution: RESOLUTION_MS })
   delay.enable()
-  // The first turn only starts the measurement.
+  // The first iteration only starts the measurement.
   await rest(5 * RESOLUTION_MS)
   const { code, text } = await api.ask(method, path, sent)
   await rest(5 * RESOLUTION_MS)

@@ -40,7 +40,7 @@ spec: { content: "[Service]\\nExecStart=/bin/sleep 1\\n" }`
 
 const FORM = 'custom-columns=N:.metadata.namespace,R:.reason,M:.message,C:.count'
 
-/** `namespace reason message count` of each, once there are so many. */
+/** Waits for the given number of Events and returns `namespace reason message count` of each. */
 async function told(count: number): Promise<string[]> {
   const list = ['get', 'events', '-A', '--field-selector', 'source=people', '--no-headers', '-o', FORM]
   const lines = await until(

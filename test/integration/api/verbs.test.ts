@@ -72,7 +72,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.equal([code, text, Number(headers['content-length'])], [200, '', JSON.stringify(object).length])
   },
 
-  'DELETE answers with the object where Kubernetes does, elsewhere with what went': async (api) => {
+  'DELETE returns the object where Kubernetes does, and otherwise identifies the deleted object': async (api) => {
     const core = '/api/v1/namespaces/default'
     const containers = [{ name: 'c', image: 'x' }]
     const gone: readonly [string, Record<string, unknown>, string][] = [
@@ -130,7 +130,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.equal([body.status.currentState, body.spec.content !== undefined], ['launched', true])
   },
 
-  'PUT replaces what its version names': async (api) => {
+  'PUT replaces the version that it specifies': async (api) => {
     const { path, object } = await made(api, { labels: { a: 'b' } })
     const next = {
       ...object,

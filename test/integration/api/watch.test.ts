@@ -55,7 +55,7 @@ test('any watch value except "false" and "0" starts a watch', async ({ api }) =>
   assert.is(marks.told.at(-1), 'BOOKMARK')
 })
 
-/** A watch as Java's clients open it: what came, how it ended. */
+/** Opens a watch as Java clients do, and returns the received data and how it closed. */
 function socketOf(api: Api, query: string, protocols: string[] = []) {
   const { ca, cert, key } = api.admin.tls
   const origin = `https://127.0.0.1:${api.port}`
@@ -289,7 +289,7 @@ test('a slow client receives all 30 MB of initial events and the writes made mea
   await api[Symbol.asyncDispose]()
 })
 
-/** The server itself follows Units, to know what machines may read and what is announced. */
+/** The server itself watches Units, for machine authorization and announced keys. */
 const OWN_WATCHERS = 2
 
 test('a watcher that stops reading is disconnected, and its buffer is bounded', async () => {

@@ -19,7 +19,7 @@ test.before(async (context) => {
 })
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
 
-/** All that is answered until the server closes the connection. */
+/** Returns all responses until the server closes the connection. */
 async function spoken(api: Api, ...texts: readonly string[]): Promise<string> {
   const socket = await api.connect()
   let heard = ''
@@ -38,7 +38,7 @@ const post = (head: string, body: string) => `POST ${PATH}?dryRun=All HTTP/1.1\r
 const chunked = (body: string, head = 'transfer-encoding: chunked') => post(head, body)
 const get = (head: string) => `GET /livez HTTP/1.1\r\nhost: x\r\n${head}\r\n\r\n`
 
-/** Refused at the first byte that is wrong: one answer, and the connection is closed. */
+/** Rejected at the first invalid byte, with one response and a closed connection. */
 const REFUSED: Readonly<Record<string, readonly [text: string, code: number]>> = {
   'two equal lengths': [post('content-length: 4\r\ncontent-length: 4', 'null'), 400],
   'two lengths, the second hides a request': [
@@ -47,20 +47,23 @@ const REFUSED: Readonly<Record<string, readonly [text: string, code: number]>> =
   ],
   'lengths in a list': [post('content-length: 4, 4', 'null'), 400],
   'a length with a sign': [post('content-length: +4', 'null'), 400],
-  'a length below zero': [post('content-length: -1', 'null'), 400],
+  'a negative length': [post('content-length: -1', 'null'), 400],
   'a hexadecimal length': [post('content-length: 0x4', 'null'), 400],
-  'a length beyond all bounds': [post('content-length: 99999999999999999999', 'null'), 400],
+  'an overflowing length': [post('content-length: 99999999999999999999', 'null'), 400],
   'chunks and a length': [chunked(`0\r\n\r\n${HIDDEN}`, 'transfer-encoding: chunked\r\ncontent-length: 5'), 400],
   'a length and chunks': [chunked(`0\r\n\r\n${HIDDEN}`, 'content-length: 5\r\ntransfer-encoding: chunked'), 400],
   'chunks that are not the last coding': [chunked('0\r\n\r\n', 'transfer-encoding: chunked, identity'), 400],
-  'a coding that is none': [chunked('0\r\n\r\n', 'transfer-encoding: xchunked'), 400],
-  'two codings, one a lie': [chunked('0\r\n\r\n', 'transfer-encoding: chunked\r\ntransfer-encoding: identity'), 400],
+  'an unknown transfer coding': [chunked('0\r\n\r\n', 'transfer-encoding: xchunked'), 400],
+  'two conflicting transfer codings': [
+    chunked('0\r\n\r\n', 'transfer-encoding: chunked\r\ntransfer-encoding: identity'),
+    400,
+  ],
   'a vertical tab before the coding': [chunked('0\r\n\r\n', 'transfer-encoding: \x0bchunked'), 400],
   'a space before the colon': [chunked('0\r\n\r\n', 'transfer-encoding : chunked'), 400],
   'a chunk size with a sign': [chunked('+4\r\nnull\r\n0\r\n\r\n'), 400],
   'a chunk size of 0x': [chunked('0x4\r\nnull\r\n0\r\n\r\n'), 400],
   'a chunk size beyond 64 bits': [chunked('fffffffffffffffff\r\nnull\r\n0\r\n\r\n'), 400],
-  'a chunk longer than it says': [chunked('4\r\nnullnull\r\n0\r\n\r\n'), 400],
+  'a chunk longer than its declared size': [chunked('4\r\nnullnull\r\n0\r\n\r\n'), 400],
   'a trailer that is a length': [chunked('4\r\nnull\r\n0\r\ncontent-length: 100\r\n\r\n'), 400],
   'a chunk that ends with a bare line feed': [chunked('4\nnull\n0\n\n'), 400],
   'a folded header': [get('x: a\r\n b'), 400],
@@ -70,8 +73,8 @@ const REFUSED: Readonly<Record<string, readonly [text: string, code: number]>> =
   'a null byte in a header': [get('x: a\0b'), 400],
   'a header without a name': [get(': a'), 400],
   'a header name with a space': [get('a b: c'), 400],
-  'a method that is none': ['G@T /livez HTTP/1.1\r\nhost: x\r\n\r\n', 400],
-  'a version that is none': ['GET /livez HTTP/9.9\r\nhost: x\r\n\r\n', 400],
+  'an invalid method': ['G@T /livez HTTP/1.1\r\nhost: x\r\n\r\n', 400],
+  'an invalid HTTP version': ['GET /livez HTTP/9.9\r\nhost: x\r\n\r\n', 400],
   'a space in the path': ['GET /live z HTTP/1.1\r\nhost: x\r\n\r\n', 400],
   'the preface of HTTP/2': ['PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 400],
   'a head of 100 000 bytes': [get(`x: ${'y'.repeat(100_000)}`), 431],
@@ -80,20 +83,20 @@ const REFUSED: Readonly<Record<string, readonly [text: string, code: number]>> =
 }
 
 for (const [title, [text, code]] of Object.entries(REFUSED))
-  test(`${title} → ${code}, and nothing behind it is read`, async ({ api }) => {
+  test(`${title} → ${code}, and nothing after it is read`, async ({ api }) => {
     const heard = await spoken(api, text + LAST)
     assert.equal(codesIn(heard), [code], heard.slice(0, 500))
     assert.is(JSON.parse(heard.split('\r\n\r\n')[1] ?? '').kind, 'Status')
     assert.is((await api.ask('GET', `${PATH}/smuggled`)).code, 404)
   })
 
-/** Read in one way by everybody: what is behind it is a request of its own. */
+/** Unambiguous framing: the data that follows is a separate request. */
 const READ: Readonly<Record<string, readonly [text: string, code: number]>> = {
   'chunks with extensions': [chunked('4;a=b;c="d"\r\nnull\r\n0;e\r\n\r\n'), 400],
   'chunks with leading zeros': [chunked('0004\r\nnull\r\n000\r\n\r\n'), 400],
   'a length with leading zeros': [post('content-length: 0004', 'null'), 400],
   'empty lines before a request': [`\r\n\r\n${get('x: y')}`, 200],
-  'a whole address for a path': ['GET https://elsewhere/livez HTTP/1.1\r\nhost: x\r\n\r\n', 404],
+  'an absolute-form target': ['GET https://elsewhere/livez HTTP/1.1\r\nhost: x\r\n\r\n', 404],
   'three thousand headers': [get(Array.from({ length: 3_000 }, (_, at) => `x${at}: y`).join('\r\n')), 200],
 }
 

@@ -58,7 +58,7 @@ export const APPLIES: readonly Row[] = [
     '',
   ),
   apply(
-    'by a name too long',
+    'with too long a field manager',
     owned({}),
     invalidPart(OPTIONS, tooLong('fieldManager', 128)),
     `fieldManager=${'x'.repeat(129)}`,

@@ -63,7 +63,7 @@ export const DATA: readonly Row[] = [
     undecodable('Secret', 'illegal base64 data at input byte 0'),
   ),
   change(
-    'a frozen map',
+    'an immutable ConfigMap',
     `${CONFIG_MAPS}/frozen`,
     { data: { a: '2' } },
     invalid('ConfigMap', 'frozen', forbidden('data', IMMUTABLE)),
@@ -75,7 +75,7 @@ export const DATA: readonly Row[] = [
     invalid('ConfigMap', 'frozen', forbidden('immutable', IMMUTABLE)),
   ),
   change(
-    'a frozen secret',
+    'an immutable Secret',
     `${SECRETS}/frozen`,
     { data: { a: 'Mg==' } },
     invalid('Secret', 'frozen', forbidden('data', IMMUTABLE)),
@@ -107,7 +107,7 @@ export const SERVICE_RULES: readonly Row[] = [
     required('spec.ports[1].name'),
   ),
   service(
-    'a name twice',
+    'a duplicate port name',
     {
       ports: [
         { port: 1, name: 'a' },
@@ -117,7 +117,7 @@ export const SERVICE_RULES: readonly Row[] = [
     duplicate('spec.ports[1].name', 'a'),
   ),
   service(
-    'a port twice',
+    'a duplicate port',
     {
       ports: [
         { port: 1, name: 'a' },

@@ -40,7 +40,7 @@ const MISNAMED_THERE = wrong('metadata.name', THERE_NAME, 'must be spec.names.pl
 
 export const DEFINITIONS_ROWS: readonly Row[] = [
   define(
-    'another name than plural and group',
+    'a name that is not plural.group',
     ({ metadata }) => {
       metadata.name = `other.${GROUP}`
     },
@@ -68,7 +68,7 @@ export const DEFINITIONS_ROWS: readonly Row[] = [
     wrong('spec.versions', ['v1', 'v1beta1'], STORED),
   ),
   define(
-    'a version twice',
+    'a duplicate version',
     ({ spec }) => spec.versions.push({ ...spec.versions[0], storage: false }),
     wrong('spec.versions', ['v1', 'v1beta1', 'v1'], 'must contain unique version names'),
   ),
@@ -92,7 +92,7 @@ export const DEFINITIONS_ROWS: readonly Row[] = [
     required(`${X}.type`, 'must not be empty for specified object fields'),
   ),
   field(
-    'properties and free keys',
+    'both properties and additionalProperties',
     { type: 'object', properties: { a: { type: 'string' } }, additionalProperties: { type: 'string' } },
     forbidden(`${X}.additionalProperties`, 'additionalProperties and properties are mutual exclusive'),
   ),

@@ -34,7 +34,7 @@ export const DELETES: readonly Row[] = [
     ),
   ),
   remove('options that are a list', [], bad('DeleteOptions must be an object')),
-  remove('options that are a text', '"x"', bad('DeleteOptions must be an object')),
+  remove('options that are a string', '"x"', bad('DeleteOptions must be an object')),
   remove('options of another kind', { kind: 'Unit' }, NO_OPTIONS),
   remove(
     'options with invalid JSON',
@@ -58,7 +58,7 @@ export const DELETES: readonly Row[] = [
     invalidPart(OPTIONS, unsupported('propagationPolicy', 'Down', ...POLICIES)),
   ),
   remove(
-    'the old and the new way at once',
+    'both orphanDependents and propagationPolicy',
     { propagationPolicy: 'Orphan', orphanDependents: true },
     invalidPart(
       OPTIONS,
@@ -66,19 +66,19 @@ export const DELETES: readonly Row[] = [
     ),
   ),
   remove(
-    'the old way in words',
+    'a non-boolean orphanDependents',
     { orphanDependents: 'maybe' },
     bad('DeleteOptions: orphanDependents must be true or false'),
   ),
   remove('an unknown dryRun value', { dryRun: ['Some'] }, invalidPart(OPTIONS, unsupported('dryRun', ['Some'], 'All'))),
-  remove('a dry run that is a text', { dryRun: 'All' }, bad('DeleteOptions: dryRun must be a list of strings')),
+  remove('a dryRun that is a string', { dryRun: 'All' }, bad('DeleteOptions: dryRun must be a list of strings')),
   remove(
-    'a grace period of words',
+    'a non-numeric grace period',
     { gracePeriodSeconds: 'soon' },
     bad('DeleteOptions: gracePeriodSeconds must be a whole number'),
   ),
   remove(
-    'half a second of grace',
+    'a fractional grace period',
     { gracePeriodSeconds: 0.5 },
     bad('DeleteOptions: gracePeriodSeconds must be a whole number'),
   ),

@@ -25,10 +25,10 @@ const DEEP = `/${'a/'.repeat(80)}`
 export const JSON_PATCHES: readonly Row[] = [
   operation('an object', {}, malformedPatch('object', '[]interface {}')),
   operation('no JSON', '[', unreadable('Unit', /couldn't get version\/kind; json parse error: /)),
-  operation('a text for an operation', ['x'], malformedPatch('string', 'jsonpatch.Operation')),
+  operation('a string for an operation', ['x'], malformedPatch('string', 'jsonpatch.Operation')),
   operation('no operation', [{}], rejected('Unexpected kind: unknown')),
   operation('an unknown operation', [{ op: 'spam', path: '/' }], rejected('Unexpected kind: spam')),
-  operation('an operation of every object', [{ op: 'constructor' }], rejected('Unexpected kind: constructor')),
+  operation('an inherited property as an operation', [{ op: 'constructor' }], rejected('Unexpected kind: constructor')),
   operation('no path', [{ op: 'remove' }], lacking('remove', 'path')),
   operation('an invalid JSON pointer', [{ op: 'remove', path: 'spec' }], nowhere('remove', 'spec')),
   operation('no from', [{ op: 'move', path: '/spec/x' }], lacking('move', 'from')),
@@ -38,9 +38,9 @@ export const JSON_PATCHES: readonly Row[] = [
     [{ op: 'remove', path: '/spec/none' }],
     rejected('Unable to remove nonexistent key: none: missing value'),
   ),
-  operation('below a text', [{ op: 'add', path: '/kind/x', value: 1 }], nowhere('add', '/kind/x')),
+  operation('a path below a string', [{ op: 'add', path: '/kind/x', value: 1 }], nowhere('add', '/kind/x')),
   operation(
-    'beyond a list',
+    'an index out of range',
     [{ op: 'add', path: '/metadata/managedFields/99', value: 1 }],
     rejected('Unable to access invalid index: 99: invalid index referenced'),
   ),
@@ -59,7 +59,7 @@ export const JSON_PATCHES: readonly Row[] = [
     [{ op: 'move', from: '/spec', path: '/spec/x' }],
     nowhere('move', '/spec/x', 'destination '),
   ),
-  operation('the object taken away', [{ op: 'remove', path: '' }], nowhere('remove', '')),
+  operation('removal of the whole object', [{ op: 'remove', path: '' }], nowhere('remove', '')),
   operation(
     'a list for the object',
     LIST,

@@ -100,7 +100,7 @@ export const PAGES: readonly Row[] = [
   page('of another server', token({ v: 'meta.k8s.io/v1', rv: 5, start: 'a' })),
   page('a version that is a number', token({ v: 'flotilla.dev/v1', rv: 5, start: 'a' })),
   page('an invalid resourceVersion', token({ v: 'flotilla.dev/v1', rv: 'x', start: 'a' })),
-  page('a version of the future', token({ v: 'flotilla.dev/v1', rv: '999999999', start: 'a' })),
+  page('a future version', token({ v: 'flotilla.dev/v1', rv: '999999999', start: 'a' })),
   page('no start', token({ v: 'flotilla.dev/v1', rv: '5' })),
   page('a start that is an object', token({ v: 'flotilla.dev/v1', rv: '5', start: {} })),
   list('continue=x&resourceVersion=5', bad('specifying resource version is not allowed when using continue')),

@@ -114,7 +114,7 @@ export const METADATA: readonly Row[] = [
   meta('annotations too long', { annotations: { a: 'x'.repeat(300_000) } }, tooLong('metadata.annotations', 262_144)),
   meta('an invalid finalizer', { finalizers: ['a b'] }, wrong('metadata.finalizers', 'a b', NAME_PART)),
   meta(
-    'both ways to wait for dependents',
+    'both the orphan and foregroundDeletion finalizers',
     { finalizers: ['orphan', 'foregroundDeletion'] },
     wrong(
       'metadata.finalizers',
@@ -128,7 +128,7 @@ export const METADATA: readonly Row[] = [
     required('metadata.ownerReferences[0].uid'),
   ),
   meta(
-    'an Event that owns',
+    'an Event as an owner',
     { ownerReferences: [owner('x', { kind: 'Event' })] },
     wrong(
       'metadata.ownerReferences',
@@ -137,7 +137,7 @@ export const METADATA: readonly Row[] = [
     ),
   ),
   meta(
-    'two that control',
+    'two controller references',
     { ownerReferences: [owner('x', { controller: true }), owner('y', { controller: true })] },
     wrong(
       'metadata.ownerReferences',

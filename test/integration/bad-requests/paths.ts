@@ -102,8 +102,8 @@ export const FORMS: readonly Row[] = [
   accepting('XML of a list', 'text/xml'),
   accepting('HTML of an object', 'text/html', THERE),
   accepting('an unknown response format', `${AS}=Drawing;v=v1;g=meta.k8s.io`),
-  accepting('a form of an old version alone', `${AS}=Table;v=v1beta1;g=meta.k8s.io`),
-  accepting('a form that every object has', `${AS}=constructor`),
+  accepting('only a format of an old version', `${AS}=Table;v=v1beta1;g=meta.k8s.io`),
+  accepting('an inherited property as a format', `${AS}=constructor`),
   row(
     'a table with an unknown includeObject',
     `GET ${UNITS}?includeObject=Some`,

@@ -29,7 +29,11 @@ const first = 'spec.containers[0]'
 
 export const POD_RULES: readonly Row[] = [
   pod('no containers', { containers: [] }, required('spec.containers')),
-  pod('a container twice', { containers: [container('c'), container('c')] }, duplicate('spec.containers[1].name', 'c')),
+  pod(
+    'a duplicate container',
+    { containers: [container('c'), container('c')] },
+    duplicate('spec.containers[1].name', 'c'),
+  ),
   pod(
     'an init container of the same name',
     { initContainers: [container('c')] },
@@ -38,7 +42,7 @@ export const POD_RULES: readonly Row[] = [
   pod('a container without a name', { containers: [{ image: 'x', name: '' }] }, required(`${first}.name`)),
   pod('a container without an image', { containers: [{ name: 'c' }] }, required(`${first}.image`)),
   pod(
-    'a volume twice',
+    'a duplicate volume',
     {
       volumes: [
         { name: 'v', emptyDir: {} },
@@ -63,12 +67,12 @@ export const POD_RULES: readonly Row[] = [
     missing(`${first}.volumeMounts[0].name`, 'v'),
   ),
   one(
-    'a port beyond ports',
+    'a port out of range',
     { ports: [{ containerPort: 70_000 }] },
     wrong(`${first}.ports[0].containerPort`, 70_000, RANGE),
   ),
   one(
-    'a port’s name twice',
+    'a duplicate port name',
     {
       ports: [
         { containerPort: 1, name: 'a' },
@@ -95,14 +99,14 @@ export const POD_RULES: readonly Row[] = [
     STRATEGIC,
   ),
   change(
-    'one container more',
+    'an added container',
     POD,
     { spec: { containers: [container('d')] } },
     invalid('Pod', 'pod', forbidden('spec.containers', 'pod updates may not add or remove containers')),
     STRATEGIC,
   ),
   change(
-    'one toleration less',
+    'a removed toleration',
     POD,
     { spec: { tolerations: [] } },
     invalid(
@@ -112,7 +116,7 @@ export const POD_RULES: readonly Row[] = [
     ),
   ),
   pod(
-    'an ephemeral container from the start',
+    'an ephemeral container on create',
     { ephemeralContainers: [container('d')] },
     forbidden('spec.ephemeralContainers', 'cannot be set on create'),
   ),

@@ -62,7 +62,7 @@ export const ACCESS_REVIEWS: readonly Row[] = [
     LOCAL,
   ),
   review('a rules review without a namespace', 'SelfSubjectRulesReview', {}, bad('no namespace on request')),
-  review('a spec that is a text', 'SelfSubjectAccessReview', 'x', unreadable('SelfSubjectAccessReview', /spec: /)),
+  review('a spec that is a string', 'SelfSubjectAccessReview', 'x', unreadable('SelfSubjectAccessReview', /spec: /)),
   row(
     'another kind',
     `POST ${REVIEWS}/selfsubjectaccessreviews`,
@@ -142,7 +142,7 @@ export const ROLES: readonly Row[] = [
   ),
   binding('a subject without a name', { subjects: [{ kind: 'User', name: '' }] }, required('subjects[0].name')),
   binding(
-    'of an account nowhere',
+    'of a service account without a namespace',
     { subjects: [{ kind: 'ServiceAccount', name: 'x' }] },
     required('subjects[0].namespace'),
   ),
@@ -157,13 +157,13 @@ export const ROLES: readonly Row[] = [
     ),
   ),
   asEditor(
-    'a role beyond one’s own',
+    "a role beyond the caller's permissions",
     'clusterroles',
     { metadata: { name: 'big' }, rules: [{ verbs: ['get'], apiGroups: [''], resources: ['secrets'] }] },
     grants('clusterroles', 'big', SECRETS),
   ),
   asEditor(
-    'a binding beyond one’s own',
+    "a binding beyond the caller's permissions",
     'clusterrolebindings',
     {
       metadata: { name: 'mine' },
@@ -173,13 +173,13 @@ export const ROLES: readonly Row[] = [
     grants('clusterrolebindings', 'mine', '{APIGroups:[""], Resources:["configmaps"], Verbs:["get"]}'),
   ),
   asEditor(
-    'a binding to no role',
+    'a binding to a missing role',
     'clusterrolebindings',
     { metadata: { name: 'mine' }, roleRef: { kind: 'ClusterRole', name: 'none' } },
     notFound(`clusterrolebindings.${RULES}`, 'none'),
   ),
   asEditor(
-    'a role that gathers',
+    'an aggregated role',
     'clusterroles',
     { metadata: { name: 'all' }, aggregationRule: { clusterRoleSelectors: [{}] } },
     forbiddenStatus(

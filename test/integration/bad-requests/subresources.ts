@@ -27,13 +27,13 @@ const STATES = ['inactive', 'loaded', 'launched']
 
 export const STATUS_AND_SCALE: readonly Row[] = [
   scale(
-    'a scale below zero',
+    'a negative scale',
     'PATCH',
     { spec: { replicas: -1 } },
     invalid('Unit.flotilla.dev', 'web@.service', wrong('spec.replicas', -1, 'must be greater than or equal to 0')),
   ),
-  scale('a scale of words', 'PATCH', { spec: { replicas: 'many' } }, NO_COUNT),
-  scale('half a replica', 'PUT', { spec: { replicas: 0.5 } }, NO_COUNT),
+  scale('a non-numeric scale', 'PATCH', { spec: { replicas: 'many' } }, NO_COUNT),
+  scale('fractional replicas', 'PUT', { spec: { replicas: 0.5 } }, NO_COUNT),
   scale(
     'too large a scale',
     'PATCH',
@@ -44,7 +44,7 @@ export const STATUS_AND_SCALE: readonly Row[] = [
       wrong('spec.replicas', 1e6, 'spec.replicas in body should be less than or equal to 10000'),
     ),
   ),
-  scale('a text', 'PUT', '"x"', bad('the object provided is unrecognized (must be of type Scale)')),
+  scale('a string', 'PUT', '"x"', bad('the object provided is unrecognized (must be of type Scale)')),
   scale(
     'another kind',
     'PUT',
@@ -88,12 +88,12 @@ export const STATUS_AND_SCALE: readonly Row[] = [
     invalid('Unit.flotilla.dev', 'there.service', unsupported('status.currentState', 'flying', ...STATES)),
   ),
   status(
-    'a status that is a text',
+    'a status that is a string',
     { status: 'x' },
     invalid('Unit.flotilla.dev', 'there.service', typed('status', 'string', 'object')),
   ),
   status(
-    'a condition twice',
+    'a duplicate condition',
     { status: { conditions: [condition(), condition()] } },
     invalid('Unit.flotilla.dev', 'there.service', {
       reason: 'FieldValueDuplicate',

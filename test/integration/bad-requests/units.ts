@@ -12,7 +12,7 @@ const spec = (title: string, fields: object, ...causes: Cause[]): Row =>
 export const RULES: readonly Row[] = [
   post('no spec', { ...unitBody('new.service'), spec: undefined }, required('spec')),
   post('a spec that is null', { ...unitBody('new.service'), spec: null }, required('spec')),
-  post('a spec that is a text', { ...unitBody('new.service'), spec: 'x' }, typed('spec', 'string', 'object')),
+  post('a spec that is a string', { ...unitBody('new.service'), spec: 'x' }, typed('spec', 'string', 'object')),
   post('no content', { ...unitBody('new.service'), spec: {} }, required('spec.content')),
   spec(
     'an empty content',
@@ -33,14 +33,14 @@ export const RULES: readonly Row[] = [
     wrong('spec.replicas', 1_000_000, 'spec.replicas in body should be less than or equal to 10000'),
   ),
   spec(
-    'less than no replicas',
+    'negative replicas',
     { replicas: -1 },
     wrong('spec.replicas', -1, 'spec.replicas in body should be greater than or equal to 0'),
   ),
-  spec('half a replica', { replicas: 1.5 }, typed('spec.replicas', 'number', 'integer')),
-  spec('replicas that are a text', { replicas: '3' }, typed('spec.replicas', 'string', 'integer')),
+  spec('fractional replicas', { replicas: 1.5 }, typed('spec.replicas', 'number', 'integer')),
+  spec('replicas that are a string', { replicas: '3' }, typed('spec.replicas', 'string', 'integer')),
   spec(
-    'a wrong name deep inside',
+    'an invalid name in a nested field',
     { environment: [{ name: 'OK' }, { name: '1BAD' }] },
     wrong(
       'spec.environment[1].name',

@@ -104,11 +104,11 @@ export const MERGES: readonly Row[] = [
   row('a patch without a type', `PATCH ${THERE}`, { type: null, body: '{}' }, PATCHES),
   patch('of a missing object', MERGE, {}, notFound(units, 'none.service'), `${UNITS}/none.service`),
   patch('no JSON', MERGE, '{', unreadable('Unit', /couldn't get version\/kind; json parse error: /)),
-  patch('a text', MERGE, '"x"', malformedPatch('string')),
+  patch('a string', MERGE, '"x"', malformedPatch('string')),
   patch('null', MERGE, 'null', malformedPatch('null')),
   patch('a list', MERGE, [], malformedPatch('array')),
   patch(
-    'a text for a map',
+    'a string for a map',
     MERGE,
     { data: 'x' },
     invalidPatchResult(
@@ -171,14 +171,14 @@ export const MERGES: readonly Row[] = [
     `${THERE}?fieldValidation=Strict`,
   ),
   patch(
-    'of a field twice under Strict',
+    'of a duplicate field under Strict',
     MERGE,
     '{"spec":{"content":"[Service]","content":"[Service]"}}',
     invalidPatchResult({ spec: { content: '[Service]' } }, 'strict decoding error: duplicate field "spec.content"'),
     `${THERE}?fieldValidation=Strict`,
   ),
   patch(
-    'of a field that may not change',
+    'of an immutable field',
     MERGE,
     { spec: { unitName: 'other.service' } },
     invalid(
@@ -188,7 +188,7 @@ export const MERGES: readonly Row[] = [
     ),
   ),
   patch(
-    'of a key twice',
+    'of a duplicate key',
     MERGE,
     { spec: { environment: [{ name: 'A' }, { name: 'A' }] } },
     invalid(UNIT, 'there.service', duplicate('spec.environment[1]', { name: 'A' })),
@@ -237,7 +237,7 @@ export const MERGES: readonly Row[] = [
     POD,
   ),
   patch(
-    'strategic: a list element that is a text',
+    'strategic: a list element that is a string',
     STRATEGIC,
     { spec: { containers: ['x'] } },
     bad('map: "x" does not contain declared merge key: name'),

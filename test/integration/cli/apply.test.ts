@@ -95,7 +95,7 @@ const UNREADABLE: readonly (readonly [path: string, why: RegExp])[] = [
 ]
 
 for (const [path, why] of UNREADABLE)
-  test(`apply and delete say why ${path} cannot be used, and what to give instead`, async () => {
+  test(`apply and delete report why ${path} cannot be used and suggest an alternative`, async () => {
     for (const verb of ['apply', 'delete']) {
       const { code, stderr } = await flotilla(`${verb} -f ${path}`)
       assert.is(code, 1)
@@ -131,7 +131,7 @@ test('the output of get can be applied again', async () => {
   assert.is((await flotilla('apply -f -', { stdin: stdout })).code, 0)
 })
 
-/** Applies each text as a file of the name, in a folder of its own. */
+/** Applies each text as a file with the given name, in a new directory. */
 async function applyFile(name: string, content: string | Buffer, more = ''): Promise<Run> {
   const folder = tempDir()
   writeFileSync(join(folder, name), content)
@@ -153,9 +153,9 @@ test('encoding and line endings do not change a manifest', async () => {
     'UTF-16, as PowerShell writes it': utf16(`\ufeff${CONFIG.replaceAll('\n', '\r\n')}`),
     'UTF-16, big-endian': utf16(`\ufeff${CONFIG}`).swap16(),
     'UTF-16 without a mark': utf16(CONFIG),
-    'with the line ends of Windows': CONFIG.replaceAll('\n', '\r\n'),
-    'with those of old Macs': CONFIG.replaceAll('\n', '\r'),
-    'without the last line end': CONFIG.trimEnd(),
+    'with CRLF line endings': CONFIG.replaceAll('\n', '\r\n'),
+    'with CR line endings': CONFIG.replaceAll('\n', '\r'),
+    'without a final newline': CONFIG.trimEnd(),
   }
   for (const [way, content] of Object.entries(ways)) {
     const { code, stderr } = await applyFile('saved.yaml', content)
@@ -261,7 +261,7 @@ test('a kind is applied in every version in which it is served, with integers of
   )
 })
 
-test('--kubeconfig may stand before the verb', async () => {
+test('--kubeconfig may precede the verb', async () => {
   const args = ['--kubeconfig', fleet.kubeconfig, 'get', 'namespace', 'default', '-o', 'name']
   assert.is((await runCommand(args, {})).stdout, 'namespace/default\n')
 })

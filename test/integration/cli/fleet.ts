@@ -13,7 +13,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 export interface TestMachine {
-  /** Ends the agent, its endpoint and its services. */
+  /** Stops the agent, its endpoint and its services. */
   stop(): Promise<void>
 }
 export interface TestFleet {

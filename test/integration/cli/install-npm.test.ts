@@ -14,7 +14,7 @@ const ROOT = resolve(import.meta.dirname, '../../..')
 const NPM_TIMEOUT_MS = 120_000
 const test = suite('installed by npm')
 
-/** npm as in a shell of its own: the `npm test` around this one sets variables for its children. */
+/** Runs npm without the variables that the enclosing `npm test` sets for its children. */
 async function npm(cwd: string, ...args: readonly string[]): Promise<string> {
   const inherited = Object.keys(process.env).filter((name) => /^npm_(?!config_registry)/i.test(name))
   const env = Object.fromEntries(inherited.map((name) => [name, undefined]))
@@ -23,7 +23,7 @@ async function npm(cwd: string, ...args: readonly string[]): Promise<string> {
   return stdout
 }
 
-/** Server, controllers and an agent of the installed command, and a unit that they are to run. */
+/** Runs a unit with the server, controllers and agent of the installed command. */
 async function runsAUnit(command: string): Promise<void> {
   await using server = await startProduct(['server'], { program: [command] })
   const kubeconfig = ['--kubeconfig', server.kubeconfig]
@@ -41,7 +41,7 @@ async function runsAUnit(command: string): Promise<void> {
 
 test('a packed archive, as a command and as a dependency: without install scripts, other packages or the network', async () => {
   const folder = tempDir()
-  // What is built already is packed; a build now would take it away from tests that run beside.
+  // Pack the existing build: rebuilding would remove it while concurrent tests use it.
   await npm(ROOT, 'pack', '--ignore-scripts', '--pack-destination', folder)
   const [archive = ''] = readdirSync(folder)
   const alone = ['--offline', '--ignore-scripts', join(folder, archive)]

@@ -117,7 +117,7 @@ test('why names each machine that cannot take a unit', async () => {
 })
 
 test('journal shows the newest lines in three forms', async () => {
-  // A unit that has ended: nothing is logged between our counting and its.
+  // The unit has exited, so nothing is logged between our line count and the command's.
   const short = await flotilla('journal broken -n 2')
   assert.match(short.stdout, /^(\w{3} \d\d \d\d:\d\d:\d\d m1 \S+: .+\n){2}$/)
   const [, message] = (await flotilla('journal broken -o cat')).stdout.split('\n')
@@ -169,7 +169,7 @@ test('journal -f follows a unit that moves and exits when it is deleted', async 
   const journal = startCommand(['journal', '-f', 'mover'], { kubeconfig: fleet.kubeconfig })
   await journal.see(new RegExp(` ${from} sh.*: here`))
   await fleet.client.patch(Unit, 'mover.service', { type: 'merge', body: { spec: { machineName: to } } })
-  // Read from before its file was there, a log of the process driver goes by the unit's name.
+  // If reading starts before the log file exists, the process driver labels lines with the unit's name.
   await journal.see(new RegExp(` ${to} (sh|mover).*: here`), { timeoutMs: 15_000 })
   await journal.see(new RegExp(`-- mover.service moved from ${from} to ${to} --`))
   await fleet.client.delete(Unit, 'mover.service')
@@ -245,7 +245,7 @@ function isAlive(pid: number): boolean {
   try {
     return process.kill(pid, 0)
   } catch {
-    // ESRCH is the answer that was hoped for.
+    // ESRCH is the expected result.
     return false
   }
 }

@@ -22,7 +22,7 @@ test.before(async () => {
 })
 test.after(() => fleet.close())
 
-test('every command explains itself with examples', async () => {
+test('the help of every command has examples', async () => {
   for (const name of ['apply', 'get', 'delete', 'watch', 'status', 'journal', 'exec', 'why', 'completion']) {
     const { code, stdout } = await runProcess([process.execPath, BUNDLE, name, '--help'])
     assert.is(code, 0)
@@ -43,7 +43,7 @@ test('a watch exits when its output pipe closes', async () => {
   const watching = shell('"$NODE" "$FLOTILLA" get namespaces -w | head -1').finally(() => {
     isOver = true
   })
-  // As with any reader that leaves, it is the next line that finds nobody there.
+  // As with any closed pipe, only the next write detects that the reader has exited.
   await until(() => isOver || touchNamespace(), { what: 'the watch to end', timeoutMs: 10_000 })
   const { code, stdout, stderr } = await watching
   assert.equal([code, stderr], [0, ''])
@@ -94,7 +94,7 @@ test('bash completes a name that contains a word-break character', async () => {
   assert.is(stdout, '1.service\n')
 })
 
-test('the scripts of all shells know every command', async () => {
+test('the completion scripts of all shells include every command', async () => {
   for (const name of ['bash', 'zsh', 'fish']) {
     const { stdout } = await runProcess([process.execPath, BUNDLE, 'completion', name])
     for (const word of ['apply', 'journal', 'follow', 'machine']) assert.match(stdout, word, `${name}: ${word}`)

@@ -14,9 +14,9 @@ export interface RunningCommand {
   readonly stdout: () => string
   readonly stderr: () => string
   readonly lines: () => string[]
-  /** Waits until what was written so far matches. */
+  /** Waits until the output so far matches. */
   see(pattern: RegExp, options?: Partial<UntilOptions>): Promise<RegExpExecArray>
-  /** As Ctrl-C. */
+  /** Simulates Ctrl-C. */
   interrupt(): Promise<Run>
   readonly ended: Promise<Run>
 }

@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** What users are told about volumes that depend on one machine. */
+/** CLI messages about volumes that depend on one machine. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'

@@ -135,7 +135,7 @@ test('both observe every write without faults', async ({ world }) => {
 })
 
 for (const how of ['SIGTERM', 'SIGKILL'] as const)
-  test(`miss nothing and double nothing over a server that gets ${how}`, async ({ world }) => {
+  test(`both miss and duplicate nothing when the server receives ${how}`, async ({ world }) => {
     for (let at = 0; at < 10; at++) await write(world, `before-${how.toLowerCase()}-${at % 3}`, at)
     await world.restart(how)
     for (let at = 10; at < 20; at++) await written(world, `before-${how.toLowerCase()}-${at % 3}`, at)

@@ -88,7 +88,7 @@ test('a crashed leader is replaced within five seconds', () =>
     const first = contend('first', ownClient, stop.signal)
     await until(first.election.isLeader, { what: 'the first leads' })
     const second = contend('second', client, stop.signal)
-    // From here on it can neither renew nor give back: for the others that is what kill -9 looks like.
+    // From here on the leader can neither renew nor release its lease, as after kill -9.
     await ownClient.close()
     let sawTwo = false
     const isFollowed = () => {

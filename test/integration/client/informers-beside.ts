@@ -9,7 +9,7 @@ import { type Api, startApi } from '../api/raw.ts'
 
 export const PATH = '/api/v1/namespaces/default/configmaps'
 const AGAIN_MS = 50
-/** A name that the runner's bundler does not follow: the library whole, 14 MB, would weigh on every other test. */
+/** The runner's bundler does not follow this name. Bundling the 14 MB library would slow every other test. */
 const WHOLE_LIBRARY: string = '@kubernetes/client-node'
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 
@@ -31,7 +31,7 @@ export function throughRelay(kubeconfigPath: string, port: number): KubeConfig {
   return kubeconfig
 }
 
-/** client-node's informer as its documentation says to use it: started again after every error. */
+/** client-node's informer, restarted after every error as its documentation advises. */
 export async function followWithClientNode(kubeconfig: KubeConfig) {
   const { CoreV1Api, makeInformer }: typeof import('@kubernetes/client-node') = await import(WHOLE_LIBRARY)
   const core = kubeconfig.makeApiClient(CoreV1Api)
@@ -60,11 +60,11 @@ export interface Apart {
   /** Versions of the object that client-node's and ours hold. */
   versions(name: string): (string | undefined)[]
   readonly sizes: () => number[]
-  /** Whether both know of the object. */
+  /** Whether both informers have the object. */
   sees(name: string): boolean
 }
 
-/** Both informers behind a relay of their own, and a server whose history the test can cut. */
+/** Both informers behind their own relay, and a server whose history the test can compact. */
 export async function apart(use: (both: Apart) => Promise<void>): Promise<void> {
   const api = await startApi()
   const relay = new Relay()

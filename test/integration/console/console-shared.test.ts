@@ -138,7 +138,7 @@ test('an OIDC login checks the state, reports provider errors and never redirect
   assert.is((await finish({})).headers.location, SITE.origin)
 })
 
-test('a request for an unknown host is told which flag to set', async () => {
+test('the response for an unknown host names the flag to set', async () => {
   const host = await sendRequest(plain, '/', {}, 'https://fleet.example.org')
   assert.is(host.code, 421)
   assert.match(messageOf(host), 'start the server with --console-origin https://fleet.example.org')

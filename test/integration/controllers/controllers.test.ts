@@ -1,7 +1,7 @@
 // deadline: 90 s
 /**
- * Controllers against the real API server, with machines played by the test: what a user sees of placement and loss.
- * Long because every promise shares one server and the machines that are played.
+ * Scheduling and machine loss, with the real API server and simulated machines. The file is long because all tests
+ * share one server and those machines.
  */
 import { KubeConfig } from '@kubernetes/client-node'
 import pino from 'pino'

@@ -43,7 +43,7 @@ const isWell = ({ spec, status }: Unit) =>
 async function placeOf(name: string): Promise<string | undefined> {
   return (await fleet.client.get(Unit, name)).spec.machineName
 }
-/** On m1 first, by a cordon of the others; then all may take units. */
+/** Schedules onto m1 by cordoning the other machines, then uncordons them. */
 async function startOnM1(names: Readonly<Record<string, Partial<Unit['spec']>>>): Promise<void> {
   await flotilla('cordon', 'm2', 'm3')
   for (const [name, spec] of Object.entries(names))

@@ -26,7 +26,7 @@ const [agentDir, controllersDir] = [tempDir(), tempDir()]
 let servers: Product[] = []
 let agent: RunningProcess
 let controllers: RunningProcess
-/** Of a server that stays. */
+/** A client of a server that is not killed. */
 let admin: ApiClient
 let killed: Promise<unknown> | undefined
 
@@ -53,7 +53,7 @@ test.after(async () => {
   }
 })
 
-/** What a machine has: it may do what a machine may, and knows one server. */
+/** A kubeconfig with a machine's permissions and one server. */
 async function writeMachineKubeconfig({ dataDir, endpoints }: Product): Promise<void> {
   const pki = await openPki(dataDir)
   const user = machineUser(NAME)

@@ -13,7 +13,7 @@ import { until } from '../../support/until.ts'
 
 const test = suite('garbage collection')
 const clients = await kubectls()
-/** What kubectl asks for differs with its age only here; the rest is told once. */
+/** Only these requests differ between kubectl versions; the other tests run once. */
 const cascades = createKubectlScenario(test, clients)
 const story = createKubectlScenario(test, clients.slice(-1))
 const dataDir = tempDir()
@@ -33,7 +33,7 @@ interface Owned {
   readonly reference: Record<string, unknown>
 }
 
-/** An owner and so many dependents that block its deletion. */
+/** Creates an owner and the given number of dependents that block its deletion. */
 async function family(size: number, extra: { readonly finalizers?: string[] } = {}): Promise<Owned> {
   const owner = `owner-${count++}`
   const { metadata } = await product.admin.create(ConfigMap, { metadata: { name: owner, namespace: 'default' } })

@@ -1,6 +1,6 @@
 /**
- * Two servers and two controllers, processes of their own, over one etcd: who leads when the leader goes, how soon, and
- * that every unit is bound once, whoever leads.
+ * Two server and two controller processes on one etcd. Checks leader failover and its latency, and that every unit is
+ * bound exactly once.
  */
 import * as assert from 'uvu/assert'
 import { EVENT_NAMESPACE, MACHINE_LEASES } from '../../../crds/group.ts'
@@ -23,7 +23,7 @@ const content = '[Service]\nExecStart=/bin/sleep infinity\n'
 interface World {
   etcd: EtcdMember
   servers: [Product, Product]
-  /** The one at the first server and the one at the second. */
+  /** The controllers of the first and the second server. */
   controllers: [RunningProcess, RunningProcess]
 }
 
@@ -65,7 +65,7 @@ async function renewAll(): Promise<void> {
   await Promise.all(MACHINES.map((name) => world.servers[0].admin.patch(Lease, name, renewal)))
 }
 
-/** Who leads, once it is one that `fits`. */
+/** Waits for a leader that satisfies `fits`. */
 function holder(fits: (name: string) => boolean): Promise<string> {
   const look = async () => {
     const lease = await world.servers[0].admin.get(Lease, LEADER_LEASE, { namespace: EVENT_NAMESPACE })
@@ -75,7 +75,7 @@ function holder(fits: (name: string) => boolean): Promise<string> {
   return until(look, { what: 'a leader', timeoutMs: 15_000 })
 }
 
-/** The number of the controllers that lead; identities end in the process id. */
+/** The index of the leading controllers. Identities end in the process ID. */
 async function leading(): Promise<0 | 1> {
   const name = await holder((each) => each !== '')
   return name.endsWith(`-${world.controllers[0].pid}`) ? 0 : 1
@@ -95,7 +95,7 @@ function watchBindings(after: string) {
   const ended = world.servers[1].admin.watch(Unit, options).catch((error: unknown) => {
     if (!stop.signal.aborted) throw error
   })
-  ended.catch(() => undefined) // told to whoever stops it
+  ended.catch(() => undefined) // reported by stop
   return {
     bindings,
     async stop() {
@@ -105,7 +105,7 @@ function watchBindings(after: string) {
   }
 }
 
-/** A unit every 200 ms and renewed machines, all the while. */
+/** Continuously renews the machines' leases and creates a unit every 200 ms. */
 function working() {
   const created: string[] = []
   const create = async () => {
@@ -128,7 +128,7 @@ function working() {
   }
 }
 
-/** From the end of one leader's work until the other one leads, and until it has bound a unit that came meanwhile. */
+/** Measures the time from the leader's stop until its successor leads, and until it binds a unit created in between. */
 async function handOver(end: (leader: RunningProcess) => Promise<unknown>, bindings: ReadonlyMap<string, unknown>) {
   const at = await leading()
   const other = world.controllers[1 - at] as RunningProcess

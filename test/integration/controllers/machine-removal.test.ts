@@ -75,7 +75,7 @@ test('deleting a Ready machine warns, and its agent stops its units', async () =
   await until(() => readdirSync(copies).length === 0, { what: 'the copy that a reboot would start to be removed' })
 })
 
-test('an expired certificate stops nothing, and the log and "why" say to join again', async () => {
+test('an expired certificate stops nothing, and the log and "why" advise joining again', async () => {
   await using host = await joinHost('expired')
   await host.agent.stop()
   const publicKey = createPublicKey(readFileSync(join(host.configDir, 'pki/machine.key')))
@@ -114,7 +114,7 @@ test('a restore that lacks the Machine stops nothing', async () => {
   server = await startProduct(['server', '--listen', listen], { dataDir })
   await host.agent.waitForLine(/rejects this machine/)
   assert.equal((await server.admin.list(Machine)).items, [])
-  // A restart makes the agent decide again, and its exit shows that the decision is behind it.
+  // A restart makes the agent decide again, and its exit shows that it has decided.
   await host.agent.stop()
   host.agent = await host.startAgent()
   await host.agent.waitForLine(/rejects this machine/)

@@ -78,7 +78,7 @@ async function why(name: string): Promise<string> {
   return stdout
 }
 
-/** What kubectl shows of the condition Scheduled once it says why not. */
+/** Waits until kubectl shows a matching reason in the Scheduled condition. */
 function refusedWith(name: string, words: RegExp): Promise<unknown> {
   const path = '-o=jsonpath={.status.conditions[?(@.type=="Scheduled")].message}'
   return until(async () => words.exec(await kubectl('get', 'unit', name, path)), { what: `${name}: ${words}` })

@@ -56,7 +56,7 @@ function run(start: (signal: AbortSignal) => Promise<unknown>): void {
   })
 }
 
-/** What every agent would say of what is bound: it runs, unless its content says `fail`. */
+/** Simulates the agents: reports each bound unit as running, unless its content contains `fail`. */
 async function playMachines(signal: AbortSignal): Promise<void> {
   const { items, metadata } = await admin.list(Unit)
   const writes: Promise<void>[] = items.map(report)
@@ -85,7 +85,7 @@ async function report({ metadata, spec, status }: Unit): Promise<void> {
   try {
     await admin.patch(Unit, name, { type: 'merge', subresource: 'status', body })
   } catch (error) {
-    // It changed meanwhile: that is an event of its own.
+    // The unit changed concurrently, which produces its own event.
     if (!isApiError(error, 404, 409)) throw error
   }
 }
@@ -104,7 +104,7 @@ const instances = (parent: string, expect: readonly string[]) =>
     what: `instances ${expect}`,
   })
 
-/** Once the parent says so about its spec of now. */
+/** Waits until the parent reports this reason for its current spec. */
 function progressing(name: string, reason: string): Promise<Unit> {
   return until(
     async () => {

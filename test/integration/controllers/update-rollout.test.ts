@@ -1,7 +1,7 @@
 // deadline: 60 s
 /**
- * A release reaches 203 machines over the real API server, while two controllers decide at once and are cut off again and
- * again. The agents are played. What held at every revision is read from the history of the watch.
+ * Rolls out a release to 203 simulated machines through the real API server, while two concurrent controllers are
+ * repeatedly disconnected. Invariants are checked at every revision of the watch history.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import pino from 'pino'
@@ -42,7 +42,7 @@ test.after(async () => {
   await server.close()
 })
 
-/** A controller with a connection of its own; cut off, it cannot end what it has begun. */
+/** A controller with its own connection. Once disconnected, it cannot finish its current operation. */
 function startController(): () => Promise<void> {
   const client = connect({ kubeconfigPath: server.kubeconfigPath })
   const stop = new AbortController()
@@ -56,7 +56,7 @@ function startController(): () => Promise<void> {
   }
 }
 
-/** Says of every machine what its agent and the drain would. */
+/** Reports each machine's status as its agent and the drain controller would. */
 function playMachines(bad: readonly string[]): void {
   const machines = createInformer({ client: admin, kind: Machine, log, onChange: (name) => agents.enqueue(name) })
   const agents = createController({
@@ -93,7 +93,7 @@ type Seen =
   | { readonly kind: 'Machine'; readonly object: Machine }
   | { readonly kind: 'UpdatePolicy'; readonly object: UpdatePolicy }
 
-/** Everything that is written from now on, to be looked at in the order of its revisions. */
+/** Records all subsequent writes, for inspection in revision order. */
 async function record(): Promise<Seen[]> {
   const seen: Seen[] = []
   const { metadata } = await admin.list(Machine)
@@ -101,7 +101,7 @@ async function record(): Promise<Seen[]> {
   return seen
 }
 
-/** A watch ends whenever this process is busy for long; the next one goes on from there. */
+/** The watch closes whenever this process is busy for long; the next one resumes from there. */
 async function follow(kind: typeof Machine | typeof UpdatePolicy, from: string, seen: Seen[]): Promise<void> {
   let resourceVersion = from
   const onEvent = ({ object }: { readonly object: unknown }): void => {
@@ -184,7 +184,7 @@ test('maxUnavailable holds whichever controller decides', async () => {
   const most = checkHistory(seen)
   assert.ok(most > 1, `${most} at once`)
 
-  // The next release is bad: its first machine falls back, and nobody else reboots.
+  // The next release is bad: its first machine falls back, and no other machine reboots.
   const next = { release: { version: '3.0' }, limits: { concurrentDownloads: 5 } }
   await admin.patch(UpdatePolicy, 'base', { type: 'merge', body: { spec: next } })
   await until(async () => (await statusNow())?.phase === 'Halted', { what: 'a halt', timeoutMs: 10_000 })

@@ -12,11 +12,11 @@ export interface Case {
 const one = (promise: string, ...requests: string[]): Case => ({ promise, requests })
 
 const sets: readonly Case[] = [
-  one('a set makes a key', 'PUT /v2/keys/s1 value=a', 'GET /v2/keys/s1'),
+  one('a set creates a key', 'PUT /v2/keys/s1 value=a', 'GET /v2/keys/s1'),
   one('a second set replaces it', 'PUT /v2/keys/s1 value=b', 'GET /v2/keys/s1'),
-  one('a set of the same value counts', 'PUT /v2/keys/s1 value=b', 'PUT /v2/keys/s1 value=b'),
+  one('a set of the same value is a change', 'PUT /v2/keys/s1 value=b', 'PUT /v2/keys/s1 value=b'),
   one(
-    'a set makes the directories above',
+    'a set creates parent directories',
     'PUT /v2/keys/s2/a/b/c value=x',
     'GET /v2/keys/s2?recursive=true&sorted=true',
   ),
@@ -27,7 +27,7 @@ const sets: readonly Case[] = [
   one('a directory replaces a file', 'PUT /v2/keys/s5 value=f', 'PUT /v2/keys/s5 dir=true', 'GET /v2/keys/s5'),
   one('a directory ignores its value', 'PUT /v2/keys/s6 dir=true&value=x', 'GET /v2/keys/s6'),
   one(
-    'a file in the way',
+    'a file as a parent',
     'PUT /v2/keys/s7 value=f',
     'PUT /v2/keys/s7/x/y value=z',
     'GET /v2/keys/s7/x/y',
@@ -42,7 +42,7 @@ const sets: readonly Case[] = [
   ),
   one('an empty value by form and by query', 'PUT /v2/keys/s8 value=', 'PUT /v2/keys/s8?value=q', 'GET /v2/keys/s8'),
   one('the form wins over the query', 'PUT /v2/keys/s9?value=query value=form', 'GET /v2/keys/s9'),
-  one('the first of two values counts', 'PUT /v2/keys/s10 value=1&value=2', 'PUT /v2/keys/s10?value=3&value=4'),
+  one('the first of two values applies', 'PUT /v2/keys/s10 value=1&value=2', 'PUT /v2/keys/s10?value=3&value=4'),
   one('plus and %20 are spaces in values', 'PUT /v2/keys/s11 value=a+b%20c%2Bd'),
   one('markup is escaped', 'PUT /v2/keys/s12 value=%3Ca%3E%26%22%5C%2F%27', 'GET /v2/keys/s12'),
   one('control characters', 'PUT /v2/keys/s13 value=%00%01%08%09%0A%0B%0C%0D%1F%7F', 'GET /v2/keys/s13'),
@@ -67,7 +67,7 @@ const sets: readonly Case[] = [
 
 const creates: readonly Case[] = [
   one(
-    'a create makes a key once',
+    'a create succeeds only once',
     'PUT /v2/keys/c1?prevExist=false value=a',
     'PUT /v2/keys/c1?prevExist=false value=b',
   ),
@@ -77,7 +77,11 @@ const creates: readonly Case[] = [
     'PUT /v2/keys/c2?prevExist=false value=x',
     'PUT /v2/keys/c2?prevExist=false&dir=true',
   ),
-  one('a create makes directories', 'PUT /v2/keys/c3/a/b?prevExist=false value=x', 'GET /v2/keys/c3?recursive=true'),
+  one(
+    'a create adds parent directories',
+    'PUT /v2/keys/c3/a/b?prevExist=false value=x',
+    'GET /v2/keys/c3?recursive=true',
+  ),
   one('a create of a directory', 'PUT /v2/keys/c4?prevExist=false&dir=true', 'GET /v2/keys/c4'),
   one('a create ignores prevValue and prevIndex', 'PUT /v2/keys/c5?prevExist=false&prevValue=q&prevIndex=9 value=x'),
   one('a create below a file', 'PUT /v2/keys/c5/x?prevExist=false value=y'),
@@ -85,9 +89,13 @@ const creates: readonly Case[] = [
 ]
 
 const updates: readonly Case[] = [
-  one('an update of nothing', 'PUT /v2/keys/u0?prevExist=true value=a', 'PUT /v2/keys/u0/x/y?prevExist=true value=a'),
   one(
-    'an update keeps the creation',
+    'an update of a missing key',
+    'PUT /v2/keys/u0?prevExist=true value=a',
+    'PUT /v2/keys/u0/x/y?prevExist=true value=a',
+  ),
+  one(
+    'an update keeps the createdIndex',
     'PUT /v2/keys/u1 value=a',
     'PUT /v2/keys/u1?prevExist=true value=b',
     'GET /v2/keys/u1',
@@ -121,7 +129,7 @@ const updates: readonly Case[] = [
 
 const swaps: readonly Case[] = [
   one(
-    'a swap of nothing',
+    'a swap of a missing key',
     'PUT /v2/keys/w0?prevValue=a value=b',
     'PUT /v2/keys/w0?prevIndex=1 value=b',
     'PUT /v2/keys/w0/x?prevExist=true&prevIndex=7 value=b',
@@ -149,10 +157,10 @@ const swaps: readonly Case[] = [
     'PUT /v2/keys/w2?prevIndex=1',
   ),
   one('a swap of the root', 'PUT /v2/keys?prevValue=a value=b', 'PUT /v2/keys/?prevIndex=4 value=b'),
-  one('prevIndex=0 is no condition', 'PUT /v2/keys/w3 value=a', 'PUT /v2/keys/w3?prevIndex=0 value=b'),
+  one('prevIndex=0 is not a condition', 'PUT /v2/keys/w3 value=a', 'PUT /v2/keys/w3?prevIndex=0 value=b'),
   one('the condition in the form', 'PUT /v2/keys/w3 value=c&prevValue=b', 'PUT /v2/keys/w3 value=c&prevValue=b'),
   one('a swap below a file', 'PUT /v2/keys/w3/x?prevValue=a value=b'),
-  one('a prevIndex beyond what numbers hold', 'PUT /v2/keys/w3?prevIndex=18446744073709551615 value=b'),
+  one('an overflowing prevIndex', 'PUT /v2/keys/w3?prevIndex=18446744073709551615 value=b'),
   one('causes are escaped', 'PUT /v2/keys/w4 value=%3C%22%FF', 'PUT /v2/keys/w4?prevValue=%3E%5C value=x'),
 ]
 
@@ -169,14 +177,14 @@ const posts: readonly Case[] = [
 
 const deletes: readonly Case[] = [
   one(
-    'a delete of nothing',
+    'a delete of a missing key',
     'DELETE /v2/keys/d0',
     'DELETE /v2/keys/d0?recursive=true',
     'DELETE /v2/keys/d0/x?dir=true',
   ),
   one('a delete of a file', 'PUT /v2/keys/d1 value=a', 'DELETE /v2/keys/d1', 'GET /v2/keys/d1'),
   one(
-    'dir and recursive do a file no harm',
+    'dir and recursive are accepted for a file',
     'PUT /v2/keys/d1 value=a',
     'DELETE /v2/keys/d1?dir=true',
     'PUT /v2/keys/d1 value=a',
@@ -192,7 +200,7 @@ const deletes: readonly Case[] = [
     'GET /v2/keys/d3/a',
   ),
   one(
-    'hidden children count',
+    'hidden children make a directory non-empty',
     'PUT /v2/keys/d4/_h value=x',
     'GET /v2/keys/d4',
     'DELETE /v2/keys/d4?dir=true',
@@ -207,14 +215,14 @@ const deletes: readonly Case[] = [
   ),
   one('a delete of the root', 'DELETE /v2/keys?recursive=true', 'DELETE /v2/keys/', 'DELETE /v2/keys?dir=true'),
   one(
-    'a delete if the value is',
+    'a delete by prevValue',
     'PUT /v2/keys/d6 value=a',
     'DELETE /v2/keys/d6?prevValue=b',
     'DELETE /v2/keys/d6?prevValue=a',
     'DELETE /v2/keys/d6?prevValue=a',
   ),
   one(
-    'a delete if the index is',
+    'a delete by prevIndex',
     'PUT /v2/keys/d6 value=a',
     'DELETE /v2/keys/d6?prevIndex=2',
     'DELETE /v2/keys/d6?prevIndex=2&prevValue=q',
@@ -227,14 +235,14 @@ const deletes: readonly Case[] = [
   ),
   one('a conditional delete of the root', 'DELETE /v2/keys?prevValue=a', 'DELETE /v2/keys/?prevIndex=1'),
   one(
-    'prevExist is ignored, but must be right',
+    'prevExist is ignored, but must be valid',
     'PUT /v2/keys/d8 value=a',
     'DELETE /v2/keys/d8?prevExist=false',
     'DELETE /v2/keys/d8?prevExist=maybe',
   ),
   one('a body does not matter', 'PUT /v2/keys/d9 value=a', 'DELETE /v2/keys/d9 prevValue=b'),
   one(
-    'a directory goes and comes again',
+    'a directory is deleted and recreated',
     'PUT /v2/keys/d10/a value=1',
     'DELETE /v2/keys/d10?recursive=true',
     'PUT /v2/keys/d10/b value=2',
@@ -243,7 +251,7 @@ const deletes: readonly Case[] = [
 ]
 
 const gets: readonly Case[] = [
-  one('a key that is not there', 'GET /v2/keys/g0', 'GET /v2/keys/g0/a/b', 'HEAD /v2/keys/g0'),
+  one('a missing key', 'GET /v2/keys/g0', 'GET /v2/keys/g0/a/b', 'HEAD /v2/keys/g0'),
   one(
     'a listing is one level deep',
     'PUT /v2/keys/g1/a/b value=1',
@@ -252,7 +260,7 @@ const gets: readonly Case[] = [
     'GET /v2/keys/g1/?sorted=true',
   ),
   one('a recursive listing', 'GET /v2/keys/g1?sorted=true&recursive=true', 'GET /v2/keys/g1?recursive=true'),
-  one('HEAD has the head of a get', 'HEAD /v2/keys/g1/c', 'HEAD /v2/keys/g1?recursive=true&sorted=true'),
+  one('HEAD returns the headers of a GET', 'HEAD /v2/keys/g1/c', 'HEAD /v2/keys/g1?recursive=true&sorted=true'),
   one(
     'quorum changes nothing',
     'GET /v2/keys/g1/c?quorum=true',
@@ -262,7 +270,7 @@ const gets: readonly Case[] = [
   one('quorum and wait is a plain get', 'GET /v2/keys/g1/c?quorum=true&wait=true'),
   one('stream and waitIndex without wait', 'GET /v2/keys/g1/c?stream=true', 'GET /v2/keys/g1/c?waitIndex=4'),
   one(
-    'hidden keys are left out above',
+    'hidden keys are omitted from parent listings',
     'PUT /v2/keys/g2/_h/a value=1',
     'PUT /v2/keys/g2/v value=2',
     'GET /v2/keys/g2?recursive=true',
@@ -270,7 +278,7 @@ const gets: readonly Case[] = [
     'GET /v2/keys/g2/_h/a',
   ),
   one(
-    'a hidden directory lists what is not hidden',
+    'a hidden directory lists its visible children',
     'PUT /v2/keys/_g3/a/b value=1',
     'PUT /v2/keys/_g3/_c value=1',
     'GET /v2/keys/_g3?recursive=true',
@@ -295,7 +303,7 @@ const paths: readonly Case[] = [
   one('an escaped slash separates', 'PUT /v2/keys/k1%2Fa value=1', 'GET /v2/keys/k1/a'),
   one('a trailing slash is dropped', 'PUT /v2/keys/k2/ value=1', 'GET /v2/keys/k2/', 'GET /v2/keys/k2'),
   one(
-    'an unclean path moves, for every method',
+    'an unclean path redirects, for every method',
     'GET /v2/keys//k2',
     'PUT /v2/keys//k2?value=1',
     'HEAD /v2/keys/./k2',
@@ -311,7 +319,11 @@ const paths: readonly Case[] = [
     'GET /v2/keys/%2E%2E/x',
     'GET /v2/keys/%2e/%22%3C%3E%26',
   ),
-  one('a moved path is escaped again', 'GET /v2/keys//a%20b%C3%A9;c,d:e@f!g(h)i*j%27%25%3F', 'GET /v2/keys//a+b=c$d~e'),
+  one(
+    'a redirected path is escaped again',
+    'GET /v2/keys//a%20b%C3%A9;c,d:e@f!g(h)i*j%27%25%3F',
+    'GET /v2/keys//a+b=c$d~e',
+  ),
   one('a plus is a plus', 'PUT /v2/keys/k3/a+b value=1', 'GET /v2/keys/k3?recursive=true'),
   one(
     'keys hold any byte',
@@ -328,8 +340,8 @@ const paths: readonly Case[] = [
     'GET /v2/keys/k5?sorted=true',
   ),
   one('other characters', "PUT /v2/keys/k6/a:b@c!d$e'f(g)h*i,j=k~l value=1", 'GET /v2/keys/k6?recursive=true'),
-  one('a file on the way, with a slash', 'PUT /v2/keys/k7 value=1', 'GET /v2/keys/k7/', 'GET /v2/keys/k7/a/'),
-  one('case counts', 'PUT /v2/keys/k8 value=1', 'GET /v2/keys/K8', 'GET /V2/keys/k8'),
+  one('a file in the path, with a slash', 'PUT /v2/keys/k7 value=1', 'GET /v2/keys/k7/', 'GET /v2/keys/k7/a/'),
+  one('paths are case-sensitive', 'PUT /v2/keys/k8 value=1', 'GET /v2/keys/K8', 'GET /V2/keys/k8'),
   one(
     'unknown paths',
     'GET /',
@@ -354,7 +366,7 @@ const paths: readonly Case[] = [
     'HEAD /v2/members',
   ),
   one(
-    'members that are not there',
+    'missing members',
     'DELETE /v2/members/12',
     'DELETE /v2/members/none',
     'DELETE /v2/members',
@@ -397,7 +409,7 @@ const validation: readonly Case[] = [
       (good) => `GET /v2/keys/g1?sorted=true&recursive=${good}`,
     ),
   ),
-  one('an empty ttl is none', 'PUT /v2/keys/v2 value=x&ttl='),
+  one('an empty ttl means no ttl', 'PUT /v2/keys/v2 value=x&ttl='),
   one(
     'prevValue must not be empty',
     'GET /v2/keys/v?prevValue=',
@@ -525,16 +537,16 @@ const silence: readonly Case[] = [
 ]
 
 const times: readonly Case[] = [
-  one('a ttl shows', 'PUT /v2/keys/t1 value=a&ttl=100', 'GET /v2/keys/t1'),
+  one('the ttl is returned', 'PUT /v2/keys/t1 value=a&ttl=100', 'GET /v2/keys/t1'),
   one('a set without a ttl makes it permanent', 'PUT /v2/keys/t1 value=b', 'GET /v2/keys/t1'),
   one(
-    'an update without a ttl too',
+    'an update without a ttl makes it permanent',
     'PUT /v2/keys/t2 value=a&ttl=100',
     'PUT /v2/keys/t2?prevExist=true value=b',
     'GET /v2/keys/t2',
   ),
   one(
-    'a swap without a ttl too',
+    'a swap without a ttl makes it permanent',
     'PUT /v2/keys/t3 value=a&ttl=100',
     'PUT /v2/keys/t3?prevValue=a value=b',
     'GET /v2/keys/t3',
@@ -571,7 +583,7 @@ const times: readonly Case[] = [
     'PUT /v2/keys/t6?prevExist=false refresh=true&ttl=400',
   ),
   one(
-    'a refresh of nothing',
+    'a refresh of a missing key',
     'PUT /v2/keys/t7 refresh=true&ttl=10',
     'PUT /v2/keys/t7?prevExist=true refresh=true&ttl=10',
     'PUT /v2/keys/t6/x refresh=true&ttl=10',
@@ -592,9 +604,9 @@ const times: readonly Case[] = [
     'PUT /v2/keys/t11 dir=true&ttl=50',
     'GET /v2/keys/t11',
   ),
-  // The last of all: etcd counts the end of such a key as a change, sooner or later.
+  // Must be last: etcd eventually counts the expiry of such a key as a change.
   one(
-    'a ttl far beyond',
+    'a very large ttl',
     'PUT /v2/keys/t10 value=a&ttl=9223372037',
     'GET /v2/keys/t10',
     'PUT /v2/keys/t10 value=a&ttl=18446744073709551615',

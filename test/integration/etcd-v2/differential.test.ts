@@ -8,7 +8,7 @@ import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { CASES, type Case } from './cases.ts'
 
-const test = suiteOf('what etcd answers, the API answers', { needs: ['etcd'] })
+const test = suiteOf('responses match etcd', { needs: ['etcd'] })
 
 let pair: Pair
 let connection: PairConnection
@@ -45,7 +45,7 @@ const WIRE: Readonly<Record<string, string>> = {
   'raw UTF-8 in a key': `PUT ${KEY}-\xc3\xa0\xff?value=1 HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n`,
   'raw marks': `PUT ${KEY}#{}|^\`"<>\\?value=#{}|^\`"<>\\ HTTP/1.1\r\nHost: x\r\n\r\n`,
   'lines that end in LF alone': `PUT ${KEY} HTTP/1.1\nHost: x\n${FORM.replace('\r', '')}Content-Length: 7\n\nvalue=1`,
-  'a length said twice': put('Content-Length: 7\r\nContent-Length: 7\r\n', 'value=2'),
+  'a repeated length': put('Content-Length: 7\r\nContent-Length: 7\r\n', 'value=2'),
   'a length without a number': put('Content-Length:\r\n', ''),
   'a length with zeros': put('Content-Length: 007\r\n', 'value=3'),
   'folded headers': get('X-Note: a\r\n b\r\n\tc\r\n'),
@@ -57,11 +57,11 @@ const WIRE: Readonly<Record<string, string>> = {
     'Transfer-Encoding: Chunked\r\n',
     '3;a=b\r\nval\r\n4  \r\nue=5\r\n0\r\nX: y\r\n\r\n',
   ),
-  'an empty line behind a form': `${put('Content-Length: 7\r\n', 'value=6').replace('PUT', 'POST')}\r\n`,
+  'an empty line after a form': `${put('Content-Length: 7\r\n', 'value=6').replace('PUT', 'POST')}\r\n`,
   'a body of a GET': `${get('Content-Length: 3\r\n')}abc`,
-  'an offer to speak something else': get('Connection: Upgrade\r\nUpgrade: websocket\r\n'),
+  'a protocol upgrade offer': get('Connection: Upgrade\r\nUpgrade: websocket\r\n'),
   'a method in lower case': get('').replace('GET', 'get'),
-  'a method that nobody knows': get('').replace('GET', 'FROB'),
+  'an unknown method': get('').replace('GET', 'FROB'),
 }
 
 for (const [name, text] of Object.entries(WIRE))
@@ -79,7 +79,7 @@ for (const [name, text] of Object.entries(WIRE))
 const REFUSED: Readonly<Record<string, string>> = {
   'chunks and a length': put('Content-Length: 7\r\nTransfer-Encoding: chunked\r\n', '0\r\n\r\n'),
   'a folded length': put('Content-Length:\r\n 7\r\n', 'value=1'),
-  'mixed line ends': get('X: y\nContent-Length: 40\r\n'),
+  'mixed line endings': get('X: y\nContent-Length: 40\r\n'),
   'two lengths': put('Content-Length: 7\r\nContent-Length: 8\r\n', 'value=1'),
   'a length spelled in two ways': put('Content-Length: 7\r\nContent-Length: 07\r\n', 'value=1'),
   'a list of lengths': put('Content-Length: 7, 7\r\n', 'value=1'),
@@ -131,7 +131,7 @@ test('both servers report the same request counters', async () => {
   for (const [method, key, body] of COUNTED)
     await connection.ask({ method, target: `/v2/keys/counted/${key}`, headers, ...(body && { body }) })
   const after = await counted()
-  // Keys of earlier cases expire meanwhile, and their watchers go.
+  // Keys of earlier cases expire during this test, which closes their watchers.
   const since = (now: Counts, then: Counts) =>
     Object.entries(now)
       .filter(([name]) => name !== 'expireCount' && name !== 'watchers')

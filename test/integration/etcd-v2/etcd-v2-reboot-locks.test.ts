@@ -58,7 +58,7 @@ for (const [what, group] of [
     assert.equal(
       items.map(({ metadata }) => metadata.name),
       group === 'policy' ? ['policy'] : [],
-      'no door makes a policy',
+      'neither API creates a policy',
     )
   })
 
@@ -135,20 +135,20 @@ async function reboot({ ask = 'pre-reboot', id = 'a', group = 'coreos', ...more 
 }
 
 const FLEET_LOCK: readonly (readonly [what: string, ask: Reboot, answer: string])[] = [
-  ['a free turn', {}, '200'],
+  ['a free slot', {}, '200'],
   ['the same one again', {}, '200'],
   ['none is free', { id: 'b' }, '500 failed_lock_semaphore_full'],
-  ['given back by somebody who has none', { ask: 'steady-state', id: 'b' }, '200'],
+  ['released by a client that holds no lock', { ask: 'steady-state', id: 'b' }, '200'],
   ['still none is free', { id: 'b' }, '500 failed_lock_semaphore_full'],
-  ['given back', { ask: 'steady-state' }, '200'],
+  ['released', { ask: 'steady-state' }, '200'],
   ['free for the next one', { id: 'b' }, '200'],
   ['a group without a policy', { group: 'nobody' }, '400 unknown_group'],
-  ['no such group can be', { group: 'a/b' }, '400 invalid_client_identity'],
+  ['an invalid group name', { group: 'a/b' }, '400 invalid_client_identity'],
   ['no id', { id: '' }, '400 invalid_client_identity'],
   ['no header', { headers: { 'content-type': 'application/json' } }, '400 invalid_client_identity'],
   ['another protocol', { headers: { ...PROTOCOL, 'fleet-lock-protocol': 'false' } }, '400 invalid_client_identity'],
   ['no JSON', { body: 'x' }, '400 invalid_client_identity'],
-  ['a look', { method: 'GET' }, '405'],
+  ['a GET', { method: 'GET' }, '405'],
 ]
 
 test('FleetLock responses follow the protocol', async () => {
@@ -189,7 +189,7 @@ test('a cluster machine has one lock, whatever ID it sends', async () => {
   assert.equal(await holdersOf('fleet'), [status.machineID])
   assert.is(await ask('steady-state', 'c'), 200)
   assert.equal(await holdersOf('fleet'), [])
-  // What the update controller gave, it takes back itself: the machine may be up and not well.
+  // Only the update controller releases a lock that it granted, because the machine may be up but unhealthy.
   const grants = [{ holder: status.machineID, machine: 'm1', grantedAt: '2026-01-01T00:00:00Z' }]
   const given = { status: { holders: [status.machineID], grants } }
   await admin.patch(UpdatePolicy, 'fleet', { type: 'merge', body: given, subresource: 'status' })

@@ -88,10 +88,10 @@ test('watch prints one change, or all changes with -f', async () => {
 
 test('exec-watch runs a command for each change and passes the change in its environment', async () => {
   await set('/run', 'first')
-  // Into a file: exec-watch loses what a command prints shortly before its end.
+  // Write to a file, because exec-watch loses output that a command prints just before it exits.
   const file = join(tempDir(), 'told')
   const script = `echo "$ETCD_WATCH_ACTION $ETCD_WATCH_KEY $ETCD_WATCH_VALUE $ETCD_WATCH_MODIFIED_INDEX" >> ${file}`
-  // This etcdctl takes the key last, whatever its help says.
+  // This etcdctl takes the key last, contrary to its help text.
   const line = [...command('exec-watch --after-index 1 sh -c'), script, '/run']
   await using _running = await startProcess(line, { env: ENVIRONMENT })
   const told = (pattern: RegExp) => () => existsSync(file) && pattern.test(readFileSync(file, 'utf8'))

@@ -64,14 +64,14 @@ async function exchange(url: string, parts: readonly string[]): Promise<string> 
 const ASKED: Readonly<Record<string, string>> = {
   'a key': get('a'),
   'the root': get(''),
-  'a key that is not there': get('no'),
+  'a missing key': get('no'),
   'an escape': get('%61'),
   'a path that is cleaned': get('/a'),
-  'a query that is no form': get('a?x=%zz'),
-  'a flag that is none': get('a?recursive=maybe'),
+  'a malformed query': get('a?x=%zz'),
+  'an invalid boolean': get('a?recursive=maybe'),
   'a quorum': get('a?quorum=true'),
-  'an event of the past': get('a?wait=true&waitIndex=4'),
-  'another folder': `GET /v2/stats/store2 HTTP/1.1\r\n${HOST}\r\n`,
+  'a past event': get('a?wait=true&waitIndex=4'),
+  'another route': `GET /v2/stats/store2 HTTP/1.1\r\n${HOST}\r\n`,
   'a refused write': put('a', 'value=1&prevExist=false'),
   'a refused delete': `DELETE /v2/keys/no HTTP/1.1\r\n${HOST}Content-Length: 0\r\n\r\n`,
   'a write with no form': `PUT /v2/keys/a?prevIndex=1 HTTP/1.1\r\n${HOST}Content-Length: 2\r\n\r\nhi`,
@@ -81,7 +81,7 @@ const ASKED: Readonly<Record<string, string>> = {
   'a HEAD': `HEAD /v2/keys/a HTTP/1.1\r\n${HOST}\r\n`,
 }
 
-/** Refused by node:http, which ends the connection. */
+/** Rejected by node:http, which closes the connection. */
 const BROKEN: Readonly<Record<string, string>> = {
   'two lengths': put('a', 'value=1', 'Content-Length: 3\r\n'),
   'chunks and a length': put('a', 'value=1', 'Transfer-Encoding: chunked\r\n'),

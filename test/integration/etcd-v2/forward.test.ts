@@ -38,7 +38,7 @@ test.after(async () => etcd[Symbol.asyncDispose]())
 interface Scene extends AsyncDisposable {
   readonly url: string
   readonly forward: Forward
-  /** The ways to the one etcd, each a server to the forwarder. */
+  /** Relays to one etcd. The forwarder treats each as a separate server. */
   readonly servers: readonly FaultyNetwork[]
 }
 

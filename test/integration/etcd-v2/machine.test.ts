@@ -19,7 +19,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 
-const test = suiteOf("a machine's etcd v2 before a real API server", { needs: ['etcd'] })
+const test = suiteOf("a machine's etcd v2 forwarder with a real API server", { needs: ['etcd'] })
 const log = pino({ level: 'silent' })
 const NOWHERE: ServerAddress = { host: '127.0.0.1', port: 1, serverName: 'flotilla' }
 let product: Product

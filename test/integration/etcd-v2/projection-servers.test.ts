@@ -72,7 +72,7 @@ test('keys and objects converge on both servers after concurrent writes through 
     },
     { what: 'keys and objects that agree' },
   )
-  // Changes of an object that come fast may be told as one; an echo would be one more.
+  // Rapid changes of an object may be coalesced; an echo would add an event.
   const told = (await one.keys.index()) - before
   assert.ok(told > 0 && told <= written, `${written} writes, ${told} events`)
 })

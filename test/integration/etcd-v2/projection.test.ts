@@ -50,7 +50,7 @@ const gone = (name: string) =>
     (error: unknown) => isApiError(error) && error.code === 404,
   )
 
-test("flanneld's own sequence makes, renews and ends a Subnet", async () => {
+test("flanneld's request sequence creates, renews and deletes a Subnet", async () => {
   assert.is((await keys.get(CONFIG)).errorCode, 100)
   const config = '{"Network":"10.1.0.0/16","SubnetLen":24,"Backend":{"Type":"vxlan","VNI":1}}'
   assert.is((await keys.put(CONFIG, { value: config })).action, 'set')
@@ -149,7 +149,7 @@ const REFUSALS: readonly (readonly [
   ['a directory', () => keys.put(`${SUBNETS}/10.1.9.0-24`, {}, 'dir=true'), 102, /10\.1\.9\.0-24/],
   ['below the configuration', () => keys.put(`${CONFIG}/x`, { value: '1' }), 104, /network\/config/],
   ['the directory itself', () => keys.put('/coreos.com', { value: '1' }), 102, /^\/coreos.com$/],
-  ['an end of everything', () => keys.put('/coreos.com', { ttl: 5 }, 'dir=true&prevExist=true'), 209, /time to live/],
+  ['deleting everything', () => keys.put('/coreos.com', { ttl: 5 }, 'dir=true&prevExist=true'), 209, /time to live/],
 ]
 
 test('an invalid value is rejected with a helpful message and changes nothing', async () => {
@@ -192,7 +192,7 @@ test('an object that cannot be projected gets an Event and does not affect other
   const messages = events.map(({ message }) => message ?? '').sort()
   assert.match(messages[0] ?? '', /spec\.cidr "nonsense"/)
   assert.match(messages[1] ?? '', /10\.1\.30\.0-24 is already used by first/)
-  // The name is taken by the bad one: the lease gets another.
+  // The invalid object has the name, so the lease gets another one.
   assert.is((await keys.put(`${SUBNETS}/10.1.31.0-24`, { value: LEASE })).action, 'set')
   assert.is((await admin.get(Subnet, '10.1.31.0-24-2')).spec.cidr, '10.1.31.0/24')
   for (const name of ['first', '10.1.31.0-24', 'zz-second', '10.1.31.0-24-2']) await admin.delete(Subnet, name)

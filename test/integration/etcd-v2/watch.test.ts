@@ -6,7 +6,7 @@ import { WatchPair } from '../../support/etcd-v2/watch-pair.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 
-const test = suiteOf('a watcher of the API is told what one of etcd is told', { needs: ['etcd'] })
+const test = suiteOf('watch events match etcd', { needs: ['etcd'] })
 
 let pair: Pair
 let connection: PairConnection

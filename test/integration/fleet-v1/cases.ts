@@ -1,6 +1,6 @@
 /**
- * fleet's own answers, call by call, in one session (measured on fleet 1.0; the rows under
- * "otherwise than fleet" are where ours differ on purpose).
+ * Responses recorded from fleet 1.0, call by call, in one session. The rows under "differences from fleet" deviate on
+ * purpose.
  */
 
 /** An object is the whole body, a string is the error message, and undefined means no body. */
@@ -346,9 +346,9 @@ export const CASES: readonly (readonly [group: string, cases: readonly Case[]])[
   ['names', NAMES],
   ['rules of placement', RULES],
   ['types of units', TYPES],
-  ['what goes together', TOGETHER],
-  ['the life of units', LIFE],
+  ['valid combinations', TOGETHER],
+  ['the unit lifecycle', LIFE],
   ['page tokens', PAGES],
   ['metadata of machines', METADATA],
-  ['otherwise than fleet', OTHERWISE],
+  ['differences from fleet', OTHERWISE],
 ]

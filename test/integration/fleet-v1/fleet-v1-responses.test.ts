@@ -50,7 +50,7 @@ for (const [group, cases] of CASES)
     }
   })
 
-test('the cases are more than 150', () => assert.ok(CASES.flatMap(([, cases]) => cases).length > 150))
+test('there are more than 150 cases', () => assert.ok(CASES.flatMap(([, cases]) => cases).length > 150))
 
 test('a body that is not JSON or not a unit is rejected', async () => {
   for (const body of ['{', '[]', '{"name":1}', '{"options":{}}', '{"options":[{"value":1}]}']) {

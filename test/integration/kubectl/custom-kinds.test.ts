@@ -131,7 +131,7 @@ promise('every version shows the same objects, and can be edited', async (kubect
   assert.is(await field(kubectl, '.spec.image', 'my'), 'edited')
 })
 
-promise('a changed definition changes the table of the next get, and a watch goes on', async (kubectl) => {
+promise('a changed definition changes the table of the next get, and a watch continues', async (kubectl) => {
   const group = groupOf(kubectl)
   const watch = await kubectl.start('get', type(kubectl), 'my', '-w', '-o', 'name')
   try {

@@ -45,7 +45,7 @@ export async function runKubectlScript(
   scenes: 'all' | 'differing' = 'all',
 ): Promise<void> {
   const client = (await kubectls()).find((one) => one.version === version)
-  const name = `the script of kubectl's habits, with ${version}`
+  const name = `kubectl transcripts with ${version}`
   const test = client === undefined ? suiteOf(name, { needs: [`kubectl ${version}`] }) : suite(name)
   const shell = client && shellOf(client)
   let house: House

@@ -130,7 +130,7 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
   },
 }
 
-/** A suite of its own for a server that `start` gives; run it. */
+/** Returns a suite for the server that `start` provides. The caller runs it. */
 export function lockSuite(name: string, start: () => Promise<V2Server>) {
   const test = suiteOf(`locks and elections with other clients: ${name}`, { needs: ['etcd'] })
   test.before(async () => {

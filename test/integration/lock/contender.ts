@@ -18,8 +18,8 @@ export function etcdctl(url: string, ...args: string[]) {
 }
 
 /**
- * A command that appends a line `<token> <nanoseconds>` to `file` every few milliseconds, `$1` times, and pays no heed
- * to SIGTERM: it ends by itself or is killed.
+ * A command that appends a line `<token> <nanoseconds>` to `file` every few milliseconds, `$1` times. It ignores
+ * SIGTERM, so it runs to completion unless killed.
  */
 export function diary(file: string, entries: number): string[] {
   const script = `trap : TERM; n=0; while [ $n -lt ${entries} ]; do echo "$FLOTILLA_LOCK_INDEX $(date +%s%N)" >> '${file}'; sleep 0.02; n=$((n + 1)); done`
@@ -32,7 +32,7 @@ export interface Run {
   readonly to: bigint
 }
 
-/** What the commands wrote, one run for each fencing token, by their beginning. */
+/** Returns the recorded runs, one per fencing token, sorted by start time. */
 export function runsOf(file: string): Run[] {
   const runs = new Map<number, Run>()
   const text = existsSync(file) ? readFileSync(file, 'utf8') : ''
@@ -43,7 +43,7 @@ export function runsOf(file: string): Run[] {
   return [...runs.values()].sort((one, other) => (one.from < other.from ? -1 : 1))
 }
 
-/** Throws, naming them, where one run began before an earlier one had ended, or with a token that is not greater. */
+/** Throws, naming the runs, if two runs overlap or the fencing tokens do not increase. */
 export function mustNotOverlap(runs: readonly Run[]): void {
   for (const [at, run] of runs.entries()) {
     const before = runs[at - 1]

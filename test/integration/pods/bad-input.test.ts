@@ -18,7 +18,7 @@ const never = { restartPolicy: 'Never' as const }
 let disk: SmallDisk
 let machine: PodsMachine
 
-/** Docker and the agent have one small disk between them. */
+/** Docker and the agent share one small disk. */
 test.before(async () => {
   disk = await smallTmpfs(192)
   machine = await startPodsMachine({
@@ -65,7 +65,7 @@ test('a fork bomb stops at the PID limit and can be terminated', async () => {
   await machine.seen('forks', isReady)
   const container = await containerOf('forks')
   assert.is((await container.inspect()).HostConfig.PidsLimit, 16_384)
-  // The same limit, as this machine is others' too.
+  // Apply the same limit, because the host is shared.
   await container.update({ PidsLimit: 200 })
   await machine.dockerd.engine.run(container.id, ['touch', '/go'], 10_000)
   const many = async () => ((await container.stats({ stream: false })).pids_stats?.current ?? 0) > 150

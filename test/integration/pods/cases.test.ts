@@ -91,7 +91,7 @@ async function make(name: string, spec: Pod['spec']): Promise<void> {
 
 const wordsOf = ({ state }: Status) => state?.terminated ?? state?.waiting?.message
 
-/** Then each case has only to be read; one that is silent fails there. */
+/** Afterward each case only reads its output; a case without output fails at that point. */
 async function untilAllHaveSpoken(): Promise<void> {
   const silent = async () => {
     const { items } = await machine.admin.list(Pod, NAMESPACE)
@@ -132,7 +132,7 @@ async function comesTo(pod: string, is: string): Promise<void> {
 }
 
 for (const [at, [promise, { is, change }]] of Object.entries(ENDS).entries())
-  test(`ends: ${promise}`, async () => {
+  test(`termination: ${promise}`, async () => {
     const pod = `ends-${at}`
     if (change) {
       await comesTo(pod, 'Running Running c:running')

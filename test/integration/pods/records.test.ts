@@ -1,5 +1,5 @@
 // deadline: 240 s
-/** Containers run as often as their pod says, and report what was observed, whatever Docker forgets. */
+/** Containers run as often as their pod specifies and report the observed state, even if Docker loses its records. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -56,7 +56,7 @@ async function removeContainer(pod: string, name: string | undefined): Promise<v
     if (labels[LABEL.name] === pod && labels[LABEL.container] === name) await engine.remove(id)
 }
 
-/** Erases the pod's status, and waits until the agent has restored it from what it knows itself. */
+/** Erases the pod's status, and waits until the agent has restored it from its own records. */
 async function reportedAgain(name: string): Promise<Pod> {
   const body = {
     status: { containerStatuses: null, initContainerStatuses: null, phase: 'Unknown', reason: 'NodeLost' },
@@ -103,7 +103,7 @@ test('a pod without a record is adopted from Docker and its status', async () =>
   assert.equal(runs(), ['init', 'main', 'once'])
 })
 
-test('a container that vanishes unobserved is ContainerStatusUnknown, and restarts only if its policy says so', async () => {
+test('a container that vanishes unobserved is ContainerStatusUnknown, and restarts only if its policy allows', async () => {
   const { volumes, marked, runs } = markers()
   await machine.make('never', { restartPolicy: 'Never', volumes, containers: [marked('never', STAYS)] })
   await machine.make('always', { volumes, initContainers: [marked('init')], containers: [marked('always', STAYS)] })

@@ -139,7 +139,7 @@ test("the sandbox and containers run under the RuntimeClass's handler, and an un
 
 const waitsFor = (reason: string) => (pod: Pod) => pod.status?.containerStatuses?.[0]?.state?.waiting?.reason === reason
 
-test('a pod that asks for a user namespace stays Pending and says why', async () => {
+test('a pod that requests a user namespace stays Pending with a reason', async () => {
   await make('users', { hostUsers: false })
   assert.is((await machine.seen('users', waitsFor('UserNamespacesNotSupported'))).status?.phase, 'Pending')
   await eventOf('users', /^FailedCreatePodSandBox: hostUsers: false is not supported/)

@@ -74,11 +74,11 @@ interface Row extends Pick<KubectlRunOptions, 'input'> {
   readonly stderr?: RegExp
 }
 
-/** The same request from every kubectl: one asks. */
+/** Every kubectl sends the same request, so only one is run. */
 const LOGS: Readonly<Record<string, Row>> = {
   'logs web -c web': { stdout: 'serving\n' },
   'logs web -c side --tail=2': { stdout: '19\n20\n' },
-  // In any order, which is kubectl's own affair.
+  // kubectl decides the order.
   'logs web --all-containers --prefix --tail=1': {
     stdout: /^(?:\[pod\/web\/(?:web\] serving|side\] 20)\n){2}$/,
   },
@@ -90,7 +90,7 @@ const LOGS: Readonly<Record<string, Row>> = {
   'wait --for=condition=Ready pod/web': { stdout: /condition met/ },
 }
 
-/** Old ones ask by SPDY, new ones by WebSocket. */
+/** Older versions use SPDY, newer ones WebSocket. */
 const COMMANDS: Readonly<Record<string, Row>> = {
   'exec web -c side -- sh -c echo${IFS}out;echo${IFS}err>&2;exit${IFS}7': {
     code: 7,
@@ -172,7 +172,7 @@ for (const { path, version, run, start } of clients) {
       const { stdout, stderr } = await kubectl(['top', ...words, '--no-headers'])
       return [stderr, ...stdout.trimEnd().split('\n')].filter(Boolean).map((row) => row.split(/ +/))
     }
-    // A container that has only just been seen has used nothing yet.
+    // A newly observed container has no usage yet.
     const [fire = [], ...others] = await until(
       async () => {
         const found = await rows('pods', '-l', 'app=burns', '--containers', '--sort-by=cpu')
@@ -203,7 +203,7 @@ for (const { path, version, run, start } of clients) {
   })
 }
 
-/** What the pod's other container does, and what listens on its localhost. */
+/** The processes of the pod's other container, and the listeners on its localhost. */
 const LOOK = 'ps; wget -qO- http://127.0.0.1:8080/page | wc -c'
 const SEEN = /sleep 10000[\s\S]*^300000$/m
 
@@ -219,7 +219,7 @@ test('an ephemeral container joins a pod that runs', async () => {
   assert.match(log?.stdout ?? '', SEEN)
 })
 
-/** Older ones speak of a kind that no Kubernetes has any more. */
+/** Older versions use a kind that Kubernetes has removed. */
 for (const { run } of clients.filter(({ version }) => version === '1.32')) {
   /** Output from before kubectl attaches is not shown, so the container waits for a line of input. */
   const debug = async (command: string, ...words: readonly string[]) => {
@@ -281,13 +281,13 @@ test('flotilla image load imports the images of an archive', async () => {
   assert.match(refused.stderr, /^m1: .+\nm2: .*machines.flotilla.dev "m2" not found\n$/)
 })
 
-/** As the newest kubectl opens it; CI may lack one. */
+/** Opens the stream as the newest kubectl does, which CI may lack. */
 async function openSocket(path: string, protocol: string): Promise<WebSocket> {
   const kubeconfig = loadKubeconfig(machine.server.kubeconfigPath)
   const options = {}
   await kubeconfig.applyToHTTPSOptions(options)
   const url = `${machine.server.url.replace('https', 'wss')}/api/v1/namespaces/default/pods/${path}`
-  // ws takes no name with a slash in it: it is kept from asking and from seeing the answer.
+  // ws rejects protocol names with a slash, so the request and response headers are hidden from it.
   const socket = new WebSocket(url, { ...options, headers: { 'sec-websocket-protocol': protocol } })
   socket.once('upgrade', ({ headers }) => {
     assert.is(headers['sec-websocket-protocol'], protocol)

@@ -103,7 +103,7 @@ type Spec = Draft<typeof NetworkPolicy>['spec']
 const select = (app: string) => ({ podSelector: { matchLabels: { app } } })
 const everybody = { podSelector: {} }
 
-/** Those of the manuals among them, word by word. */
+/** Includes the policies from the manuals, verbatim. */
 const CASES: readonly (readonly [what: string, specs: readonly Spec[], passing: string, refused: string])[] = [
   [
     'deny all ingress',

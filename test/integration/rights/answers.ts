@@ -61,14 +61,14 @@ function headersOf(who: string): Record<string, string> {
   return { 'Impersonate-User': user, ...(groups[0] !== undefined && { 'Impersonate-Group': groups[0] }) }
 }
 
-/** `yes: why`, `no`, or `no: why`; what is no answer at all, as it came. */
+/** Formats a result as `yes: why`, `no` or `no: why`. Any other response is returned unchanged. */
 function verdict({ code, body, text }: Answer): string {
   if (code !== 201) return `${code}: ${body?.message ?? text}`
   const { allowed, reason, evaluationError } = body.status
   return [allowed ? 'yes' : 'no', ...new Set([reason, evaluationError].filter(Boolean))].join(': ')
 }
 
-/** In order, though several are asked at a time. */
+/** Returns the results in order, although several queries run concurrently. */
 async function each<T>(all: readonly T[], ask: (one: T) => Promise<Line>): Promise<Record<string, string>> {
   const lines: Line[] = []
   for (let at = 0; at < all.length; at += AT_ONCE)
@@ -105,7 +105,7 @@ function selfReviews({ ask }: Asked): Promise<Record<string, string>> {
 
 type Listed = Readonly<Record<string, readonly string[]>>
 
-/** One thing at a time: how a server puts them together is its own affair. */
+/** Lists one resource at a time, because servers may group rules differently. */
 function pieces({ verbs = [], apiGroups = [], resources = [], resourceNames = [], nonResourceURLs = [] }: Listed) {
   const names = resourceNames.length === 0 ? [''] : resourceNames.map((name) => ` "${name}"`)
   const things = resources.flatMap((resource) =>
@@ -114,7 +114,7 @@ function pieces({ verbs = [], apiGroups = [], resources = [], resourceNames = []
   return [...things, ...nonResourceURLs].map((thing) => ({ thing, verbs }))
 }
 
-/** The verbs that somebody has on each thing in a namespace, and whether that is all. */
+/** The verbs that a subject has on each resource in a namespace, and whether the list is complete. */
 async function ruleReviews({ ask }: Asked): Promise<Record<string, string>> {
   const found = new Map<string, Set<string>>()
   for (const [who, namespace] of RULES_OF) {
@@ -129,7 +129,7 @@ async function ruleReviews({ ask }: Asked): Promise<Record<string, string>> {
   return Object.fromEntries([...found].map(([question, all]) => [question, [...all].sort().join(' ').trim()]))
 }
 
-/** One after another, since each must find the objects as they were. */
+/** Runs sequentially, because each write must find the objects unchanged. */
 async function attempts({ ask }: Asked): Promise<Record<string, string>> {
   const lines: Line[] = []
   for (const [what, { who, method, path, body }] of Object.entries(ATTEMPTS)) {
@@ -165,7 +165,7 @@ function plainLine(line: string): string {
     .replace(/\[([^\]]*)\]/g, inOrder)
 }
 
-/** What each kubectl prints on its standard output, and its exit code. */
+/** The standard output and exit code of each kubectl. */
 async function kubectlAnswers({ port, ca, admin, kubectls }: Asked): Promise<Record<string, string>> {
   const kubeconfig = join(tempDir(), 'kubeconfig')
   const content: KubeconfigContent = {
@@ -187,7 +187,7 @@ async function kubectlAnswers({ port, ca, admin, kubectls }: Asked): Promise<Rec
   })
 }
 
-/** What is asked, part by part. */
+/** The queries, by section. */
 export const PARTS = {
   subjectReviews,
   localReviews,

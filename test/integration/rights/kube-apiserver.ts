@@ -35,7 +35,7 @@ async function freePort(): Promise<number> {
   return port
 }
 
-/** Gathers the rules of cluster roles, which is no work of the API server's there. */
+/** Aggregates the rules of ClusterRoles, which kube-apiserver does not do itself. */
 async function startController(port: number, ca: string, admin: KeyPair, dir: string): Promise<RunningProcess> {
   const kubeconfig = join(dir, 'controller.kubeconfig')
   const server = `https://127.0.0.1:${port}`

@@ -273,7 +273,7 @@ const IN_TEAM = [
   ...['get persistentvolumes', 'patch pods/status', 'get customresourcedefinitions.apiextensions.k8s.io'],
 ].map((question) => `${question} -n team`)
 
-/** Each is asked of the server on its own. */
+/** Each is sent to the server as a separate review. */
 export const QUESTIONS: readonly Asked[] = [
   ...BOUND_ROLES,
   ...STARS,
@@ -283,7 +283,7 @@ export const QUESTIONS: readonly Asked[] = [
   ...['view', 'edit', 'admin'].map((user) => [user, ...IN_TEAM] as const),
 ]
 
-/** Who asks about themselves: what `--as` and `--as-group` make of them is part of the question. */
+/** Subjects of self reviews. The effect of `--as` and `--as-group` is part of the query. */
 export const ASKING_THEMSELVES: readonly Asked[] = [
   ['anna', 'get pods', 'get pods -n other', 'get secrets', 'get /api', 'create pods -n team'],
   ['ben', 'delete pods -n team', 'delete pods', 'patch deployments.apps web -n team', 'get pods -n other'],
@@ -293,7 +293,7 @@ export const ASKING_THEMSELVES: readonly Asked[] = [
   ['chief', '* *.*', 'get /x'],
 ]
 
-/** What `kubectl auth can-i` is asked: who, and its further words. */
+/** The subject and remaining arguments of each `kubectl auth can-i`. */
 export const KUBECTL: readonly (readonly [who: string, ...words: string[]])[] = [
   ['anna', 'get', 'pods'],
   ['anna', 'create', 'pods'],
@@ -327,7 +327,7 @@ export const KUBECTL: readonly (readonly [who: string, ...words: string[]])[] = 
   ['gerd', '--list'],
 ]
 
-/** Whose rules are listed, and where. */
+/** The subjects and namespaces whose rules are listed. */
 export const RULES_OF: readonly (readonly [who: string, namespace: string])[] = [
   ...[
     'anna',

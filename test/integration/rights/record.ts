@@ -11,7 +11,7 @@ import { createObjects, PARTS } from './answers.ts'
 import { startKubeApiServer } from './kube-apiserver.ts'
 import { type Answers, RECORDED } from './recorded.ts'
 
-/** Where several bindings allow something, Kubernetes names any of them: so often it is asked. */
+/** How often each query is repeated: if several bindings allow a request, Kubernetes names any one of them. */
 const TIMES = 12
 const ASKED_SEVERALLY: readonly string[] = ['subjectReviews', 'localReviews', 'selfReviews']
 

@@ -9,16 +9,16 @@ import { type Answers, RECORDED } from './recorded.ts'
 type Recording = { readonly version: string } & Readonly<Record<Part, Answers>>
 const kubernetes: Recording = JSON.parse(readFileSync(RECORDED, 'utf8'))
 
-/** Where we answer otherwise on purpose, and why. */
+/** Intentional differences from Kubernetes, with their reasons. */
 const MEANT: readonly (readonly [part: Part, question: RegExp, why: string])[] = [
   ['ruleReviews', /^(?:view|edit|admin) in team: .*\.flotilla\.dev$/, 'the roles for people include our own kinds'],
-  ['ruleReviews', /^(?:view|edit|admin) in team: nodes/, 'who sees machines sees them as nodes, too'],
+  ['ruleReviews', /^(?:view|edit|admin) in team: nodes/, 'permission to read machines also covers nodes'],
   [
     'ruleReviews',
     /^(?:view|edit|admin) in team: (?:pods|units)(?:\/history)?\.metrics\.k8s\.io$/,
     'load is served without an add-on',
   ],
-  ['subjectReviews', /^overseer: get nodes$/, 'who sees machines sees them as nodes, too'],
+  ['subjectReviews', /^overseer: get nodes$/, 'permission to read machines also covers nodes'],
   ['ruleReviews', /in team: events\.events\.k8s\.io$/, 'events are the same ones in both groups'],
   ['localReviews', /: get \/logs$/, 'a refused question is called by its kind'],
   ['impersonations', /^sven as (?:Group|Uid|Extra)/, 'headers without a user are a bad request, not an error of ours'],
@@ -46,7 +46,7 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-/** One kubectl asks, and of several the newest. */
+/** Only the newest available kubectl is used. */
 function questionsOf(part: Part, ours: Readonly<Record<string, string>>): string[] {
   const recorded = Object.keys(kubernetes[part])
   return [...new Set([...Object.keys(ours), ...(part === 'kubectlAnswers' ? [] : recorded)])]

@@ -40,7 +40,7 @@ const bind = (who: string, kind: string, to: string, ...users: readonly string[]
 
 const change = (who: string, path: string, body: unknown): Attempt => ({ who, method: 'PATCH', path, body })
 
-/** What is made is taken away again, so each finds the same objects. */
+/** Created objects are deleted again, so that each attempt starts from the same state. */
 export const ATTEMPTS: Readonly<Record<string, Attempt>> = {
   'a role with what one holds': make('mona', 'clusterroles', [READ_PODS]),
   'a role with more': make('mona', 'clusterroles', [WRITE_PODS]),
@@ -92,7 +92,7 @@ export const ATTEMPTS: Readonly<Record<string, Attempt>> = {
 
 type Headers = Readonly<Record<string, string>>
 
-/** The headers of a request that asks who it is, and who sends it. */
+/** The sender and headers of each request for the caller's own identity. */
 export const IMPERSONATIONS: readonly (readonly [who: string, headers: Headers])[] = [
   ['sven', { 'Impersonate-User': 'anna' }],
   ['sven', { 'Impersonate-User': 'ben' }],

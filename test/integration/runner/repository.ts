@@ -4,7 +4,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 
 export const REPOSITORY = resolve(import.meta.dirname, '../../..')
 
-/** A small repository of its own: the given files, beside the real node_modules. Returns its root. */
+/** Creates a small repository with the given files and the real node_modules. Returns its root. */
 export function repositoryOf(files: Readonly<Record<string, string>>): string {
   const root = tempDir()
   symlinkSync(join(REPOSITORY, 'node_modules'), join(root, 'node_modules'))

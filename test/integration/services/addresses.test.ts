@@ -57,7 +57,7 @@ one('a Service from an earlier release gets an address at the next start, or kee
     await put('first', { clusterIP: wanted, clusterIPs: [wanted] })
     await put('second', { clusterIP: wanted, clusterIPs: [wanted] })
     await put('elsewhere', { clusterIP: '192.0.2.1', clusterIPs: ['192.0.2.1'] })
-    // As earlier releases made it.
+    // As earlier releases stored it.
     await put('kubernetes', { clusterIP: 'None', clusterIPs: ['None'] })
     const door = (nodePort: number) => ({ type: 'NodePort', ports: [{ port: 80, protocol: 'TCP', nodePort }] })
     await put('door', { ...door(30_100), clusterIP: '10.96.6.6' })

@@ -32,7 +32,7 @@ const stopping = new AbortController()
 const resolver = new Resolver({ timeout: 4_000, tries: 1 })
 /** The queries that the working server received, as `PROTOCOL NAME`. */
 const heard: string[] = []
-/** How often the looping one was. */
+/** The number of queries that the looping server received. */
 let rounds = 0
 let agent: { readonly names: DnsManager; readonly stopping: AbortController }
 let serving: Promise<void>
@@ -134,7 +134,7 @@ test('the server answers the queries of each C library and runtime', async () =>
     { id: 1, flags, questions: [{ name, type: 'A' as const }], ...more },
     { id: 2, flags, questions: [{ name, type: 'AAAA' as const }], ...more },
   ]
-  // musl and glibc ask for both kinds of address from one port.
+  // musl and glibc query both address families from one port.
   assert.equal(await udp(...both(WEB)), ['1 0 10.96.1.1', '2 0'])
   assert.equal(await udp(...both(`web.${WEB}`)), ['1 3', '2 3'])
   assert.equal(await udp(...both(WEB, { flags: flags | dnsPacket.AUTHENTIC_DATA })), ['1 0 10.96.1.1', '2 0'])
@@ -157,7 +157,7 @@ async function found(argv: readonly string[], options: string): Promise<string> 
   return [...new Set(addresses)].join()
 }
 
-/** Programs that say which address a name has, and the ways to ask that each of them knows. */
+/** Resolver programs, and the query modes that each supports. */
 const ASKERS: Readonly<Record<string, readonly [argvFor: (name: string) => readonly string[], options: string[]]>> = {
   glibc: [
     (name) => ['getent', 'ahosts', name],
@@ -215,7 +215,7 @@ test('the server runs without the agent, and the next agent updates its records'
   assert.equal(await until(added, { what: 'the new name', timeoutMs: 10_000 }), ['10.96.1.2'])
 })
 
-/** Once the agent, at its next look, says this of the machine. */
+/** Waits until the agent's next check reports this for the machine. */
 async function told(isReady: boolean | undefined, message: RegExp): Promise<void> {
   const look = async () => {
     await resolver.resolve4(`n${count++}.example.com`).catch(() => undefined)

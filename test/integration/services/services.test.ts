@@ -54,7 +54,7 @@ async function change(name: string, endpoints: Endpoints): Promise<void> {
 
 let marks = 0
 
-/** Once both machines have taken in all that was written so far. */
+/** Waits until both machines have applied all writes so far. */
 async function isTaken(): Promise<void> {
   marks += 1
   const clusterIP = `10.96.200.${marks}`
@@ -140,7 +140,7 @@ const SERVICES: readonly (readonly [name: string, spec: Spec, endpoints: Endpoin
 test.before(async () => {
   fleet = await startSimulatedFleet()
   const [m1, m2] = fleet.machines
-  // As Docker does: what is not for its containers, or of them, does not pass.
+  // Like Docker, drop forwarded traffic that is not to or from its containers.
   const accepts = ['-i flotilla-pods', '-m conntrack --ctstate RELATED,ESTABLISHED -o flotilla-pods']
   await m1.run(
     ['-P FORWARD DROP', ...accepts.map((which) => `-A FORWARD ${which} -j ACCEPT`)]

@@ -59,7 +59,7 @@ interface Moved {
   readonly informer: Maps
 }
 
-/** Pauses the writers, stops the server, lets `carry` move its store, and checks that the next one goes on. */
+/** Pauses the writers, stops the server, lets `carry` move its store, and checks that the next server resumes. */
 async function move(from: Product, { client, load, informer }: Moved, carry: () => Promise<Product>): Promise<Product> {
   await load.pause()
   const before = {

@@ -5,7 +5,7 @@ import type { ApiClient } from '../../../lib/client/client.ts'
 import { until } from '../../support/until.ts'
 
 export interface Load {
-  /** Resolves when nobody writes any more. */
+  /** Resolves when all writers have paused. */
   pause(): Promise<void>
   resume(): void
   /** Resolves when each writer has written some more. */
@@ -19,7 +19,7 @@ export interface Load {
 const WRITERS = 4
 const SOME = 10
 
-/** Everything of the etcd v2 API with its indexes, and the index it is at. */
+/** All etcd v2 keys with their indexes, and the current index. */
 export async function v2Tree(
   url: string | undefined,
 ): Promise<{ readonly index: string | null; readonly tree: unknown }> {
@@ -27,7 +27,7 @@ export async function v2Tree(
   return { index: answer.headers.get('x-etcd-index'), tree: await answer.json() }
 }
 
-/** Lets writers through, or holds them where they are between two writes. */
+/** Lets writers proceed, or pauses them between two writes. */
 class Gate {
   readonly waiting = new Set<string>()
   #open = Promise.resolve()
@@ -88,7 +88,7 @@ export async function startLoad(client: ApiClient, etcdV2: () => string): Promis
   }
   const running = [...names.map((name) => writeOn(name, objectWriter(client, name))), writeOn('v2', v2Writer(etcdV2))]
   const ended = Promise.all(running)
-  ended.catch(() => undefined) // told at the end
+  ended.catch(() => undefined) // reported at the end
   return {
     async pause() {
       gate.shut()

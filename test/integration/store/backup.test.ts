@@ -25,7 +25,7 @@ async function summaryOf(args: readonly string[], kubeconfig?: string) {
 
 const COUNTERS = 8
 
-/** Sets c0, c1, … to 1, then all to 2, and so on: at every moment each is what the one before it is, or one less. */
+/** Sets c0, c1, … to 1, then all to 2, and so on, so each value always equals its predecessor or is one less. */
 function countUp({ admin }: Product) {
   let hasEnded = false
   let rounds = 0
@@ -36,7 +36,7 @@ function countUp({ admin }: Product) {
         await admin.patch(ConfigMap, `c${i}`, { namespace: 'default', type: 'merge', body })
       }
   })()
-  counting.catch(() => undefined) // told by stop
+  counting.catch(() => undefined) // reported by stop
   const stop = async () => {
     hasEnded = true
     await counting

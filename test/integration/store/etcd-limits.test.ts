@@ -30,7 +30,7 @@ interface Shared {
 const shared = {} as Shared
 let prefixes = 0
 
-/** An authority of its own, its server's files and a client of it. */
+/** A separate CA, with server certificate files and a client. */
 async function credentials() {
   const folder = tempDir()
   const pki = await openPki(folder)
@@ -60,7 +60,7 @@ test.before(async () => {
 
 test.after(async () => shared.etcd[Symbol.asyncDispose]())
 
-/** A store of its own on the shared etcd, for the time of `use`. */
+/** Runs `use` with a separate store on the shared etcd. */
 async function withStore(use: (store: EtcdStore) => Promise<void> | void, options: Partial<EtcdOptions> = {}) {
   await using store = await openEtcdStore({ ...shared.options, prefix: `/limits/${++prefixes}`, ...options })
   await use(store)
@@ -83,7 +83,7 @@ test('a paused watcher gets an error after a compaction', async () => {
       }
     }
     await take()
-    // Part of the rest is on its way by now and still whole; etcd can no longer tell what the later ones replaced.
+    // Some remaining events are already in flight and complete; etcd no longer has the previous values of later ones.
     await store.compact(store.revision)
     const rest = async () => {
       while (seen < store.revision) await take()
@@ -144,7 +144,7 @@ test('writes that commit despite a "no space" error are reported correctly, and 
       keys.map((key) => write(store, put(key, value)).catch((error: unknown) => error)),
     )
     const there = new Set((await store.list(ALL)).items.map(({ key }) => key))
-    // On a busy machine an answer may be late; then nobody knows, and that is said.
+    // On a busy host a response may be late; the outcome is then reported as unknown.
     for (const [i, key] of keys.entries())
       if (!(outcomes[i] instanceof UnknownOutcomeError)) assert.is(there.has(key), typeof outcomes[i] === 'bigint', key)
     assert.instance(await failure(write(store, put('/one-more', value))), UnavailableError)

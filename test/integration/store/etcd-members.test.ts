@@ -19,7 +19,7 @@ import { watching } from './watching.ts'
 const WRITERS = 16
 const test = suiteOf('etcd store: members lost', { needs: ['etcd'] })
 
-/** A store on its members, for the time of `use`. */
+/** Runs `use` with a store on the members. */
 async function withStore(
   members: readonly EtcdMember[],
   use: (store: EtcdStore) => Promise<void>,
@@ -36,7 +36,7 @@ interface Load {
   stop(): Promise<void>
 }
 
-/** Sixteen who each count up a key of their own, guarded by what they were last told. */
+/** Sixteen writers each increment their own key, guarded by the last result they received. */
 function writing(store: Store): Load {
   const acknowledged = new Map<string, Revision>()
   const refused: unknown[] = []
@@ -65,7 +65,7 @@ function writing(store: Store): Load {
   }
 }
 
-/** Every acknowledged write was told once, at its revision; revisions only rise, and nothing was told twice. */
+/** Every acknowledged write was delivered exactly once, at its revision, and revisions only increase. */
 function checkTold(seen: readonly Event[], { acknowledged }: Load): void {
   const told = new Map(seen.map(({ kv }) => [`${kv.key}=${text(kv)}`, kv.modified]))
   assert.is(told.size, seen.length, 'something was told twice')
@@ -173,7 +173,7 @@ test('an unguarded write is not retried, and reports an unknown outcome', async 
       etcd.freeze()
       const refusals = await Promise.all([
         failure(store.txn({ compare: [], operations: [put('/a', '2')] })),
-        // Guarded, it is asked again until its time is up; then nobody knows either.
+        // A guarded write is retried until its deadline; its outcome is then unknown too.
         failure(store.txn({ compare, operations: [put('/c')] })),
       ])
       etcd.thaw()
@@ -181,7 +181,7 @@ test('an unguarded write is not retried, and reports an unknown outcome', async 
         assert.instance(refusal, UnknownOutcomeError)
         assert.match(String(refusal), 'may or may not have been committed')
       }
-      // It was, or it was not, but never twice.
+      // The write may or may not have been applied, but never twice.
       await write(store, put('/b'))
       const { kv } = await store.get('/a')
       assert.ok((kv?.modified ?? 0n) <= store.revision - 1n)

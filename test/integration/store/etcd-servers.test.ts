@@ -18,7 +18,7 @@ interface Servers {
   etcd: EtcdMember
   one: Product
   other: Product
-  /** One whose etcd is not there; it keeps trying while the others are tested. */
+  /** A server whose etcd is unreachable. It keeps retrying while the others are tested. */
   lonely: Promise<Finished>
 }
 
@@ -28,7 +28,7 @@ const test = suiteOf('API servers on etcd', { needs: ['etcd'] })
 test.before(async () => {
   servers.etcd = await startEtcd()
   const args = ['server', '--store', 'etcd', '--etcd-endpoints', servers.etcd.url]
-  // Both begin the store at the same time.
+  // Both initialize the store concurrently.
   const started = await Promise.all([startProduct(args), startProduct(args)])
   ;[servers.one, servers.other] = started
   const flags = ['--store', 'etcd', '--etcd-endpoints', 'http://127.0.0.1:1', '--listen', '127.0.0.1:0']
@@ -51,7 +51,7 @@ test('creates, updates and deletes on one server are immediately visible on the 
     const created = await create(one, name)
     const read = await other.get(ConfigMap, name, IN)
     assert.is(read.metadata.resourceVersion, created.metadata.resourceVersion)
-    // The version is the other server's word.
+    // The version comes from the other server.
     const changed = await one.update(ConfigMap, { ...read, data: { n: '1' } }, IN)
     const { items, metadata } = await other.list(ConfigMap, { ...IN, fieldSelector: `metadata.name=${name}` })
     assert.equal(items[0], changed)

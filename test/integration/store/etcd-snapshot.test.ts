@@ -27,7 +27,7 @@ test.before(async () => {
 
 test.after(async () => shared.etcd[Symbol.asyncDispose]())
 
-/** A store of its own on the shared etcd, for the time of `use`. */
+/** Runs `use` with a separate store on the shared etcd. */
 async function withStore(use: (store: EtcdStore) => Promise<void> | void, options: Partial<EtcdOptions> = {}) {
   await using store = await openEtcdStore({ ...shared.options, prefix: `/snapshots/${++prefixes}`, ...options })
   await use(store)
@@ -151,7 +151,7 @@ test('an interrupted restore blocks the store until it is rerun, and a corrupt f
   writeFileSync(damaged, readFileSync(file).subarray(0, 1_000_000))
   assert.instance(await failure(restoreIntoEtcd(damaged, { ...shared.options, prefix })), SnapshotError)
   assert.is(await shared.etcd.ctl('get', '--prefix', `${prefix}/`), '')
-  // As a restore leaves it that is killed after its first keys.
+  // The state left by a restore that is killed after its first keys.
   await shared.etcd.ctl('put', `${prefix}/meta/restoring`, '0')
   await shared.etcd.ctl('put', `${prefix}/d/of-another-file`, 'x')
   assert.match(String(await failure(openEtcdStore({ ...shared.options, prefix }))), 'did not finish')

@@ -9,7 +9,7 @@ let etcd: Promise<EtcdMember> | undefined
 const opened = new WeakMap<Store, EtcdOptions>()
 let stores = 0
 
-/** One etcd for all: a prefix of its own is as good as a store of its own. */
+/** All tests share one etcd; a separate prefix isolates each store. */
 async function openBelow(prefix: string, options: Partial<EtcdOptions> = {}): Promise<Store> {
   etcd ??= startEtcd()
   const all = { ...options, endpoints: [(await etcd).url], prefix }

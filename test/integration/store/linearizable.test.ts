@@ -4,7 +4,7 @@ import { embeddedRun, etcdRun } from '../../suites/linearizable.ts'
 import { NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
-/** Twice what etcd should need: the boxes of CI are busy, and votes split. */
+/** Twice the time that etcd should need, because CI hosts are busy and votes can split. */
 
 const alone = suiteOf('the API is linearizable: one server', { needs: [] })
 

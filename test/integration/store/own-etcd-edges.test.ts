@@ -15,11 +15,11 @@ import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const IN = { namespace: 'default' }
-/** etcd takes no less than a few pages; this is soon full. */
+/** etcd's minimum is a few pages; this quota fills quickly. */
 const SMALL = ['--etcd-quota-bytes', String(2 * 1024 ** 2)]
 
 let first: Product
-const test = suiteOf('own etcd: edges', { needs: ['etcd'] })
+const test = suiteOf('own etcd: edge cases', { needs: ['etcd'] })
 
 test.before(async () => {
   first = await startFirst(SMALL)
@@ -80,10 +80,13 @@ test('only administrators get the CA key, and it is never logged', async () => {
 
 const MISTAKES: Readonly<Record<string, readonly [args: readonly string[], says: RegExp]>> = {
   'no etcd is named': [[], /no etcd is configured: use --etcd-endpoints .*--cluster-init .*--join/],
-  'two ways at once': [['--cluster-init', '--join', 'x'], /--cluster-init and --join are mutually exclusive/],
+  'both --cluster-init and --join': [
+    ['--cluster-init', '--join', 'x'],
+    /--cluster-init and --join are mutually exclusive/,
+  ],
   'no such etcd': [['--cluster-init', '--etcd-binary', '/nowhere/etcd'], /\/nowhere\/etcd not found: install/],
   'no such kubeconfig': [['--join', '/nowhere/config'], /there is no kubeconfig at \/nowhere\/config/],
-  'ours and theirs': [
+  'both managed and external etcd': [
     ['--cluster-init', '--etcd-endpoints', 'http://127.0.0.1:1'],
     /cannot be combined with --etcd-endpoints/,
   ],

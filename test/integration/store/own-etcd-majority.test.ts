@@ -12,7 +12,7 @@ import { suiteOf } from '../../support/requirements.ts'
 const IN = { namespace: 'default' }
 const test = suiteOf('own etcd: majority lost', { needs: ['etcd'] })
 
-/** The commands of the manual's section, as they stand there, on this data directory. */
+/** The exact commands of the manual's section, applied to this data directory. */
 function recipe(dataDir: string): string[][] {
   const manual = readFileSync(resolve(import.meta.dirname, '../../../docs/stores.md'), 'utf8')
   const section = manual.split(/^## /m).find((text) => text.startsWith('When most servers are lost')) ?? ''

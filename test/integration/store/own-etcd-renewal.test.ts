@@ -38,7 +38,7 @@ test('a member outlives its initial certificates without a failed call', async (
   }
   const writing = writer()
   const problems: unknown[] = []
-  // Asked over new connections each time.
+  // Each request uses a new connection.
   const isPast = async () => {
     const { members } = (await controlPlane.members()) as { members: { problem?: string }[] }
     problems.push(...members.flatMap(({ problem }) => problem ?? []))

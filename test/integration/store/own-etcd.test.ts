@@ -38,7 +38,7 @@ test.before(async () => {
 
 test.after(async () => {
   await writers?.stop()
-  // They would wait for each other's majority; how they stop is another test's.
+  // They would wait for each other's quorum; another test covers shutdown.
   for (const { admin, process: running } of servers) {
     await admin.close()
     await running.crash()
@@ -120,7 +120,7 @@ test('the servers are published to agents and as the Service kubernetes, without
       what: `all three announced as ${service}, and none that was before`,
       timeoutMs: 15_000,
     })
-  // A Service called `flotilla` is a user's: nobody is behind it by accident.
+  // A Service named `flotilla` belongs to a user and must not get these endpoints by accident.
   const labelSelector = 'kubernetes.io/service-name=flotilla'
   assert.equal((await server(0).admin.list(EndpointSlice, { namespace: 'default', labelSelector })).items, [])
 })

@@ -2,7 +2,7 @@
 import type { Event, Revision, Store } from '../../../api-server/store/store.ts'
 import { ALL } from '../../suites/store-backend.ts'
 
-/** All that a watcher is told, in the order of the telling. */
+/** All events that a watcher receives, in order. */
 export function watching(store: Store, after: Revision) {
   const stop = new AbortController()
   const seen: Event[] = []
@@ -10,10 +10,10 @@ export function watching(store: Store, after: Revision) {
     for await (const batch of store.watch(ALL, { after, signal: stop.signal })) seen.push(...batch)
   }
   const ended = run()
-  ended.catch(() => undefined) // told to whoever stops it
+  ended.catch(() => undefined) // reported by stop
   return {
     seen,
-    /** Rejects with what ended it. */
+    /** Rejects with the error that closed the watch. */
     ended,
     async stop() {
       stop.abort()

@@ -71,7 +71,7 @@ function isHealthy({ kind, isGone, object }: Seen): boolean {
   )
 }
 
-/** The fewest that were healthy at once, in the order in which the server wrote it. */
+/** The lowest number of simultaneously healthy workloads, in the server's write order. */
 function fewestHealthy(seen: readonly Seen[], from: bigint): number {
   const versionOf = ({ object }: Seen) => BigInt(object.metadata.resourceVersion ?? 0)
   const healthy = new Set<string>()
@@ -99,7 +99,7 @@ const isOn = async (machine: string) =>
     [spec.machineName, status?.machineName].includes(machine),
   )
 
-/** Asks for every pod again and again, as `kubectl drain` does, but with pauses of ms. Returns how many went. */
+/** Retries the eviction of every pod like `kubectl drain`, with millisecond delays. Returns the number evicted. */
 async function evictAll(signal: AbortSignal): Promise<number> {
   let count = 0
   while (!signal.aborted) {

@@ -1,4 +1,4 @@
-/** Deployments against the real API server: what `kubectl rollout` shows, with machines that run every pod at once. */
+/** `kubectl rollout` for Deployments, with the real API server and machines that start every pod immediately. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
@@ -105,7 +105,7 @@ test('a paused Deployment scales but does not replace pods', async () => {
   assert.equal(new Set(await imagesOf('paused')), new Set(['web:2']))
 })
 
-test('Recreate never runs an old pod beside a new one', async () => {
+test('Recreate never runs old and new pods at the same time', async () => {
   await make('anew', { strategy: { type: 'Recreate' } })
   await rolledOut('anew')
   await change('anew', { template: template('anew', 'web:2') })

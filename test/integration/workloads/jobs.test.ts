@@ -1,4 +1,4 @@
-/** Jobs against the real API server, with machines that run every pod at once: `kubectl wait` sees them end. */
+/** `kubectl wait` for Jobs, with the real API server and machines that start every pod immediately. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CronJob, Event, Job, Pod } from '../../../crds/kubernetes/index.ts'
@@ -103,7 +103,7 @@ test('a CronJob creates Jobs on schedule, and kubectl creates one manually', asy
   assert.match((await jobs())[0]?.metadata.name ?? '', /^often-\d{8}$/)
   await fleet.admin.patch(CronJob, 'often', { ...NAMESPACE, type: 'merge', body: { spec: { suspend: true } } })
   const kubectl = (await kubectls()).at(-1)
-  // 1.20 knows the older version alone, and newer ones the newer.
+  // 1.20 supports only the older API version, and newer kubectls only the newer one.
   const kind = kubectl?.version === '1.20' ? 'cronjobs.v1beta1.batch' : 'cronjob'
   const args = ['create', 'job', 'by-hand', `--from=${kind}/often`]
   const byHand = await kubectl?.run(args, { kubeconfig: fleet.kubeconfig })

@@ -27,7 +27,7 @@ async function members(): Promise<Pod[]> {
   return [...(await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: 'app=db' })).items]
 }
 
-/** Name and image of those that are not going. */
+/** Name and image of the pods that are not terminating. */
 async function running(): Promise<string> {
   const own = (await members()).filter(({ metadata }) => !metadata.deletionTimestamp)
   return own
@@ -116,7 +116,7 @@ test('a pod on a lost machine is not replaced before the Machine is deleted, nor
       timeoutMs: 30_000,
     },
   )
-  // kubectl may miss that the claim was gone: the next one of its name is there within milliseconds.
+  // kubectl may miss the deletion, because the claim is recreated within milliseconds.
   await kubectl('delete', 'pvc', 'data-db-1', '--wait=false')
   await until(async () => (await find('db-1'))?.spec.nodeName === other, {
     what: 'it runs elsewhere',

@@ -1,4 +1,4 @@
-/** What each writer writes: one transaction puts the same mark under several keys and moves its pointer to another key. */
+/** Each writer's transaction puts the same mark under several keys and moves its pointer to another key. */
 import type { KeyValue, Operation, Range } from '../../../api-server/store/store.ts'
 
 export const WRITERS = 64

@@ -1,7 +1,4 @@
-/**
- * Hosts as an administrator gets them: a plain Debian each, with its own systemd, disk and address, that share nothing but
- * the network between them.
- */
+/** Freshly installed Debian hosts, each with its own systemd, disk and address. They share only the network. */
 import { mkdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { type Lab, type Machine, openLab } from '../../../bin/up/lab/index.ts'
@@ -14,29 +11,29 @@ const ROOT = resolve(import.meta.dirname, '../../..')
 const BOOT_TIMEOUT_MS = 30_000 * TIMEOUT_FACTOR
 const COMMAND_TIMEOUT_MS = 60_000 * TIMEOUT_FACTOR
 const TREE_TIMEOUT_MS = 120_000 * TIMEOUT_FACTOR
-/** Where the folder of packages is seen on each host. */
+/** The path of the package directory on each host. */
 const PACKAGES = '/opt/packages'
 const silent = () => undefined
 const log = { debug: silent, info: silent, warn: silent }
 
 export interface DebianHosts extends AsyncDisposable {
-  /** A new host of that name, with the packages of now in /root, where its shells begin. */
+  /** Creates a host with the current packages in /root, where its shells start. */
   create(name: string): Promise<Machine>
-  /** Its disk, too. */
+  /** Also removes the host's disk. */
   destroy(name: string): Promise<void>
-  /** The TCP ports of a host that answer to a neighbour on its network, which has no part in anything. */
+  /** Returns the TCP ports of a host that are reachable from an unrelated host on its network. */
   openPorts(name: string): Promise<number[]>
   machine(name: string): Machine
-  /** What a script prints on both streams, trimmed. Rejects where it fails. */
+  /** Returns a script's trimmed stdout and stderr. Rejects if the script fails. */
   on(name: string, script: string): Promise<string>
   shell(name: string): Shell
-  /** This clone, as far as it makes packages: they go to the hosts. */
+  /** Builds packages from this clone and provides them to the hosts. */
   readonly clone: Shell
-  /** The package once more, under another version. */
+  /** Rebuilds the package with another version. */
   repack(version: string): Promise<void>
 }
 
-/** The folder of the tree; it is made where there is none yet. */
+/** Returns the directory of the root file system, creating it if needed. */
 async function debianTree(): Promise<string> {
   const { code, stdout, stderr } = await runProcess([join(ROOT, 'test/support/lab/debian-tree.sh')], {
     timeoutMs: TREE_TIMEOUT_MS,
@@ -46,9 +43,9 @@ async function debianTree(): Promise<string> {
 }
 
 const FILES = [
-  // Who sits at a host says yes to apt.
+  // Confirm apt's prompts, as an administrator would.
   { path: '/etc/apt/apt.conf.d/yes', content: 'APT::Get::Assume-Yes "true";\n' },
-  // Six hosts on one busy box may be silent for longer than real ones, and are not lost.
+  // Six lab hosts on one busy machine may be unresponsive for longer than real ones without being lost.
   { path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="2m"\n' },
 ]
 
@@ -94,7 +91,7 @@ export async function openDebianHosts(): Promise<DebianHosts> {
   }
 }
 
-/** Tries every TCP port: a closed one refuses at once. */
+/** Tries every TCP port; a closed one refuses the connection immediately. */
 const SCAN = `use Socket;
 for my $port (1 .. 65535) {
   socket my $socket, PF_INET, SOCK_STREAM, 0 or die $!;
@@ -123,7 +120,7 @@ function shellOn(machine: () => Machine): Shell {
   }
 }
 
-/** Quick where a user's packages are small, and into a folder of the test's. */
+/** Optimizes for build speed instead of package size, and writes to a test directory. */
 async function runInClone(command: string, packages: string): Promise<Answer> {
   const env = { FAST: '1', OUT: packages, NODE_LICENSE: join(ROOT, 'LICENSE'), npm_config_loglevel: 'silent' }
   const argv = ['bash', '-c', `exec 2>&1; ${command}`]

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Makes a plain Debian of this host's release, from the mirror that this host's apt is set to, once: its folder is printed.
-# An administrator has it as a new server: systemd, D-Bus, ip and apt, no Node.js. apt knows one repository, a folder, with
-# etcd-server in it, so hosts of the tests install that without a network.
+# Builds a minimal Debian tree of the host's release from the host's apt mirror, once, and prints its directory.
+# Like a new server, it has systemd, D-Bus, ip and apt, but no Node.js. Its only apt repository is a local directory
+# with etcd-server, so test hosts can install that without a network.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -13,7 +13,7 @@ mirror() {
     awk -v codename="$codename" '$2 == codename && $3 == "main" { print $1; exit }'
 }
 
-# A repository is a folder with a list of its packages.
+# A repository is a directory with a package index.
 add_packages() {
   local folder=$1/srv/packages file
   mkdir -p "$folder"
@@ -33,7 +33,7 @@ make() {
   mmdebstrap --quiet --mode=root --variant=minbase --include=systemd-sysv,dbus,iproute2 --dpkgopt=force-unsafe-io \
     "$codename" "$new" "deb $from $codename main"
   add_packages "$new"
-  # Timers that look for updates and trim disks are of no use to hosts that live for a minute.
+  # Update and disk trim timers are useless on short-lived hosts.
   rm -rf "$new"/etc/systemd/system/timers.target.wants "$new"/etc/{resolv.conf,hostname}
 }
 

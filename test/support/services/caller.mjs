@@ -1,4 +1,7 @@
-/** Calls once, `caller.mjs PROTOCOL ADDRESS PORT`, and talks on for ever: prints every answer, and `cut` when there is no more to come. */
+/**
+ * `caller.mjs PROTOCOL ADDRESS PORT` opens one long-lived connection. It prints every reply, and `cut` when the
+ * connection is lost.
+ */
 import { createSocket } from 'node:dgram'
 import { connect } from 'node:net'
 
@@ -10,7 +13,7 @@ const talk = (write) => setInterval(write, EVERY_MS)
 
 if (protocol === 'udp') {
   const socket = createSocket('udp4')
-  // A refusal is an answer, too: from the same port it goes on.
+  // After a refusal, continue from the same port.
   socket.on('message', say).on('error', () => undefined)
   talk(() => socket.send('?', Number(port), address))
 } else {

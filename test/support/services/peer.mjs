@@ -1,6 +1,6 @@
 /**
- * Says its name and who calls, over TCP and UDP, to whoever connects: `peer.mjs NAME ADDRESS PORT`. A caller gets an answer to
- * all that it writes.
+ * `peer.mjs NAME ADDRESS PORT` replies with its name and the client's address, over TCP and UDP. Every write from a
+ * client gets a reply.
  */
 import { createSocket } from 'node:dgram'
 import { createServer } from 'node:net'

@@ -6,19 +6,19 @@ import { TEMP_ROOT } from '../../../support/temp-dir.ts'
 export type Container = Pod['spec']['containers'][number]
 
 export interface Case {
-  /** For its shell; without one the container says how it is started. */
+  /** A shell script. Without one, the container specifies its own command. */
   readonly script?: string
   readonly container?: Partial<Container>
   /** Its pod's own settings. Cases without them share a pod. */
   readonly pod?: Partial<Pod['spec']>
-  /** On both streams. */
+  /** Covers both stdout and stderr. */
   readonly says: string | RegExp
 }
 
-/** A container beside that of the case, which goes on. */
+/** A long-running container in the same pod as the case's container. */
 export const COMPANION = 'other'
 
-/** Busybox with an entry point, `echo entry`, arguments, a folder, a user and a variable of its own. */
+/** Busybox with its own entry point (`echo entry`), arguments, working directory, user and variable. */
 export const ENTRY_IMAGE = 'entry:1'
 
 /** On the machine: a `folder`, a `link` to it, and a `socket`. */

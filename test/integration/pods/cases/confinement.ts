@@ -60,7 +60,7 @@ export const CONFINEMENT: Readonly<Record<string, Case>> = {
     says: '00000000a80435fb\n',
   },
   ...(ofRoot.endsWith('1ffffffffff') && {
-    'all of them, and the devices, for the privileged': {
+    'a privileged container has all capabilities and devices': {
       ...may({ privileged: true }),
       script: `${status('CapEff')}; [ -e /dev/kmsg ] && echo kmsg`,
       says: `${ofRoot}\nkmsg\n`,

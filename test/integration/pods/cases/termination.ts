@@ -5,13 +5,13 @@ import { shell } from '../../../support/pods/pods-machine.ts'
 
 interface End {
   readonly spec: Partial<Pod['spec']>
-  /** Made once its containers run. */
+  /** Applied once the pod's containers run. */
   readonly change?: Partial<Pod['spec']>
-  /** As `said` puts it. */
+  /** In the format of `said`. */
   readonly is: string
 }
 
-/** Its phase, the column STATUS, and of each container the exit code or what it waits for. */
+/** Formats the phase, the STATUS column, and each container's exit code or waiting reason. */
 export function said(pod: Pod): string {
   const { phase, initContainerStatuses = [], containerStatuses = [] } = pod.status ?? {}
   const containers = [...initContainerStatuses, ...containerStatuses].map(({ name, state = {} }) => {
@@ -27,9 +27,9 @@ const init = (script: string, more = {}) => ({ initContainers: [shell(script, { 
 const never = { restartPolicy: 'Never' }
 
 export const ENDS: Readonly<Record<string, End>> = {
-  'Never, and it ends well': { spec: { ...never, containers: [shell('exit 0')] }, is: 'Succeeded Completed c:0' },
+  'Never, and it succeeds': { spec: { ...never, containers: [shell('exit 0')] }, is: 'Succeeded Completed c:0' },
   'Never, and it fails': { spec: { ...never, containers: [shell('exit 3')] }, is: 'Failed Error c:3' },
-  'OnFailure, and it ends well': {
+  'OnFailure, and it succeeds': {
     spec: { restartPolicy: 'OnFailure', containers: [shell('exit 0')] },
     is: 'Succeeded Completed c:0',
   },
@@ -37,7 +37,7 @@ export const ENDS: Readonly<Record<string, End>> = {
     spec: { restartPolicy: 'OnFailure', containers: [shell('exit 3')] },
     is: 'Running CrashLoopBackOff c:CrashLoopBackOff',
   },
-  'Always, and it ends well': {
+  'Always, and it succeeds': {
     spec: { containers: [shell('exit 0')] },
     is: 'Running CrashLoopBackOff c:CrashLoopBackOff',
   },
@@ -75,7 +75,7 @@ export const ENDS: Readonly<Record<string, End>> = {
   },
   'the active deadline is exceeded': {
     spec: { containers: [shell(STAYS)] },
-    // It counts from the start of the pod, whose image may take long.
+    // The deadline is measured from the start of the pod, whose image may be slow to load.
     change: { activeDeadlineSeconds: 1 },
     is: 'Failed Completed c:0',
   },
