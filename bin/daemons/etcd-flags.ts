@@ -105,7 +105,7 @@ export async function startManagedEtcdFromFlags(
     rejectBootstrapFlags(flags)
     return undefined
   }
-  const [{ startManagedEtcd: startOwnEtcd }, advertise] = await Promise.all([
+  const [{ startManagedEtcd }, advertise] = await Promise.all([
     import('../../api-server/own-etcd/index.ts'),
     resolveAdvertiseHost(flags),
   ])
@@ -117,7 +117,7 @@ export async function startManagedEtcdFromFlags(
     quotaBytes: parseQuota(flags.etcdQuotaBytes),
     log: log.child({ name: 'etcd' }),
   }
-  return startOwnEtcd(options, signal)
+  return startManagedEtcd(options, signal)
 }
 
 /** The host at which other servers and agents reach this server; undefined unless the store is etcd. */
@@ -163,11 +163,11 @@ async function fetchFrom(kubeconfig: string) {
 
 /** The join URL grants admin access for one hour, which is enough to fetch the cluster's credentials. */
 async function fetchWithJoinUrl(url: string, dataDir: string, signal: AbortSignal) {
-  const [{ parseJoinCredentials: readInvitation, secretOf }, { join }] = await Promise.all([
+  const [{ parseJoinCredentials, secretOf }, { join }] = await Promise.all([
     import('../install/join-credentials.ts'),
     import('../install/join.ts'),
   ])
-  const invitation = readInvitation({ server: url })
+  const invitation = parseJoinCredentials({ server: url })
   hideInProcessList([secretOf(invitation)])
   if (!invitation.asServer)
     throw new Error(

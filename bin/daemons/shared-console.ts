@@ -30,8 +30,8 @@ export async function openSharedConsole(
   const { consoleListen: listen, consoleOrigin: origin, dataDir } = flags
   if (listen === undefined) return async () => {}
   try {
-    const { startSharedConsole: serveToOthers } = await import('../console/server/shared.ts')
-    const { url, close } = await serveToOthers({
+    const { startSharedConsole } = await import('../console/server/shared.ts')
+    const { url, close } = await startSharedConsole({
       listen,
       origin,
       server,

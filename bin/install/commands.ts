@@ -68,8 +68,8 @@ function addInstallAgent(install: Command, io: Io): void {
     runLocalCommand(io, async (session) => {
       const { installAgent } = await import('./install.ts')
       if (server === undefined && token === undefined && caHash === undefined) return installAgent(settings, session)
-      const { parseJoinCredentials: readInvitation, secretOf } = await import('./join-credentials.ts')
-      const invitation = readInvitation({ server, token, caHash })
+      const { parseJoinCredentials, secretOf } = await import('./join-credentials.ts')
+      const invitation = parseJoinCredentials({ server, token, caHash })
       hideInProcessList([secretOf(invitation)])
       if (invitation.asServer)
         throw new Error('this URL is for joining a server, not a machine; run "flotilla join URL" instead')

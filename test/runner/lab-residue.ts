@@ -17,11 +17,11 @@ function anyLabRuns(): boolean {
  */
 export async function removeLabResidue(folder: string): Promise<string[]> {
   if (process.getuid?.() !== 0 || !anyLabRuns()) return []
-  const { removeLeftovers: removeResidue } = await import('../../bin/up/lab/index.ts')
+  const { removeLeftovers } = await import('../../bin/up/lab/index.ts')
   const near = foldersIn(folder)
   const failures: string[] = []
   for (const dataDir of [...near, ...near.flatMap(foldersIn)]) {
-    await removeResidue(dataDir).catch((error: unknown) => failures.push(`lab of ${dataDir}: ${error}`))
+    await removeLeftovers(dataDir).catch((error: unknown) => failures.push(`lab of ${dataDir}: ${error}`))
   }
   return failures
 }

@@ -138,13 +138,13 @@ async function joinFleet(
   { token, caHash, server: asServer, name, configDir, start, leaseDuration }: JoinFlags,
   session: CommandContext,
 ): Promise<void> {
-  const { parseJoinCredentials: readInvitation, secretOf } = await import('../../install/join-credentials.ts')
-  const invitation = readInvitation({ server, token, caHash, asServer, stray })
+  const { parseJoinCredentials, secretOf } = await import('../../install/join-credentials.ts')
+  const invitation = parseJoinCredentials({ server, token, caHash, asServer, stray })
   hideInProcessList([secretOf(invitation)])
-  const { installAgent, installServer, canInstallServices: isHost } = await import('../../install/install.ts')
+  const { installAgent, installServer, canInstallServices } = await import('../../install/install.ts')
   const { join, nextForServer } = await import('../../install/join.ts')
   const { say, signal } = session
-  const starts = start && configDir === CONFIG_DIR && isHost()
+  const starts = start && configDir === CONFIG_DIR && canInstallServices()
   const settings = new Map<string, string>()
   if (leaseDuration !== DEFAULT_LEASE_DURATION_MS) settings.set('FLOTILLA_LEASE_DURATION', `${leaseDuration / 1_000}s`)
   if (starts && !invitation.asServer) return installAgent(settings, session, { invitation, name })

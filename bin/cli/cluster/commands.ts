@@ -36,11 +36,11 @@ function addBackup(program: Command, io: Io): void {
     .addOption(new Option('-o, --output <format>', 'output format of the summary').choices(['json']))
   for (const option of etcdOptions()) command.addOption(option)
   command.action(async (file, flags) => {
-    const [{ runLocalCommand: runWork }, { backup }] = await Promise.all([
+    const [{ runLocalCommand }, { backup }] = await Promise.all([
       import('../client/session.ts'),
       import('./backup/backup.ts'),
     ])
-    await runWork(io, (surroundings) => backup(file, flags, surroundings))
+    await runLocalCommand(io, (surroundings) => backup(file, flags, surroundings))
   })
   withExamples(command, [
     'flotilla backup fleet.backup',
@@ -70,11 +70,11 @@ function addRestore(program: Command, io: Io): void {
     .addOption(new Option('-o, --output <format>', 'output format of the summary').choices(['json']))
   for (const option of etcdOptions()) command.addOption(option)
   command.action(async (file, flags) => {
-    const [{ runLocalCommand: runWork }, { restore }] = await Promise.all([
+    const [{ runLocalCommand }, { restore }] = await Promise.all([
       import('../client/session.ts'),
       import('./backup/restore.ts'),
     ])
-    await runWork(io, (surroundings) => restore(file, flags, surroundings))
+    await runLocalCommand(io, (surroundings) => restore(file, flags, surroundings))
   })
   withExamples(command, [
     'flotilla restore fleet.backup --data-dir /var/lib/flotilla',

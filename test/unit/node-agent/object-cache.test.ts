@@ -62,8 +62,8 @@ test('an invalid UID is never used as a path', async () => {
 
 test('no copy that was acknowledged is lost or torn by kill -9', async () => {
   const dataDir = tempDir()
-  const script = `import { openCopies } from ${JSON.stringify(MODULE)}
-    const copies = openCopies(${JSON.stringify(dataDir)}, 'Unit')
+  const script = `import { openObjectCache } from ${JSON.stringify(MODULE)}
+    const copies = openObjectCache(${JSON.stringify(dataDir)}, 'Unit')
     for (let n = 0; ; n++) {
       const batch = [0, 1, 2, 3].map((k) => ({ apiVersion: 'v', kind: 'Unit', metadata: { name: 'x', uid: 'k' + k }, spec: { n, pad: 'x'.repeat(20000) } }))
       await copies.keep(batch)

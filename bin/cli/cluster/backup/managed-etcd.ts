@@ -54,10 +54,13 @@ const modules = () =>
 
 /** Rejects if a server is running, or if there is no etcd and `clusterInit` is not set. */
 export async function startEtcdForRestore(dataDir: string, flags: OwnEtcdFlags, signal: AbortSignal): Promise<OwnEtcd> {
-  const [{ startManagedEtcd: startOwnEtcd }, { createLog }] = await modules()
+  const [{ startManagedEtcd }, { createLog }] = await modules()
   const { etcdListenClient: client, etcdListenPeer: peer, advertiseHost: advertise = '127.0.0.1' } = flags
   const become = flags.clusterInit ? ({ do: 'init', isAnew: flags.force === true } as const) : undefined
   const listen = { client, peer, advertise }
   const log = createLog('warn', 'etcd')
-  return startOwnEtcd({ dataDir, become, listen, binary: flags.etcdBinary, patienceMs: START_TIMEOUT_MS, log }, signal)
+  return startManagedEtcd(
+    { dataDir, become, listen, binary: flags.etcdBinary, patienceMs: START_TIMEOUT_MS, log },
+    signal,
+  )
 }
