@@ -24,7 +24,7 @@ import {
   maintainKubernetesService,
   startAnnouncing,
 } from './controllers/announce.ts'
-import { startReaching } from './controllers/reach.ts'
+import { startReachabilityProbes } from './controllers/reach.ts'
 import { startRootCaPublisher } from './controllers/root-ca-publisher.ts'
 import { type AuditLog, type AuditOptions, openAuditLog } from './http/filters/audit.ts'
 import { type OldCaClients, trackOldCaClients } from './http/filters/old-ca-clients.ts'
@@ -147,7 +147,7 @@ async function assemble(
   }
   const urls = await listenAll(addresses, serving, cleanups)
   const url = urls[0] ?? ''
-  cleanups.push(startSigner(running.registry, pki, log), startReaching(running.registry, pki, log))
+  cleanups.push(startSigner(running.registry, pki, log), startReachabilityProbes(running.registry, pki, log))
   cleanups.push(startRootCaPublisher(running.registry, pki, log))
   cleanups.push(await announce(options, running.registry, pki, addresses, urls))
   cleanups.push(async () => running.closing())
@@ -206,8 +206,8 @@ async function openEncryptedStore(options: ApiServerOptions, metrics: Metrics, c
   cleanups.push(async () => backend[Symbol.asyncDispose]())
   const pki = await opening
   const authorityKeys = () => pki.authorityKeys()
-  const strangers = () => findServersWithoutCa(pki.caHash, backend)
-  const store = await openSealedStore(backend, { authorityKeys, strangers, log })
+  const serversWithoutCa = () => findServersWithoutCa(pki.caHash, backend)
+  const store = await openSealedStore(backend, { authorityKeys, strangers: serversWithoutCa, log })
   const stop = new AbortController()
   const rotating = store.secretKeys.run(stop.signal)
   cleanups.push(() => {
@@ -252,14 +252,14 @@ async function openAudit(
 
 /** An unreachable OIDC provider affects only its own users. */
 function createIssuers({ oidc, log }: ApiServerOptions, pki: Pki): TokenIssuers {
-  const people = oidc && createIdTokens(oidc, { log })
-  people?.provider.start()
-  return { accounts: createAccountTokens(pki.tokenKeys), people }
+  const idTokens = oidc && createIdTokens(oidc, { log })
+  idTokens?.provider.start()
+  return { accounts: createAccountTokens(pki.tokenKeys), people: idTokens }
 }
 
 function createServices(
   { controlPlane, foresight }: ApiServerOptions,
-  { registry, authorizer, people, checks: own }: RunningRegistry,
+  { registry, authorizer, people: idTokens, checks: own }: RunningRegistry,
   audit: AuditLog | undefined,
   metrics: Metrics,
   { people: provided }: TokenIssuers,
@@ -274,7 +274,7 @@ function createServices(
   return {
     authorizer,
     priority,
-    people,
+    people: idTokens,
     foresight,
     metrics,
     audit,

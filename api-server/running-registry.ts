@@ -62,9 +62,9 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
   const rbac = await startRbac(registry, log, stop.signal)
   loops.push(rbac.ended, custom.run(stop.signal), runEventExpiry(registry, log, stop.signal))
   loops.push(runNamespaceController(registry, log, stop.signal))
-  const people = createUserEventRecorder(registry, log)
-  registry.witness = people.saw
-  loops.push(people.run(stop.signal))
+  const userEvents = createUserEventRecorder(registry, log)
+  registry.witness = userEvents.saw
+  loops.push(userEvents.run(stop.signal))
   const checks: HealthCheck[] = [
     { name: 'ping', live: true, failing: () => undefined },
     { name: 'store', live: true, failing: () => failing },
@@ -73,5 +73,5 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
   const close = () => {
     closing = true
   }
-  return { registry, authorizer: rbac.authorizer, people, checks, failed, closing: close }
+  return { registry, authorizer: rbac.authorizer, people: userEvents, checks, failed, closing: close }
 }

@@ -18,8 +18,8 @@ const MIN_WRITE_INTERVAL_MS = 60_000
 
 /** In `<dataDir>/agent/<name>.json`. */
 export function lastKnown<T>(dataDir: string, name: string, nowMs: () => number): LastKnown<T> {
-  const folder = join(dataDir, 'agent')
-  const file = join(folder, `${name}.json`)
+  const directory = join(dataDir, 'agent')
+  const file = join(directory, `${name}.json`)
   let written: { readonly text: string; readonly atMs: number } | undefined
   return {
     read: async () => {
@@ -33,7 +33,7 @@ export function lastKnown<T>(dataDir: string, name: string, nowMs: () => number)
       if (!isLast && written && nowMs() - written.atMs < MIN_WRITE_INTERVAL_MS) return false
       const text = JSON.stringify(value)
       if (written?.text !== text) {
-        await mkdir(folder, { recursive: true, mode: 0o700 })
+        await mkdir(directory, { recursive: true, mode: 0o700 })
         await writeDurable(file, text, 0o600)
       }
       written = { text, atMs: nowMs() }

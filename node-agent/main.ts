@@ -92,13 +92,13 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     load,
     dockerSocket: options.dockerSocket,
     log,
-    onAction: (news: ActionEvent) => recordManualAction(news, events, log),
+    onAction: (actionEvent: ActionEvent) => recordManualAction(actionEvent, events, log),
     signal: stopping.signal,
     ...(renewal && { followTls: renewal.follow }),
   }
   const endpoint = options.serve && (await serveAgent({ ...options.serve, ...serving }))
-  const look = createMachineFactsReader(options, endpoint, manager, pressure)
-  const { register, updates } = await createRegistrationAndUpdates(options, manager, look)
+  const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure)
+  const { register, updates } = await createRegistrationAndUpdates(options, manager, readMachineFacts)
   renewal?.follow(register.wake)
   pressure.subscribe(register.wake)
   const network = await createNetwork(options, manager, register)
@@ -158,7 +158,7 @@ async function createUnitsRunnable(
     ...others,
     epoch: await readEpoch(),
     ...(serverWaitMs !== undefined && { serverWaitMs }),
-    onDriver: (trouble) => setDriverError(manager, trouble, register),
+    onDriver: (problem) => setDriverError(manager, problem, register),
     isOfPod: (container) => manager.pods.some((pod) => hasContainer(pod, container)),
     onOthers: (others) => {
       manager.listens = others
@@ -199,9 +199,9 @@ function createPodsRunnable(
       manager.pods = pods
     },
     onEngine: (state) => {
-      const isNews = !isDeepStrictEqual(state, manager.docker)
+      const isChanged = !isDeepStrictEqual(state, manager.docker)
       manager.docker = state
-      if (isNews) register.wake()
+      if (isChanged) register.wake()
     },
     ...(socketPath !== undefined && { socketPath }),
     ...(servers && { servers: servers.list }),
@@ -217,9 +217,9 @@ function createServicesRunnable(
 ): MachineServices {
   const hasNamesService = options.driver.kind === 'system' && !options.isTemporary
   const onNames = (state: DnsState | undefined): void => {
-    const isNews = !isDeepStrictEqual(state, manager.names)
+    const isChanged = !isDeepStrictEqual(state, manager.names)
     manager.names = state
-    if (isNews) register.wake()
+    if (isChanged) register.wake()
   }
   return servicesRunnable({ ...options, machineName: options.name, network, hasNamesService, onNames })
 }
@@ -251,19 +251,20 @@ function requestTrustedCAs(renewal: Renewal | undefined, { metadata }: Readonly<
 async function createRegistrationAndUpdates(
   { client, name, driver, dataDir, renewal, log }: AgentOptions,
   manager: SubsystemState,
-  look: () => Promise<MachineFacts>,
+  readMachineFacts: () => Promise<MachineFacts>,
 ): Promise<{ readonly register: Registration; readonly updates: MachineUpdates }> {
   const { bootID = '' } = await readFacts({ hasSystemd: false })
   const onMachine = (machine: Readonly<Machine>): void => {
     requestTrustedCAs(renewal, machine)
     updates.heed(machine)
   }
-  const register = registration({ client, machineName: name, log, look, onMachine })
+  const register = registration({ client, machineName: name, log, look: readMachineFacts, onMachine })
   const onState = (state: UpdateState): void => {
     manager.update = state
     register.wake()
   }
-  const conditions = async () => statusChange({ metadata: { name } }, await look(), new Date())?.conditions ?? []
+  const conditions = async () =>
+    statusChange({ metadata: { name } }, await readMachineFacts(), new Date())?.conditions ?? []
   const pods = () => manager.pods
   const updates = machineUpdates({ client, driver, dataDir, bootID, pods, conditions, onState, log })
   return { register, updates }
@@ -295,12 +296,19 @@ interface SubsystemState {
 }
 
 function initialSubsystemState(): SubsystemState {
-  const untold = { trouble: undefined, network: undefined, names: undefined, manifests: undefined }
-  return { ...untold, update: undefined, listens: undefined, hostAddress: '', docker: idleEngineState(), pods: [] }
+  const initialState = { trouble: undefined, network: undefined, names: undefined, manifests: undefined }
+  return {
+    ...initialState,
+    update: undefined,
+    listens: undefined,
+    hostAddress: '',
+    docker: idleEngineState(),
+    pods: [],
+  }
 }
 
 function openManifests(
-  { name: machineName, dataDir, manifests: folder = join(dataDir, 'manifests'), log }: AgentOptions,
+  { name: machineName, dataDir, manifests: directory = join(dataDir, 'manifests'), log }: AgentOptions,
   manager: SubsystemState,
   register: Registration,
 ): Promise<StaticObjects> {
@@ -308,28 +316,28 @@ function openManifests(
     manager.manifests = state
     register.wake()
   }
-  return openStaticObjects({ folder, machineName, dataDir, onState, log })
+  return openStaticObjects({ folder: directory, machineName, dataDir, onState, log })
 }
 
 async function createNetwork(
   options: AgentOptions,
-  troubles: SubsystemState,
+  subsystems: SubsystemState,
   register: Registration,
 ): Promise<MachineNetwork> {
   const { machineID = '' } = await readFacts({ hasSystemd: false })
   const onState = (state: NetworkState | undefined): void => {
-    troubles.network = state
+    subsystems.network = state
     register.wake()
   }
   const isPodAddress = (address: string) =>
-    troubles.pods.some(({ sandboxes }) => sandboxes.some((sandbox) => sandbox.address === address))
+    subsystems.pods.some(({ sandboxes }) => sandboxes.some((sandbox) => sandbox.address === address))
   const shared = { ...options, isPodAddress }
   return createMachineNetwork({ ...shared, machineName: options.name, machineID, onState })
 }
 
-function setDriverError(manager: SubsystemState, trouble: string | undefined, register: Registration): void {
-  if (manager.trouble === trouble) return
-  manager.trouble = trouble
+function setDriverError(manager: SubsystemState, problem: string | undefined, register: Registration): void {
+  if (manager.trouble === problem) return
+  manager.trouble = problem
   register.wake()
 }
 

@@ -21,50 +21,50 @@ const UID = /^[0-9A-Za-z-]{1,64}$/
 
 /** Copies of one kind in `<dataDir>/agent/objects/<kind>`. */
 export function openObjectCache<T extends ApiObject>(dataDir: string, kind: string): ObjectCache<T> {
-  const folder = join(dataDir, 'agent', 'objects', kind)
+  const directory = join(dataDir, 'agent', 'objects', kind)
   return {
-    load: (onDamaged) => load<T>(folder, onDamaged),
+    load: (onDamaged) => load<T>(directory, onDamaged),
     keep: async (objects) => {
       if (objects.length === 0) return
-      await mkdir(folder, { recursive: true, mode: 0o700 })
+      await mkdir(directory, { recursive: true, mode: 0o700 })
       await Promise.all(
-        objects.map((object) => replaceSynced(fileOf(folder, object.metadata.uid), JSON.stringify(object))),
+        objects.map((object) => replaceSynced(fileOf(directory, object.metadata.uid), JSON.stringify(object))),
       )
-      await syncDirectory(folder)
+      await syncDirectory(directory)
     },
     forget: async (uids) => {
-      await Promise.all(uids.map((uid) => rm(fileOf(folder, uid), { force: true })))
+      await Promise.all(uids.map((uid) => rm(fileOf(directory, uid), { force: true })))
     },
   }
 }
 
 async function load<T extends ApiObject>(
-  folder: string,
+  directory: string,
   onDamaged: (file: string, error: unknown) => void,
 ): Promise<ReadonlyMap<string, T>> {
   const copies = new Map<string, T>()
-  for (const file of await listJson(folder)) {
+  for (const file of await listJson(directory)) {
     try {
-      const object = JSON.parse(await readFile(join(folder, file), 'utf8')) as T
+      const object = JSON.parse(await readFile(join(directory, file), 'utf8')) as T
       if (object.metadata.uid !== undefined) copies.set(object.metadata.uid, object)
     } catch (error) {
-      onDamaged(join(folder, file), error)
+      onDamaged(join(directory, file), error)
     }
   }
   return copies
 }
 
-async function listJson(folder: string): Promise<string[]> {
+async function listJson(directory: string): Promise<string[]> {
   try {
-    return (await readdir(folder)).filter((file) => file.endsWith('.json')).toSorted()
+    return (await readdir(directory)).filter((file) => file.endsWith('.json')).toSorted()
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw new Error(`cannot read the cached objects in ${folder}`, { cause: error })
+    throw new Error(`cannot read the cached objects in ${directory}`, { cause: error })
   }
 }
 
 /** The UID comes from the server and becomes a file name, so it is validated. */
-function fileOf(folder: string, uid: string | undefined): string {
+function fileOf(directory: string, uid: string | undefined): string {
   if (uid === undefined || !UID.test(uid)) throw new Error(`not a uid: ${JSON.stringify(uid)}`)
-  return join(folder, `${uid}.json`)
+  return join(directory, `${uid}.json`)
 }

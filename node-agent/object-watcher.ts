@@ -75,7 +75,7 @@ function startWatch<K extends Kind>(name: string, options: ObjectWatcherOptions<
     fieldSelector: fieldEquals('metadata.name', name),
     onChange: () => entry.takeIn(),
   })
-  const tell = (known: WatchedState<ObjectOf<K>>): void => {
+  const notify = (known: WatchedState<ObjectOf<K>>): void => {
     if (stopping.signal.aborted) return
     entry.known = known
     onChange()
@@ -86,10 +86,10 @@ function startWatch<K extends Kind>(name: string, options: ObjectWatcherOptions<
     const object = informer.get(namespace === undefined ? name : `${namespace}/${name}`)
     try {
       await options.takeIn(name, object)
-      tell({ told: true, object })
+      notify({ told: true, object })
     } catch (error) {
       log.warn({ kind: kind.kind, name, err: error }, 'failed to store a referenced object')
-      tell({ told: false, why: (error as Error).message })
+      notify({ told: false, why: (error as Error).message })
       if (await sleep(systemClock, RETRY_MS, stopping.signal)) takeIn()
     }
   })
@@ -99,7 +99,7 @@ function startWatch<K extends Kind>(name: string, options: ObjectWatcherOptions<
     takeIn()
   })
   void informer.start(stopping.signal)
-  void probe(name, options, stopping.signal, () => isReady, tell)
+  void probe(name, options, stopping.signal, () => isReady, notify)
   return entry
 }
 
@@ -109,13 +109,13 @@ async function probe<K extends Kind>(
   { client, kind, namespace }: ObjectWatcherOptions<K>,
   signal: AbortSignal,
   isReady: () => boolean,
-  tell: (known: WatchedState<ObjectOf<K>>) => void,
+  notify: (known: WatchedState<ObjectOf<K>>) => void,
 ): Promise<void> {
   for (let waitMs = PROBE_MS; (await sleep(systemClock, waitMs, signal)) && !isReady(); waitMs = RETRY_MS) {
     try {
       await client.get(kind, name, { ...(namespace !== undefined && { namespace }), signal })
     } catch (error) {
-      if (!isReady()) tell({ told: false, why: (error as Error).message })
+      if (!isReady()) notify({ told: false, why: (error as Error).message })
     }
   }
 }
@@ -123,17 +123,17 @@ async function probe<K extends Kind>(
 /** Runs `work` serially. Calls during a run are coalesced into one further run. */
 function serializeRuns(work: () => Promise<void>): () => void {
   let isRunning = false
-  let isAsked = false
+  let isRequested = false
   const run = async (): Promise<void> => {
     isRunning = true
-    while (isAsked) {
-      isAsked = false
+    while (isRequested) {
+      isRequested = false
       await work()
     }
     isRunning = false
   }
   return () => {
-    isAsked = true
+    isRequested = true
     if (!isRunning) void run()
   }
 }

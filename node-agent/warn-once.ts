@@ -5,11 +5,11 @@ export type WarnOnce = (what: string, error: unknown) => void
 
 /** Logs each message once, and again when its error changes. */
 export function createWarnOnce(log: Logger): WarnOnce {
-  const said = new Map<string, string>()
+  const logged = new Map<string, string>()
   return (what, error) => {
     const why = error instanceof Error ? error.message : String(error)
-    if (said.get(what) === why) return
-    said.set(what, why)
+    if (logged.get(what) === why) return
+    logged.set(what, why)
     log.warn({ err: error }, what)
   }
 }

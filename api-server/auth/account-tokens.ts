@@ -73,7 +73,7 @@ export function createAccountTokens(signingKeys: () => readonly KeyObject[]): Ac
       requiredClaims: ['exp', 'kubernetes.io'],
     }
     const { payload } = await jwtVerify<TokenClaims>(token, keyOf, options).catch((error: unknown) => {
-      throw refusalOf(error)
+      throw toInvalidTokenError(error)
     })
     remembered.set(token, payload, expiryMs(payload))
     return payload
@@ -136,7 +136,7 @@ const userOf = (namespace: string, name: string): string => `system:serviceaccou
 const RENEW_HINT = 'create another with kubectl create token'
 
 /** Converts jose's validation errors to `InvalidTokenError`. Other errors pass through. */
-function refusalOf(error: unknown): unknown {
+function toInvalidTokenError(error: unknown): unknown {
   const { code, claim, payload } = error as { code?: string; claim?: string; payload?: { exp?: number; nbf?: number } }
   const time = (seconds = 0) => new Date(seconds * 1000).toISOString()
   if (!code?.startsWith('ERR_J')) return error

@@ -44,11 +44,11 @@ const AUTHORITY_DAYS = 3650
 const RENEW_AUTHORITY_DAYS = 400 // longer than any leaf's lifetime, so that no leaf outlives its CA
 
 /** Loads the CAs, creating or repairing the newest if needed. Throws if its certificate exists without its key. */
-export async function openAuthorities(folder: string, nowMs: number): Promise<Authorities> {
+export async function openAuthorities(directory: string, nowMs: number): Promise<Authorities> {
   const [storedKey, text, old] = await Promise.all([
-    readKey(folder, NEWEST),
-    readCertificate(folder, NEWEST),
-    readPair(folder, OLD),
+    readKey(directory, NEWEST),
+    readCertificate(directory, NEWEST),
+    readPair(directory, OLD),
   ])
   // A crash during `addAuthority` can leave the old certificate with the new key.
   const isHalfWritten =
@@ -59,21 +59,21 @@ export async function openAuthorities(folder: string, nowMs: number): Promise<Au
     (storedKey === undefined || !keyMatchesCertificate({ certificate: stored, key: storedKey }))
   )
     throw new Error(
-      `${folder}/ca.crt has no matching ca.key; restore the key from a backup, or remove ca.crt and ca.key to create a new CA, after which every machine must join again`,
+      `${directory}/ca.crt has no matching ca.key; restore the key from a backup, or remove ca.crt and ca.key to create a new CA, after which every machine must join again`,
     )
-  const key = storedKey ?? (await makeKey(folder))
+  const key = storedKey ?? (await createKey(directory))
   const issuer = issuerOf(key)
   if (old === undefined || old.key === key) {
     const certificate = text !== undefined && !expires(text, nowMs) ? text : await certify(issuer, nowMs)
-    if (certificate !== text) await writeCertificate(folder, NEWEST, certificate)
+    if (certificate !== text) await writeCertificate(directory, NEWEST, certificate)
     return [{ ...issuer, certificate, trusted: certificate, chain: certificate }]
   }
   const [own = ''] = splitPemCertificates(stored ?? '')
   const certificate = own !== '' && !expires(own, nowMs) ? own : await certify(issuer, nowMs)
-  const [oldCertificate = '', ...vouched] = splitPemCertificates(old.certificate)
+  const [oldCertificate = '', ...crossSigned] = splitPemCertificates(old.certificate)
   const both = certificate + oldCertificate
-  if (both !== text) await writeCertificate(folder, NEWEST, both)
-  const oldChain = [oldCertificate, ...vouched, certificate].join('')
+  if (both !== text) await writeCertificate(directory, NEWEST, both)
+  const oldChain = [oldCertificate, ...crossSigned, certificate].join('')
   return [
     { ...issuer, certificate, trusted: both, chain: both },
     { ...issuerOf(old.key), certificate: oldCertificate, trusted: both, chain: oldChain },
@@ -87,20 +87,20 @@ export async function newAuthority(nowMs: number): Promise<KeyPair> {
 }
 
 /** Makes `next` the newest CA. `openAuthorities` repairs the files after a crash. */
-export async function addAuthority(folder: string, [current]: Authorities, next: KeyPair, nowMs: number) {
+export async function addAuthority(directory: string, [current]: Authorities, next: KeyPair, nowMs: number) {
   const { notBefore, notAfter } = validity(AUTHORITY_DAYS, nowMs)
-  const vouched = await signAuthority(issuerOf(next.key), notBefore, notAfter, current)
-  await writeKey(folder, OLD, current.key)
-  await writeCertificate(folder, OLD, current.certificate + vouched)
-  await writeKey(folder, NEWEST, next.key)
-  await writeCertificate(folder, NEWEST, next.certificate + current.certificate)
-  return openAuthorities(folder, nowMs)
+  const crossSigned = await signAuthority(issuerOf(next.key), notBefore, notAfter, current)
+  await writeKey(directory, OLD, current.key)
+  await writeCertificate(directory, OLD, current.certificate + crossSigned)
+  await writeKey(directory, NEWEST, next.key)
+  await writeCertificate(directory, NEWEST, next.certificate + current.certificate)
+  return openAuthorities(directory, nowMs)
 }
 
-export async function dropOldAuthority(folder: string, [{ certificate }]: Authorities, nowMs: number) {
-  await writeCertificate(folder, NEWEST, certificate)
-  for (const extension of ['key', 'crt']) await rm(join(folder, `${OLD}.${extension}`), { force: true })
-  return openAuthorities(folder, nowMs)
+export async function dropOldAuthority(directory: string, [{ certificate }]: Authorities, nowMs: number) {
+  await writeCertificate(directory, NEWEST, certificate)
+  for (const extension of ['key', 'crt']) await rm(join(directory, `${OLD}.${extension}`), { force: true })
+  return openAuthorities(directory, nowMs)
 }
 
 function issuerOf(key: string): Issuer & Pick<Authority, 'hash'> {
@@ -112,9 +112,9 @@ function expires(certificate: string, nowMs: number): boolean {
   return expiresWithin(new X509Certificate(certificate), RENEW_AUTHORITY_DAYS, nowMs)
 }
 
-async function makeKey(folder: string): Promise<string> {
+async function createKey(directory: string): Promise<string> {
   const key = await generatePrivateKey()
-  await writeKey(folder, NEWEST, key)
+  await writeKey(directory, NEWEST, key)
   return key
 }
 

@@ -161,14 +161,14 @@ function allow(identity: Identity, condition?: Condition): Allowed {
   return condition ? { allowed: true, reason: `${reason} if ${condition}`, condition } : { allowed: true, reason }
 }
 
-function resourceMatches(rule: ResourceRule, asked: ResourceAttributes): boolean {
+function resourceMatches(rule: ResourceRule, requested: ResourceAttributes): boolean {
   return (
-    matches(rule.verbs, asked.verb) &&
-    matches(rule.groups, asked.group) &&
-    matches(rule.resources, asked.resource) &&
-    matches(rule.subresources, asked.subresource ?? '') &&
-    matches(rule.namespaces, asked.namespace ?? '') &&
-    (rule.names === undefined || rule.names.includes(asked.name ?? '')) // no '*' here: it could be an object's name
+    matches(rule.verbs, requested.verb) &&
+    matches(rule.groups, requested.group) &&
+    matches(rule.resources, requested.resource) &&
+    matches(rule.subresources, requested.subresource ?? '') &&
+    matches(rule.namespaces, requested.namespace ?? '') &&
+    (rule.names === undefined || rule.names.includes(requested.name ?? '')) // no '*' here: it could be an object's name
   )
 }
 

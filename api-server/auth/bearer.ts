@@ -27,10 +27,10 @@ export function bearerToken(authorization: string | undefined): string | undefin
 
 /** Throws `InvalidTokenError`. */
 export function identifyToken(token: string, { secret }: BearerDeps, nowMs: number): Credential {
-  const person = parseUserToken(token)
-  if (person !== undefined) {
-    const held = secret(TOKEN_NAMESPACE, userTokenName(person.id))
-    const user = held && userOf(held, person.secret)
+  const userToken = parseUserToken(token)
+  if (userToken !== undefined) {
+    const held = secret(TOKEN_NAMESPACE, userTokenName(userToken.id))
+    const user = held && userOf(held, userToken.secret)
     if (user !== undefined)
       return { identity: { user, groups: [AUTHENTICATED_GROUP] }, endMs: Number.POSITIVE_INFINITY }
     throw new InvalidTokenError(

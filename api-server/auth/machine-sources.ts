@@ -50,21 +50,21 @@ export class MachineSources {
 
   remove(key: string): void {
     for (const source of this.#named.get(key) ?? []) {
-      const takers = this.#takers.get(source)
-      takers?.delete(key)
-      if (takers?.size === 0) this.#takers.delete(source)
+      const consumers = this.#takers.get(source)
+      consumers?.delete(key)
+      if (consumers?.size === 0) this.#takers.delete(source)
     }
     this.#named.delete(key)
   }
 
   /** Whether a machine requests a single object that one of its workloads references. */
-  allows(identity: Identity, asked: Attributes): boolean {
-    if (asked.path !== undefined || machineOf(identity) === undefined) return false
-    const { verb, group, resource, subresource, namespace, name } = asked
+  allows(identity: Identity, attributes: Attributes): boolean {
+    if (attributes.path !== undefined || machineOf(identity) === undefined) return false
+    const { verb, group, resource, subresource, namespace, name } = attributes
     const isToken = resource === 'serviceaccounts' && subresource === 'token' && verb === 'create'
     if (group !== '' || !name || !(isToken || (READ.has(verb) && !subresource))) return false
-    const takers = this.#takers.get(`${namespace}/${resource}/${isToken ? 'token/' : ''}${name}`)
-    return takers !== undefined && [...takers.values()].some((holders) => ownsUnit(identity, holders))
+    const consumers = this.#takers.get(`${namespace}/${resource}/${isToken ? 'token/' : ''}${name}`)
+    return consumers !== undefined && [...consumers.values()].some((holders) => ownsUnit(identity, holders))
   }
 
   /** Whether any Unit, placed or not, references this ConfigMap or Secret. */
@@ -79,8 +79,8 @@ export class MachineSources {
     if (named.length === 0) return
     this.#named.set(key, named)
     for (const source of named) {
-      const takers = this.#takers.get(source) ?? new Map<string, Holders>()
-      this.#takers.set(source, takers.set(key, where))
+      const consumers = this.#takers.get(source) ?? new Map<string, Holders>()
+      this.#takers.set(source, consumers.set(key, where))
     }
   }
 }

@@ -32,9 +32,11 @@ export function isMirrorOn(machine: string, { metadata = {}, spec = {} }: Subjec
 export function isAllowedMirror(machine: string, object: Subject): boolean {
   const { metadata: { name = '', ownerReferences = [] } = {}, spec = {} } = object
   const isPod = spec.nodeName !== undefined
-  const bearsName = isPod ? name.endsWith(`-${machine}`) : name.slice(0, name.lastIndexOf('.')).endsWith(`.${machine}`)
+  const hasMachineSuffix = isPod
+    ? name.endsWith(`-${machine}`)
+    : name.slice(0, name.lastIndexOf('.')).endsWith(`.${machine}`)
   const isOnlyOwner = ownerReferences.every((owner) => owner.kind === 'Machine' && owner.name === machine)
-  return isMirrorOn(machine, object) && bearsName && isOnlyOwner && !referencesOtherObjects(spec)
+  return isMirrorOn(machine, object) && hasMachineSuffix && isOnlyOwner && !referencesOtherObjects(spec)
 }
 
 function referencesOtherObjects(spec: NonNullable<Subject['spec']>): boolean {

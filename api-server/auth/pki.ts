@@ -66,7 +66,7 @@ export interface Pki {
    */
   authorityKeys(): readonly string[]
   /** Applies a rotation stage and resolves after all managed certificates are renewed for it. Idempotent. */
-  turn(turn: RotationStep): Promise<void>
+  turn(rotationStep: RotationStep): Promise<void>
   /**
    * The serving pair, stored on disk. Its chain ends in the CA, which a joining machine checks against `--ca-hash`. It
    * is reissued if a name is missing or two thirds of its lifetime have passed, so call this periodically.
@@ -110,11 +110,11 @@ const ADMIN: ClientRequest = { commonName: 'admin', organizations: ['system:mast
 /** Opens the PKI and creates the CA on first start. Throws if a file cannot be read or repaired. */
 export async function openPki(dataDir: string, options: PkiOptions = {}): Promise<Pki> {
   const { now = Date.now, leafDays = LEAF_DAYS } = options
-  const folder = join(dataDir, 'pki')
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  await sweepTemporaries(folder, now())
-  let state: State = { authorities: await openAuthorities(folder, now()), signs: 'nothing' }
-  const inTurn = createSerializer()
+  const directory = join(dataDir, 'pki')
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  await sweepTemporaries(directory, now())
+  let state: State = { authorities: await openAuthorities(directory, now()), signs: 'nothing' }
+  const serialized = createSerializer()
 
   const certify = async (publicKey: KeyObject, template: Template, days = leafDays): Promise<string> => {
     const authority = signerOf(state, template)
@@ -122,13 +122,13 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
     return template.serverAuth ? certificate + authority.chain : certificate
   }
   const stored = (file: string, template: Template, days: number): Promise<KeyPair> =>
-    inTurn(async () => {
-      const found = await readPair(folder, file)
+    serialized(async () => {
+      const found = await readPair(directory, file)
       const signer = signerOf(state, template)
       if (found && isCurrent(found, template, [signer, state.authorities[0]], now())) return found
       // Reuse the key, so that a concurrent reader always gets a matching pair.
       const key = found?.key ?? (await generatePrivateKey())
-      return writePair(folder, file, { key, certificate: await certify(publicKeyOf(key), template, days) })
+      return writePair(directory, file, { key, certificate: await certify(publicKeyOf(key), template, days) })
     })
   const storedClient = async (file: string, request: ClientRequest): Promise<ClientCredentials> =>
     withKeyHash(await stored(file, clientTemplate(request), request.days ?? leafDays))
@@ -143,8 +143,8 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
       return state.authorities[0].hash
     },
     authorityKeys: () => all(state.authorities).map(({ key }) => key),
-    turn: async (turn) => {
-      state = await inTurn(() => applyRotationStep(folder, state, turn, now()))
+    turn: async (rotationStep) => {
+      state = await serialized(() => applyRotationStep(directory, state, rotationStep, now()))
       await renewals.all()
     },
     serverCredentials: (names) => stored(SERVER, serverTemplate(names), leafDays),
@@ -161,9 +161,9 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
 }
 
 /** Writes the key first, because a certificate without its key is unusable. */
-async function writePair(folder: string, file: string, pair: KeyPair): Promise<KeyPair> {
-  if ((await readKey(folder, file)) !== pair.key) await writeKey(folder, file, pair.key)
-  await writeCertificate(folder, file, pair.certificate)
+async function writePair(directory: string, file: string, pair: KeyPair): Promise<KeyPair> {
+  if ((await readKey(directory, file)) !== pair.key) await writeKey(directory, file, pair.key)
+  await writeCertificate(directory, file, pair.certificate)
   return pair
 }
 
@@ -174,14 +174,14 @@ interface State {
 }
 
 async function applyRotationStep(
-  folder: string,
+  directory: string,
   state: State,
   { next, signs, isAlone }: RotationStep,
   nowMs: number,
 ): Promise<State> {
   let { authorities } = state
-  if (authorities[0].key !== next.key) authorities = await addAuthority(folder, authorities, next, nowMs)
-  if (isAlone && authorities[1]) authorities = await dropOldAuthority(folder, authorities, nowMs)
+  if (authorities[0].key !== next.key) authorities = await addAuthority(directory, authorities, next, nowMs)
+  if (isAlone && authorities[1]) authorities = await dropOldAuthority(directory, authorities, nowMs)
   return { authorities, signs }
 }
 
@@ -202,15 +202,15 @@ function signingFirst(state: State): string[] {
 /** Runs the registered renewals serially, on a timer and on demand. */
 function renewalsEvery(everyMs: number) {
   const kept = new Set<() => Promise<unknown>>()
-  const inTurn = createSerializer()
+  const serialized = createSerializer()
   return {
     all: async () => {
-      for (const renew of kept) await inTurn(renew)
+      for (const renew of kept) await serialized(renew)
     },
     keep: (renew: () => Promise<unknown>, log: Logger) => {
       const stop = new AbortController()
       kept.add(renew)
-      const renewing = repeat(() => inTurn(renew), everyMs, log, stop.signal)
+      const renewing = repeat(() => serialized(renew), everyMs, log, stop.signal)
       return () => {
         kept.delete(renew)
         stop.abort()
@@ -226,11 +226,11 @@ async function repeat(renew: () => Promise<unknown>, everyMs: number, log: Logge
 }
 
 /** Returns the same result until the keys change, so that callers can detect a change by identity. */
-function memoized<T>(make: (keys: readonly string[]) => T): (keys: readonly string[]) => T {
+function memoized<T>(compute: (keys: readonly string[]) => T): (keys: readonly string[]) => T {
   let last: { readonly of: string; readonly made: T } | undefined
   return (keys) => {
     const of = keys.join('')
-    if (last?.of !== of) last = { of, made: make(keys) }
+    if (last?.of !== of) last = { of, made: compute(keys) }
     return last.made
   }
 }

@@ -48,8 +48,8 @@ export function checkSecretAccess(
   )
     return undefined
   for (const name of names) {
-    const asked = { verb: 'get', group: '', resource: 'secrets', namespace: SOURCES_NAMESPACE, name }
-    const decision = authorizer.decide(identity, asked)
+    const secretRead = { verb: 'get', group: '', resource: 'secrets', namespace: SOURCES_NAMESPACE, name }
+    const decision = authorizer.decide(identity, secretRead)
     if (!decision.allowed) return `a unit may name only Secrets that its writer may read: ${decision.reason}`
   }
   return undefined

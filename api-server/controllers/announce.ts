@@ -78,14 +78,14 @@ async function announce(registry: Registry, self: Announced, log: Logger, signal
     await delay(RENEW_EVERY_MS, undefined, { signal }).catch(() => undefined)
   }
   renewals.delete(name)
-  const gone = registry
+  const withdrawal = registry
     .delete(leaseAt(name))
     .then(() => publish(registry, unexpired(renewals)))
     .catch((err: unknown) =>
       log.debug({ err }, 'failed to delete the Lease of this server; it stays published until it expires'),
     )
   // A store without quorum must not block shutdown.
-  await Promise.race([gone, delay(WITHDRAW_TIMEOUT_MS, undefined, { ref: false })])
+  await Promise.race([withdrawal, delay(WITHDRAW_TIMEOUT_MS, undefined, { ref: false })])
 }
 
 async function syncEndpoints(registry: Registry, name: string, self: Announced, renewals: Renewals): Promise<void> {
@@ -183,7 +183,7 @@ export async function maintainKubernetesService(
 ): Promise<() => Promise<void>> {
   const stop = new AbortController()
   const changes = createChangeNotifier(registry.feed.cache(Service), stop.signal)
-  const look = async () => {
+  const sync = async () => {
     changes.seen()
     await publishKubernetesService(registry, [server]).catch((err: unknown) =>
       log.warn({ err }, 'failed to update the kubernetes Service, will retry'),
@@ -192,10 +192,10 @@ export async function maintainKubernetesService(
   const keep = async () => {
     while (!stop.signal.aborted) {
       await changes.next(RESYNC_INTERVAL_MS)
-      if (!stop.signal.aborted) await look()
+      if (!stop.signal.aborted) await sync()
     }
   }
-  await look()
+  await sync()
   const keeping = keep()
   return () => {
     stop.abort()
@@ -232,11 +232,11 @@ const labelsOf = (service: string): Labels => ({
   [SERVICE_NAME]: service === AGENT_SLICE_NAME ? undefined : service,
 })
 
-const hasLabels = (there: Readonly<Record<string, string>> | undefined, labels: Labels): boolean =>
-  Object.entries(labels).every(([key, value]) => there?.[key] === value)
+const hasLabels = (actual: Readonly<Record<string, string>> | undefined, labels: Labels): boolean =>
+  Object.entries(labels).every(([key, value]) => actual?.[key] === value)
 
-function withLabels(there: Readonly<Record<string, string>> | undefined, labels: Labels): Record<string, string> {
-  const all = Object.entries({ ...there, ...labels })
+function withLabels(actual: Readonly<Record<string, string>> | undefined, labels: Labels): Record<string, string> {
+  const all = Object.entries({ ...actual, ...labels })
   return Object.fromEntries(all.flatMap(([key, value]) => (value === undefined ? [] : [[key, value]])))
 }
 
@@ -256,7 +256,7 @@ export function buildEndpointSlices(
   const sorted = [...groups].toSorted(
     ([oneKey, one], [otherKey, other]) => other.length - one.length || (oneKey < otherKey ? -1 : 1),
   )
-  return new Map(sorted.map(([key, some], at) => [at === 0 ? service : `${service}-${key}`, contentOf(some)]))
+  return new Map(sorted.map(([key, members], at) => [at === 0 ? service : `${service}-${key}`, contentOf(members)]))
 }
 
 function contentOf(servers: readonly Address[]): SliceContent {
@@ -359,8 +359,8 @@ async function write(registry: Registry, place: ObjectLocation, labels: Labels, 
     return
   }
   const before = objectOf(entry)
-  const isSaid = Object.entries(content).every(([field, value]) => isDeepStrictEqual(before[field], value))
-  if (isSaid && hasLabels(before.metadata.labels, labels)) return
+  const isUpToDate = Object.entries(content).every(([field, value]) => isDeepStrictEqual(before[field], value))
+  if (isUpToDate && hasLabels(before.metadata.labels, labels)) return
   const change = (current: ApiObject): ApiObject => ({
     ...current,
     ...content,

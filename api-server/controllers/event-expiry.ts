@@ -37,10 +37,10 @@ function getRetention(entry: Entry, nowMs: number): Seen {
   let known = seen.get(entry)
   if (known === undefined) {
     const event = objectOf(entry) as unknown as Event
-    const made = Date.parse(String(event.metadata.creationTimestamp))
-    const told = Date.parse(String(event.lastTimestamp ?? event.eventTime))
+    const createdMs = Date.parse(String(event.metadata.creationTimestamp))
+    const lastSeenMs = Date.parse(String(event.lastTimestamp ?? event.eventTime))
     // An invalid or future timestamp must not keep the Event forever.
-    const atMs = Number.isNaN(told) ? made : Math.max(made, Math.min(told, nowMs))
+    const atMs = Number.isNaN(lastSeenMs) ? createdMs : Math.max(createdMs, Math.min(lastSeenMs, nowMs))
     known = { atMs, isDeed: event.source?.component === USER_ACTION_SOURCE }
     seen.set(entry, known)
   }
@@ -48,9 +48,9 @@ function getRetention(entry: Entry, nowMs: number): Seen {
 }
 
 /** The resourceVersion precondition keeps an Event that recurred in the meantime. */
-export async function expireEvents(registry: Registry, now: Date, maxDeeds = MAX_USER_EVENTS): Promise<number> {
+export async function expireEvents(registry: Registry, now: Date, maxUserEvents = MAX_USER_EVENTS): Promise<number> {
   let expired = 0
-  for (const entry of findExpired(registry, now.getTime(), maxDeeds)) {
+  for (const entry of findExpired(registry, now.getTime(), maxUserEvents)) {
     const preconditions = { resourceVersion: String(entry.version) }
     await registry
       .delete({ kind: Event as Kind, namespace: entry.namespace, name: entry.name }, { preconditions })
@@ -59,15 +59,15 @@ export async function expireEvents(registry: Registry, now: Date, maxDeeds = MAX
   return expired
 }
 
-function findExpired(registry: Registry, nowMs: number, maxDeeds: number): Entry[] {
+function findExpired(registry: Registry, nowMs: number, maxUserEvents: number): Entry[] {
   const over: Entry[] = []
-  const deeds: Entry[] = []
+  const userEvents: Entry[] = []
   for (const entry of registry.feed.cache(Event).entries.from('')) {
     const { atMs, isDeed } = getRetention(entry, nowMs)
     if (nowMs - atMs >= (isDeed ? WEEK_MS : HOUR_MS)) over.push(entry)
-    else if (isDeed) deeds.push(entry)
+    else if (isDeed) userEvents.push(entry)
   }
-  if (deeds.length <= maxDeeds) return over
-  const oldestFirst = deeds.toSorted((a, b) => getRetention(a, nowMs).atMs - getRetention(b, nowMs).atMs)
-  return [...over, ...oldestFirst.slice(0, deeds.length - maxDeeds)]
+  if (userEvents.length <= maxUserEvents) return over
+  const oldestFirst = userEvents.toSorted((a, b) => getRetention(a, nowMs).atMs - getRetention(b, nowMs).atMs)
+  return [...over, ...oldestFirst.slice(0, userEvents.length - maxUserEvents)]
 }

@@ -20,10 +20,10 @@ import type { Registry } from '../registry/registry.ts'
 
 const REACHABLE = 'Reachable'
 const TIMEOUT_MS = 5_000
-const AGAIN_AFTER_MS = 60_000
-const PAUSE_MS = 500
+const REPROBE_INTERVAL_MS = 60_000
+const DEBOUNCE_MS = 500
 const RETRY_AFTER_MS = 1_000
-const AT_ONCE = 8
+const PROBE_CONCURRENCY = 8
 
 /** Read on every probe, because the CA can be rotated. */
 type Trust = Pick<Pki, 'caCertificate'>
@@ -40,16 +40,16 @@ interface Attempt {
 }
 
 /** The returned function stops the probes. */
-export function startReaching(registry: Registry, pki: Trust, log: Logger): () => Promise<void> {
+export function startReachabilityProbes(registry: Registry, pki: Trust, log: Logger): () => Promise<void> {
   const stop = new AbortController()
-  const reaching = reachForever(registry, pki, log, stop.signal)
+  const running = runProbeLoop(registry, pki, log, stop.signal)
   return () => {
     stop.abort()
-    return reaching
+    return running
   }
 }
 
-async function reachForever(registry: Registry, pki: Trust, log: Logger, signal: AbortSignal): Promise<void> {
+async function runProbeLoop(registry: Registry, pki: Trust, log: Logger, signal: AbortSignal): Promise<void> {
   const cache = registry.feed.cache(Machine as Kind)
   const changes = createChangeNotifier(cache, signal)
   const attempts: Attempts = new Map()
@@ -59,49 +59,52 @@ async function reachForever(registry: Registry, pki: Trust, log: Logger, signal:
     const names = new Set(machines.map(({ metadata }) => metadata.name))
     for (const name of attempts.keys()) if (!names.has(name)) attempts.delete(name)
     try {
-      await forEachConcurrently(due(machines, attempts, performance.now()), AT_ONCE, (machine) =>
-        attempt({ registry, pki, attempts, signal }, machine),
+      await forEachConcurrently(machinesToProbe(machines, attempts, performance.now()), PROBE_CONCURRENCY, (machine) =>
+        probeMachine({ registry, pki, attempts, signal }, machine),
       )
-      const isInVain = [...attempts.values()].some(({ why }) => why !== undefined)
-      await changes.next(isInVain ? AGAIN_AFTER_MS : undefined)
-      await delay(PAUSE_MS, undefined, { signal }) // batches changes, because each pass visits every machine
+      const hasFailures = [...attempts.values()].some(({ why }) => why !== undefined)
+      await changes.next(hasFailures ? REPROBE_INTERVAL_MS : undefined)
+      await delay(DEBOUNCE_MS, undefined, { signal }) // batches changes, because each pass visits every machine
     } catch (error) {
       if (signal.aborted) return
-      log.warn({ err: error }, 'not said which machines can be reached, will retry')
+      log.warn({ err: error }, 'failed to update the Reachable condition of machines, will retry')
       await delay(RETRY_AFTER_MS, undefined, { signal }).catch(() => undefined)
     }
   }
 }
 
 /** The Ready machines whose address or boot has not been probed yet, or whose failed probe is due for a retry. */
-export function due(machines: readonly Machine[], attempts: Attempts, nowMs: number): Machine[] {
+export function machinesToProbe(machines: readonly Machine[], attempts: Attempts, nowMs: number): Machine[] {
   return machines.filter(({ metadata, status }) => {
     if (status?.agent === undefined || findCondition(status.conditions, 'Ready')?.status !== 'True') return false
     const last = attempts.get(metadata.name)
-    if (last?.where !== whereIs(status.agent) || last.bootID !== status.bootID) return true
-    return last.why !== undefined && nowMs - last.atMs >= AGAIN_AFTER_MS
+    if (last?.where !== agentAddress(status.agent) || last.bootID !== status.bootID) return true
+    return last.why !== undefined && nowMs - last.atMs >= REPROBE_INTERVAL_MS
   })
 }
 
-const whereIs = ({ address, port }: { readonly address: string; readonly port: number }) =>
+const agentAddress = ({ address, port }: { readonly address: string; readonly port: number }) =>
   addressText({ host: address, port })
 
-interface Reaching {
+interface ProbeContext {
   readonly registry: Registry
   readonly pki: Trust
   readonly attempts: Attempts
   readonly signal: AbortSignal
 }
 
-async function attempt({ registry, pki, attempts, signal }: Reaching, { metadata, status }: Machine): Promise<void> {
+async function probeMachine(
+  { registry, pki, attempts, signal }: ProbeContext,
+  { metadata, status }: Machine,
+): Promise<void> {
   const { name } = metadata
   if (status?.agent === undefined || signal.aborted) return
-  const where = whereIs(status.agent)
-  const why = await whyUnreachable(name, status.agent, pki.caCertificate, signal)
+  const where = agentAddress(status.agent)
+  const why = await probeAgent(name, status.agent, pki.caCertificate, signal)
   if (signal.aborted) return
-  const isSaid = findCondition(status.conditions, REACHABLE)?.status === 'False'
-  if (why !== undefined || isSaid) {
-    const condition = why === undefined ? answers(where) : isSilent(where, why)
+  const wasUnreachable = findCondition(status.conditions, REACHABLE)?.status === 'False'
+  if (why !== undefined || wasUnreachable) {
+    const condition = why === undefined ? reachableCondition(where) : unreachableCondition(where, why)
     const change = (current: ApiObject): ApiObject => {
       const { status: now } = current as Machine
       if (hasSameCondition(now?.conditions, condition)) return current
@@ -114,10 +117,10 @@ async function attempt({ registry, pki, attempts, signal }: Reaching, { metadata
   attempts.set(name, { where, bootID: status.bootID, why, atMs: performance.now() })
 }
 
-const answers = (where: string) =>
+const reachableCondition = (where: string) =>
   ({ type: REACHABLE, status: 'True', reason: 'AgentAnswers', message: `the server reaches ${where}` }) as const
 
-const isSilent = (where: string, why: string) =>
+const unreachableCondition = (where: string, why: string) =>
   ({
     type: REACHABLE,
     status: 'False',
@@ -126,7 +129,7 @@ const isSilent = (where: string, why: string) =>
   }) as const
 
 /** Returns the connection error, or undefined if the peer presents this machine's certificate. */
-function whyUnreachable(
+function probeAgent(
   name: string,
   { address, port }: { readonly address: string; readonly port: number },
   ca: string,
@@ -140,15 +143,15 @@ function whyUnreachable(
       servername: `machine-${name}`,
       timeout: scaledTimeout(TIMEOUT_MS),
     })
-    const end = (why: string | undefined) => {
+    const finish = (why: string | undefined) => {
       signal.removeEventListener('abort', stop)
       socket.destroy()
       resolve(why)
     }
-    const stop = () => end('stopped')
+    const stop = () => finish('stopped')
     signal.addEventListener('abort', stop, { once: true })
-    socket.once('secureConnect', () => end(undefined))
-    socket.once('timeout', () => end(`no answer within ${scaledTimeout(TIMEOUT_MS)} ms`))
-    socket.on('error', ({ message }) => end(message))
+    socket.once('secureConnect', () => finish(undefined))
+    socket.once('timeout', () => finish(`no answer within ${scaledTimeout(TIMEOUT_MS)} ms`))
+    socket.on('error', ({ message }) => finish(message))
   })
 }

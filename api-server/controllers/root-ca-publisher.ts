@@ -22,11 +22,11 @@ const RESYNC_INTERVAL_MS = 5_000
 export function startRootCaPublisher(registry: Registry, pki: Pki, log: Logger): () => Promise<void> {
   const stop = new AbortController()
   const changes = createChangeNotifier(registry.feed.cache(Namespace), stop.signal)
-  const told = new Map<string, string>()
+  const published = new Map<string, string>()
   const keep = async () => {
     while (!stop.signal.aborted) {
       changes.seen()
-      await writeAll(registry, pki.caCertificate, told).catch((err: unknown) => {
+      await writeAll(registry, pki.caCertificate, published).catch((err: unknown) => {
         if (!stop.signal.aborted) log.warn({ err }, `failed to publish ${ROOT_CERTIFICATES}, will retry`)
       })
       await changes.next(RESYNC_INTERVAL_MS)
@@ -40,12 +40,12 @@ export function startRootCaPublisher(registry: Registry, pki: Pki, log: Logger):
 }
 
 /** `published` holds the bundle that this server last wrote to each namespace. */
-async function writeAll(registry: Registry, certificates: string, told: Map<string, string>): Promise<void> {
+async function writeAll(registry: Registry, certificates: string, published: Map<string, string>): Promise<void> {
   for (const entry of [...registry.feed.cache(Namespace).entries.from('')]) {
     if (isDeleting(entry)) continue
-    const wasTold = told.get(entry.name) === certificates
-    await write(registry, entry.name, { [KEY]: certificates }, wasTold)
-    told.set(entry.name, certificates)
+    const wasPublished = published.get(entry.name) === certificates
+    await write(registry, entry.name, { [KEY]: certificates }, wasPublished)
+    published.set(entry.name, certificates)
   }
 }
 
@@ -54,14 +54,14 @@ async function write(
   registry: Registry,
   namespace: string,
   data: Readonly<Record<string, string>>,
-  wasTold: boolean,
+  wasPublished: boolean,
 ): Promise<void> {
   const place = { kind: KIND, namespace, name: ROOT_CERTIFICATES }
   const found = registry.find(place)
   const now = found && (objectOf(found).data as typeof data | undefined)?.[KEY]
   if (now === data[KEY]) return
   // A different bundle comes from a server at another rotation stage. Overwriting it would start a write loop.
-  if (wasTold && now?.startsWith('-----BEGIN CERTIFICATE-----')) return
+  if (wasPublished && now?.startsWith('-----BEGIN CERTIFICATE-----')) return
   const object = { apiVersion: 'v1', kind: KIND.kind, metadata: { name: place.name, namespace }, data }
   const writing = found
     ? registry.update(place, (current: ApiObject) => ({ ...current, data }), undefined)

@@ -30,19 +30,20 @@ const TERMINATING_POLL_MS = 200
 
 export function createCustomKinds(registry: Registry, log: Logger): CustomKinds {
   const { feed } = registry
-  const maker = new KindCompiler(log)
+  const compiler = new KindCompiler(log)
   const serve = async (): Promise<Observed[]> => {
     const observed = observe(registry)
-    await feed.follow(maker.kindsOf(observed))
+    await feed.follow(compiler.kindsOf(observed))
     return observed
   }
   /** Returns whether any CRD is terminating. Serves before it writes status, so that an Established kind is usable. */
   const pass = async (): Promise<boolean> => {
     const observed = await serve()
     for (const one of observed) await writeStatus(registry, one)
-    const ending = observed.filter(({ definition }) => isDeleting(definition))
-    for (const { definition } of ending) await finalizeDefinition(registry, definition, maker.isServed(definition))
-    return ending.length > 0
+    const terminating = observed.filter(({ definition }) => isDeleting(definition))
+    for (const { definition } of terminating)
+      await finalizeDefinition(registry, definition, compiler.isServed(definition))
+    return terminating.length > 0
   }
   return {
     serve: async () => void (await serve()),
@@ -134,7 +135,7 @@ type ConditionUpdate = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>
 /** Computes the NamesAccepted, Established and Terminating conditions. */
 export function statusOf(definition: Definition, verdict: NameAcceptance, now: Date): Status {
   const { status = {}, metadata } = definition
-  const said: ConditionUpdate[] = [
+  const updates: ConditionUpdate[] = [
     namesCondition(verdict),
     establishedCondition(verdict),
     ...(isDeleting(definition) ? [TERMINATING] : []),
@@ -142,7 +143,7 @@ export function statusOf(definition: Definition, verdict: NameAcceptance, now: D
   return {
     ...status,
     acceptedNames: verdict.accepted,
-    conditions: said.reduce((conditions, one) => setCondition(conditions, one, now), status.conditions ?? []),
+    conditions: updates.reduce((conditions, one) => setCondition(conditions, one, now), status.conditions ?? []),
     ...(metadata.generation !== undefined && { observedGeneration: metadata.generation }),
   }
 }
@@ -168,10 +169,10 @@ const TERMINATING: ConditionUpdate = {
 }
 
 /** Sets a condition. lastTransitionTime changes only with its status. */
-function setCondition(conditions: readonly Condition[], said: ConditionUpdate, now: Date): Condition[] {
-  const before = conditions.find(({ type }) => type === said.type)
-  const since = before?.status === said.status ? before.lastTransitionTime : timestamp(now)
-  const condition = { ...said, lastTransitionTime: since ?? timestamp(now) }
+function setCondition(conditions: readonly Condition[], updates: ConditionUpdate, now: Date): Condition[] {
+  const before = conditions.find(({ type }) => type === updates.type)
+  const since = before?.status === updates.status ? before.lastTransitionTime : timestamp(now)
+  const condition = { ...updates, lastTransitionTime: since ?? timestamp(now) }
   return before ? conditions.map((one) => (one === before ? condition : one)) : [...conditions, condition]
 }
 

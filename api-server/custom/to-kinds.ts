@@ -18,7 +18,7 @@ function toKind(definition: Definition, names: Names, version: Version): Kind {
   const { subresources, selectableFields = [] } = version
   const openApi = (version.schema?.openAPIV3Schema ?? {}) as JsonSchema
   const stored = versions.find(({ storage }) => storage) ?? version
-  const isEnding = isDeleting(definition)
+  const isTerminating = isDeleting(definition)
   return defineCustomKind({
     group,
     version: version.name,
@@ -33,8 +33,8 @@ function toKind(definition: Definition, names: Names, version: Version): Kind {
     status: subresources?.status !== undefined,
     ...(subresources?.scale && { scale: scaleOf(subresources.scale) }),
     selectableFields: selectableFields.map(({ jsonPath }) => jsonPath.replace(/^\./, '')),
-    verbs: isEnding ? TERMINATING_VERBS : ALL_VERBS,
-    isEnding,
+    verbs: isTerminating ? TERMINATING_VERBS : ALL_VERBS,
+    isEnding: isTerminating,
     ...(version.deprecated && { deprecation: deprecationOf(version, group, kind) }),
     storedAs: `${group}/${stored.name}`,
     ...(conversion?.strategy === 'Webhook' && { needsWebhook: true }),

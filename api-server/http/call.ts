@@ -52,6 +52,6 @@ export function formatFor(
   return form === 'partial' ? PARTIAL_FORMAT : JSON_FORMAT
 }
 
-export function* map<T, U>(items: Iterable<T>, turn: (item: T) => U): Generator<U> {
-  for (const item of items) yield turn(item)
+export function* map<T, U>(items: Iterable<T>, transform: (item: T) => U): Generator<U> {
+  for (const item of items) yield transform(item)
 }

@@ -34,9 +34,10 @@ export function parseVersion(text: string | null): bigint | undefined {
 /** Parses an int64 with Go's error messages. Negative values become 0. */
 function parseCount(text: string | null): number | undefined {
   if (text === null || text === '') return undefined
-  const wrong = (why: string) => badRequest(`strconv.ParseInt: parsing ${formatErrorValue(text)}: ${why}`)
-  if (!/^[-+]?\d+$/.test(text)) throw wrong('invalid syntax')
-  if (text.length > MAX_DIGITS || BigInt.asIntN(64, BigInt(text)) !== BigInt(text)) throw wrong('value out of range')
+  const parseError = (why: string) => badRequest(`strconv.ParseInt: parsing ${formatErrorValue(text)}: ${why}`)
+  if (!/^[-+]?\d+$/.test(text)) throw parseError('invalid syntax')
+  if (text.length > MAX_DIGITS || BigInt.asIntN(64, BigInt(text)) !== BigInt(text))
+    throw parseError('value out of range')
   return Math.max(0, Number(text))
 }
 
@@ -105,8 +106,8 @@ const MIN_WATCH_MS = 30 * 60_000
 const MAX_WATCH_MS = 24 * 3_600_000
 
 export function parseWatch(query: URLSearchParams, request: ResourceRequest): WatchParameters {
-  const asked = query.get('sendInitialEvents')
-  const initial = asked === null ? undefined : isTrue(asked)
+  const parameter = query.get('sendInitialEvents')
+  const initial = parameter === null ? undefined : isTrue(parameter)
   const bookmarks = isTrue(query.get('allowWatchBookmarks'))
   refuse(initialEventsCauses(initial, query.get('resourceVersionMatch') || undefined, bookmarks))
   if (query.get('resourceVersionMatch') && query.get('continue')) refuse([MATCH_CONTINUE])
@@ -198,9 +199,9 @@ function propagationOf(query: URLSearchParams, body: Record<string, unknown>): P
 
 /** The deprecated form of Orphan and Background. */
 function orphanDependents(query: URLSearchParams, body: Record<string, unknown>): boolean | undefined {
-  const asked = query.get('orphanDependents')
-  const said = body.orphanDependents ?? (asked === null ? undefined : isTrue(asked))
-  if (said === undefined || typeof said === 'boolean') return said
+  const parameter = query.get('orphanDependents')
+  const specified = body.orphanDependents ?? (parameter === null ? undefined : isTrue(parameter))
+  if (specified === undefined || typeof specified === 'boolean') return specified
   throw badRequest('DeleteOptions: orphanDependents must be true or false')
 }
 

@@ -70,8 +70,10 @@ async function asYaml(json: string): Promise<string> {
 
 /** As in Kubernetes: indents for `?pretty=true`, and by default for curl, wget and browsers. */
 function wantsIndent({ url = '', headers }: IncomingMessage): boolean {
-  const said = url.includes('pretty=') ? new URLSearchParams(url.slice(url.indexOf('?'))).get('pretty') : ''
-  return said ? /^(1|t|true)$/i.test(said) : /^(curl|Wget|Mozilla\/5\.0)/.test(headers['user-agent'] ?? '')
+  const prettyParameter = url.includes('pretty=') ? new URLSearchParams(url.slice(url.indexOf('?'))).get('pretty') : ''
+  return prettyParameter
+    ? /^(1|t|true)$/i.test(prettyParameter)
+    : /^(curl|Wget|Mozilla\/5\.0)/.test(headers['user-agent'] ?? '')
 }
 
 /** Indenting a larger body would block other requests. */

@@ -60,8 +60,8 @@ function fits(kind: Kind, namespace: string | undefined, name: string | undefine
 
 function decodeSegment(segment: string): string {
   const text = segment.includes('%') ? decodeStrictly(segment) : segment
-  const wrong = checkPathSegment(text)
-  if (wrong) throw badRequest(`invalid path segment ${JSON.stringify(text)}: ${wrong}`)
+  const problem = checkPathSegment(text)
+  if (problem) throw badRequest(`invalid path segment ${JSON.stringify(text)}: ${problem}`)
   return text
 }
 
@@ -89,23 +89,23 @@ export function verbOf(method: string, target: ResourceRequest, query: URLSearch
 
 function writeVerbOf(method: string, { kind, namespace, name, subresource }: ResourceRequest): Verb {
   // Writes cannot span namespaces.
-  const isEverywhere = kind.scope === 'Namespaced' && namespace === undefined
+  const isAllNamespaces = kind.scope === 'Namespaced' && namespace === undefined
   switch (method) {
     case 'POST':
       return name === undefined || subresource !== undefined ? 'create' : refuseMethod()
     case 'PUT':
-      if (name === undefined) return kind.builtIn ? refuseMethod() : refuseNameless()
+      if (name === undefined) return kind.builtIn ? refuseMethod() : rejectMissingName()
       return 'update'
     case 'PATCH':
       return name === undefined ? refuseMethod() : 'patch'
     case 'DELETE':
-      return isEverywhere ? refuseMethod() : name === undefined ? 'deletecollection' : 'delete'
+      return isAllNamespaces ? refuseMethod() : name === undefined ? 'deletecollection' : 'delete'
     default:
       return refuseMethod()
   }
 }
 
-function refuseNameless(): never {
+function rejectMissingName(): never {
   throw badRequest('name must be provided')
 }
 

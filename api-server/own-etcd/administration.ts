@@ -76,8 +76,8 @@ async function withCluster<T>(
 }
 
 async function report(cluster: EtcdCluster) {
-  const [looked, alarms] = await Promise.all([probeMembers(cluster), cluster.alarms().catch((): Alarm[] => [])])
-  const members = looked.map((each) => reportOf(each, alarms))
+  const [probed, alarms] = await Promise.all([probeMembers(cluster), cluster.alarms().catch((): Alarm[] => [])])
+  const members = probed.map((each) => reportOf(each, alarms))
   return { members, conditions: conditionsOf(members) }
 }
 
@@ -127,7 +127,7 @@ export function conditionsOf(members: readonly MemberReport[]): Condition[] {
   const needed = Math.floor(voters.length / 2) + 1
   const spare = voters.length - silent.length - needed
   const full = members.filter(({ alarms }) => alarms.includes('NOSPACE')).map(({ name }) => name)
-  const away = silent.length === 0 ? '' : `; unreachable: ${silent.map(({ name }) => name).join(', ')}`
+  const unreachableText = silent.length === 0 ? '' : `; unreachable: ${silent.map(({ name }) => name).join(', ')}`
   const condition = (type: Condition['type'], holds: boolean, message: string): Condition => ({
     type,
     status: holds ? 'True' : 'False',
@@ -137,7 +137,7 @@ export function conditionsOf(members: readonly MemberReport[]): Condition[] {
     condition(
       'Available',
       spare >= 0,
-      `${voters.length - silent.length} of ${voters.length} members are healthy${away}`,
+      `${voters.length - silent.length} of ${voters.length} members are healthy${unreachableText}`,
     ),
     condition('FaultTolerant', spare > 0, toleranceText(spare)),
     condition('SpaceLeft', full.length === 0, full.length === 0 ? 'no member is full' : noSpaceMessage(full)),
@@ -154,17 +154,17 @@ function noSpaceMessage(members: readonly string[]): string {
 }
 
 async function remove(cluster: EtcdCluster, name: string) {
-  const looked = await probeMembers(cluster)
-  const judged = looked.map(({ member, state }) => ({
+  const probed = await probeMembers(cluster)
+  const assessed = probed.map(({ member, state }) => ({
     id: member.ID,
     name: member.name || formatMemberId(member.ID),
     isLearner: member.isLearner,
     answers: state?.leader !== undefined,
   }))
-  const target = judged.find((each) => each.name === name || formatMemberId(each.id) === name)
-  const known = judged.map((each) => each.name).join(', ')
+  const target = assessed.find((each) => each.name === name || formatMemberId(each.id) === name)
+  const known = assessed.map((each) => each.name).join(', ')
   if (target === undefined) throw new StatusError(404, 'NotFound', `member ${name} not found; members: ${known}`, {})
-  const refusal = checkMemberRemoval(judged, target)
+  const refusal = checkMemberRemoval(assessed, target)
   if (refusal !== undefined) throw new StatusError(409, 'Conflict', `${target.name} was not removed: ${refusal}`, {})
   await cluster.remove(target.id)
   return { removed: target.name, id: formatMemberId(target.id) }
@@ -183,8 +183,8 @@ export function checkMemberRemoval(members: readonly MemberHealth[], target: Mem
   const remaining = members.filter(({ id, isLearner }) => id !== target.id && !isLearner)
   if (remaining.length === 0) return `${target.name} is the only voting member, so removing it would destroy the store`
   const needed = Math.floor(remaining.length / 2) + 1
-  const answering = remaining.filter(({ answers }) => answers)
-  if (answering.length >= needed) return undefined
+  const responsive = remaining.filter(({ answers }) => answers)
+  if (responsive.length >= needed) return undefined
   const silent = remaining.filter(({ answers }) => !answers).map(({ name }) => name)
   return `of the ${remaining.length} remaining members, a quorum of ${needed} must respond, but ${silent.join(', ')} ${silent.length === 1 ? 'does' : 'do'} not: all writes would fail. Bring ${silent.length === 1 ? 'it' : 'them'} back first, or remove ${silent.length === 1 ? 'it' : 'them'} instead`
 }
@@ -194,18 +194,18 @@ export function checkMemberRemoval(members: readonly MemberHealth[], target: Mem
  * meanwhile, and the leader last, so that leadership changes at most once.
  */
 async function defragment(cluster: EtcdCluster) {
-  const looked = (await probeMembers(cluster)).toSorted((one, other) => leads(one) - leads(other))
-  const away = looked.find(({ state, member }) => state === undefined && !member.isLearner)
-  if (away !== undefined && looked.length > 1)
+  const probed = (await probeMembers(cluster)).toSorted((one, other) => leads(one) - leads(other))
+  const unreachableText = probed.find(({ state, member }) => state === undefined && !member.isLearner)
+  if (unreachableText !== undefined && probed.length > 1)
     throw new StatusError(
       409,
       'Conflict',
-      `nothing was defragmented: ${away.member.name} is unreachable, and pausing another member could lose the quorum`,
+      `nothing was defragmented: ${unreachableText.member.name} is unreachable, and pausing another member could lose the quorum`,
       {},
     )
-  await compact(cluster, looked)
+  await compact(cluster, probed)
   const members = []
-  for (const { member, state } of looked) {
+  for (const { member, state } of probed) {
     const [url = ''] = member.clientURLs
     const before = state ?? (await cluster.state(url, STATE_TIMEOUT_MS))
     await waitForCompaction(cluster, url)
@@ -217,8 +217,8 @@ async function defragment(cluster: EtcdCluster) {
   return { members, isFull }
 }
 
-async function compact(cluster: EtcdCluster, looked: readonly ProbedMember[]): Promise<void> {
-  const { member, state } = looked.findLast((each) => each.state !== undefined) ?? {}
+async function compact(cluster: EtcdCluster, probed: readonly ProbedMember[]): Promise<void> {
+  const { member, state } = probed.findLast((each) => each.state !== undefined) ?? {}
   const [url] = member?.clientURLs ?? []
   if (url !== undefined && state !== undefined) await cluster.compact(url, state.revision, DEFRAGMENT_TIMEOUT_MS)
 }
@@ -296,11 +296,11 @@ export function createMemberMonitor(deps: MemberMonitorDeps): MemberMonitor {
     async run(signal) {
       let cluster = createClusterClient(urls, deps.tls)
       while (!signal.aborted) {
-        const asked = urls
+        const queriedUrls = urls
         await round(cluster, signal).catch((error: unknown) => {
           if (!signal.aborted) problem = error instanceof Error ? error.message : String(error)
         })
-        if (asked !== urls) {
+        if (queriedUrls !== urls) {
           cluster.close()
           cluster = createClusterClient(urls, deps.tls)
         }

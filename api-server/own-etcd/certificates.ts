@@ -49,12 +49,12 @@ export async function ensureEtcdCertificates(
   dataDir: string,
   hosts: readonly string[],
 ): Promise<EtcdCertificates> {
-  const folder = join(dataDir, 'pki')
-  const pair = (name: string) => ({ certificate: join(folder, `${name}.crt`), key: join(folder, `${name}.key`) })
+  const directory = join(dataDir, 'pki')
+  const pair = (name: string) => ({ certificate: join(directory, `${name}.crt`), key: join(directory, `${name}.key`) })
   let client = await issue(pki, hosts)
   const listeners = new Set<() => void>()
   return {
-    files: { ca: join(folder, 'ca.crt'), server: pair('etcd-server'), peer: pair('etcd-peer') },
+    files: { ca: join(directory, 'ca.crt'), server: pair('etcd-server'), peer: pair('etcd-peer') },
     client: {
       get ca() {
         return Buffer.from(pki.caCertificate)
@@ -111,33 +111,33 @@ type Authority = Omit<ControlPlaneCredentials, 'endpoints'>
 export async function adoptClusterCa(dataDir: string, { caCertificate, caKey, old }: Authority): Promise<void> {
   if (!keyMatchesCertificate({ certificate: caCertificate, key: caKey }))
     throw new Error('the server returned an invalid CA: its key does not match its certificate')
-  const folder = join(dataDir, 'pki')
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  const own = await readKey(folder, 'ca')
+  const directory = join(dataDir, 'pki')
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  const own = await readKey(directory, 'ca')
   const hashOf = (key: string) => keyHash(publicKeyOf(key))
   // A server that has the previous CA catches up through the normal CA rotation.
   if (own !== undefined && old !== undefined && hashOf(own) === hashOf(old.key)) return
   if (own !== undefined && hashOf(own) !== hashOf(caKey))
     throw new Error(
-      `${dataDir} belongs to another installation (its ${folder}/ca.key differs): join with an empty --data-dir`,
+      `${dataDir} belongs to another installation (its ${directory}/ca.key differs): join with an empty --data-dir`,
     )
   if (own === undefined && old !== undefined) {
-    await writeKey(folder, OLD, old.key)
-    await writeCertificate(folder, OLD, old.certificate)
+    await writeKey(directory, OLD, old.key)
+    await writeCertificate(directory, OLD, old.certificate)
   }
   // Write the key first: a certificate without its key cannot be repaired.
-  if (own === undefined) await writeKey(folder, 'ca', caKey)
-  if ((await readCertificate(folder, 'ca')) === undefined) await writeCertificate(folder, 'ca', caCertificate)
+  if (own === undefined) await writeKey(directory, 'ca', caKey)
+  if ((await readCertificate(directory, 'ca')) === undefined) await writeCertificate(directory, 'ca', caCertificate)
 }
 
 /** The CA material that a joining server receives. */
 export async function readClusterCa(dataDir: string): Promise<Authority> {
-  const folder = join(dataDir, 'pki')
+  const directory = join(dataDir, 'pki')
   const [caKey, caCertificate, old] = await Promise.all([
-    readKey(folder, 'ca'),
-    readCertificate(folder, 'ca'),
-    readPair(folder, OLD),
+    readKey(directory, 'ca'),
+    readCertificate(directory, 'ca'),
+    readPair(directory, OLD),
   ])
-  if (caKey === undefined || caCertificate === undefined) throw new Error(`${folder} is missing ca.key or ca.crt`)
+  if (caKey === undefined || caCertificate === undefined) throw new Error(`${directory} is missing ca.key or ca.crt`)
   return { caCertificate, caKey, ...(old && { old }) }
 }

@@ -53,7 +53,7 @@ export interface ManagedEtcdOptions {
 }
 
 export type BootstrapMode =
-  /** With `isAnew`, an existing member's data is moved aside. */
+  /** With `replacesMember`, an existing member's data is moved aside. */
   | { readonly do: 'init'; readonly isAnew?: boolean }
   /** Forms a cluster of the discovery URL's size. All servers must have the same CA. */
   | { readonly do: 'discover'; readonly url: string }
@@ -159,32 +159,33 @@ async function moveMemberAside({
 }: MemberContext): Promise<MemberFile | undefined> {
   const stored = await readMemberFile(dataDir)
   if (stored === undefined) return undefined
-  const aside = `${data.path}.replaced-${new Date().toISOString().replace(/[:.]/g, '-')}`
+  const replacedPath = `${data.path}.replaced-${new Date().toISOString().replace(/[:.]/g, '-')}`
   if (await data.hasData()) {
-    await rename(data.path, aside)
-    log.warn({ aside }, 'moved the previous etcd data aside: delete it once the cluster is healthy')
+    await rename(data.path, replacedPath)
+    log.warn({ aside: replacedPath }, 'moved the previous etcd data aside: delete it once the cluster is healthy')
   }
-  const isTold = listen.client !== undefined || listen.peer !== undefined
-  const addresses = isTold ? await chooseAddresses(listen) : {}
-  const anew: MemberFile = { ...stored, ...addresses, name: newName(), phase: 'initializing', endpoints: [] }
-  await writeMemberFile(dataDir, anew)
-  return anew
+  const hasExplicitAddress = listen.client !== undefined || listen.peer !== undefined
+  const addresses = hasExplicitAddress ? await chooseAddresses(listen) : {}
+  const replacement: MemberFile = { ...stored, ...addresses, name: newName(), phase: 'initializing', endpoints: [] }
+  await writeMemberFile(dataDir, replacement)
+  return replacement
 }
 
 async function bootstrapMember(place: MemberContext, signal: AbortSignal): Promise<Started> {
-  const { dataDir, become, listen, certificateDays } = place.options
-  const isAnew = become?.do === 'init' && become.isAnew
-  const stored = isAnew ? await moveMemberAside(place) : await readMemberFile(dataDir)
+  const { dataDir, become: bootstrapMode, listen, certificateDays } = place.options
+  const replacesMember = bootstrapMode?.do === 'init' && bootstrapMode.isAnew
+  const stored = replacesMember ? await moveMemberAside(place) : await readMemberFile(dataDir)
   if (stored !== undefined) rejectAddressChange(stored, listen)
   const isMember = stored?.phase === 'member' && (await place.data.hasData())
-  if (!isMember && become === undefined) throw new Error(notAMemberMessage(stored))
+  if (!isMember && bootstrapMode === undefined) throw new Error(notAMemberMessage(stored))
   // A joining member may already vote, so initializing would create a second cluster with the same names.
-  if (stored?.phase === 'joining' && become?.do !== 'join') throw new Error(notAMemberMessage(stored))
-  if (stored?.phase === 'member' && !isMember && become?.do !== 'join')
+  if (stored?.phase === 'joining' && bootstrapMode?.do !== 'join') throw new Error(notAMemberMessage(stored))
+  if (stored?.phase === 'member' && !isMember && bootstrapMode?.do !== 'join')
     throw new Error(`${place.data.path} is gone: restore it, or join the other servers again with --join KUBECONFIG`)
-  const found = isMember || become?.do !== 'join' ? undefined : await fetchCredentials(place, become.fetch, stored)
+  const found =
+    isMember || bootstrapMode?.do !== 'join' ? undefined : await fetchCredentials(place, bootstrapMode.fetch, stored)
   const planned = stored ?? (await plannedMember(listen))
-  const phase = isMember ? 'member' : become?.do === 'join' ? 'joining' : 'initializing'
+  const phase = isMember ? 'member' : bootstrapMode?.do === 'join' ? 'joining' : 'initializing'
   const member: MemberFile = { ...planned, phase, endpoints: [...(found ?? planned.endpoints)] }
   await writeMemberFile(dataDir, member)
   const hosts = [member.clientUrl, member.peerUrl].map((url) => new URL(url).hostname.replace(/^\[|\]$/g, ''))
@@ -204,14 +205,14 @@ function notAMemberMessage(stored: MemberFile | undefined): string {
 
 /** The addresses are recorded in etcd's membership data, which the other members use. */
 function rejectAddressChange({ clientListen, peerListen }: MemberFile, { client, peer }: ListenFlags): void {
-  const isAny = (asked: string) => asked.endsWith(':0')
-  for (const [asked, kept] of [
+  const isAny = (requested: string) => requested.endsWith(':0')
+  for (const [requested, kept] of [
     [client, clientListen],
     [peer, peerListen],
   ])
-    if (asked !== undefined && !isAny(asked) && asked !== kept)
+    if (requested !== undefined && !isAny(requested) && requested !== kept)
       throw new Error(
-        `this server's etcd listens on ${kept}, not on ${asked}: to move it, remove the member ("flotilla cluster remove") and join again with an empty data directory`,
+        `this server's etcd listens on ${kept}, not on ${requested}: to move it, remove the member ("flotilla cluster remove") and join again with an empty data directory`,
       )
 }
 
@@ -263,8 +264,8 @@ async function launchEtcd(
   return child
 }
 
-function initialBootstrap({ name, peerUrl }: MemberFile, become: BootstrapMode | undefined): Bootstrap {
-  if (become?.do === 'discover') return { state: 'discovery', url: become.url }
+function initialBootstrap({ name, peerUrl }: MemberFile, bootstrapMode: BootstrapMode | undefined): Bootstrap {
+  if (bootstrapMode?.do === 'discover') return { state: 'discovery', url: bootstrapMode.url }
   return { state: 'new', peers: [{ name, url: peerUrl }] }
 }
 
@@ -282,17 +283,17 @@ async function waitForLeader(
   const cluster = createClusterClient([clientUrl], tls)
   const giveUpAtMs = performance.now() + patienceMs
   try {
-    for (let tellAtMs = performance.now() + NO_LEADER_WARNING_MS; ; ) {
+    for (let warnAtMs = performance.now() + NO_LEADER_WARNING_MS; ; ) {
       const state = await cluster.state(clientUrl, PROBE_MS, signal).catch(() => undefined)
       if (state?.leader !== undefined) return
       signal.throwIfAborted()
       if (child.gaveUp !== undefined) throw new Error(child.gaveUp.why)
       if (performance.now() > giveUpAtMs)
         throw new Error(`its etcd has no leader: a majority of its members must run; ${QUORUM_RECOVERY_HINT}`)
-      if (performance.now() > tellAtMs) {
+      if (performance.now() > warnAtMs) {
         const waits = `etcd has no leader yet: a majority of its members must run; ${QUORUM_RECOVERY_HINT}`
         log.warn({ said: child.lastError }, waits)
-        tellAtMs += NO_LEADER_WARNING_MS
+        warnAtMs += NO_LEADER_WARNING_MS
       }
       await delay(POLL_MS, undefined, { signal })
     }

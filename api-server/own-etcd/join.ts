@@ -30,18 +30,18 @@ export async function joinCluster(deps: JoinDeps, signal: AbortSignal): Promise<
   const cluster = createClusterClient(deps.endpoints, deps.tls)
   let child: EtcdChild | undefined
   try {
-    for (const told = createProgressLogger(deps.log); ; ) {
+    for (const logged = createProgressLogger(deps.log); ; ) {
       signal.throwIfAborted()
       child = await checkChild(child)
       try {
         const step = await observeAndPlan(deps, cluster, child, signal)
-        told(step.do, step.reason)
+        logged(step.do, step.reason)
         if (step.do === 'done' && child !== undefined) return child
         child = (await applyStep(step, deps, cluster, signal)) ?? child
         if (step.do !== 'promote') continue
       } catch (error) {
         if (error instanceof FatalJoinError) throw error
-        told('wait', error instanceof Error ? error.message : String(error))
+        logged('wait', error instanceof Error ? error.message : String(error))
       }
       await delay(POLL_MS, undefined, { signal })
     }
@@ -106,11 +106,11 @@ async function rejectLiveMember(
   const own = (await cluster.members(signal)).find(({ ID }) => ID === id)
   const [url] = own?.clientURLs ?? []
   if (own === undefined || url === undefined) return
-  const lives = await cluster.state(url, STATE_TIMEOUT_MS, signal).then(
+  const isAlive = await cluster.state(url, STATE_TIMEOUT_MS, signal).then(
     () => true,
     () => false,
   )
-  if (lives)
+  if (isAlive)
     throw new FatalJoinError(
       `the member ${own.name} is already running at ${url}: give this server other addresses (--advertise-host, --etcd-listen-client, --etcd-listen-peer)`,
     )
@@ -126,10 +126,10 @@ function bootstrapOf(members: readonly Member[], { name, peerUrl }: MemberFile):
 
 /** Logs each reason once, not on every poll. */
 function createProgressLogger(log: Logger): (what: string, reason: string) => void {
-  const told = new Set<string>()
+  const logged = new Set<string>()
   return (what, reason) => {
-    if (told.has(reason)) return
-    told.add(reason)
+    if (logged.has(reason)) return
+    logged.add(reason)
     if (what === 'wait') log.warn({ reason }, 'waiting to join etcd')
     else log.info({ step: what, reason }, 'joining etcd')
   }

@@ -137,23 +137,23 @@ export interface EtcdDataDir {
 
 export function openEtcdDataDir(dataDir: string): EtcdDataDir {
   const path = join(dataDir, 'etcd')
-  const going = `${path}.going`
+  const trashPath = `${path}.going`
   return {
     path,
     hasData: async () => (await namesIn(join(path, 'member/wal'))).length > 0,
     async wipe() {
-      await rm(going, { recursive: true, force: true })
+      await rm(trashPath, { recursive: true, force: true })
       await mkdir(path, { recursive: true, mode: 0o700 })
-      await rename(path, going)
-      await rm(going, { recursive: true, force: true })
+      await rename(path, trashPath)
+      await rm(trashPath, { recursive: true, force: true })
       await mkdir(path, { recursive: true, mode: 0o700 })
     },
   }
 }
 
-async function namesIn(folder: string): Promise<string[]> {
-  return readdir(folder).catch((cause: NodeJS.ErrnoException) => {
+async function namesIn(directory: string): Promise<string[]> {
+  return readdir(directory).catch((cause: NodeJS.ErrnoException) => {
     if (cause.code === 'ENOENT') return []
-    throw new Error(`reading ${folder}`, { cause })
+    throw new Error(`reading ${directory}`, { cause })
   })
 }

@@ -108,14 +108,14 @@ async function keepRunning(options: ChildOptions, state: State, signal: AbortSig
   let pauseMs = INITIAL_BACKOFF_MS
   let shortRuns = 0
   while (!signal.aborted) {
-    const begun = performance.now()
+    const startedMs = performance.now()
     const how = await runOnce(options, state, signal).catch((error: unknown) => String(error))
     if (signal.aborted) return
     if (state.isToRestart) {
       state.isToRestart = false
       continue
     }
-    const ranMs = performance.now() - begun
+    const ranMs = performance.now() - startedMs
     shortRuns = ranMs < SHORT_RUN_MS && !state.hasServed ? shortRuns + 1 : 0
     if (shortRuns >= MAX_SHORT_RUNS) {
       const words = state.lastError === undefined ? 'no output' : `last output: ${state.lastError}`
@@ -170,12 +170,13 @@ function forwardLogs({ stderr }: ChildProcess, state: State, log: Logger): void 
   let isFirst = true
   createInterface({ input: stderr }).on('line', (line) => {
     if (REMOVED.test(line)) state.gaveUp = REMOVED_BY_OTHERS
-    const said = parseEtcdLogLine(line)
+    const output = parseEtcdLogLine(line)
     // A flag error is the first line of the output; the usage text follows it.
-    const isPlain = said.text === line
-    if ((isFirst && isPlain) || (said.level !== 'debug' && said.level !== 'info')) state.lastError = formatLogLine(said)
+    const isPlain = output.text === line
+    if ((isFirst && isPlain) || (output.level !== 'debug' && output.level !== 'info'))
+      state.lastError = formatLogLine(output)
     isFirst = false
-    log[said.level]({ etcd: said.fields }, said.text)
+    log[output.level]({ etcd: output.fields }, output.text)
   })
 }
 
@@ -195,9 +196,9 @@ async function terminate(child: ChildProcess): Promise<void> {
 }
 
 /** Kills an etcd that outlived its server, unless the pid has been reused. Throws if that server is still running. */
-export async function killOrphanedEtcd(pidFile: string, dataFolder: string, log: Logger): Promise<void> {
+export async function killOrphanedEtcd(pidFile: string, dataDirectory: string, log: Logger): Promise<void> {
   const pid = Number(await readFile(pidFile, 'utf8').catch(() => '0'))
-  for (let tries = 0; (await isManagedEtcd(pid, dataFolder)) && tries < STOP_MS / 100; tries++) {
+  for (let tries = 0; (await isManagedEtcd(pid, dataDirectory)) && tries < STOP_MS / 100; tries++) {
     const parent = await parentOf(pid)
     if ((await commandOf(parent)).includes('server'))
       throw new Error(`another flotilla server (pid ${parent}) runs on this data directory: stop it first`)
@@ -211,9 +212,9 @@ export async function killOrphanedEtcd(pidFile: string, dataFolder: string, log:
   }
 }
 
-async function isManagedEtcd(pid: number, dataFolder: string): Promise<boolean> {
+async function isManagedEtcd(pid: number, dataDirectory: string): Promise<boolean> {
   if (!Number.isInteger(pid) || pid <= 1) return false
-  return (await commandOf(pid)).includes(`--data-dir=${dataFolder}`)
+  return (await commandOf(pid)).includes(`--data-dir=${dataDirectory}`)
 }
 
 async function commandOf(pid: number): Promise<string[]> {
@@ -239,18 +240,18 @@ const VERSION_TIMEOUT_MS = 30_000
 
 /** Throws unless `binary` is a supported etcd. Runs before the binary gets access to any data. */
 export async function checkEtcd(binary: string, wantsDiscovery: boolean): Promise<void> {
-  const said = await new Promise<string>((resolve) => {
+  const output = await new Promise<string>((resolve) => {
     const options = { timeout: VERSION_TIMEOUT_MS, env: environment(), killSignal: 'SIGKILL' } as const
     execFile(binary, ['--version'], options, (_, stdout, stderr) => resolve(`${stdout}${stderr}`))
   })
-  const fault = checkEtcdVersion(said, wantsDiscovery)
-  if (fault !== undefined) throw new Error(`${binary} ${fault}`)
+  const problem = checkEtcdVersion(output, wantsDiscovery)
+  if (problem !== undefined) throw new Error(`${binary} ${problem}`)
 }
 
 /** Returns the problem with this `etcd --version` output, if any. */
-export function checkEtcdVersion(said: string, wantsDiscovery: boolean): string | undefined {
-  const [, version, major, minor] = /^etcd Version: ((\d+)\.(\d+)\S*)/m.exec(said) ?? []
-  const [first = ''] = said.trim().split('\n')
+export function checkEtcdVersion(output: string, wantsDiscovery: boolean): string | undefined {
+  const [, version, major, minor] = /^etcd Version: ((\d+)\.(\d+)\S*)/m.exec(output) ?? []
+  const [first = ''] = output.trim().split('\n')
   if (version === undefined)
     return `is not etcd (--version printed "${first.slice(0, 100)}"): name one with --etcd-binary`
   const release = Number(major) * 1_000 + Number(minor)
@@ -263,8 +264,8 @@ export function checkEtcdVersion(said: string, wantsDiscovery: boolean): string 
 }
 
 function findInPath(name: string): string | undefined {
-  const folders = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/bin', '/usr/local/bin']
-  return folders.map((folder) => join(folder, name)).find(isExecutable)
+  const directories = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/bin', '/usr/local/bin']
+  return directories.map((directory) => join(directory, name)).find(isExecutable)
 }
 
 function isExecutable(path: string): boolean {
@@ -303,11 +304,11 @@ export type Bootstrap =
  * the cluster CA passes the chain check, so specific names are required as well.
  */
 export function etcdArguments(command: EtcdCommand): string[] {
-  const { member, dataFolder, files, bootstrap, isForced, quotaBytes } = command
+  const { member, dataFolder: dataDirectory, files, bootstrap, isForced, quotaBytes } = command
   const { name, clientListen, clientUrl, peerListen, peerUrl } = member
   const options: Record<string, string | undefined> = {
     name,
-    'data-dir': dataFolder,
+    'data-dir': dataDirectory,
     'listen-client-urls': `https://${clientListen}`,
     'advertise-client-urls': clientUrl,
     'listen-peer-urls': `https://${peerListen}`,

@@ -21,8 +21,8 @@ export function createMemberCaRotation({ pki, name, members, restart }: TrustDep
     async reload() {
       const { caCertificate } = pki
       if (caCertificate === trusted) return
-      const away = (await voters()).filter(({ answers }) => !answers).map((each) => each.name)
-      if (away.length > 0) throw new Error(`cannot restart etcd while ${away.join(', ')} is unreachable`)
+      const unreachable = (await voters()).filter(({ answers }) => !answers).map((each) => each.name)
+      if (unreachable.length > 0) throw new Error(`cannot restart etcd while ${unreachable.join(', ')} is unreachable`)
       await restart()
       trusted = caCertificate
     },

@@ -33,9 +33,9 @@ export class Bursts<T> {
   readonly #tell: (sum: BurstSummary<T>) => void
   readonly #bursts = new Map<string, Burst<T>>()
 
-  constructor(clock: Clock, tell: (sum: BurstSummary<T>) => void) {
+  constructor(clock: Clock, onSummary: (sum: BurstSummary<T>) => void) {
     this.#clock = clock
-    this.#tell = tell
+    this.#tell = onSummary
   }
 
   /**
@@ -64,8 +64,8 @@ export class Bursts<T> {
 
   #begin(sort: string, last: T): Burst<T> | undefined {
     if (this.#bursts.size >= MAX_KEYS) return undefined
-    const look = () => this.#look(sort, burst)
-    const cancel = this.#clock.timer(FIRST_PERIOD_MS, look)
+    const flush = () => this.#look(sort, burst)
+    const cancel = this.#clock.timer(FIRST_PERIOD_MS, flush)
     const burst = { told: 0, count: 0, names: [], last, periodMs: FIRST_PERIOD_MS, isQuiet: false, cancel }
     this.#bursts.set(sort, burst)
     return burst

@@ -16,33 +16,33 @@ const MAX_STRUCTURE_LENGTH = 64 * 1024
 
 export async function describeChange(
   author: Author,
-  deed: UserAction,
+  action: UserAction,
   change: Change,
   differences: readonly Difference[],
 ): Promise<EventDetails> {
-  if (deed.reason === 'Restarted') return buildUserEvent(author, deed, 'it')
+  if (action.reason === 'Restarted') return buildUserEvent(author, action, 'it')
   const isSecret = change.kind.kind === 'Secret' && change.kind.group === ''
   const details = detailsOf(differences, isSecret)
   const diff = isSecret ? '' : await diffOf(change)
-  return buildUserEvent(author, deed, `it${details && `: ${details}`}`, diff)
+  return buildUserEvent(author, action, `it${details && `: ${details}`}`, diff)
 }
 
 export function buildUserEvent(author: Author, { reason, did }: UserAction, what: string, diff = ''): EventDetails {
   const { user, impersonatedBy } = author
-  const who = impersonatedBy === undefined ? user : `${user} (impersonated by ${impersonatedBy})`
+  const actor = impersonatedBy === undefined ? user : `${user} (impersonated by ${impersonatedBy})`
   return {
     type: 'Normal',
     reason,
-    message: `${who} ${did} ${what}`,
+    message: `${actor} ${did} ${what}`,
     action: reason,
     annotations: { [USER_ANNOTATION]: user, ...(diff && { [DIFF_ANNOTATION]: diff }) },
   }
 }
 
 function detailsOf(differences: readonly Difference[], isSecret: boolean): string {
-  const told = differences.slice(0, MAX_DETAILS).map((one) => (isSecret ? one.field : formatDifference(one)))
-  const more = differences.length - told.length
-  return [...told, ...(more > 0 ? [`${more} more`] : [])].join(', ')
+  const changeTexts = differences.slice(0, MAX_DETAILS).map((one) => (isSecret ? one.field : formatDifference(one)))
+  const more = differences.length - changeTexts.length
+  return [...changeTexts, ...(more > 0 ? [`${more} more`] : [])].join(', ')
 }
 
 function formatDifference({ field, before, after }: Difference): string {

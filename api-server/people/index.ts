@@ -73,15 +73,15 @@ export function createUserEventRecorder(
   clock: Clock = systemClock,
 ): UserEventRecorder {
   const recorder = createRecorder({ client: eventsIn(registry), component: USER_ACTION_SOURCE, log, clock })
-  const tellSum = ({ count, names, last: { author, change, deed } }: BurstSummary<Seen>) => {
+  const recordSummary = ({ count, names, last: { author, change, deed: userAction } }: BurstSummary<Seen>) => {
     const subject = subjectOf(change)
     const more = count > names.length ? ', …' : ''
     recorder.record(
       subject,
-      buildUserEvent(author, deed, `${count} more ${pluralKind(change.kind)}: ${names.join(', ')}${more}`),
+      buildUserEvent(author, userAction, `${count} more ${pluralKind(change.kind)}: ${names.join(', ')}${more}`),
     )
   }
-  const bursts = new Bursts<Seen>(clock, tellSum)
+  const bursts = new Bursts<Seen>(clock, recordSummary)
   const isFew = createLimiter(clock, USER_BURST, USER_REFILL_MS)
   const isSingle = (seen: Seen) => {
     const { kind, metadata } = subjectOf(seen.change)
@@ -92,22 +92,22 @@ export function createUserEventRecorder(
     saw: (author, change) => {
       if (isSystemName(author.user) || !isRecorded(change)) return
       const differences = diffFields(change)
-      const deed = classifyChange(change, differences)
-      if (deed === undefined || !isSingle({ author, change, deed })) return
+      const userAction = classifyChange(change, differences)
+      if (userAction === undefined || !isSingle({ author, change, deed: userAction })) return
       setImmediate(() => {
-        describeChange(author, deed, change, differences).then(
-          (saying) => recorder.record(subjectOf(change), saying),
+        describeChange(author, userAction, change, differences).then(
+          (details) => recorder.record(subjectOf(change), details),
           (error: unknown) => log.warn({ err: error }, 'failed to record a user action'),
         )
       })
     },
     acted: (author, name, action) => {
       const entry = registry.find({ kind: UNIT, namespace: undefined, name })
-      const deed = ACTIONS.get(action)
-      if (isSystemName(author.user) || entry === undefined || deed === undefined) return
+      const userAction = ACTIONS.get(action)
+      if (isSystemName(author.user) || entry === undefined || userAction === undefined) return
       const unit = objectOf(entry)
-      if (isSingle({ author, change: { kind: UNIT, before: unit, after: unit }, deed }))
-        recorder.record(unit, buildUserEvent(author, deed, 'it'))
+      if (isSingle({ author, change: { kind: UNIT, before: unit, after: unit }, deed: userAction }))
+        recorder.record(unit, buildUserEvent(author, userAction, 'it'))
     },
     run: async (signal) => {
       await recorder.start(signal)

@@ -73,10 +73,11 @@ function isDrain(differences: readonly Difference[], { kind, before, after }: Up
   return kind.key === Machine.key && isDraining(after as Machine) && !isDraining(before as Machine)
 }
 
-const isCordon = (differences: readonly Difference[], kind: Kind, isShut: boolean) =>
+const isCordon = (differences: readonly Difference[], kind: Kind, isUnschedulable: boolean) =>
   kind.key === Machine.key &&
   differences.some(
-    ({ field, before, after }) => field === 'spec.unschedulable' && !before === isShut && !after !== isShut,
+    ({ field, before, after }) =>
+      field === 'spec.unschedulable' && !before === isUnschedulable && !after !== isUnschedulable,
   )
 
 /** Bookkeeping fields, which are ignored. */
@@ -102,12 +103,12 @@ function compare(field: string, before: unknown, after: unknown, found: Differen
   if (before === after || IGNORED_FIELDS.has(field)) return
   if (Array.isArray(before) && Array.isArray(after) && before.length === after.length)
     for (const [at, value] of before.entries()) compare(`${field}[${at}]`, value, after[at], found)
-  else if (isMapOrNothing(before) && isMapOrNothing(after))
+  else if (isOptionalMap(before) && isOptionalMap(after))
     for (const key of new Set([...Object.keys(before ?? {}), ...Object.keys(after ?? {})]))
       compare(field === '' ? key : `${field}.${key}`, before?.[key], after?.[key], found)
-  else if (!isNothing(before) || !isNothing(after)) found.push({ field, before, after })
+  else if (!isEmptyValue(before) || !isEmptyValue(after)) found.push({ field, before, after })
 }
 
-const isMapOrNothing = (value: unknown): value is Record<string, unknown> | undefined =>
+const isOptionalMap = (value: unknown): value is Record<string, unknown> | undefined =>
   value === undefined || isRecord(value)
-const isNothing = (value: unknown) => value === undefined || (Array.isArray(value) && value.length === 0)
+const isEmptyValue = (value: unknown) => value === undefined || (Array.isArray(value) && value.length === 0)

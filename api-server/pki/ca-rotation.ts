@@ -87,7 +87,7 @@ export function startCaRotation(deps: Deps): () => Promise<void> {
 
 async function follow(deps: Deps, signal: AbortSignal): Promise<void> {
   const changes = createChangeNotifier(deps.registry.feed.cache(Secret), signal)
-  let said = ''
+  let lastLogged = ''
   while (!signal.aborted) {
     changes.seen()
     try {
@@ -95,8 +95,8 @@ async function follow(deps: Deps, signal: AbortSignal): Promise<void> {
       await changes.next(read(deps.registry) && POLL_INTERVAL_MS)
     } catch (error) {
       if (signal.aborted) return
-      if (String(error) !== said) deps.log.warn({ err: error }, 'CA rotation is blocked, will retry')
-      said = String(error)
+      if (String(error) !== lastLogged) deps.log.warn({ err: error }, 'CA rotation is blocked, will retry')
+      lastLogged = String(error)
       await delay(RETRY_AFTER_MS, undefined, { signal }).catch(() => undefined)
     }
   }
@@ -142,11 +142,11 @@ async function recordOldCaClients(
   { clients }: CaRotation,
   seen: Deps['oldClients'],
 ): Promise<void> {
-  const isNews = ([user, atMs]: readonly [string, number]) =>
+  const isNewer = ([user, atMs]: readonly [string, number]) =>
     atMs - Date.parse(clients[user] ?? '1970') > CLIENT_RECORD_INTERVAL_MS
-  const news = [...seen].filter(isNews).map(([user, atMs]) => [user, new Date(atMs).toISOString()])
-  if (news.length === 0) return
-  await change(registry, 'signing', (now) => ({ ...now, clients: { ...now.clients, ...Object.fromEntries(news) } }))
+  const updates = [...seen].filter(isNewer).map(([user, atMs]) => [user, new Date(atMs).toISOString()])
+  if (updates.length === 0) return
+  await change(registry, 'signing', (now) => ({ ...now, clients: { ...now.clients, ...Object.fromEntries(updates) } }))
 }
 
 /** etcd members restart one at a time, in an order that all servers agree on, to preserve quorum. */
@@ -211,10 +211,10 @@ async function change(registry: Registry, from: Stage, changed: (now: CaRotation
  */
 async function annotateMachines(registry: Registry, authorities: readonly string[]): Promise<void> {
   const annotations = { [AUTHORITIES_ANNOTATION]: authorities.join(',') }
-  const isTold = ({ metadata }: ApiObject) =>
+  const isAnnotated = ({ metadata }: ApiObject) =>
     metadata.annotations?.[AUTHORITIES_ANNOTATION] === annotations[AUTHORITIES_ANNOTATION]
-  const told = (machine: ApiObject): ApiObject => {
-    if (isTold(machine)) return machine
+  const annotate = (machine: ApiObject): ApiObject => {
+    if (isAnnotated(machine)) return machine
     return {
       ...machine,
       metadata: { ...machine.metadata, annotations: { ...machine.metadata.annotations, ...annotations } },
@@ -222,7 +222,7 @@ async function annotateMachines(registry: Registry, authorities: readonly string
   }
   for (const entry of [...registry.feed.cache(Machine).entries.from('')]) {
     const place = { kind: Machine as Kind, namespace: undefined, name: entry.name }
-    if (!isTold(objectOf(entry))) await registry.update(place, told, undefined).catch(ignoreStatus(404))
+    if (!isAnnotated(objectOf(entry))) await registry.update(place, annotate, undefined).catch(ignoreStatus(404))
   }
 }
 

@@ -21,9 +21,9 @@ import type { WriteResult } from '../registry/writes.ts'
 const TOMBSTONE_PREFIX = 'deleted-key-'
 /** The oldest are deleted first. A machine that returns after that keeps running its workloads, as after a restore. */
 const MAX_TOMBSTONES = 1_000
-const DELETED = 'Unauthorized: this machine was removed from the fleet, join it again: flotilla token create'
+const DELETED_MESSAGE = 'Unauthorized: this machine was removed from the fleet, join it again: flotilla token create'
 
-function tombstoneOf(hash: string): ObjectLocation & { readonly namespace: string } {
+function tombstoneLocation(hash: string): ObjectLocation & { readonly namespace: string } {
   return { kind: ConfigMap as Kind, namespace: MACHINE_LEASES, name: TOMBSTONE_PREFIX + hash.replace('sha256:', '') }
 }
 
@@ -61,7 +61,7 @@ function deletionWarnings({ metadata: { name }, status }: Machine): string[] {
 async function writeTombstones(registry: Registry, { metadata, status }: Machine): Promise<void> {
   if (!status?.keyHashes?.length) return
   for (const hash of status.keyHashes) {
-    const { kind, namespace, name } = tombstoneOf(hash)
+    const { kind, namespace, name } = tombstoneLocation(hash)
     const object = {
       apiVersion: 'v1',
       kind: 'ConfigMap',
@@ -85,7 +85,7 @@ interface Claim {
 
 const claims = new WeakMap<TLSSocket, Claim | undefined>()
 
-function claimOf(socket: TLSSocket): Claim | undefined {
+function readClaim(socket: TLSSocket): Claim | undefined {
   if (claims.has(socket)) return claims.get(socket)
   const certificate = socket.getPeerX509Certificate()
   const user = certificate?.toLegacyObject().subject?.CN
@@ -97,15 +97,15 @@ function claimOf(socket: TLSSocket): Claim | undefined {
 
 /** The 401 for a rejected certificate of a deleted machine, or an expired one of a member; undefined for any other. */
 export function machineRejection(registry: Registry, socket: TLSSocket): StatusError | undefined {
-  const claim = claimOf(socket)
+  const claim = readClaim(socket)
   if (claim === undefined) return undefined
   const place: ObjectLocation = { kind: Machine as Kind, namespace: undefined, name: claim.name }
   const entry = registry.find(place)
   const machine = entry && (objectOf(entry) as Machine)
   if (!machine?.status?.keyHashes?.includes(claim.keyHash)) {
-    if (registry.find(tombstoneOf(claim.keyHash)) === undefined) return undefined
+    if (registry.find(tombstoneLocation(claim.keyHash)) === undefined) return undefined
     const cause = { reason: MACHINE_DELETED, message: `machine ${claim.name} was deleted`, field: '' }
-    return new StatusError(401, 'Unauthorized', DELETED, { causes: [cause] })
+    return new StatusError(401, 'Unauthorized', DELETED_MESSAGE, { causes: [cause] })
   }
   if (!isPeerCertificateExpired(socket)) return undefined
   const expiredOn = socket.getPeerX509Certificate()?.validTo

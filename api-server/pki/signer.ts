@@ -223,8 +223,8 @@ async function keyOf({ spec }: Request): Promise<RequestedKey | { readonly wrong
     const name = spec.signerName === SERVER_SIGNER ? serverOf(identity) : machineOf(identity)
     if (name === undefined || organizations.length > 1)
       return { wrong: `the request is for ${JSON.stringify(commonName)}, which ${spec.signerName} does not sign` }
-    const wrong = checkSubdomain(name)
-    if (wrong) return { wrong: `${JSON.stringify(name)} is not a valid machine name: ${wrong}` }
+    const nameError = checkSubdomain(name)
+    if (nameError) return { wrong: `${JSON.stringify(name)} is not a valid machine name: ${nameError}` }
     return { name, publicKey, keyHash: keyHash(publicKey) }
   } catch (error) {
     return { wrong: `the request cannot be read: ${error instanceof Error ? error.message : String(error)}` }

@@ -51,8 +51,8 @@ export async function allocate(
   }
   for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
     const object = structuredClone(wanted)
-    const wrong = allotment.allot(object, { isTaken, dice: Math.random })
-    if (wrong.length > 0) throw invalid(kind, place.name, causesIn(kind, object, wrong))
+    const violations = allotment.allot(object, { isTaken, dice: Math.random })
+    if (violations.length > 0) throw invalid(kind, place.name, causesIn(kind, object, violations))
     const change = await planClaimChanges(registry, place, isClaimed ? own : [], allotment.claims(object))
     if (!('taken' in change))
       return { object, isWhole: change.operations.length === 0 && isDeepStrictEqual(object, wanted), ...change }
@@ -86,11 +86,11 @@ async function planClaimChanges(
   const check = async (claim: string, isWanted: boolean): Promise<void> => {
     const key = claimKey(place.kind, claim)
     const { kv } = await registry.store.get(key)
-    const who = kv && Buffer.from(kv.value).toString()
-    if (isWanted === (who === holder)) return
-    if (isWanted && kv && (await stillHoldsClaim(registry, place.kind, who ?? '', claim, kv.modified)))
+    const ownerKey = kv && Buffer.from(kv.value).toString()
+    if (isWanted === (ownerKey === holder)) return
+    if (isWanted && kv && (await stillHoldsClaim(registry, place.kind, ownerKey ?? '', claim, kv.modified)))
       taken.push(claim)
-    else if (isWanted || who === holder) {
+    else if (isWanted || ownerKey === holder) {
       compare.push({ key, modified: kv?.modified ?? 0n })
       operations.push(isWanted ? { do: 'put', key, value: Buffer.from(holder) } : { do: 'delete', key })
     }

@@ -34,12 +34,14 @@ export function isReadyForRemoval(object: ApiObject): boolean {
 }
 
 /** The grace period in seconds. That of a terminating object is shortened only on request. */
-export function resolveGracePeriod(kind: Kind, object: ApiObject, asked: number | undefined): number {
+export function resolveGracePeriod(kind: Kind, object: ApiObject, requested: number | undefined): number {
   const { deletionTimestamp, deletionGracePeriodSeconds = 0 } = object.metadata
-  const seconds = kind.graceSeconds?.(object, asked) ?? 0
+  const seconds = kind.graceSeconds?.(object, requested) ?? 0
   if (deletionTimestamp === undefined) return seconds
   // Unbound and finished pods get 0 regardless of the request, because there is nothing to wait for.
-  return asked === undefined && seconds > 0 ? deletionGracePeriodSeconds : Math.min(seconds, deletionGracePeriodSeconds)
+  return requested === undefined && seconds > 0
+    ? deletionGracePeriodSeconds
+    : Math.min(seconds, deletionGracePeriodSeconds)
 }
 
 /**
@@ -84,9 +86,9 @@ export function markForDeletion(kind: Kind, object: ApiObject, deletion: Deletio
 function deletionTimes(metadata: Metadata, { graceSeconds, now }: Deletion): Partial<Metadata> | undefined {
   const { deletionTimestamp, deletionGracePeriodSeconds: before = 0, generation } = metadata
   if (deletionTimestamp !== undefined && before <= graceSeconds) return undefined
-  const toldMs = deletionTimestamp === undefined ? now.getTime() : Date.parse(deletionTimestamp) - before * 1000
+  const requestedAtMs = deletionTimestamp === undefined ? now.getTime() : Date.parse(deletionTimestamp) - before * 1000
   return {
-    deletionTimestamp: timestamp(new Date(toldMs + graceSeconds * 1000)),
+    deletionTimestamp: timestamp(new Date(requestedAtMs + graceSeconds * 1000)),
     deletionGracePeriodSeconds: graceSeconds,
     ...(deletionTimestamp === undefined && generation !== undefined && { generation: generation + 1 }),
   }
@@ -114,13 +116,17 @@ function terminatingStatus(kind: Kind, object: ApiObject): Record<string, unknow
 /** Throws 409 if a precondition fails. As in Kubernetes, the message names the kind, not the resource. */
 export function checkPreconditions(kind: Kind, object: ApiObject, preconditions: Preconditions | undefined): void {
   const { name, uid, resourceVersion } = object.metadata
-  const differs = (what: string, asked: string, is: string | undefined, perhaps: string) =>
+  const differs = (what: string, requested: string, is: string | undefined, hint: string) =>
     hasOwnDeletion(kind)
-      ? conflict(kind, name, `Precondition failed: ${what} in precondition: ${asked}, ${what} in object meta: ${is}`)
+      ? conflict(
+          kind,
+          name,
+          `Precondition failed: ${what} in precondition: ${requested}, ${what} in object meta: ${is}`,
+        )
       : conflict(
           { group: kind.group, plural: kind.kind },
           name,
-          `the ${what} in the precondition (${asked}) does not match the ${what} in record (${is}). The object might have been ${perhaps}`,
+          `the ${what} in the precondition (${requested}) does not match the ${what} in record (${is}). The object might have been ${hint}`,
         )
   if (preconditions?.uid && preconditions.uid !== uid)
     throw differs('UID', preconditions.uid, uid, 'deleted and then recreated')

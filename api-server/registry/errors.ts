@@ -186,8 +186,8 @@ export const forbiddenValue = (field: string, why: string): Cause => ({
   field,
 })
 
-export const tooLargeVersion = (asked: bigint, current: bigint): StatusError =>
-  new StatusError(504, 'Timeout', `Too large resource version: ${asked}, current: ${current}`, {
+export const tooLargeVersion = (requested: bigint, current: bigint): StatusError =>
+  new StatusError(504, 'Timeout', `Too large resource version: ${requested}, current: ${current}`, {
     causes: [{ reason: 'ResourceVersionTooLarge', message: 'Too large resource version', field: '' }],
     retryAfterSeconds: 1,
   })

@@ -72,15 +72,15 @@ const COMPARE: Readonly<Record<string, (a: number, b: number) => boolean>> = {
 }
 
 function find(value: unknown, steps: readonly Step[], from: number): unknown {
-  let here = value
+  let current = value
   for (let at = from; at < steps.length; at++) {
     const step = steps[at]
-    if (step === undefined || here === null || typeof here !== 'object') return undefined
-    if ('field' in step) here = fieldOf(here, step.field)
-    else if ('index' in step) here = Array.isArray(here) ? here.at(step.index) : undefined
-    else return findFirstMatch(here, step, steps, at + 1)
+    if (step === undefined || current === null || typeof current !== 'object') return undefined
+    if ('field' in step) current = fieldOf(current, step.field)
+    else if ('index' in step) current = Array.isArray(current) ? current.at(step.index) : undefined
+    else return findFirstMatch(current, step, steps, at + 1)
   }
-  return here
+  return current
 }
 
 function fieldOf(value: object, field: string): unknown {

@@ -5,12 +5,12 @@ export class KeyedQueue {
   /** Runs `work` immediately if `key` is idle, otherwise after all earlier work has settled. */
   take<T>(key: string, work: () => Promise<T>): Promise<T> {
     const before = this.#last.get(key)
-    const mine = before === undefined ? work() : before.then(work, work)
-    this.#last.set(key, mine)
+    const result = before === undefined ? work() : before.then(work, work)
+    this.#last.set(key, result)
     const leave = (): void => {
-      if (this.#last.get(key) === mine) this.#last.delete(key)
+      if (this.#last.get(key) === result) this.#last.delete(key)
     }
-    mine.then(leave, leave)
-    return mine
+    result.then(leave, leave)
+    return result
   }
 }

@@ -38,8 +38,8 @@ export function checkMetadata(kind: Kind, metadata: Metadata, previous?: Metadat
 /** Skips Flotilla's kinds, some of which require a name suffix that a prefix cannot have. */
 function checkPrefix(kind: Kind, { generateName }: Metadata): Cause[] {
   if (!generateName || !(kind.builtIn || kind.structure)) return []
-  const wrong = (kind.checkName ?? checkSubdomain)(generateName.replace(/.-$/, 'a'))
-  return wrong === undefined ? [] : [invalidValue('metadata.generateName', generateName, wrong)]
+  const problem = (kind.checkName ?? checkSubdomain)(generateName.replace(/.-$/, 'a'))
+  return problem === undefined ? [] : [invalidValue('metadata.generateName', generateName, problem)]
 }
 
 function checkName(kind: Kind, { name }: Metadata): Cause[] {
@@ -51,14 +51,14 @@ function checkName(kind: Kind, { name }: Metadata): Cause[] {
         field: 'metadata.name',
       },
     ]
-  const wrong = checkPathSegment(name) ?? (kind.checkName ?? checkSubdomain)(name)
-  return wrong === undefined ? [] : [invalidValue('metadata.name', name, wrong)]
+  const problem = checkPathSegment(name) ?? (kind.checkName ?? checkSubdomain)(name)
+  return problem === undefined ? [] : [invalidValue('metadata.name', name, problem)]
 }
 
 function checkLabels(labels: Readonly<Record<string, string>>): Cause[] {
   return Object.entries(labels).flatMap(([key, value]) => {
-    const told = (text: string) => (why: string) => invalidValue('metadata.labels', text, why)
-    return [...checkQualifiedName(key).map(told(key)), ...checkLabelValue(value).map(told(value))]
+    const toCause = (text: string) => (why: string) => invalidValue('metadata.labels', text, why)
+    return [...checkQualifiedName(key).map(toCause(key)), ...checkLabelValue(value).map(toCause(value))]
   })
 }
 

@@ -178,19 +178,19 @@ export class Registry {
     if (subresource === undefined) updateGeneration(kind, current, object)
     const write = { kind, before: current, after: object, held, given, now: new Date() }
     const isSame = recordOwnership(options.ownership, write, isNoOp(current, object))
-    const allotted = await allocate(this, place, isSame ? withManagedFieldsFrom(entry, object) : object, current)
-    if (isSame && allotted.isWhole) return { bytes: entry.bytes, name, warnings }
+    const allocated = await allocate(this, place, isSame ? withManagedFieldsFrom(entry, object) : object, current)
+    if (isSame && allocated.isWhole) return { bytes: entry.bytes, name, warnings }
     options.guard?.(current, object)
-    const stored = this.#encode(kind, allotted.object)
+    const stored = this.#encode(kind, allocated.object)
     if (isReadyForRemoval(object)) {
-      const gone = await this.#finish(place, entry, options.dryRun)
-      if (gone) this.#notify(options, write)
-      return gone ? { warnings, gone, ...this.#render(place, stored, entry.version) } : undefined
+      const isRemoved = await this.#finish(place, entry, options.dryRun)
+      if (isRemoved) this.#notify(options, write)
+      return isRemoved ? { warnings, gone: isRemoved, ...this.#render(place, stored, entry.version) } : undefined
     }
     const removesFinalizer = (object.metadata.finalizers?.length ?? 0) < (current.metadata.finalizers?.length ?? 0)
     checkObjectSize(stored, { before: entry.bytes, isStatus: subresource === 'status', removesFinalizer })
     if (options.dryRun) return { warnings, ...this.#render(place, stored, entry.version) }
-    const version = await this.#commit(place, stored, entry.version, allotted)
+    const version = await this.#commit(place, stored, entry.version, allocated)
     if (version === null) {
       if (expected) throw conflict(kind, name)
       return undefined
@@ -224,8 +224,8 @@ export class Registry {
   }
 
   async #remove(place: ObjectLocation, entry: Entry, { dryRun }: DeleteOptions): Promise<WriteResult | undefined> {
-    const gone = await this.#finish(place, entry, dryRun)
-    return gone ? { bytes: entry.bytes, name: place.name, warnings: [], gone: true } : undefined
+    const isRemoved = await this.#finish(place, entry, dryRun)
+    return isRemoved ? { bytes: entry.bytes, name: place.name, warnings: [], gone: true } : undefined
   }
 
   /** `marked` is undefined if the object is already terminating. */

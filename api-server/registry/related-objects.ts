@@ -15,8 +15,8 @@ export function createRelatedLookup(registry: RegistryReader, own: string | unde
       const entry = registry.find({ kind, namespace: namespaceOf(kind), name })
       return entry && objectOf(entry)
     },
-    list: (kind, isMeant = () => true) =>
-      [...registry.feed.cache(kind).entries.from('', `${namespaceOf(kind) ?? '-'}/`)].filter(isMeant).map(objectOf),
+    list: (kind, isSelected = () => true) =>
+      [...registry.feed.cache(kind).entries.from('', `${namespaceOf(kind) ?? '-'}/`)].filter(isSelected).map(objectOf),
   }
 }
 

@@ -13,22 +13,22 @@ export function causesOf(kind: Kind, issue: Issue, input: unknown): Cause[] {
   const field = toDottedPath(path)
   const value = valueAt(input, path)
   const inBody = field === '' ? 'body' : `${field} in body`
-  const say = (reason: string, message: string): Cause[] => [{ reason, message, field }]
-  const invalid = (why: string) => say('FieldValueInvalid', `Invalid value: ${formatErrorValue(value)}: ${why}`)
-  if (value === undefined) return say('FieldValueRequired', 'Required value')
+  const toCauses = (reason: string, message: string): Cause[] => [{ reason, message, field }]
+  const invalid = (why: string) => toCauses('FieldValueInvalid', `Invalid value: ${formatErrorValue(value)}: ${why}`)
+  if (value === undefined) return toCauses('FieldValueRequired', 'Required value')
   switch (issue.code) {
     case 'invalid_type':
-      return say(
+      return toCauses(
         'FieldValueTypeInvalid',
         `Invalid value: "${typeOf(value)}": ${inBody} must be of type ${typeName(kind, issue)}: "${typeOf(value)}"`,
       )
     case 'invalid_value':
-      return say(
+      return toCauses(
         'FieldValueNotSupported',
         `Unsupported value: ${formatErrorValue(value)}: supported values: ${issue.values.map((one) => JSON.stringify(one)).join(', ')}`,
       )
     case 'too_big':
-      return tooBig(issue, value, kind.builtIn ? '' : inBody).flatMap(([reason, message]) => say(reason, message))
+      return tooBig(issue, value, kind.builtIn ? '' : inBody).flatMap(([reason, message]) => toCauses(reason, message))
     case 'too_small':
       if (kind.builtIn && issue.origin !== 'string' && issue.origin !== 'array')
         return invalid(`must be greater than or equal to ${issue.minimum}`)

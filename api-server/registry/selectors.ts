@@ -118,9 +118,9 @@ function parseRequirement(tokens: Tokens): Requirement {
   if (isAbsent) tokens.next()
   if (!tokens.isWord()) throw unexpectedInRequirement(tokens.next(), ', expected: identifier')
   const key = tokens.next()
-  const wrong = checkQualifiedName(key)
-  if (wrong.length > 0)
-    throw new RequirementError(`<nil>: Invalid value: ${formatErrorValue(key)}: ${wrong.join('; ')}`)
+  const problems = checkQualifiedName(key)
+  if (problems.length > 0)
+    throw new RequirementError(`<nil>: Invalid value: ${formatErrorValue(key)}: ${problems.join('; ')}`)
   if (isAbsent) return { key, operator: 'absent', values: [] }
   if (tokens.isAt('') || tokens.isAt(',')) return { key, operator: 'exists', values: [] }
   const sign = tokens.next()
@@ -153,17 +153,17 @@ function parseSet(tokens: Tokens): string[] {
 }
 
 function checkValues(key: string, operator: Requirement['operator'], values: readonly string[]): void {
-  const wrong: string[] = []
-  const tell = (field: string, value: string, why: string) =>
-    wrong.push(`${field}: Invalid value: ${formatErrorValue(value)}: ${why}`)
+  const problems: string[] = []
+  const report = (field: string, value: string, why: string) =>
+    problems.push(`${field}: Invalid value: ${formatErrorValue(value)}: ${why}`)
   for (const [at, value] of values.entries())
     if ((operator === 'gt' || operator === 'lt') && !isInteger(value))
-      tell(`values[${at}]`, value, "for 'Gt', 'Lt' operators, the value must be an integer")
+      report(`values[${at}]`, value, "for 'Gt', 'Lt' operators, the value must be an integer")
   for (const [at, value] of values.entries()) {
     const why = checkLabelValue(value)
-    if (why.length > 0) tell(`values[${at}][${key}]`, value, why.join('; '))
+    if (why.length > 0) report(`values[${at}][${key}]`, value, why.join('; '))
   }
-  if (wrong.length > 0) throw new RequirementError(wrong.length === 1 ? wrong[0] : `[${wrong.join(', ')}]`)
+  if (problems.length > 0) throw new RequirementError(problems.length === 1 ? problems[0] : `[${problems.join(', ')}]`)
 }
 
 const unexpectedToken = (token: string, expected: string) => badRequest(`found '${token}', ${expected}`)

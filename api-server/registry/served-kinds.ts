@@ -34,11 +34,11 @@ export class ServedKinds {
   }
 
   /** Memoizes `compute` until the set of kinds changes. */
-  derived<T>(make: (kinds: readonly Kind[]) => T): () => T {
-    let made: { readonly from: number; readonly value: T } | undefined
+  derived<T>(compute: (kinds: readonly Kind[]) => T): () => T {
+    let cached: { readonly from: number; readonly value: T } | undefined
     return () => {
-      if (made?.from !== this.#generation) made = { from: this.#generation, value: make(this.#all) }
-      return made.value
+      if (cached?.from !== this.#generation) cached = { from: this.#generation, value: compute(this.#all) }
+      return cached.value
     }
   }
 }

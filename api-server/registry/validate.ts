@@ -88,14 +88,14 @@ function schemaError(
   const why = kind.builtIn ? decoderError(kind, issues, input) : undefined
   if (why !== undefined) return decodeError(kind, why)
   const causes = issues.slice(0, MAX_CAUSES).flatMap((issue) => causesOf(kind, issue, input))
-  const isSound = !issues.some(({ path: [field] }) => field === 'metadata')
-  const told = new Set(causes.map(({ field }) => field))
+  const hasValidMetadata = !issues.some(({ path: [field] }) => field === 'metadata')
+  const reported = new Set(causes.map(({ field }) => field))
   // Report all errors at once, except that the rules of Flotilla's kinds require a schema-valid object.
   const others = [
-    ...(isSound ? checkMetadata(kind, input.metadata, previous?.metadata) : []),
+    ...(hasValidMetadata ? checkMetadata(kind, input.metadata, previous?.metadata) : []),
     ...(kind.builtIn ? checkRules(kind, input, previous) : []),
   ]
-  return invalid(kind, nameOf(input), [...others.filter(({ field }) => !told.has(field)), ...causes])
+  return invalid(kind, nameOf(input), [...others.filter(({ field }) => !reported.has(field)), ...causes])
 }
 
 function decodeError(kind: Kind, why: string): DecodeError {
@@ -104,7 +104,7 @@ function decodeError(kind: Kind, why: string): DecodeError {
 
 /** Removes unknown fields and parses again, so that they do not mask other errors. */
 function parse(kind: Kind, input: ApiObject) {
-  const early: PrecheckResult = kind.structure ? NO_FAULTS : precheckLargeObject(kind, input)
+  const early: PrecheckResult = kind.structure ? NO_PROBLEMS : precheckLargeObject(kind, input)
   if (early.missing.length > 0) throw invalid(kind, nameOf(input), early.missing.map(requiredValue))
   let unknown = early.strays.map((path) => `unknown field "${path}"`)
   let result = kind.schema.safeParse(input)
@@ -117,7 +117,7 @@ function parse(kind: Kind, input: ApiObject) {
   return { result, unknown }
 }
 
-const NO_FAULTS: PrecheckResult = { strays: [], missing: [] }
+const NO_PROBLEMS: PrecheckResult = { strays: [], missing: [] }
 
 function requiredValue(field: string): Cause {
   return { reason: 'FieldValueRequired', message: 'Required value', field }
@@ -168,11 +168,11 @@ const MAX_STRAY_LENGTH = 200
 /** Throws 400 under Strict, returns warnings under Warn, and does nothing under Ignore. */
 function reportUnknownFields(kind: Kind, strays: readonly string[], mode: FieldValidation): readonly string[] {
   if (strays.length === 0 || mode === 'Ignore') return []
-  const told = strays
+  const reported = strays
     .slice(0, MAX_STRAYS)
     .map((text) => (text.length > MAX_STRAY_LENGTH ? `${text.slice(0, MAX_STRAY_LENGTH)}…"` : text))
-  if (mode === 'Warn') return told
-  throw decodeError(kind, `strict decoding error: ${told.join(', ')}`)
+  if (mode === 'Warn') return reported
+  throw decodeError(kind, `strict decoding error: ${reported.join(', ')}`)
 }
 
 type Issue = z.core.$ZodIssue

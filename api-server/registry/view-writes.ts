@@ -36,11 +36,11 @@ export async function createThroughView(
   prepareCreate(kind, input, { uid: randomUUID(), now: new Date() })
   const { object, warnings } = admit(kind, input, undefined, options)
   const { of } = kind.view
-  const nothing = { apiVersion: of.apiVersion, kind: of.kind, metadata: object.metadata }
-  const source = kind.view.absorb(nothing, object)
+  const emptySource = { apiVersion: of.apiVersion, kind: of.kind, metadata: object.metadata }
+  const source = kind.view.absorb(emptySource, object)
   const written = await registry.create(of, namespace, source, { ...options, strayFields: [] })
-  const told = [...warnings, ...written.warnings]
-  return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings: told }
+  const allWarnings = [...warnings, ...written.warnings]
+  return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings: allWarnings }
 }
 
 /** Like `Registry.update`; `change` receives the view of the object. */

@@ -126,8 +126,8 @@ class Backlog {
   }
 }
 
-export function tooOld(asked: bigint, current: bigint): ReturnType<typeof expired> {
-  return expired(`too old resource version: ${asked} (${current})`)
+export function tooOld(requested: bigint, current: bigint): ReturnType<typeof expired> {
+  return expired(`too old resource version: ${requested} (${current})`)
 }
 
 async function* history(

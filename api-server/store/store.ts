@@ -196,8 +196,8 @@ export class InvalidTransactionError extends Error {}
 
 /** A read at a revision that does not exist yet. */
 export class FutureRevisionError extends Error {
-  constructor(asked: Revision, newest: Revision) {
-    super(`revision ${asked} does not exist yet; the newest is ${newest}`)
+  constructor(requested: Revision, newest: Revision) {
+    super(`revision ${requested} does not exist yet; the newest is ${newest}`)
   }
 }
 

@@ -32,8 +32,8 @@ export function checkTransaction({ compare, operations }: Transaction): void {
 }
 
 function checkKey(key: string): void {
-  const fault = validateKey(key)
-  if (fault !== undefined) throw new InvalidTransactionError(fault)
+  const problem = validateKey(key)
+  if (problem !== undefined) throw new InvalidTransactionError(problem)
 }
 
 function checkDistinct(operations: readonly Operation[]): void {

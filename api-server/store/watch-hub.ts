@@ -109,16 +109,16 @@ export function createWatchHub(bounds: Bounds = DEFAULT_BOUNDS): WatchHub {
   const watchers = new Set<Watcher>()
 
   function publishOne({ key, event }: Publication): void {
-    let made: Event | undefined
+    let cached: Event | undefined
     for (const watcher of watchers) {
       if (!watcher.wants(key)) continue
-      made ??= event()
-      watcher.push(made)
+      cached ??= event()
+      watcher.push(cached)
     }
   }
   return {
     subscribe(range) {
-      const watcher = new Watcher(range, bounds, (gone) => watchers.delete(gone))
+      const watcher = new Watcher(range, bounds, (closedWatcher) => watchers.delete(closedWatcher))
       watchers.add(watcher)
       return watcher
     },

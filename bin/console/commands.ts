@@ -16,7 +16,7 @@ export function addConsoleCommand(program: Command, io: Io): void {
     )
     .action(async (flags: ConsoleFlags) => {
       const { serveConsole } = await import('./server/command.ts')
-      await runLocalCommand(io, (surroundings) => serveConsole(flags, surroundings))
+      await runLocalCommand(io, (context) => serveConsole(flags, context))
     })
   withExamples(command, [
     'flotilla console                                     print a link to open in a browser',

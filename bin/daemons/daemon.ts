@@ -36,20 +36,20 @@ export async function openDataDir(dataDir: string): Promise<void> {
     await createDirectory(resolve(dataDir))
     await access(dataDir, constants.W_OK | constants.X_OK)
   } catch (cause) {
-    const isBarren = (cause as NodeJS.ErrnoException).code === 'ENOENT'
-    const why = isBarren ? 'a directory cannot be created there' : describeFileError(cause)
+    const isMissing = (cause as NodeJS.ErrnoException).code === 'ENOENT'
+    const why = isMissing ? 'a directory cannot be created there' : describeFileError(cause)
     throw new Error(`cannot use data directory ${dataDir}: ${why}; fix it or choose another --data-dir`, { cause })
   }
 }
 
 /** Creates one level at a time: recursive mkdir loops forever on file systems such as /proc. */
-async function createDirectory(folder: string): Promise<void> {
-  const found = await stat(folder).catch((error: NodeJS.ErrnoException) => {
+async function createDirectory(directory: string): Promise<void> {
+  const found = await stat(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ENOENT') throw error
   })
   if (found?.isDirectory()) return
-  if (found === undefined) await createDirectory(dirname(folder))
-  await mkdir(folder, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
+  if (found === undefined) await createDirectory(dirname(directory))
+  await mkdir(directory, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
     if (found || error.code !== 'EEXIST') throw error // otherwise created concurrently
   })
 }

@@ -3,9 +3,9 @@ import type { Foresight } from '../../lib/fleet/foresight.ts'
 
 let loading: Promise<Foresight> | undefined
 
-export const foresight: Foresight = async (change, stock) => {
+export const foresight: Foresight = async (change, store) => {
   loading ??= import('../../controllers/foresight/index.ts').then(({ createPredictor: createForesight }) =>
     createForesight(),
   )
-  return (await loading)(change, stock)
+  return (await loading)(change, store)
 }

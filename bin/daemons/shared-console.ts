@@ -25,7 +25,7 @@ export async function openSharedConsole(
   flags: ListenFlags & OidcFlags & { readonly dataDir: string },
   server: ApiServer,
   log: Logger,
-  say: (line: string) => void,
+  print: (line: string) => void,
 ): Promise<() => Promise<void>> {
   const { consoleListen: listen, consoleOrigin: origin, dataDir } = flags
   if (listen === undefined) return async () => {}
@@ -39,10 +39,10 @@ export async function openSharedConsole(
       log,
       openId: (await resolveOidcFlags(flags)).oidc,
     })
-    say(`console for others: ${origin ?? url}`)
+    print(`console for others: ${origin ?? url}`)
     return close
   } catch (error) {
-    say(`Cannot start the shared console: ${(error as Error).message}.`)
+    print(`Cannot start the shared console: ${(error as Error).message}.`)
     return async () => {}
   }
 }

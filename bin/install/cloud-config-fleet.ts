@@ -101,11 +101,11 @@ async function joinAsServer(
 
 /** Suppresses the output of an installation that changed nothing. */
 function reportOnlyChanges({ say }: InstallContext): InstallContext['say'] {
-  let isNews = false
+  let hasChanged = false
   return async (text) => {
     if (text.endsWith(': already running')) return
-    isNews ||= !text.startsWith('ready: ')
-    if (isNews) await say(text)
+    hasChanged ||= !text.startsWith('ready: ')
+    if (hasChanged) await say(text)
   }
 }
 

@@ -26,12 +26,12 @@ import type { Io } from '../cli/terminal/io.ts'
 import { applyFleetSettings, FleetUnavailableError, validateDiscoveryUrl } from './cloud-config-fleet.ts'
 
 /** Rejects on errors. Warnings are only printed. */
-export async function validateCloudConfig(file: string, io: Io, { say }: CommandContext): Promise<void> {
+export async function validateCloudConfig(file: string, io: Io, { say: print }: CommandContext): Promise<void> {
   const { findings } = readUserData(await readUserDataFile(file, io), { discoveryFault: validateDiscoveryUrl })
-  for (const finding of findings) await say(formatFinding(file, finding))
+  for (const finding of findings) await print(formatFinding(file, finding))
   refuseErrors(file, findings)
   const warnings = findings.length === 0 ? '' : `, with ${counted(findings, 'warning')}`
-  await say(`${file} can be applied${warnings}`)
+  await print(`${file} can be applied${warnings}`)
 }
 
 export interface ApplyFlags {
@@ -75,10 +75,10 @@ async function loadSource(
 }
 
 async function applySource({ name, bytes, metadata }: Source, dataDir: string, session: CommandContext): Promise<void> {
-  const { say } = session
+  const { say: print } = session
   const host = inspectHost('/')
   const read = readUserData(bytes, { host, discoveryFault: validateDiscoveryUrl })
-  for (const finding of read.findings) await say(formatFinding(name, finding))
+  for (const finding of read.findings) await print(formatFinding(name, finding))
   refuseErrors(name, read.findings)
   const config = withMetadata(read, metadata)
   const sha256 = sha256Of(bytes)
@@ -87,11 +87,11 @@ async function applySource({ name, bytes, metadata }: Source, dataDir: string, s
   const isRepeated = before?.sha256 === sha256 && before.bootID === bootID
   const steps = planCloudConfig(config, { hostname: hostname(), ...host })
   let changes = 0
-  const tell = (text: string) => {
+  const notify = (text: string) => {
     changes++
-    return say(text)
+    return print(text)
   }
-  const files = await applySteps(steps, { root: '/', isRepeated, say: tell })
+  const files = await applySteps(steps, { root: '/', isRepeated, say: notify })
   await writeRecord(dataDir, {
     source: name,
     sha256,
@@ -100,9 +100,9 @@ async function applySource({ name, bytes, metadata }: Source, dataDir: string, s
     appliedAt: isRepeated ? before.appliedAt : new Date().toISOString(),
     ...(config.hostname !== undefined && { hostname: config.hostname }),
   })
-  await applyFleetSettings(readDaemonSettings(config), { ...session, say: tell })
-  if (read.is === 'script' && !isRepeated) await startScript(read.script, dataDir, tell)
-  await say(changes === 0 ? `${name}: unchanged` : `${name}: applied`)
+  await applyFleetSettings(readDaemonSettings(config), { ...session, say: notify })
+  if (read.is === 'script' && !isRepeated) await startScript(read.script, dataDir, notify)
+  await print(changes === 0 ? `${name}: unchanged` : `${name}: applied`)
 }
 
 /** The file overrides the platform's metadata, except that SSH keys are merged. */
@@ -117,15 +117,15 @@ function withMetadata(read: UserDataRead, { hostname: name, keys = [] }: Partial
 }
 
 /** Runs the script in a transient unit, so that it has no time limit and has its own journal. */
-async function startScript(script: string, dataDir: string, say: CommandContext['say']): Promise<void> {
-  const folder = join(dataDir, 'scripts')
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  await chmod(folder, 0o700)
-  const file = join(folder, 'user-data')
+async function startScript(script: string, dataDir: string, print: CommandContext['say']): Promise<void> {
+  const directory = join(dataDir, 'scripts')
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  await chmod(directory, 0o700)
+  const file = join(directory, 'user-data')
   await writeDurable(file, script, 0o700)
   const unit = 'flotilla-user-script'
   await runOrThrow('systemd-run', [`--unit=${unit}`, '--collect', '--no-block', '--quiet', file])
-  await say(`${unit}.service: started; see "journalctl -u ${unit}" for its output`)
+  await print(`${unit}.service: started; see "journalctl -u ${unit}" for its output`)
 }
 
 function refuseErrors(file: string, findings: readonly Finding[]): void {

@@ -42,11 +42,11 @@ const SYSTEMCTL_TIMEOUT_MS = 120_000
 const READY_TIMEOUT_MS = 180_000
 const PAUSE_MS = 50
 /** Each query spawns a process. */
-const ASK_SYSTEMD_EVERY_MS = 500
+const SYSTEMD_POLL_INTERVAL_MS = 500
 const PRIVATE = 0o600
 
 /** Enables and starts the API server and the controllers. */
-export async function installServer(settings: Settings, { say, signal }: InstallContext): Promise<void> {
+export async function installServer(settings: Settings, { say: print, signal }: InstallContext): Promise<void> {
   requireHost()
   const hidden = [...settings.values()].find((value) => /^\/(?:home|root|tmp|var\/tmp)\//.test(value))
   if (hidden !== undefined)
@@ -57,33 +57,33 @@ export async function installServer(settings: Settings, { say, signal }: Install
     )
   const kubeconfig = joinPath(DATA_DIR, 'kubeconfig')
   const forControllers = joinPath(DATA_DIR, 'controllers.kubeconfig')
-  await install('server', { settings, isOutdated: !existsSync(forControllers) }, say)
+  await install('server', { settings, isOutdated: !existsSync(forControllers) }, print)
   await waitUntilReady('server', signal, async () => {
     const api = openApi({ kubeconfig }, {})
     await api.request('GET', '/version', { signal }).finally(() => api.close())
     return existsSync(forControllers)
   })
   const lease = new Map([...settings].filter(([name]) => name === 'FLOTILLA_LEASE_DURATION'))
-  await install('controllers', { settings: lease }, say)
-  await say(`ready: kubeconfig ${kubeconfig}`)
-  await say('next: run "flotilla token create" to get the command that joins a machine to this fleet')
+  await install('controllers', { settings: lease }, print)
+  await print(`ready: kubeconfig ${kubeconfig}`)
+  await print('next: run "flotilla token create" to get the command that joins a machine to this fleet')
 }
 
 /** Enables and starts the agent, joining `fleet` first if given. */
 export async function installAgent(
   settings: Settings,
-  { say, signal }: InstallContext,
+  { say: print, signal }: InstallContext,
   fleet?: { readonly invitation: JoinCredentials; readonly name?: string | undefined },
 ): Promise<void> {
   requireHost()
-  const joined = fleet && (await join(fleet.invitation, { name: fleet.name, configDir: CONFIG_DIR }, say, signal))
+  const joined = fleet && (await join(fleet.invitation, { name: fleet.name, configDir: CONFIG_DIR }, print, signal))
   if (!existsSync(KUBECONFIG))
     throw new Error(
       'this host has not joined a fleet: run "flotilla token create" on a server, run the printed command here, then retry',
     )
   // Only installed here; the agent starts the DNS service on demand.
   if (!(await hasCustomUnitFile('names')) && (await writeUnit('names'))) await systemctl('daemon-reload')
-  await install('agent', { settings, isOutdated: joined?.isNew === true }, say)
+  await install('agent', { settings, isOutdated: joined?.isNew === true }, print)
   if (await hasCustomUnitFile('agent')) return // a custom unit may use any machine name
   const chosen = /^FLOTILLA_NAME="?([^"\n]+)/m.exec((await textOf(settingsOf('agent'))) ?? '')?.[1]
   const name = chosen ?? machineNameFor(loadKubeconfig(KUBECONFIG))
@@ -92,36 +92,38 @@ export async function installAgent(
     const { value } = await api.request('GET', objectPath(Machine, name), { signal })
     return findCondition((value as Machine).status?.conditions, 'Ready')?.status === 'True'
   }).finally(() => api.close())
-  await say(`ready: this host is machine ${name}`)
+  await print(`ready: this host is machine ${name}`)
 }
 
 /** Enables the service that applies the cloud-config at every boot. */
-export async function installCloudConfig({ say }: Pick<InstallContext, 'say'>): Promise<void> {
+export async function installCloudConfig({ say: print }: Pick<InstallContext, 'say'>): Promise<void> {
   requireHost()
   if (!(await hasCustomUnitFile('cloud-config')) && (await writeUnit('cloud-config'))) await systemctl('daemon-reload')
   await systemctl('enable', serviceOf('cloud-config'))
-  await say('flotilla-cloud-config.service: runs at each boot; to apply now, run "flotilla cloud-config apply --boot"')
+  await print(
+    'flotilla-cloud-config.service: runs at each boot; to apply now, run "flotilla cloud-config apply --boot"',
+  )
 }
 
 /** Stops and removes the services and stops the fleet's units. Keeps data and settings. */
-export async function uninstall({ say }: Pick<InstallContext, 'say'>): Promise<void> {
+export async function uninstall({ say: print }: Pick<InstallContext, 'say'>): Promise<void> {
   requireHost()
   for (const part of ['cloud-config', 'agent', 'names', 'controllers', 'server'] as const) {
     if ((await fragmentOf(part)) === '') continue
     await systemctl('disable', '--now', serviceOf(part))
     if (!(await hasCustomUnitFile(part))) await rm(unitPath(part), { force: true })
-    await say(`${serviceOf(part)}: stopped`)
+    await print(`${serviceOf(part)}: stopped`)
   }
   await systemctl('daemon-reload')
   if (existsSync(joinPath(DATA_DIR, 'agent/units'))) {
     const { openUnitDriver } = await import('../../node-agent/units/open.ts')
     const { driver } = await openUnitDriver({ kind: 'system', dataDir: DATA_DIR, log: createLog('warn', 'uninstall') })
     await driver.close({ stopUnits: true })
-    await say('fleet units: stopped')
+    await print('fleet units: stopped')
   }
   const { leaveNetwork } = await import('../../node-agent/network/teardown.ts')
-  if (await leaveNetwork(DATA_DIR)) await say('fleet network: removed')
-  await say(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
+  if (await leaveNetwork(DATA_DIR)) await print('fleet network: removed')
+  await print(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
 }
 
 /** Whether the current user can install services on this host. */
@@ -147,7 +149,7 @@ interface InstallOptions {
 async function install(
   part: Component,
   { settings = new Map(), isOutdated = false }: InstallOptions,
-  say: InstallContext['say'],
+  print: InstallContext['say'],
 ): Promise<void> {
   const service = serviceOf(part)
   const isTheirs = await hasCustomUnitFile(part)
@@ -161,7 +163,7 @@ async function install(
   const isActive = (await property(part, 'ActiveState')) === 'active'
   const mustStart = !isActive || hasNewUnit || hasNewSettings || isOutdated
   await Promise.all([mustStart && systemctl('restart', service), systemctl('enable', service)])
-  await say(`${service}: ${mustStart ? (isActive ? 'restarted' : 'started') : 'already running'}`)
+  await print(`${service}: ${mustStart ? (isActive ? 'restarted' : 'started') : 'already running'}`)
 }
 
 async function textOf(path: string): Promise<string | undefined> {
@@ -238,10 +240,10 @@ const fragmentOf = (part: Component) => property(part, 'FragmentPath')
 async function waitUntilReady(part: Component, signal: AbortSignal, isReady: () => Promise<boolean>): Promise<void> {
   const restarts = await property(part, 'NRestarts')
   const endMs = performance.now() + scaledTimeout(READY_TIMEOUT_MS)
-  let askAtMs = performance.now() + ASK_SYSTEMD_EVERY_MS
+  let nextPollMs = performance.now() + SYSTEMD_POLL_INTERVAL_MS
   const hasEnded = async () => {
-    if (performance.now() < askAtMs) return false
-    askAtMs = performance.now() + ASK_SYSTEMD_EVERY_MS
+    if (performance.now() < nextPollMs) return false
+    nextPollMs = performance.now() + SYSTEMD_POLL_INTERVAL_MS
     return (await property(part, 'NRestarts')) !== restarts
   }
   while (!(await isReady().catch(() => false))) {
@@ -258,6 +260,6 @@ async function waitUntilReady(part: Component, signal: AbortSignal, isReady: () 
 
 async function readLastError(part: Component): Promise<string> {
   const { stdout } = await promisify(execFile)('journalctl', ['-u', serviceOf(part), '-o', 'cat', '-n', '50'])
-  const said = stdout.split('\n').findLast((line) => line.startsWith('flotilla: '))
-  return said?.replace('flotilla: ', '') ?? `see "journalctl -u flotilla-${part}"`
+  const errorLine = stdout.split('\n').findLast((line) => line.startsWith('flotilla: '))
+  return errorLine?.replace('flotilla: ', '') ?? `see "journalctl -u flotilla-${part}"`
 }

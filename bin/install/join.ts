@@ -74,7 +74,7 @@ const SERVER_NAME = 'flotilla'
 export async function join(
   invitation: JoinCredentials,
   { name = nameOfHost(invitation), configDir }: JoinOptions,
-  say: (text: string) => Promise<void>,
+  print: (text: string) => Promise<void>,
   signal: AbortSignal,
 ): Promise<Joined> {
   const wrong = checkSubdomain(name)
@@ -83,20 +83,20 @@ export async function join(
   const { server, asServer } = invitation
   const caCertificate = await verifyServer(invitation, signal)
   const role = asServer ? SERVER : MACHINE
-  const folder = joinPath(configDir, 'pki')
+  const directory = joinPath(configDir, 'pki')
   const host: Host = {
     name,
     role,
-    folder,
-    certificateFile: joinPath(folder, `${role.pair}.crt`),
-    keyFile: joinPath(folder, `${role.pair}.key`),
+    folder: directory,
+    certificateFile: joinPath(directory, `${role.pair}.crt`),
+    keyFile: joinPath(directory, `${role.pair}.key`),
     context: { server: server.origin, caCertificate, user: role.userOf(name), tlsServerName: SERVER_NAME },
   }
   const standing = await checkMembership(host, signal)
   if (standing !== 'member') {
     if (standing === 'stranger') await explainWriteErrors(() => generateHostKey(host))
-    const certificate = await obtainCertificate(host, invitation, say, signal)
-    await explainWriteErrors(() => writeCertificate(folder, role.pair, certificate))
+    const certificate = await obtainCertificate(host, invitation, print, signal)
+    await explainWriteErrors(() => writeCertificate(directory, role.pair, certificate))
   }
   const kubeconfig = joinPath(configDir, role.kubeconfig)
   await explainWriteErrors(() => writeKubeconfig(kubeconfig, { ...host.context, ...host }))
@@ -118,16 +118,16 @@ interface Host {
 }
 
 /** Persists the key before it is used: a machine is identified by its key, so a retry must present the same one. */
-async function generateHostKey({ folder, role }: Host): Promise<void> {
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  await writeKey(folder, role.pair, await generatePrivateKey())
+async function generateHostKey({ folder: directory, role }: Host): Promise<void> {
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  await writeKey(directory, role.pair, await generatePrivateKey())
 }
 
 /** `unfinished`: the key is usable, but the certificate is missing or invalid. A removed machine's key is unusable. */
 async function checkMembership(host: Host, signal: AbortSignal): Promise<'member' | 'unfinished' | 'stranger'> {
-  const { name, role, folder, certificateFile, keyFile, context } = host
-  if ((await readKey(folder, role.pair)) === undefined) return 'stranger'
-  const pair = await readPair(folder, role.pair)
+  const { name, role, folder: directory, certificateFile, keyFile, context } = host
+  if ((await readKey(directory, role.pair)) === undefined) return 'stranger'
+  const pair = await readPair(directory, role.pair)
   if (pair === undefined || role === SERVER) return 'unfinished'
   const certificate = new X509Certificate(pair.certificate)
   if (certificate.toLegacyObject().subject.CN !== context.user) return 'stranger'
@@ -148,9 +148,9 @@ async function checkMembership(host: Host, signal: AbortSignal): Promise<'member
 }
 
 async function obtainCertificate(
-  { name, role, folder, context }: Host,
+  { name, role, folder: directory, context }: Host,
   { server, token }: JoinCredentials,
-  say: (text: string) => Promise<void>,
+  print: (text: string) => Promise<void>,
   signal: AbortSignal,
 ): Promise<string> {
   const client = connectAs({ ...context, token })
@@ -160,9 +160,9 @@ async function obtainCertificate(
       host: name,
       signerName: role.signerName,
       subject: { commonName: context.user, organizations: [role.group] },
-      key: (await readKey(folder, role.pair)) ?? '',
+      key: (await readKey(directory, role.pair)) ?? '',
       signal,
-      onWaiting: (request) => void say(`waiting for an administrator to run: kubectl certificate approve ${request}`),
+      onWaiting: (request) => void print(`waiting for an administrator to run: kubectl certificate approve ${request}`),
     })
   } catch (cause) {
     if (signal.aborted) throw cause

@@ -20,10 +20,10 @@ export async function verifyServer(
   const onReached = () => {
     isReached = true
   }
-  const asking = withDeadline(signal, scaledTimeout(COMMAND_TIMEOUT_MS), (deadline) =>
+  const requestDeadline = withDeadline(signal, scaledTimeout(COMMAND_TIMEOUT_MS), (deadline) =>
     probeServer(server, onReached, deadline),
   )
-  const { chain, date } = await asking.catch((cause) => {
+  const { chain, date } = await requestDeadline.catch((cause) => {
     if (signal.aborted) throw cause
     throw new Error(`cannot reach a server at ${server.host}: ${describeConnectError(server, cause, isReached)}`, {
       cause,

@@ -322,7 +322,7 @@ const READY_TIMEOUT_MS = 60_000
 /** Waits for the machines to be Ready. On timeout or abort, rejects with the names of those that are not. */
 export function waitForMachinesReady(registry: Registry, names: readonly string[], signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
-    const look = () => {
+    const poll = () => {
       if (missing(registry, names).length > 0) return
       release()
       resolve()
@@ -335,7 +335,7 @@ export function waitForMachinesReady(registry: Registry, names: readonly string[
         ),
       )
     }
-    const cancel = registry.feed.cache(Machine).watchers.add({ deliver: () => void setImmediate(look) }, undefined)
+    const cancel = registry.feed.cache(Machine).watchers.add({ deliver: () => void setImmediate(poll) }, undefined)
     const timer = setTimeout(giveUp, scaledTimeout(READY_TIMEOUT_MS))
     signal.addEventListener('abort', giveUp, { once: true })
     const release = () => {
@@ -343,7 +343,7 @@ export function waitForMachinesReady(registry: Registry, names: readonly string[
       clearTimeout(timer)
       signal.removeEventListener('abort', giveUp)
     }
-    look()
+    poll()
   })
 }
 

@@ -14,17 +14,17 @@ export function createProgress(out: NodeJS.WriteStream = process.stdout): Progre
   const paint = (code: number, text: string) => (colour ? `\u001b[${code}m${text}\u001b[0m` : text)
   // A closed terminal or pipe must not keep `up` from cleaning up.
   out.on('error', () => undefined)
-  const say = (line: string) => void out.write(`${line}\n`)
+  const print = (line: string) => void out.write(`${line}\n`)
   return {
-    say,
+    say: print,
     step: async (what, run) => {
       const begun = performance.now()
       try {
         const result = await run()
-        say(`${paint(32, '✓')} ${what} ${paint(2, `${((performance.now() - begun) / 1000).toFixed(2)} s`)}`)
+        print(`${paint(32, '✓')} ${what} ${paint(2, `${((performance.now() - begun) / 1000).toFixed(2)} s`)}`)
         return result
       } catch (error) {
-        say(`${paint(31, '✗')} ${what}`)
+        print(`${paint(31, '✗')} ${what}`)
         throw error
       }
     },
@@ -40,10 +40,12 @@ interface Invocation {
   readonly examples: string
 }
 
-export function detectInvocation(env = process.env, cwd = process.cwd(), folder = import.meta.dirname): Invocation {
+export function detectInvocation(env = process.env, cwd = process.cwd(), directory = import.meta.dirname): Invocation {
   // npm sets these variables only for scripts that it runs, not for an installed command.
   const isFromClone = env.npm_package_name === 'flotilla' && ['up', 'flotilla'].includes(env.npm_lifecycle_event ?? '')
-  const places = [folder, join(folder, '..'), join(folder, '../..')].map((place) => join(place, 'manifests/quickstart'))
+  const places = [directory, join(directory, '..'), join(directory, '../..')].map((place) =>
+    join(place, 'manifests/quickstart'),
+  )
   const found = places.find((place) => existsSync(place)) ?? 'manifests/quickstart'
   const near = relative(cwd, found)
   const examples = near.startsWith('..') ? found : near

@@ -25,20 +25,20 @@ interface Options {
 
 /** Resolves with a function that stops the server. */
 export async function serveReleases({
-  folder,
+  folder: directory,
   host,
   port = RELEASES_PORT,
   log,
 }: Options): Promise<() => Promise<void>> {
   const examples = new Map<string, Promise<unknown>>()
   const makeExample = (version: string): Promise<unknown> => {
-    const making = examples.get(version) ?? exampleBundle(folder, version)
-    examples.set(version, making)
-    making.catch(() => examples.delete(version)) // the next request retries
-    return making
+    const pendingBundle = examples.get(version) ?? exampleBundle(directory, version)
+    examples.set(version, pendingBundle)
+    pendingBundle.catch(() => examples.delete(version)) // the next request retries
+    return pendingBundle
   }
   const serve = (request: IncomingMessage, response: ServerResponse): void => {
-    answer(folder, makeExample, request, response).catch((error: unknown) => {
+    answer(directory, makeExample, request, response).catch((error: unknown) => {
       log.error({ err: error, url: request.url }, 'failed to serve a release')
       response.destroy()
     })
@@ -57,17 +57,17 @@ export async function serveReleases({
 }
 
 async function answer(
-  folder: string,
+  directory: string,
   makeExample: (version: string) => Promise<unknown>,
   request: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
   const name = /^\/(\w[\w.+-]*)\.raucb$/.exec(request.url ?? '')?.[1]
   if (name !== undefined && Object.hasOwn(EXAMPLES, name)) await makeExample(name)
-  const path = join(folder, `${name}.raucb`)
+  const path = join(directory, `${name}.raucb`)
   const size = name === undefined ? undefined : await sizeOf(path)
   if (size === undefined) {
-    response.writeHead(404).end(`release not found in ${folder}\n`)
+    response.writeHead(404).end(`release not found in ${directory}\n`)
     return
   }
   response.writeHead(200, { 'content-type': 'application/vnd.rauc.bundle', 'content-length': size })

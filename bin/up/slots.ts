@@ -23,11 +23,12 @@ const PACKAGES = 'rauc rauc-service grub-common squashfs-tools'
 
 /** Returns the reason why A/B slots are unavailable on this host, if they are. */
 export async function missingForSlots(): Promise<string | undefined> {
-  const sorry = 'Machines have no A/B slots for OS updates'
+  const warningPrefix = 'Machines have no A/B slots for OS updates'
   const absent = await findMissingCommands(TOOLS)
-  if (absent.length > 0) return `${sorry}: ${absent.join(', ')} not installed on this host (apt install ${PACKAGES}).`
+  if (absent.length > 0)
+    return `${warningPrefix}: ${absent.join(', ')} not installed on this host (apt install ${PACKAGES}).`
   const { code } = await run('losetup', ['--find'])
-  return code === 0 ? undefined : `${sorry}: no free loop device.`
+  return code === 0 ? undefined : `${warningPrefix}: no free loop device.`
 }
 
 /** `authority` is the CA certificate that verifies releases. */

@@ -142,12 +142,12 @@ async function openReleases({ hostAddress: host }: Lab, running: Running): Promi
     progress.say(missing)
     return undefined
   }
-  const folder = join(flags.dataDir, 'releases')
-  const signer = await openSigner(folder)
+  const directory = join(flags.dataDir, 'releases')
+  const signer = await openSigner(directory)
   try {
-    teardown.add('releases', await serveReleases({ folder, host, log }))
+    teardown.add('releases', await serveReleases({ folder: directory, host, log }))
   } catch (error) {
-    progress.say(`Cannot serve the releases in ${folder}: ${(error as Error).message}.`)
+    progress.say(`Cannot serve the releases in ${directory}: ${(error as Error).message}.`)
   }
   return signer.authority
 }

@@ -17,7 +17,7 @@ export interface BudgetSources {
 
 export function getBudgetContext(namespace: string, counted: BudgetSources): BudgetContext {
   const { pods, units, deployments, sets, controllers, statefulSets } = counted
-  const makers = new Map<unknown, Pick<Informer<ApiObject>, 'get'>>([
+  const owners = new Map<unknown, Pick<Informer<ApiObject>, 'get'>>([
     [Deployment, deployments],
     [ReplicaSet, sets],
     [ReplicationController, controllers],
@@ -27,6 +27,6 @@ export function getBudgetContext(namespace: string, counted: BudgetSources): Bud
   return {
     pods: pods.inGroup(namespaceOf, namespace),
     units: namespace === UNITS_NAMESPACE ? units.list() : [],
-    find: (kind: Kind, name) => makers.get(kind)?.get(kind.scope === 'Cluster' ? name : `${namespace}/${name}`),
+    find: (kind: Kind, name) => owners.get(kind)?.get(kind.scope === 'Cluster' ? name : `${namespace}/${name}`),
   }
 }

@@ -96,10 +96,14 @@ function allowanceOfSet(parent: Readonly<Unit>, children: readonly Readonly<Unit
   // A rolling update and a drain do not see each other's decisions, so both could take an instance down at once.
   if (isRolling(parent)) return { label: `${name} is rolling out`, left: 0, taken: [] }
   const desired = parent.spec.replicas ?? children.length
-  const well = children.filter((child) => !child.metadata.deletionTimestamp && isUnitHealthy(child)).length
+  const healthy = children.filter((child) => !child.metadata.deletionTimestamp && isUnitHealthy(child)).length
   const most = maxUnavailableOf(parent.spec.maxUnavailable, desired)
-  const away = Math.max(0, desired - well)
-  return { label: `${name} allows ${most} unavailable and has ${away}`, left: Math.max(0, most - away), taken: [] }
+  const unavailable = Math.max(0, desired - healthy)
+  return {
+    label: `${name} allows ${most} unavailable and has ${unavailable}`,
+    left: Math.max(0, most - unavailable),
+    taken: [],
+  }
 }
 
 /** Whether instances are about to be updated. A stalled rollout does not count. */

@@ -108,8 +108,8 @@ export function plan(observed: Observed): Action[] {
 
 function machinesToLeave({ machines, units }: Observed): string[] {
   const names = machines.filter(isDraining).map(({ metadata }) => metadata.name)
-  const asked = units.filter(isEvicted).flatMap(({ spec }) => spec.machineName ?? [])
-  return [...new Set([...names, ...asked])].toSorted()
+  const requested = units.filter(isEvicted).flatMap(({ spec }) => spec.machineName ?? [])
+  return [...new Set([...names, ...requested])].toSorted()
 }
 
 /** Whether the unit was evicted individually, as kubectl drain does. */
@@ -164,19 +164,28 @@ function planMachineDrain(
   const leaving = parties
     .filter(({ stays, units: party }) => stays === undefined && (isWhole || party.some(isEvicted)))
     .map((party) => party.units)
-  const away = units.filter((unit) => isMovingFrom(unit, name))
+  const movingAway = units.filter((unit) => isMovingFrom(unit, name))
   const pods = isWhole ? podsOn(name, allPods, refused) : NO_PODS
   const most = drainParallelism(machine ?? {})
   // Units and pods share the concurrency limit.
-  const { taken, held } = choose(leaving, away.length + pods.ending.length, most, limits)
-  const room = Math.max(0, most - away.length - pods.ending.length - taken.flat().length)
+  const { taken, held } = choose(leaving, movingAway.length + pods.ending.length, most, limits)
+  const room = Math.max(0, most - movingAway.length - pods.ending.length - taken.flat().length)
   const staying = parties.filter(({ stays }) => stays !== undefined)
   return {
     name,
     reason: isWhole ? `${name} is being drained` : `it was evicted from ${name}`,
     taken,
     room,
-    drain: { pods, name, units, isWhole, leaving: leaving.flat(), staying, held, underWay: [...away, ...taken.flat()] },
+    drain: {
+      pods,
+      name,
+      units,
+      isWhole,
+      leaving: leaving.flat(),
+      staying,
+      held,
+      underWay: [...movingAway, ...taken.flat()],
+    },
   }
 }
 
@@ -187,20 +196,20 @@ type Group = readonly Readonly<Unit>[]
 /** Units that fit no other machine keep running until all others have left. */
 function choose(
   leaving: readonly Group[],
-  away: number,
+  movingAway: number,
   most: number,
   { budget, hasPlace }: Limits,
 ): { readonly taken: readonly Group[]; readonly held: readonly Held[] } {
-  if (away >= most) return { taken: [], held: leaving.map(toQueued) }
+  if (movingAway >= most) return { taken: [], held: leaving.map(toQueued) }
   const placeable = new Set(leaving.filter(hasPlace))
   const isNext = (group: Group) => placeable.size === 0 || placeable.has(group)
   const taken: Group[] = []
   const held: Held[] = []
-  let count = away
+  let count = movingAway
   for (const units of leaving) {
     // A group that exceeds the limit moves on its own.
-    const hasTurn = count + units.length <= most || count === 0
-    const why = !isNext(units) ? 'moves last: it fits on no other machine' : hasTurn ? budget.claim(units) : QUEUED
+    const mayMove = count + units.length <= most || count === 0
+    const why = !isNext(units) ? 'moves last: it fits on no other machine' : mayMove ? budget.claim(units) : QUEUED
     if (why === undefined) {
       taken.push(units)
       count += units.length
@@ -218,10 +227,10 @@ function toQueued(units: Group): Held {
 /** Removes the annotations of a finished move. */
 function planAnnotationCleanup(unit: Readonly<Unit>): Action[] {
   const { metadata, spec } = unit
-  const { [EVICT_FROM]: wish, [MOVED_FROM]: trace } = metadata.annotations ?? {}
-  if (metadata.deletionTimestamp || (wish === undefined && trace === undefined)) return []
+  const { [EVICT_FROM]: evictFrom, [MOVED_FROM]: trace } = metadata.annotations ?? {}
+  if (metadata.deletionTimestamp || (evictFrom === undefined && trace === undefined)) return []
   const marks: Mark[] = []
-  if (wish !== undefined && wish !== spec.machineName) marks.push(EVICT_FROM)
+  if (evictFrom !== undefined && evictFrom !== spec.machineName) marks.push(EVICT_FROM)
   if (trace !== undefined && isMoveOver(unit)) marks.push(MOVED_FROM)
   return marks.length === 0 ? [] : [{ do: 'forget', unit, marks, reason: 'its move has finished' }]
 }
@@ -233,12 +242,12 @@ function isUncordoned(machine: Readonly<Machine>): boolean {
 }
 
 function report(machine: Readonly<Machine>, wanted: NewCondition | undefined): Action[] {
-  const said = findCondition(machine.status?.conditions, DRAINED)
+  const drainCondition = findCondition(machine.status?.conditions, DRAINED)
   if (wanted === undefined)
-    return said ? [{ do: 'report', machine, condition: undefined, reason: 'it is not being drained' }] : []
+    return drainCondition ? [{ do: 'report', machine, condition: undefined, reason: 'it is not being drained' }] : []
   const { generation } = machine.metadata
   const condition = { ...wanted, ...(generation === undefined ? {} : { observedGeneration: generation }) }
-  const { lastTransitionTime: _, ...before } = said ?? {}
+  const { lastTransitionTime: _, ...before } = drainCondition ?? {}
   return isDeepStrictEqual(before, condition) ? [] : [{ do: 'report', machine, condition, reason: condition.message }]
 }
 
@@ -251,7 +260,7 @@ function buildDrainedCondition(drain: Drain): NewCondition | undefined {
   const podsLeft = pods.leaving.length + pods.ending.length
   const waiting = new Set(held.flatMap((each) => each.units))
   const moving = [...new Set([...left, ...underWay])].filter((unit) => !waiting.has(unit)).toSorted(byName)
-  const homeless = units
+  const unplaced = units
     .filter(({ metadata }) => metadata.annotations?.[MOVED_FROM] === name)
     .filter(unschedulableReason)
     .toSorted(byName)
@@ -267,7 +276,7 @@ function buildDrainedCondition(drain: Drain): NewCondition | undefined {
     listed('waiting', [...held.map((each) => `${named(each.units)} (${each.why})`), ...pods.held]),
     listed(
       'on no machine',
-      homeless.map((unit) => `${unit.metadata.name} (${unschedulableReason(unit)})`),
+      unplaced.map((unit) => `${unit.metadata.name} (${unschedulableReason(unit)})`),
     ),
     listed('staying', [
       ...(isWhole ? drain.staying : []).map((party) => `${named(party.units)} (${party.stays})`),
@@ -288,9 +297,9 @@ function buildDrainedCondition(drain: Drain): NewCondition | undefined {
 
 /** Returns the units that must leave and are still on the machine. */
 function leftOf({ isWhole, leaving, underWay, staying }: Drain, here: readonly Readonly<Unit>[]): Readonly<Unit>[] {
-  const asked = new Set([...leaving, ...underWay])
+  const requested = new Set([...leaving, ...underWay])
   const stay = new Set(staying.flatMap((party) => party.units))
-  return here.filter((unit) => (isWhole ? !stay.has(unit) && !isBoundByOwner(unit) : asked.has(unit)))
+  return here.filter((unit) => (isWhole ? !stay.has(unit) && !isBoundByOwner(unit) : requested.has(unit)))
 }
 
 function byName(a: Readonly<Unit>, b: Readonly<Unit>): number {

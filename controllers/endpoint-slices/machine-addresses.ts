@@ -15,7 +15,7 @@ export function createMachineAddresses(
   onChange: (machine: string) => void,
 ): MachineAddresses {
   let addresses: ReadonlyMap<string, string> = new Map()
-  const look = (): void => {
+  const refresh = (): void => {
     const before = addresses
     const { leases } = readSubnets(subnets.list())
     // The oldest lease wins if a machine holds several.
@@ -28,7 +28,7 @@ export function createMachineAddresses(
       if (before.get(machine) !== addresses.get(machine)) onChange(machine)
   }
   return {
-    ...createTrigger('machine addresses', [subnets], look),
+    ...createTrigger('machine addresses', [subnets], refresh),
     of: (machine) => addresses.get(machine),
   }
 }

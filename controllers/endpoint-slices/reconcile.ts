@@ -48,11 +48,12 @@ export function createRound(options: RoundOptions): Reconcile {
       const isHeadless = service?.spec.clusterIP === 'None'
       const labels = { ...owner.metadata.labels, ...(isHeadless && { [HEADLESS]: '' }), ...markOf(key, by) }
       // A recreated Service has a new uid, so the slices of its predecessor are deleted.
-      const [own, left] = partition(madeBy(by), (slice) => controllerUid(slice) === owner.metadata.uid)
+      const [own, left] = partition(slicesManagedBy(by), (slice) => controllerUid(slice) === owner.metadata.uid)
       const actions = [...plan({ groups, labels }, own), ...left.map((slice) => ({ do: 'delete', slice }) as const)]
       await forEachConcurrently(actions, AT_ONCE, (one) => writeSlice({ client, newest: slices, signal }, owner, one))
     }
-    const madeBy = (by: string) => slices.childrenOf(key).filter(({ metadata }) => metadata.labels?.[MANAGED_BY] === by)
+    const slicesManagedBy = (by: string) =>
+      slices.childrenOf(key).filter(({ metadata }) => metadata.labels?.[MANAGED_BY] === by)
     if (isSelecting) {
       const backends = backendsOf(service)
       await write(service, FROM_SELECTOR, groupsOf(backends))
@@ -63,7 +64,7 @@ export function createRound(options: RoundOptions): Reconcile {
     }
     const isMirror = service !== undefined && !isSelecting && classic !== undefined && isMirrored(classic)
     if (isMirror) await write(classic, FROM_ENDPOINTS, mirrorOf(classic))
-    else if (service && madeBy(FROM_ENDPOINTS).length > 0) await write(service, FROM_ENDPOINTS, [])
+    else if (service && slicesManagedBy(FROM_ENDPOINTS).length > 0) await write(service, FROM_ENDPOINTS, [])
     return DONE
   }
 }

@@ -49,14 +49,14 @@ export async function writeEndpoints(
   { labels, annotations, subsets }: EndpointsContent,
 ): Promise<Endpoints> {
   const { name, namespace = '' } = service.metadata
-  const said = { labels: { ...labels }, annotations: { ...annotations } }
+  const copiedMetadata = { labels: { ...labels }, annotations: { ...annotations } }
   const ownerReferences = [ownerReference(service)]
   if (before === undefined)
     return client.create(
       Endpoints,
-      { metadata: { name, ...said, ownerReferences }, subsets: [...subsets] },
+      { metadata: { name, ...copiedMetadata, ownerReferences }, subsets: [...subsets] },
       { namespace, signal },
     )
-  const metadata = { ...before.metadata, ...said, ownerReferences }
+  const metadata = { ...before.metadata, ...copiedMetadata, ownerReferences }
   return client.update(Endpoints, { ...before, metadata, subsets: [...subsets] }, { signal })
 }

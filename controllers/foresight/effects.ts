@@ -48,17 +48,19 @@ const VERBS: readonly Verb[] = ['stop', 'restart', 'move', 'start']
 
 /** `pace` describes how many instances of a set restart or move at a time. */
 export function describeEffects(effects: readonly Effect[], pace = ''): string[] {
-  const told = VERBS.flatMap((verb) => {
-    const meant = effects.flatMap((effect) => (effect.do === verb ? effect : []))
-    const isInTurn = meant.length > 1 && (verb === 'restart' || verb === 'move')
-    return meant.length === 0 ? [] : `would ${verb} ${listed(meant.map(describeEffect))}${isInTurn ? pace : ''}`
+  const summaries = VERBS.flatMap((verb) => {
+    const matching = effects.flatMap((effect) => (effect.do === verb ? effect : []))
+    const isSequential = matching.length > 1 && (verb === 'restart' || verb === 'move')
+    return matching.length === 0
+      ? []
+      : `would ${verb} ${listed(matching.map(describeEffect))}${isSequential ? pace : ''}`
   })
   const waiting = effects.flatMap((effect) => (effect.do === 'wait' ? effect : []))
   const [first] = waiting
-  if (first === undefined) return told
+  if (first === undefined) return summaries
   const stopped = waiting.flatMap(({ name, from }) => (from === undefined ? [] : `${shown(name)} on ${from}`))
   return [
-    ...told,
+    ...summaries,
     ...(stopped.length > 0 ? [`would stop ${listed(stopped)}, with no other machine available`] : []),
     `${listed(waiting.map(({ name }) => shown(name)))} would wait: ${explainUnschedulable(first.why)}`,
   ]
@@ -82,8 +84,8 @@ export function explainUnschedulable({ machines, smallest }: Diagnosis): string 
   const named = machines.map(({ machine, refusals: [first] }) => ({ host: machine, reason: first?.reason ?? '' }))
   const counts = new Map<string, number>()
   for (const { reason } of named) counts.set(reason, (counts.get(reason) ?? 0) + 1)
-  const told = Array.from(counts, ([text, count]) => ({ text, count }))
-  const { message } = buildUnschedulableCondition(machines.length, told, () => named)
+  const summaries = Array.from(counts, ([text, count]) => ({ text, count }))
+  const { message } = buildUnschedulableCondition(machines.length, summaries, () => named)
   const fixes = [...new Set(smallest?.refusals.map(({ fix }) => fix))]
   return fixes.length === 0 ? message : `${message}; the smallest change: ${fixes.join(' and ')}`
 }

@@ -17,13 +17,13 @@ const WORKLOAD_KINDS: ReadonlySet<Kind> = new Set([...APPS, ...BATCH])
 export function createPredictor(clock: Pick<Clock, 'now'> = systemClock): Foresight {
   let places: PlacementSimulator | undefined
   let forgetting: NodeJS.Timeout | undefined
-  let turn: Promise<unknown> = Promise.resolve()
-  const answer = async (change: Change, stock: StoreView): Promise<readonly string[]> => {
+  let queueTail: Promise<unknown> = Promise.resolve()
+  const answer = async (change: Change, store: StoreView): Promise<readonly string[]> => {
     clearTimeout(forgetting)
     places ??= new PlacementSimulator()
     try {
-      await places.learn(stock, clock.now())
-      return predict(change, places, stock)
+      await places.learn(store, clock.now())
+      return predict(change, places, store)
     } catch (error) {
       // The cache may be partially updated.
       places = undefined
@@ -34,11 +34,11 @@ export function createPredictor(clock: Pick<Clock, 'now'> = systemClock): Foresi
       }, FORGET_AFTER_MS).unref()
     }
   }
-  return (change, stock) => {
+  return (change, store) => {
     if (!isPredictable(change)) return Promise.resolve([])
     // Requests are serialized because they share the cache.
-    const answered = turn.then(() => answer(change, stock))
-    turn = answered.catch(() => undefined)
+    const answered = queueTail.then(() => answer(change, store))
+    queueTail = answered.catch(() => undefined)
     return answered
   }
 }
@@ -50,12 +50,12 @@ function isPredictable({ kind, after }: Change): boolean {
   return is(kind, Unit) || is(kind, Pod) || is(kind, Deployment) || is(kind, Machine)
 }
 
-function predict(change: Change, places: PlacementSimulator, stock: StoreView): readonly string[] {
+function predict(change: Change, places: PlacementSimulator, store: StoreView): readonly string[] {
   const { kind, before, after } = change
   if (is(kind, Unit))
-    return predictUnitWrite({ before: before as unknown as Unit, after: after as unknown as Unit }, places, stock)
-  if (is(kind, Pod)) return predictPodWrite(change, places, stock)
-  if (is(kind, Machine)) return predictMachineWrite(change, places, stock)
-  if (after !== undefined) return predictDeploymentWrite(change, places, stock)
-  return before ? predictWorkloadDeletion(before, places, stock) : []
+    return predictUnitWrite({ before: before as unknown as Unit, after: after as unknown as Unit }, places, store)
+  if (is(kind, Pod)) return predictPodWrite(change, places, store)
+  if (is(kind, Machine)) return predictMachineWrite(change, places, store)
+  if (after !== undefined) return predictDeploymentWrite(change, places, store)
+  return before ? predictWorkloadDeletion(before, places, store) : []
 }

@@ -15,20 +15,20 @@ import type { PlacementSimulator } from './simulator.ts'
 export function predictMachineWrite(
   { before, after }: Change,
   places: PlacementSimulator,
-  stock: StoreView,
+  store: StoreView,
 ): readonly string[] {
   const [was, machine] = [before, after] as unknown as [Readonly<Machine> | undefined, Readonly<Machine>]
   const { name } = machine.metadata
-  const here = places.on(name).map((stored) => stock.read(stored))
+  const here = places.on(name).map((stored) => store.read(stored))
   const units = here.filter(({ kind }) => kind === 'Unit') as unknown as readonly Readonly<Unit>[]
   const pods = here.filter(({ kind }) => kind === 'Pod') as unknown as readonly Readonly<Pod>[]
   const isDrain = isDraining(machine) && !(was && isDraining(was))
   const all = [...units, ...asUnits(pods)]
   const found = places.findWith(machine, isDrain ? leaving(name, units).map(unbound) : all)
-  const going = all.filter(({ metadata }) => (found.get(metadata.name) ?? name) !== name)
-  const evicted = isDrain ? asUnits(podsOn(name, pods).leaving) : going.filter(({ metadata }) => isPod(metadata))
+  const removed = all.filter(({ metadata }) => (found.get(metadata.name) ?? name) !== name)
+  const evicted = isDrain ? asUnits(podsOn(name, pods).leaving) : removed.filter(({ metadata }) => isPod(metadata))
   return describeEffects([
-    ...going
+    ...removed
       .filter(({ metadata }) => !isPod(metadata))
       .flatMap((unit) => effectOf({ before: unit, after: unit }, found.get(unit.metadata.name)) ?? []),
     // A pod never moves: its controller replaces it.

@@ -18,11 +18,11 @@ const MAX_NEW = 50
 export function predictPodWrite(
   { before, after }: Change,
   places: PlacementSimulator,
-  stock: StoreView,
+  store: StoreView,
 ): readonly string[] {
   if (before && after) return []
   return describeEffects(
-    after ? predictStarts([after as unknown as Pod], places, stock) : predictStops([before as unknown as Pod]),
+    after ? predictStarts([after as unknown as Pod], places, store) : predictStops([before as unknown as Pod]),
   )
 }
 
@@ -30,32 +30,37 @@ export function predictPodWrite(
 export function predictWorkloadDeletion(
   owner: Readonly<ApiObject>,
   places: PlacementSimulator,
-  stock: StoreView,
+  store: StoreView,
 ): readonly string[] {
-  const makers = owner.kind === 'Deployment' ? setsOf(owner, stock) : [owner]
-  return describeEffects(predictStops(makers.flatMap((maker) => podsOf(maker, places, stock))))
+  const owners = owner.kind === 'Deployment' ? setsOf(owner, store) : [owner]
+  return describeEffects(predictStops(owners.flatMap((controllerRef) => podsOf(controllerRef, places, store))))
 }
 
 export function predictDeploymentWrite(
   { after }: Change,
   places: PlacementSimulator,
-  stock: StoreView,
+  store: StoreView,
 ): readonly string[] {
   const deployment = after as unknown as Readonly<Deployment>
-  const sets = setsOf(deployment as unknown as ApiObject, stock) as unknown as Readonly<ReplicaSet>[]
+  const sets = setsOf(deployment as unknown as ApiObject, store) as unknown as Readonly<ReplicaSet>[]
   const newest = findNewReplicaSet(deployment, sets)
-  const pods = (set: Readonly<ReplicaSet>) => podsOf(set as unknown as ApiObject, places, stock)
+  const pods = (set: Readonly<ReplicaSet>) => podsOf(set as unknown as ApiObject, places, store)
   const old = sets.filter((set) => set !== newest).flatMap(pods)
   const { desired, unavailable } = limitsOf(deployment)
   const missing = desired - old.length - (newest ? pods(newest).length : 0)
   // The pods that may be unavailable during the rollout free their capacity.
-  const going = old.slice(0, unavailable)
-  const coming = predictStarts(podsFor(deployment, old.length > 0 && missing <= 0 ? 1 : missing), places, stock, going)
+  const leaving = old.slice(0, unavailable)
+  const incoming = predictStarts(
+    podsFor(deployment, old.length > 0 && missing <= 0 ? 1 : missing),
+    places,
+    store,
+    leaving,
+  )
   if (old.length === 0 && missing < 0) return [`would stop ${counted(-missing)}`]
-  if (old.length === 0) return describeNewPods(coming)
+  if (old.length === 0) return describeNewPods(incoming)
   // Replacement pods are reported only if they are unschedulable.
-  const news = missing > 0 ? coming : coming.filter((effect) => effect.do === 'wait')
-  return [replacement(deployment, old.length), ...describeNewPods(news)]
+  const reportable = missing > 0 ? incoming : incoming.filter((effect) => effect.do === 'wait')
+  return [replacement(deployment, old.length), ...describeNewPods(reportable)]
 }
 
 /** Reports new pods by count, because their names are not known yet. */
@@ -95,11 +100,11 @@ function podsFor(deployment: Readonly<Deployment>, count: number): Pod[] {
 function predictStarts(
   pods: readonly Readonly<Pod>[],
   places: PlacementSimulator,
-  stock: StoreView,
-  going: readonly Readonly<Pod>[] = [],
+  store: StoreView,
+  leaving: readonly Readonly<Pod>[] = [],
 ): Effect[] {
-  const units = asUnits(pods, storageIn(stock))
-  const found = places.find(units, going.map(podName))
+  const units = asUnits(pods, storageIn(store))
+  const found = places.find(units, leaving.map(podName))
   return units.flatMap((unit) => effectOf({ before: undefined, after: unit }, found.get(unit.metadata.name)) ?? [])
 }
 
@@ -109,15 +114,15 @@ function predictStops(pods: readonly Readonly<Pod>[]): Effect[] {
 
 const REPLICA_SET = ReplicaSet as unknown as Kind
 
-function setsOf({ metadata }: Readonly<ApiObject>, stock: StoreView): Readonly<ApiObject>[] {
+function setsOf({ metadata }: Readonly<ApiObject>, store: StoreView): Readonly<ApiObject>[] {
   const isNamedAfter = (name: string) => name.startsWith(`${metadata.name}-`)
-  return [...stock.list(REPLICA_SET)]
+  return [...store.list(REPLICA_SET)]
     .filter(({ name, namespace }) => namespace === metadata.namespace && isNamedAfter(name))
-    .map((stored) => stock.read(stored))
+    .map((stored) => store.read(stored))
     .filter((set) => controllerUid(set) === metadata.uid)
 }
 
-function podsOf({ metadata }: Readonly<ApiObject>, places: PlacementSimulator, stock: StoreView): Readonly<Pod>[] {
-  const made = metadata.uid === undefined ? [] : places.madeBy(metadata.uid)
-  return made.map((stored) => stock.read(stored) as unknown as Readonly<Pod>).filter(isActive)
+function podsOf({ metadata }: Readonly<ApiObject>, places: PlacementSimulator, store: StoreView): Readonly<Pod>[] {
+  const owned = metadata.uid === undefined ? [] : places.madeBy(metadata.uid)
+  return owned.map((stored) => store.read(stored) as unknown as Readonly<Pod>).filter(isActive)
 }

@@ -41,33 +41,33 @@ export class PlacementSimulator {
   readonly #known = new Map<string, Known>()
 
   /** Applies the changes since the last call. */
-  async learn(stock: StoreView, now: Date): Promise<void> {
+  async learn(store: StoreView, now: Date): Promise<void> {
     this.#cluster.setTime(now.getTime(), now.getTime())
     const slice = createSlice()
-    const machines = this.#newsOf(MACHINE, stock)
+    const machines = this.#newsOf(MACHINE, store)
     const names = new Set(machines.come.map(({ name }) => name))
     for (const { name } of machines.gone) if (!names.has(name)) this.#cluster.dropMachine(name)
     for (const stored of machines.come) {
-      this.#cluster.setMachine(stock.read(stored) as unknown as Machine)
+      this.#cluster.setMachine(store.read(stored) as unknown as Machine)
       if (slice.isOver) await slice.next()
     }
-    const storage = storageIn(stock)
-    for (const { gone, come } of [this.#newsOf(UNIT, stock), this.#newsOf(POD, stock)]) {
+    const storage = storageIn(store)
+    for (const { gone, come } of [this.#newsOf(UNIT, store), this.#newsOf(POD, store)]) {
       for (const stored of gone) this.#forget(nameOf(stored))
       for (const stored of come) {
-        this.#put(nameOf(stored), read(stored, stock, storage))
+        this.#put(nameOf(stored), read(stored, store, storage))
         if (slice.isOver) await slice.next()
       }
     }
     // Place the units whose machine did not exist before.
     if (machines.come.length > 0)
-      for (const { ask, machine } of this.#known.values()) if (ask) this.#place(ask, machine)
+      for (const { ask: request, machine } of this.#known.values()) if (request) this.#place(request, machine)
     this.#cluster.suspects.clear()
   }
 
   /** An updated object appears in both lists: the old version in `gone`, the new one in `come`. */
-  #newsOf(kind: Kind, stock: StoreView) {
-    const [before, now] = [this.#seen.get(kind) ?? NONE, new Set(stock.list(kind))]
+  #newsOf(kind: Kind, store: StoreView) {
+    const [before, now] = [this.#seen.get(kind) ?? NONE, new Set(store.list(kind))]
     this.#seen.set(kind, now)
     return { gone: [...before].filter((each) => !now.has(each)), come: [...now].filter((each) => !before.has(each)) }
   }
@@ -82,12 +82,12 @@ export class PlacementSimulator {
   }
 
   /** Like `find`, with the given version of a machine. */
-  findWith(machine: Readonly<Machine>, coming: readonly Readonly<Unit>[]): ReadonlyMap<string, Place> {
+  findWith(machine: Readonly<Machine>, incoming: readonly Readonly<Unit>[]): ReadonlyMap<string, Place> {
     const present = this.#cluster.hostNamed(machine.metadata.name)?.machine
     if (present === undefined) return new Map()
     this.#cluster.setMachine(machine)
     try {
-      return this.find(coming)
+      return this.find(incoming)
     } finally {
       this.#cluster.setMachine(present)
       this.#cluster.suspects.clear()
@@ -95,9 +95,9 @@ export class PlacementSimulator {
   }
 
   /** Places `incoming` as if the units named in `leaving` were gone. Bound units stay where the rules allow. */
-  find(coming: readonly Readonly<Unit>[], going: readonly string[] = []): ReadonlyMap<string, Place> {
-    const units = coming.filter(isWanted)
-    return this.#without([...going, ...units.map(({ metadata }) => metadata.name)], units, () => this.#findAll(units))
+  find(incoming: readonly Readonly<Unit>[], leaving: readonly string[] = []): ReadonlyMap<string, Place> {
+    const units = incoming.filter(isWanted)
+    return this.#without([...leaving, ...units.map(({ metadata }) => metadata.name)], units, () => this.#findAll(units))
   }
 
   /** Returns the machines that a Global unit would run on. */
@@ -115,24 +115,24 @@ export class PlacementSimulator {
     const from = new Map<string, Host>()
     for (const unit of units) this.#place(getPlacementRequest(unit), unit.spec.machineName ?? '')
     const pending = units.filter((unit) => {
-      const ask = getPlacementRequest(unit)
-      const host = cluster.hostOf(ask)
-      if (host && (isBoundByOwner(unit) || !findEvictionReason(ask, cluster, host))) {
-        places.set(ask.name, host.name)
+      const request = getPlacementRequest(unit)
+      const host = cluster.hostOf(request)
+      if (host && (isBoundByOwner(unit) || !findEvictionReason(request, cluster, host))) {
+        places.set(request.name, host.name)
         return false
       }
-      if (host) from.set(ask.name, host)
-      cluster.remove(ask)
+      if (host) from.set(request.name, host)
+      cluster.remove(request)
       return true
     })
     let diagnosis: Diagnosis | undefined
     for (const group of groupByDependency(pending.map(getPlacementRequest), createRequestLookup(pending))) {
       const host = placeGroup(group, from, cluster)
-      for (const ask of group) {
+      for (const request of group) {
         // A diagnosis evaluates every machine, so only the first unschedulable unit gets one.
-        diagnosis ??= host ? undefined : diagnoseIn(cluster, ask, group)
+        diagnosis ??= host ? undefined : diagnoseIn(cluster, request, group)
         const place = host?.name ?? diagnosis
-        if (place !== undefined) places.set(ask.name, place)
+        if (place !== undefined) places.set(request.name, place)
       }
     }
     return places
@@ -140,25 +140,25 @@ export class PlacementSimulator {
 
   /** Runs `work` with the named units replaced by `units`, then restores the cache. */
   #without<T>(names: readonly string[], units: readonly Readonly<Unit>[], work: () => T): T {
-    const away = [...new Set(names)].flatMap((name) => this.#known.get(name)?.ask ?? [])
-    const asks = units.map(getPlacementRequest)
-    for (const ask of away) this.#cluster.dropAsk(ask)
-    for (const ask of asks) this.#cluster.addAsk(ask)
+    const displaced = [...new Set(names)].flatMap((name) => this.#known.get(name)?.ask ?? [])
+    const requests = units.map(getPlacementRequest)
+    for (const request of displaced) this.#cluster.dropAsk(request)
+    for (const request of requests) this.#cluster.addAsk(request)
     try {
       return work()
     } finally {
-      for (const ask of asks) this.#cluster.dropAsk(ask)
-      for (const ask of away) {
-        this.#cluster.addAsk(ask)
-        this.#place(ask, this.#known.get(ask.name)?.machine ?? '')
+      for (const request of requests) this.#cluster.dropAsk(request)
+      for (const request of displaced) {
+        this.#cluster.addAsk(request)
+        this.#place(request, this.#known.get(request.name)?.machine ?? '')
       }
       this.#cluster.suspects.clear()
     }
   }
 
-  #place(ask: PlacementRequest, machine: string): void {
-    const host = machine === '' || this.#cluster.hostOf(ask) ? undefined : this.#cluster.hostNamed(machine)
-    if (host) this.#cluster.place(ask, host)
+  #place(request: PlacementRequest, machine: string): void {
+    const host = machine === '' || this.#cluster.hostOf(request) ? undefined : this.#cluster.hostNamed(machine)
+    if (host) this.#cluster.place(request, host)
   }
 
   #put(name: string, known: Known): void {
@@ -169,8 +169,8 @@ export class PlacementSimulator {
   }
 
   #forget(name: string): void {
-    const ask = this.#known.get(name)?.ask
-    if (ask) this.#cluster.dropAsk(ask)
+    const request = this.#known.get(name)?.ask
+    if (request) this.#cluster.dropAsk(request)
     this.#known.delete(name)
   }
 }
@@ -180,8 +180,8 @@ const NONE: ReadonlySet<Stored> = new Set()
 /** The scheduler's name for the object. */
 const nameOf = ({ name, namespace }: Stored) => (namespace === undefined ? name : `${POD_PREFIX}${namespace}/${name}`)
 
-function read(stored: Stored, stock: StoreView, storage: Storage): Known {
-  const object = stock.read(stored)
+function read(stored: Stored, store: StoreView, storage: Storage): Known {
+  const object = store.read(stored)
   const [unit] =
     stored.namespace === undefined ? [object as unknown as Unit] : asUnits([object as unknown as Pod], storage)
   return {
@@ -192,14 +192,14 @@ function read(stored: Stored, stock: StoreView, storage: Storage): Known {
   }
 }
 
-export function storageIn(stock: StoreView): Storage {
+export function storageIn(store: StoreView): Storage {
   const reader = <T>(kind: unknown) => ({
     get: (key: string): T | undefined => {
       const [name = '', namespace] = key.split('/').toReversed()
-      const stored = stock.find(kind as Kind, namespace, name)
-      return stored && (stock.read(stored) as ApiObject as T)
+      const stored = store.find(kind as Kind, namespace, name)
+      return stored && (store.read(stored) as ApiObject as T)
     },
-    list: (): T[] => [...stock.list(kind as Kind)].map((stored) => stock.read(stored) as ApiObject as T),
+    list: (): T[] => [...store.list(kind as Kind)].map((stored) => store.read(stored) as ApiObject as T),
   })
   return {
     claims: reader<PersistentVolumeClaim>(PersistentVolumeClaim),

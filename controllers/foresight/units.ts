@@ -16,10 +16,10 @@ import type { PlacementSimulator } from './simulator.ts'
 export function predictUnitWrite(
   { before, after }: Pair,
   places: PlacementSimulator,
-  stock: StoreView,
+  store: StoreView,
 ): readonly string[] {
   const children = before?.metadata.uid
-    ? places.madeBy(before.metadata.uid).map((one) => stock.read(one) as unknown as Unit)
+    ? places.madeBy(before.metadata.uid).map((one) => store.read(one) as unknown as Unit)
     : []
   const single: Pair = {
     before: before && !isParent(before) ? before : undefined,
@@ -35,11 +35,11 @@ const MAX_PLACED = 500
 function describePairs(pairs: readonly Pair[], places: PlacementSimulator, pace: string): string[] {
   const settled = new Map(pairs.map((pair) => [pair, findUnchangedMachine(pair)]))
   const open = pairs.filter((pair) => pair.after && settled.get(pair) === undefined)
-  const looked = open.slice(0, MAX_PLACED)
-  const going = pairs.filter(({ after }) => after === undefined)
+  const simulated = open.slice(0, MAX_PLACED)
+  const leaving = pairs.filter(({ after }) => after === undefined)
   const found = places.find(
-    looked.flatMap(({ after }) => after ?? []),
-    [...looked, ...going].flatMap(({ before }) => before?.metadata.name ?? []),
+    simulated.flatMap(({ after }) => after ?? []),
+    [...simulated, ...leaving].flatMap(({ before }) => before?.metadata.name ?? []),
   )
   const left = new Set(open.slice(MAX_PLACED))
   const effects = pairs

@@ -38,10 +38,10 @@ export function createGarbageCollector(options: GarbageCollectorOptions): Runnab
   const { log, clock = systemClock } = options
   const { metadata: client } = options.client
   const graph = createGraph({ changed: (id) => collector.enqueue(id), doubted: (uid) => owners.doubt(uid) })
-  const lookAtAll = () => {
+  const enqueueAll = () => {
     for (const { id } of graph.items()) collector.enqueue(id)
   }
-  const kinds = createKinds({ client, graph, onChange: lookAtAll, log, clock })
+  const kinds = createKinds({ client, graph, onChange: enqueueAll, log, clock })
   const misplaced = (item: Item, reference: OwnerReference) => recordInvalidReference(options, item, reference)
   const owners = createOwners({ client, resolve: kinds.resolve, misplaced })
   const reconcile = createReconcile({ client, graph, owners, kinds, clock })
@@ -99,8 +99,8 @@ function createReconcile(deps: ReconcileDeps): Reconcile {
 }
 
 async function observe({ graph, owners }: ReconcileDeps, item: Item, signal: AbortSignal): Promise<Observed> {
-  const asked = item.deleting ? [] : item.owners
-  const states = await Promise.all(asked.map((reference) => owners.state(item, reference, signal)))
+  const ownersToCheck = item.deleting ? [] : item.owners
+  const states = await Promise.all(ownersToCheck.map((reference) => owners.state(item, reference, signal)))
   // Read the dependents after the requests, to include those that were observed in the meantime.
   return { item, owners: states, dependents: dependentsOf(graph.dependentsOf(item.uid), item) }
 }
@@ -136,7 +136,7 @@ function createOwners({ client, resolve, misplaced }: OwnersOptions): Owners {
   /** By uid, then by resource, namespace and name. */
   const known = new Map<string, Map<string, Promise<OwnerState>>>()
 
-  const ask = async (resource: Resource, item: Item, reference: OwnerReference, signal: AbortSignal) => {
+  const queryOwner = async (resource: Resource, item: Item, reference: OwnerReference, signal: AbortSignal) => {
     const place = resource.scope === 'Cluster' || item.namespace === undefined ? {} : { namespace: item.namespace }
     const state = await fetchOwnerState(client, resource, reference, { ...place, signal })
     if (
@@ -158,7 +158,7 @@ function createOwners({ client, resolve, misplaced }: OwnersOptions): Owners {
       const namespace = resource.scope === 'Cluster' ? '' : (item.namespace ?? '')
       const place = `${resource.group}/${resource.plural} ${namespace}/${reference.name}`
       const places = known.get(reference.uid) ?? new Map<string, Promise<OwnerState>>()
-      const answer = places.get(place) ?? ask(resource, item, reference, signal)
+      const answer = places.get(place) ?? queryOwner(resource, item, reference, signal)
       places.set(place, answer)
       known.set(reference.uid, places)
       answer.catch(() => places.get(place) === answer && places.delete(place))

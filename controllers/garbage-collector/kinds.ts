@@ -45,9 +45,9 @@ export function createKinds(options: KindsOptions): Kinds {
   let definitionsChanged = false
   const follower = createFollowers(options, clock, () => {
     definitionsChanged = true
-    looking.enqueue(EVERYTHING)
+    controller.enqueue(EVERYTHING)
   })
-  const look: Reconcile = async (_, { signal }) => {
+  const reconcileKinds: Reconcile = async (_, { signal }) => {
     const again = definitionsChanged
     definitionsChanged = false
     const found = new Map((await client.resources({ signal })).map((resource) => [kindKey(resource), resource]))
@@ -57,14 +57,20 @@ export function createKinds(options: KindsOptions): Kinds {
     if (isNew) onChange()
     return { requeueAfterMs: again ? REDISCOVER_AFTER_MS : DISCOVERY_INTERVAL_MS }
   }
-  const looking = createController({ name: 'garbage-collector kinds', reconcile: look, log, clock, backoff: RETRY })
+  const controller = createController({
+    name: 'garbage-collector kinds',
+    reconcile: reconcileKinds,
+    log,
+    clock,
+    backoff: RETRY,
+  })
   return {
     name: 'garbage-collector kinds',
     resolve: (group, kind) => known?.get(`${group} ${kind}`),
     isComplete: () => known !== undefined && follower.isComplete(),
     start: async (signal) => {
-      looking.enqueue(EVERYTHING)
-      await looking.start(signal)
+      controller.enqueue(EVERYTHING)
+      await controller.start(signal)
       await follower.stop()
     },
   }

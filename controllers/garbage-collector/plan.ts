@@ -71,11 +71,11 @@ function deletion({ item, owners, dependents }: Observed): Action {
     const unblock = dependents.some(({ item }) => item.deleting && item.finalizers.includes(FOREGROUND))
     return { do: 'delete', item, propagation: 'Foreground', unblock, reason }
   }
-  return { do: 'delete', item, propagation: asked(item), unblock: false, reason }
+  return { do: 'delete', item, propagation: requestedPropagation(item), unblock: false, reason }
 }
 
 /** An existing finalizer selects the propagation policy. */
-function asked({ finalizers }: Item): Propagation {
+function requestedPropagation({ finalizers }: Item): Propagation {
   if (finalizers.includes(ORPHAN)) return 'Orphan'
   return finalizers.includes(FOREGROUND) ? 'Foreground' : 'Background'
 }

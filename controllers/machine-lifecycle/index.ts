@@ -50,7 +50,7 @@ export interface LifecycleOptions {
 
 const ROUND = 'all machines'
 const WRITES_AT_ONCE = 16
-const LOOKS_PER_LEASE = 32
+const CHECKS_PER_LEASE = 32
 /** Machines may have shorter leases than this process was configured with. */
 const MAX_INTERVAL_MS = 1_000
 
@@ -63,9 +63,9 @@ export interface MachineLifecycle extends Runnable {
 export function createMachineLifecycle(options: LifecycleOptions): MachineLifecycle {
   const { machines, units, pods, log, clock = systemClock, leaseDurationMs = DEFAULT_LEASE_DURATION_MS } = options
   const { judge, deleted } = observe(options, clock, leaseDurationMs)
-  const intervalMs = Math.min(leaseDurationMs / LOOKS_PER_LEASE, MAX_INTERVAL_MS)
+  const intervalMs = Math.min(leaseDurationMs / CHECKS_PER_LEASE, MAX_INTERVAL_MS)
   const limiter = createEvictionLimiter(options.events)
-  const look = (): { readonly actions: Action[]; readonly ofPods: PodAction[] } => {
+  const evaluate = (): { readonly actions: Action[]; readonly ofPods: PodAction[] } => {
     const [all, allPods, nowMs] = [units.list(), pods.list(), clock.monotonicMs()]
     const inUse = new Set([...all.flatMap(placesOf), ...allPods.flatMap(({ spec }) => spec.nodeName || [])])
     // A machine deleted before this process started gets a full lease from now. One without units is forgotten.
@@ -87,11 +87,11 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
     }
   }
   const reconcile: Reconcile = async (_, context) => {
-    let { actions, ofPods } = look()
+    let { actions, ofPods } = evaluate()
     if (actions.length + ofPods.length > 0) {
       // The watch may lag, so the leases are confirmed with the server before anything is evicted.
       await confirm(options, judge, clock, context.signal)
-      ;({ actions, ofPods } = look())
+      ;({ actions, ofPods } = evaluate())
     }
     await forEachConcurrently(actions, WRITES_AT_ONCE, async (action) => {
       const done = await apply({ ...options, clock }, action, context.signal)
@@ -219,10 +219,14 @@ async function setFinalizer({ client }: ApplyDeps, { unit, ...action }: Guard, s
   await client.patch(Unit, name, { type: 'merge', body, signal })
 }
 
-type Doubt = Extract<Action, { do: 'doubt' }>
+type MarkUnknownAction = Extract<Action, { do: 'doubt' }>
 
 /** Keeps the holder in the status, because the unit may still be running there. */
-async function markUnknown({ client, clock }: ApplyDeps, { unit, reason }: Doubt, signal: AbortSignal): Promise<void> {
+async function markUnknown(
+  { client, clock }: ApplyDeps,
+  { unit, reason }: MarkUnknownAction,
+  signal: AbortSignal,
+): Promise<void> {
   const { name, resourceVersion } = unit.metadata
   const body = { metadata: { resourceVersion }, status: activeUnknown(unit, reason, clock) }
   await client.patch(Unit, name, { type: 'merge', subresource: 'status', body, signal })

@@ -45,12 +45,12 @@ const SILENT_SHARE = 0.55
 /** `leaseDurationMs` applies to a machine whose lease was not seen yet. */
 export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
   const machines = new Map<string, LeaseRecord>()
-  let lastHeardMs = Number.NEGATIVE_INFINITY
-  const isAnyHeard = (nowMs: number): boolean =>
-    nowMs - lastHeardMs <= SILENT_SHARE * longest(machines, leaseDurationMs)
+  let lastRenewalMs = Number.NEGATIVE_INFINITY
+  const hasRecentRenewal = (nowMs: number): boolean =>
+    nowMs - lastRenewalMs <= SILENT_SHARE * longest(machines, leaseDurationMs)
   const silentShare = (machine: string, nowMs: number): number => {
-    const heard = machines.get(machine)
-    return heard ? (nowMs - heard.renewedAtMs) / heard.durationMs : 0
+    const leaseState = machines.get(machine)
+    return leaseState ? (nowMs - leaseState.renewedAtMs) / leaseState.durationMs : 0
   }
 
   return {
@@ -66,8 +66,8 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
     heard: (machine, version, nowMs, durationMs = leaseDurationMs, ageMs = 0) => {
       const before = machines.get(machine)
       if (before && before.version === version) return
-      if (!isAnyHeard(nowMs)) for (const other of machines.values()) other.countsFromMs = nowMs
-      lastHeardMs = nowMs
+      if (!hasRecentRenewal(nowMs)) for (const other of machines.values()) other.countsFromMs = nowMs
+      lastRenewalMs = nowMs
       const renewedAtMs = before?.version === undefined && ageMs > 0 ? nowMs - ageMs : nowMs
       machines.set(machine, { version, renewedAtMs, countsFromMs: nowMs, durationMs })
     },
@@ -75,8 +75,8 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
     verdict: (nowMs) => {
       const isStale = ({ countsFromMs, durationMs }: LeaseRecord) => nowMs - countsFromMs >= durationMs
       return {
-        stale: new Set([...machines].filter(([, heard]) => isStale(heard)).map(([name]) => name)),
-        trusted: isAnyHeard(nowMs),
+        stale: new Set([...machines].filter(([, leaseState]) => isStale(leaseState)).map(([name]) => name)),
+        trusted: hasRecentRenewal(nowMs),
       }
     },
     isExpired: (machine, nowMs) => silentShare(machine, nowMs) >= 1,
@@ -88,6 +88,6 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
 function longest(machines: ReadonlyMap<string, LeaseRecord>, leaseDurationMs: number): number {
   if (machines.size === 0) return leaseDurationMs
   let durationMs = 0
-  for (const heard of machines.values()) durationMs = Math.max(durationMs, heard.durationMs)
+  for (const leaseState of machines.values()) durationMs = Math.max(durationMs, leaseState.durationMs)
   return durationMs
 }

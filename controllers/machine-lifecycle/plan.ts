@@ -130,12 +130,13 @@ function whyKept(unit: Readonly<Unit>, machine: string): string | undefined {
 export function guard(unit: Readonly<Unit>): Action | undefined {
   const { metadata, spec, status } = unit
   const machine = spec.machineName ?? ''
-  const isGoing = metadata.deletionTimestamp !== undefined
+  const isTerminating = metadata.deletionTimestamp !== undefined
   if (!hasStoppedFinalizer(unit)) {
-    if (isGoing || placesOf(unit).length === 0 || finalizersForBinding(unit) === undefined) return undefined
+    if (isTerminating || placesOf(unit).length === 0 || finalizersForBinding(unit) === undefined) return undefined
     return { do: 'guard', unit, machine, reason: 'it must not be deleted while it is held' }
   }
-  if (isGoing) return status?.machineName ? undefined : { do: 'unguard', unit, machine, reason: 'no machine holds it' }
+  if (isTerminating)
+    return status?.machineName ? undefined : { do: 'unguard', unit, machine, reason: 'no machine holds it' }
   const isFree = spec.failover !== 'exclusive' && status?.fencingToken === undefined
   return isFree ? { do: 'unguard', unit, machine, reason: 'it is no longer exclusive' } : undefined
 }
@@ -165,11 +166,15 @@ export function findDuplicateIds(machines: readonly Readonly<Machine>[]): Unique
   const byId = grouped(machines)
   return machines.flatMap((machine): UniquenessUpdate[] => {
     const others = (byId.get(machine.status?.machineID ?? '') ?? []).filter((other) => other !== machine)
-    const said = findCondition(machine.status?.conditions, UNIQUE)
+    const uniqueCondition = findCondition(machine.status?.conditions, UNIQUE)
     if (others.length === 0)
-      return said?.status === 'False' ? [{ do: 'tell', machine, status: 'True', reason: 'no other has it' }] : []
+      return uniqueCondition?.status === 'False'
+        ? [{ do: 'tell', machine, status: 'True', reason: 'no other has it' }]
+        : []
     const reason = clash(others)
-    return said?.status === 'False' && said.message === reason ? [] : [{ do: 'tell', machine, status: 'False', reason }]
+    return uniqueCondition?.status === 'False' && uniqueCondition.message === reason
+      ? []
+      : [{ do: 'tell', machine, status: 'False', reason }]
   })
 }
 

@@ -54,8 +54,8 @@ export function planPods({ machines, pods, verdict, held, nowMs }: ObservedPods)
 
 function remove(pod: Readonly<Pod>, reason: string): PodAction[] {
   const { deletionTimestamp, deletionGracePeriodSeconds } = pod.metadata
-  const isAsked = deletionTimestamp !== undefined && deletionGracePeriodSeconds === 0
-  return isAsked ? [] : [{ do: 'remove', pod, reason }]
+  const isDeletionRequested = deletionTimestamp !== undefined && deletionGracePeriodSeconds === 0
+  return isDeletionRequested ? [] : [{ do: 'remove', pod, reason }]
 }
 
 function lose(pod: Readonly<Pod>, machine: Readonly<Machine>, mayEvict: boolean, nowMs: number): PodAction[] {
@@ -97,9 +97,12 @@ export function applyToPod(
 function conditionsOf({ status }: Readonly<Pod>, action: Omit<PodAction, 'pod'>, now: Date) {
   const lastTransitionTime = now.toISOString().replace(/\.\d+Z$/, 'Z')
   const words = { reason: LOST, message: action.reason, lastTransitionTime }
-  const said = [
+  const newConditions = [
     { type: 'Ready', status: 'False', ...words },
     ...(action.do === 'doubt' ? [] : [{ type: 'DisruptionTarget', status: 'True', ...words }]),
   ]
-  return [...(status?.conditions ?? []).filter(({ type }) => !said.some((one) => one.type === type)), ...said]
+  return [
+    ...(status?.conditions ?? []).filter(({ type }) => !newConditions.some((one) => one.type === type)),
+    ...newConditions,
+  ]
 }

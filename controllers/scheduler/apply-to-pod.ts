@@ -27,20 +27,20 @@ export async function applyToPod(
   const { name, namespace = '', uid = '', resourceVersion } = pod.metadata
   const call = { namespace, signal }
   if (action.do === 'explain') {
-    const said = action.conditions.find(({ type }) => type === SCHEDULED)
-    if (said === undefined) return
+    const scheduled = action.conditions.find(({ type }) => type === SCHEDULED)
+    if (scheduled === undefined) return
     const lastTransitionTime = new Date().toISOString().replace(/\.\d+Z$/, 'Z')
-    const told = {
+    const podCondition = {
       type: 'PodScheduled',
       status: 'False',
       reason: 'Unschedulable',
-      message: said.message,
+      message: scheduled.message,
       lastTransitionTime,
     }
     const others = (pod.status?.conditions ?? []).filter(({ type }) => type !== 'PodScheduled')
-    const body = { metadata: { resourceVersion }, status: { conditions: [...others, told] } }
+    const body = { metadata: { resourceVersion }, status: { conditions: [...others, podCondition] } }
     await client.patch(Pod, name, { ...call, type: 'merge', subresource: 'status', body })
-    events.record(pod, { type: 'Warning', reason: 'FailedScheduling', message: said.message })
+    events.record(pod, { type: 'Warning', reason: 'FailedScheduling', message: scheduled.message })
     return
   }
   if (!pod.spec.nodeName) {

@@ -5,7 +5,7 @@ import type { Cluster, Filter, Host, PlacementRequest, Refusal, Rule, Score } fr
 
 interface Candidates extends Cluster {
   /** The machines that pass the filters that depend only on the machine. */
-  eligible(ask: PlacementRequest): Eligible
+  eligible(request: PlacementRequest): Eligible
 }
 
 const DYNAMIC_FILTERS = FILTERS.filter(({ fixed }) => !fixed)
@@ -20,13 +20,13 @@ interface NamedFilter extends Filter {
 }
 
 export function prepareFilters(
-  ask: PlacementRequest,
+  request: PlacementRequest,
   cluster: Cluster,
   rules: readonly Rule[] = FILTERS,
 ): NamedFilter[] {
   const filters: NamedFilter[] = []
   for (const rule of rules) {
-    const filter = rule.filter?.(rule.of(ask), ask, cluster)
+    const filter = rule.filter?.(rule.of(request), request, cluster)
     if (filter) filters.push({ rule: rule.name, ...filter })
   }
   return filters
@@ -43,30 +43,32 @@ export function refusals(filters: readonly NamedFilter[], host: Host): Refusal[]
 }
 
 /** Returns why a placed unit must be evicted from its machine. */
-export function findEvictionReason(ask: PlacementRequest, cluster: Cluster, host: Host): Refusal | undefined {
-  return refusal(prepareFilters(ask, cluster, EXECUTION_FILTERS), host)
+export function findEvictionReason(request: PlacementRequest, cluster: Cluster, host: Host): Refusal | undefined {
+  return refusal(prepareFilters(request, cluster, EXECUTION_FILTERS), host)
 }
 
 /** Returns why an evicted unit cannot return. Its capacity may have been reassigned in the meantime. */
-export function findReturnRejection(ask: PlacementRequest, cluster: Cluster, host: Host): Refusal | undefined {
-  return refusal(prepareFilters(ask, cluster, RETURNING), host)
+export function findReturnRejection(request: PlacementRequest, cluster: Cluster, host: Host): Refusal | undefined {
+  return refusal(prepareFilters(request, cluster, RETURNING), host)
 }
 
 /** Returns the best feasible machine, if any. */
-export function selectBestHost(ask: PlacementRequest, cluster: Candidates): Host | undefined {
-  const filters = prepareFilters(ask, cluster, DYNAMIC_FILTERS)
+export function selectBestHost(request: PlacementRequest, cluster: Candidates): Host | undefined {
+  const filters = prepareFilters(request, cluster, DYNAMIC_FILTERS)
   const accepts = (host: Host) => !filters.some(({ refuses }) => refuses(host))
-  const eligible = cluster.eligible(ask)
+  const eligible = cluster.eligible(request)
   for (const rule of NARROWING) {
-    const among = rule.among?.(rule.of(ask), cluster)
-    if (among) return scan(ask, cluster, sortHosts(among).filter(eligible.has), accepts)
+    const among = rule.among?.(rule.of(request), cluster)
+    if (among) return scan(request, cluster, sortHosts(among).filter(eligible.has), accepts)
   }
   const soft = CHANGING_PREFERENCES.flatMap((rule) => {
-    const score = rule.score?.(rule.of(ask), ask, cluster)
-    return score ? { score, least: rule.leastScore?.(rule.of(ask), ask, cluster) ?? Number.NEGATIVE_INFINITY } : []
+    const score = rule.score?.(rule.of(request), request, cluster)
+    return score
+      ? { score, least: rule.leastScore?.(rule.of(request), request, cluster) ?? Number.NEGATIVE_INFINITY }
+      : []
   })
-  const found = soft.length > 1 ? TOO_MANY : eligible.byLoad(ask).best(accepts, soft[0])
-  return found === TOO_MANY ? scan(ask, cluster, eligible.hosts(), accepts) : found
+  const found = soft.length > 1 ? TOO_MANY : eligible.byLoad(request).best(accepts, soft[0])
+  return found === TOO_MANY ? scan(request, cluster, eligible.hosts(), accepts) : found
 }
 
 function sortHosts(hosts: ReadonlySet<Host>): Host[] {
@@ -75,12 +77,12 @@ function sortHosts(hosts: ReadonlySet<Host>): Host[] {
 
 /** Filters run only on machines that score better than the best so far. */
 function scan(
-  ask: PlacementRequest,
+  request: PlacementRequest,
   cluster: Candidates,
   hosts: readonly Host[],
   accepts: (host: Host) => boolean,
 ): Host | undefined {
-  const scores = scoresFor(ask, cluster)
+  const scores = scoresFor(request, cluster)
   const least = scores.map(() => Number.POSITIVE_INFINITY)
   let found: Host | undefined
   for (const host of hosts) {
@@ -100,10 +102,10 @@ function isBetter(scores: readonly Score[], host: Host, least: readonly number[]
 }
 
 /** Returns the scores in order of precedence. */
-export function scoresFor(ask: PlacementRequest, cluster: Candidates): Score[] {
-  const { scores } = cluster.eligible(ask)
+export function scoresFor(request: PlacementRequest, cluster: Candidates): Score[] {
+  const { scores } = cluster.eligible(request)
   return SCORES.flatMap((rule) => {
-    if (!rule.fixed) return rule.score?.(rule.of(ask), ask, cluster) ?? []
+    if (!rule.fixed) return rule.score?.(rule.of(request), request, cluster) ?? []
     const known = scores.get(rule.name)
     return known ? [({ index }: Host) => known[index] ?? 0] : []
   })

@@ -22,14 +22,14 @@ export function placeTogether(
 
 /** Returns why the group does not fit the machine, if so. A rejection of `request` itself takes precedence. */
 export function findGroupRejection(
-  ask: PlacementRequest,
+  request: PlacementRequest,
   group: readonly PlacementRequest[],
   host: Host,
   from: PreviousHosts,
   cluster: ClusterCache,
 ): Refusal | undefined {
-  const found = tryPlacement([ask, ...group.filter((each) => each !== ask)], host, from, cluster)
-  if (!found || found.ask === ask) return found?.refusal
+  const found = tryPlacement([request, ...group.filter((each) => each !== request)], host, from, cluster)
+  if (!found || found.ask === request) return found?.refusal
   return { ...found.refusal, reason: `${found.ask.alias}, which must run on the same machine: ${found.refusal.reason}` }
 }
 
@@ -58,25 +58,26 @@ function refusalAmong(
   from: PreviousHosts,
   cluster: ClusterCache,
 ): Found | undefined {
-  for (const ask of group) {
+  for (const request of group) {
     // Evaluate each unit as if it were placed last.
-    cluster.remove(ask)
-    const stays = from.get(ask.name) === host
-    const found = stays ? findReturnRejection(ask, cluster, host) : refusal(prepareFilters(ask, cluster), host)
-    cluster.place(ask, host)
-    if (found) return { ask, refusal: found }
+    cluster.remove(request)
+    const stays = from.get(request.name) === host
+    const found = stays ? findReturnRejection(request, cluster, host) : refusal(prepareFilters(request, cluster), host)
+    cluster.place(request, host)
+    if (found) return { ask: request, refusal: found }
   }
   return undefined
 }
 
 function candidates(group: readonly PlacementRequest[], from: PreviousHosts, cluster: ClusterCache): Host[] {
-  const comingFrom = new Set(group.flatMap(({ name }) => from.get(name) ?? []))
-  const scores = group.map((ask) => scoresFor(ask, cluster))
+  const previousHosts = new Set(group.flatMap(({ name }) => from.get(name) ?? []))
+  const scores = group.map((request) => scoresFor(request, cluster))
   // The machine must be eligible for every unit that is not already on it.
-  const mayTake = (host: Host) => group.every((ask) => from.get(ask.name) === host || cluster.eligible(ask).has(host))
+  const mayTake = (host: Host) =>
+    group.every((request) => from.get(request.name) === host || cluster.eligible(request).has(host))
   const rows = cluster.hosts
     .filter(mayTake)
-    .map((host) => ({ host, row: sums(scores, host), isHome: comingFrom.has(host) ? 0 : 1 }))
+    .map((host) => ({ host, row: sums(scores, host), isHome: previousHosts.has(host) ? 0 : 1 }))
   return rows
     .toSorted((a, b) => a.isHome - b.isHome || compare(a.row, b.row) || a.host.index - b.host.index)
     .map(({ host }) => host)
@@ -99,11 +100,11 @@ function compare(a: readonly number[], b: readonly number[]): number {
 }
 
 function placeAll(group: readonly PlacementRequest[], host: Host, cluster: ClusterCache): void {
-  for (const ask of group) cluster.place(ask, host)
+  for (const request of group) cluster.place(request, host)
 }
 
 function removeAll(group: readonly PlacementRequest[], cluster: ClusterCache): void {
-  for (const ask of group) cluster.remove(ask)
+  for (const request of group) cluster.remove(request)
 }
 
 /**
@@ -128,26 +129,26 @@ export function groupByDependency(
   knownAs: (name: string) => readonly PlacementRequest[],
 ): (readonly PlacementRequest[])[] {
   // Fast path: usually none of the units, possibly thousands, uses MachineOf.
-  if (pending.every((ask) => machineOf.of(ask) === undefined)) return pending.map((ask) => [ask])
+  if (pending.every((request) => machineOf.of(request) === undefined)) return pending.map((request) => [request])
   const visits = new Map<string, Visit>()
   const groups: PlacementRequest[][] = []
   const open: Visit[] = []
-  const begin = (ask: PlacementRequest): Visit => {
+  const begin = (request: PlacementRequest): Visit => {
     const visit = {
-      ask,
-      peers: (machineOf.of(ask) ?? []).flatMap(knownAs),
+      ask: request,
+      peers: (machineOf.of(request) ?? []).flatMap(knownAs),
       index: visits.size,
       low: visits.size,
       next: 0,
       open: true,
     }
-    visits.set(ask.name, visit)
+    visits.set(request.name, visit)
     open.push(visit)
     return visit
   }
-  for (const ask of pending) {
-    if (visits.has(ask.name)) continue
-    const trail = [begin(ask)]
+  for (const request of pending) {
+    if (visits.has(request.name)) continue
+    const trail = [begin(request)]
     for (let top = trail.at(-1); top; top = trail.at(-1)) {
       const peer = top.peers[top.next++]
       if (peer === undefined) close(trail, open, groups)
@@ -155,7 +156,7 @@ export function groupByDependency(
     }
   }
   const isPending = new Set(pending)
-  return groups.filter((group) => group.some((ask) => isPending.has(ask)))
+  return groups.filter((group) => group.some((request) => isPending.has(request)))
 }
 
 function visitPeer(from: Visit, peer: Visit | undefined, begin: () => void): void {
@@ -171,7 +172,7 @@ function close(trail: Visit[], open: Visit[], groups: PlacementRequest[][]): voi
   if (visit.low !== visit.index) return
   const group = open.splice(open.lastIndexOf(visit))
   for (const each of group) each.open = false
-  groups.push(group.map(({ ask }) => ask).toSorted((a, b) => (a.name < b.name ? -1 : 1)))
+  groups.push(group.map(({ ask: request }) => request).toSorted((a, b) => (a.name < b.name ? -1 : 1)))
 }
 
 /** Returns a lookup by object name or name on the machine. The index is built on first use. */
@@ -183,13 +184,13 @@ export function createRequestLookup(units: readonly Readonly<Unit>[]): (name: st
   }
 }
 
-function byNames(asks: readonly PlacementRequest[]): ReadonlyMap<string, readonly PlacementRequest[]> {
+function byNames(requests: readonly PlacementRequest[]): ReadonlyMap<string, readonly PlacementRequest[]> {
   const known = new Map<string, PlacementRequest[]>()
-  for (const ask of asks)
-    for (const name of new Set([ask.name, ask.alias])) {
+  for (const request of requests)
+    for (const name of new Set([request.name, request.alias])) {
       const same = known.get(name)
-      if (same) same.push(ask)
-      else known.set(name, [ask])
+      if (same) same.push(request)
+      else known.set(name, [request])
     }
   return known
 }

@@ -14,14 +14,14 @@ export interface ConditionUpdate {
 }
 
 /** The condition that each unit is known to have. Pending units are checked in every round. */
-const said = new WeakMap<Readonly<Unit>, NewCondition>()
+const knownCondition = new WeakMap<Readonly<Unit>, NewCondition>()
 
 /** Returns the conditions that need to be written, or undefined if there are none. */
 export function findConditionUpdate(unit: Readonly<Unit>, scheduled?: NewCondition): ConditionUpdate | undefined {
-  if (scheduled && said.get(unit) === scheduled) return undefined
-  const news = diffConditions(unit, scheduled)
-  if (!news && scheduled) said.set(unit, scheduled)
-  return news
+  if (scheduled && knownCondition.get(unit) === scheduled) return undefined
+  const update = diffConditions(unit, scheduled)
+  if (!update && scheduled) knownCondition.set(unit, scheduled)
+  return update
 }
 
 function diffConditions(unit: Readonly<Unit>, scheduled: NewCondition | undefined): ConditionUpdate | undefined {
@@ -49,8 +49,8 @@ function supportOf({ spec, status }: Readonly<Unit>): NewCondition[] {
     const message = `ignored because unsupported: ${fields.join(', ')}`
     return [{ type: SUPPORTED, status: 'False', reason: 'NotActedOnYet', message }]
   }
-  const said = findCondition(status?.conditions, SUPPORTED)
-  return said
+  const knownCondition = findCondition(status?.conditions, SUPPORTED)
+  return knownCondition
     ? [{ type: SUPPORTED, status: 'True', reason: 'ActedOn', message: 'all placement fields are supported' }]
     : []
 }
@@ -72,20 +72,20 @@ export interface ReasonCount {
  */
 export function buildUnschedulableCondition(
   total: number,
-  told: Iterable<ReasonCount>,
+  reasonCounts: Iterable<ReasonCount>,
   named: () => Iterable<{ readonly host: string; readonly reason: string }>,
 ): NewCondition {
   const details =
     total > MAX_NAMED
-      ? summarizeReasons([...told])
+      ? summarizeReasons([...reasonCounts])
       : Array.from(named(), ({ host, reason }) => `${host}: ${truncateReason(reason)}`)
   const message = `0 of ${total} machines are available${total > 0 ? `: ${details.join('; ')}` : ''}`
   const reason: ScheduledReason = total > 0 ? 'NoMachineFits' : 'NoMachines'
   return { type: SCHEDULED, status: 'False', reason, message }
 }
 
-function summarizeReasons(told: ReasonCount[]): string[] {
-  const reasons = told.sort((a, b) => b.count - a.count || (a.text < b.text ? -1 : 1))
+function summarizeReasons(reasonCounts: ReasonCount[]): string[] {
+  const reasons = reasonCounts.sort((a, b) => b.count - a.count || (a.text < b.text ? -1 : 1))
   const rest = reasons.slice(MAX_REASONS)
   const others = rest.reduce((sum, { count }) => sum + count, 0)
   return [

@@ -97,12 +97,12 @@ export function createCacheSync({ machines, units, clock, log, checkEveryMs }: C
   const make = (): Cache => {
     changedMachines.clear()
     changedUnits.clear()
-    const made = createCache()
-    made.setTime(clock.monotonicMs(), clock.now().getTime())
-    for (const machine of machines.list()) made.putMachine(machine)
-    for (const unit of units.list()) made.putUnit(unit)
+    const created = createCache()
+    created.setTime(clock.monotonicMs(), clock.now().getTime())
+    for (const machine of machines.list()) created.putMachine(machine)
+    for (const unit of units.list()) created.putUnit(unit)
     checkAtMs = clock.monotonicMs() + checkEveryMs
-    return made
+    return created
   }
   const feed = (known: Cache): Cache => {
     known.setTime(clock.monotonicMs(), clock.now().getTime())
@@ -312,7 +312,7 @@ const PAUSE_MS = 500
 export function createMessageRateLimiter(): MessageRateLimiter {
   let [tokens, filledMs] = [PER_SECOND, 0]
   /** The round-robin position: the last name that was served. */
-  let turn = ''
+  let lastServed = ''
   let isSomeHeld = false
   return {
     begin: (nowMs) => {
@@ -321,16 +321,16 @@ export function createMessageRateLimiter(): MessageRateLimiter {
       isSomeHeld = false
     },
     may: ({ metadata: { name } }) => {
-      if (tokens < 1 || name <= turn) {
+      if (tokens < 1 || name <= lastServed) {
         isSomeHeld = true
         return false
       }
       tokens--
-      if (tokens < 1) turn = name
+      if (tokens < 1) lastServed = name
       return true
     },
     end: () => {
-      if (tokens >= 1) turn = ''
+      if (tokens >= 1) lastServed = ''
       return isSomeHeld ? PAUSE_MS : undefined
     },
   }

@@ -89,10 +89,10 @@ function unbind(unit: Readonly<Unit>): Action {
 const NOTHING: readonly Action[] = []
 
 function explain(unit: Readonly<Unit>, mayReword: MayUpdateMessage, scheduled?: NewCondition): readonly Action[] {
-  const news = findConditionUpdate(unit, scheduled)
-  const [first] = news?.conditions ?? []
-  if (!news || !first || (news.isRewording && !mayReword(unit))) return NOTHING
-  return [{ do: 'explain', unit, conditions: news.conditions, reason: first.message }]
+  const conditionUpdate = findConditionUpdate(unit, scheduled)
+  const [first] = conditionUpdate?.conditions ?? []
+  if (!conditionUpdate || !first || (conditionUpdate.isRewording && !mayReword(unit))) return NOTHING
+  return [{ do: 'explain', unit, conditions: conditionUpdate.conditions, reason: first.message }]
 }
 
 type Decision = Move | (About & { readonly do: 'wait'; readonly condition: NewCondition })
@@ -126,16 +126,16 @@ function placeAll({ needing, heldUnit, cluster, refusals }: Cache): Decision[] {
 
 function decideOn(group: readonly PlacementRequest[], round: Round, decisions: Decision[]): void {
   const { unitOf, evicted, from, cluster, refusals } = round
-  const told = findCachedRejections(group, round)
-  const host = told ? undefined : placeGroup(group, from, cluster)
-  for (const [at, ask] of group.entries()) {
-    const unit = unitOf.get(ask.name)
-    const off = evicted.get(ask.name)
+  const rejections = findCachedRejections(group, round)
+  const host = rejections ? undefined : placeGroup(group, from, cluster)
+  for (const [at, request] of group.entries()) {
+    const unit = unitOf.get(request.name)
+    const off = evicted.get(request.name)
     if (!unit || (host && host === off?.from)) continue
     if (host) decisions.push(bind(unit, host, off))
     else if (off) decisions.push(buildEviction(off))
     else {
-      const condition = told?.[at] ?? refusals.learn(toPendingRequest(ask, group, from, cluster))
+      const condition = rejections?.[at] ?? refusals.learn(toPendingRequest(request, group, from, cluster))
       decisions.push({ do: 'wait', unit, condition, reason: condition.message })
     }
   }
@@ -144,32 +144,34 @@ function decideOn(group: readonly PlacementRequest[], round: Round, decisions: D
 /** Returns the cached condition of each unit, or undefined if a machine may fit now. */
 function findCachedRejections(group: readonly PlacementRequest[], round: Round): readonly NewCondition[] | undefined {
   const { from, cluster, refusals } = round
-  const told: NewCondition[] = []
-  for (const ask of group) {
-    const condition = from.has(ask.name) ? undefined : refusals.known(toPendingRequest(ask, group, from, cluster))
+  const rejections: NewCondition[] = []
+  for (const request of group) {
+    const condition = from.has(request.name)
+      ? undefined
+      : refusals.known(toPendingRequest(request, group, from, cluster))
     if (!condition) return undefined
-    told.push(condition)
+    rejections.push(condition)
   }
-  return told
+  return rejections
 }
 
 function toPendingRequest(
-  ask: PlacementRequest,
+  request: PlacementRequest,
   group: readonly PlacementRequest[],
   from: PreviousHosts,
   cluster: ClusterCache,
 ): PendingRequest {
-  return { ask, group, judge: () => createRejectionCheck(ask, group, from, cluster) }
+  return { ask: request, group, judge: () => createRejectionCheck(request, group, from, cluster) }
 }
 
 function createRejectionCheck(
-  ask: PlacementRequest,
+  request: PlacementRequest,
   group: readonly PlacementRequest[],
   from: PreviousHosts,
   cluster: ClusterCache,
 ): RejectionCheck {
-  if (group.length > 1) return (host) => findGroupRejection(ask, group, host, from, cluster)?.reason
-  const filters = prepareFilters(ask, cluster)
+  if (group.length > 1) return (host) => findGroupRejection(request, group, host, from, cluster)?.reason
+  const filters = prepareFilters(request, cluster)
   return (host) => refusal(filters, host)?.reason
 }
 
@@ -183,11 +185,11 @@ export function placeGroup(
 }
 
 /** An evicted unit stays on its machine if the violation is gone. */
-function placeOne(ask: PlacementRequest | undefined, from: PreviousHosts, cluster: ClusterCache): Host | undefined {
-  if (!ask) return undefined
-  const home = from.get(ask.name)
-  const host = home && !findReturnRejection(ask, cluster, home) ? home : selectBestHost(ask, cluster)
-  if (host) cluster.place(ask, host)
+function placeOne(request: PlacementRequest | undefined, from: PreviousHosts, cluster: ClusterCache): Host | undefined {
+  if (!request) return undefined
+  const home = from.get(request.name)
+  const host = home && !findReturnRejection(request, cluster, home) ? home : selectBestHost(request, cluster)
+  if (host) cluster.place(request, host)
   return host
 }
 
@@ -245,10 +247,10 @@ function evict(heldUnit: Cache['heldUnit'], cluster: ClusterCache): Evicted[] {
 }
 
 function brokenRule(unit: Readonly<Unit>, cluster: ClusterCache): Evicted | undefined {
-  const ask = getPlacementRequest(unit)
-  const from = cluster.hostOf(ask)
-  const refusal = from && findEvictionReason(ask, cluster, from)
-  return refusal ? { unit, ask, from, refusal } : undefined
+  const request = getPlacementRequest(unit)
+  const from = cluster.hostOf(request)
+  const refusal = from && findEvictionReason(request, cluster, from)
+  return refusal ? { unit, ask: request, from, refusal } : undefined
 }
 
 function youngerFirst({ metadata: a }: Readonly<Unit>, { metadata: b }: Readonly<Unit>): number {

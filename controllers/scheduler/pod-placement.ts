@@ -34,14 +34,14 @@ export function buildPodConstraints(pod: Readonly<Pod>, name: string): PodConstr
   const ports = portsOf(spec)
   const neighbours = buildPodAffinity(pod, name)
   const spread = (spec.topologySpreadConstraints ?? []).map((term): SpreadTerm => {
-    const meant = buildPodSelector(pod, term)
+    const podSelector = buildPodSelector(pod, term)
     return {
-      ...meant,
+      ...podSelector,
       topologyKey: term.topologyKey,
       maxSkew: term.maxSkew,
       minDomains: term.minDomains ?? 1,
       isHard: term.whenUnsatisfiable !== 'ScheduleAnyway',
-      isSelf: matchesSelf(pod, name, meant),
+      isSelf: matchesSelf(pod, name, podSelector),
     }
   })
   const toleratedPressures = PRESSURES.filter((type) => toleratesPressure(pod, type))
@@ -88,8 +88,8 @@ function buildPodAffinity(pod: Readonly<Pod>, name: string): InterPodConstraints
   const { podAffinity, podAntiAffinity } = pod.spec.affinity ?? {}
   if (!podAffinity && !podAntiAffinity) return undefined
   const neighbour = (term: PodTerm): InterPodTerm => {
-    const meant = buildPodSelector(pod, term)
-    return { ...meant, topologyKey: term.topologyKey, isSelf: matchesSelf(pod, name, meant) }
+    const podSelector = buildPodSelector(pod, term)
+    return { ...podSelector, topologyKey: term.topologyKey, isSelf: matchesSelf(pod, name, podSelector) }
   }
   const required = (terms: typeof podAffinity) =>
     (terms?.requiredDuringSchedulingIgnoredDuringExecution ?? []).map(neighbour)
@@ -132,6 +132,6 @@ function buildPodSelector({ metadata }: Readonly<Pod>, term: PodSelectorTerm): P
   }
 }
 
-function matchesSelf({ metadata }: Readonly<Pod>, name: string, meant: PodSelector): boolean {
-  return matchesPodSelector(meant, { name, labels: metadata.labels ?? {} })
+function matchesSelf({ metadata }: Readonly<Pod>, name: string, podSelector: PodSelector): boolean {
+  return matchesPodSelector(podSelector, { name, labels: metadata.labels ?? {} })
 }

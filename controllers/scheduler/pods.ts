@@ -35,10 +35,10 @@ interface Sources extends Storage {
 /** Merges units and pods into one source. A change to a claim or volume counts as a change to the pods that use it. */
 export function mergeUnitsAndPods({ units, pods, claims, volumes }: Sources): Source<Unit> {
   const storage = { claims, volumes }
-  const claimants = (isMeant: (claim: string) => boolean): string[] =>
+  const claimants = (isSelected: (claim: string) => boolean): string[] =>
     pods
       .list()
-      .filter((pod) => claimNames(pod).some((name) => isMeant(`${pod.metadata.namespace}/${name}`)))
+      .filter((pod) => claimNames(pod).some((name) => isSelected(`${pod.metadata.namespace}/${name}`)))
       .map((pod) => POD_PREFIX + keyOf(pod))
   const isUnbound = (claim: string) => !claims.get(claim)?.spec.volumeName
   return {
@@ -54,10 +54,10 @@ export function mergeUnitsAndPods({ units, pods, claims, volumes }: Sources): So
         if (volume && isUnclaimed(volume)) available.add(name)
         // Any unbound claim may have gained or lost a candidate.
         const concernsUnbound = wasAvailable || available.has(name) || volume === undefined
-        const isMeant = (claim: string) =>
+        const isSelected = (claim: string) =>
           claim === (volume && claimKeyOf(volume)) ||
           (isUnbound(claim) ? concernsUnbound : claims.get(claim)?.spec.volumeName === name)
-        claimants(isMeant).forEach(onChange)
+        claimants(isSelected).forEach(onChange)
       }
       const unsubscribes = [
         units.subscribe(onChange),

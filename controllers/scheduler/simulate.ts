@@ -62,10 +62,10 @@ export function diagnose(unit: Readonly<Unit>, { units, ...observed }: Observed)
 /** Diagnoses `request` as a member of `group`. No member of the group may be placed in the cluster. */
 export function diagnoseIn(
   cluster: ClusterCache,
-  ask: PlacementRequest,
+  request: PlacementRequest,
   group: readonly PlacementRequest[],
 ): Diagnosis {
-  return diagnosisOf(answersIn(cluster, ask, group))
+  return diagnosisOf(answersIn(cluster, request, group))
 }
 
 function diagnosisOf(machines: readonly MachineVerdict[]): Diagnosis {
@@ -75,23 +75,29 @@ function diagnosisOf(machines: readonly MachineVerdict[]): Diagnosis {
 }
 
 function answersOf(unit: Readonly<Unit>, observed: Observed): MachineVerdict[] {
-  const ask = getPlacementRequest(unit)
+  const request = getPlacementRequest(unit)
   const cluster = buildCluster(observed)
-  cluster.remove(ask)
+  cluster.remove(request)
   const wanted = observed.units.filter((each) => isWanted(each) && !each.metadata.deletionTimestamp)
-  const group = groupByDependency([ask], createRequestLookup(wanted)).find((each) => each.includes(ask)) ?? [ask]
+  const group = groupByDependency([request], createRequestLookup(wanted)).find((each) => each.includes(request)) ?? [
+    request,
+  ]
   // Units tied by MachineOf would be rescheduled together.
   for (const each of group) cluster.remove(each)
-  return answersIn(cluster, ask, group)
+  return answersIn(cluster, request, group)
 }
 
-function answersIn(cluster: ClusterCache, ask: PlacementRequest, group: readonly PlacementRequest[]): MachineVerdict[] {
+function answersIn(
+  cluster: ClusterCache,
+  request: PlacementRequest,
+  group: readonly PlacementRequest[],
+): MachineVerdict[] {
   if (group.length === 1) {
-    const filters = prepareFilters(ask, cluster)
+    const filters = prepareFilters(request, cluster)
     return cluster.hosts.map((host) => ({ machine: host.name, refusals: refusals(filters, host) }))
   }
   return cluster.hosts.map((host) => {
-    const found = findGroupRejection(ask, group, host, new Map(), cluster)
+    const found = findGroupRejection(request, group, host, new Map(), cluster)
     return { machine: host.name, refusals: found ? [found] : [] }
   })
 }
@@ -124,10 +130,10 @@ const FIXED = new Set(FILTERS.filter(({ fixed }) => fixed).map(({ name }) => nam
 /** Returns the machines that a Global unit belongs on. Each machine is evaluated independently. */
 export function machinesForGlobal(question: GlobalPlacementInput): GlobalPlacement {
   const { parent, machines, units, present, now } = question
-  const ask = getPlacementRequest(parent)
+  const request = getPlacementRequest(parent)
   const { uid } = parent.metadata
-  const others = units.filter((unit) => unit.spec.machineName && parentUid(unit) !== uid && matters(unit, ask))
-  const coming = createRuleCheck({ machines, units: others, now }, parent, ADMISSION_FILTERS)
+  const others = units.filter((unit) => unit.spec.machineName && parentUid(unit) !== uid && matters(unit, request))
+  const incoming = createRuleCheck({ machines, units: others, now }, parent, ADMISSION_FILTERS)
   // The scheduler evicts a conflicting ordinary unit. Of two Global units, the name that sorts first stays, as in
   // fleet.
   const lesser = others.filter((unit) => isLesserGlobal(unit, parent))
@@ -136,7 +142,7 @@ export function machinesForGlobal(question: GlobalPlacementInput): GlobalPlaceme
   let dependsOnUnits = false
   const names = machines.map(({ metadata }) => metadata.name).toSorted()
   const found = names.filter((name) => {
-    const rule = present.has(name) ? (staying(name) ?? changing(name)) : coming(name)
+    const rule = present.has(name) ? (staying(name) ?? changing(name)) : incoming(name)
     if (rule !== undefined && !FIXED.has(rule)) dependsOnUnits = true
     return rule === undefined
   })
@@ -156,9 +162,13 @@ function changingInstances(
     spec.content !== parent.spec.content || !isDeepStrictEqual(spec.placement, parent.spec.placement)
   const isOlder = ({ metadata }: Readonly<Unit>): boolean =>
     (metadata.creationTimestamp ?? '') <= (parent.metadata.creationTimestamp ?? '')
-  const refuser = (changing: readonly Readonly<Unit>[], rivals: readonly Readonly<Unit>[], rules: readonly Rule[]) => {
+  const refuser = (
+    changing: readonly Readonly<Unit>[],
+    competitors: readonly Readonly<Unit>[],
+    rules: readonly Rule[],
+  ) => {
     const names = new Set(changing.map(({ spec }) => spec.machineName))
-    const refuse = names.size > 0 ? createRuleCheck({ machines, units: rivals, now }, parent, rules) : undefined
+    const refuse = names.size > 0 ? createRuleCheck({ machines, units: competitors, now }, parent, rules) : undefined
     return (machine: string) => (names.has(machine) ? refuse?.(machine) : undefined)
   }
   const inactive = instances.filter((unit) => !isWanted(unit))
@@ -169,20 +179,20 @@ function changingInstances(
 }
 
 /** Like `machinesForGlobal`, for a cluster without the unit's own instances. Units that it would evict are ignored. */
-export function machinesIn(cluster: ClusterCache, ask: PlacementRequest, present: ReadonlySet<string>): string[] {
-  const [coming, staying] = [ADMISSION_FILTERS, EXECUTION_FILTERS.filter(({ fixed }) => fixed)].map((rules) =>
-    prepareFilters(ask, cluster, rules),
+export function machinesIn(cluster: ClusterCache, request: PlacementRequest, present: ReadonlySet<string>): string[] {
+  const [incoming, staying] = [ADMISSION_FILTERS, EXECUTION_FILTERS.filter(({ fixed }) => fixed)].map((rules) =>
+    prepareFilters(request, cluster, rules),
   )
-  const accepts = (host: Host) => !refusal((present.has(host.name) ? staying : coming) ?? [], host)
+  const accepts = (host: Host) => !refusal((present.has(host.name) ? staying : incoming) ?? [], host)
   return cluster.hosts.filter(accepts).map(({ name }) => name)
 }
 
 /** Evaluates a DaemonSet's pod against the machines' own properties, ignoring readiness and placed units. */
 export function findDaemonMachines(unit: Readonly<Unit>, machines: readonly Readonly<Machine>[], now: Date) {
-  const ask = getPlacementRequest(unit)
+  const request = getPlacementRequest(unit)
   const cluster = buildCluster({ machines, units: [unit], now })
   const taking = (rules: readonly Rule[]): ReadonlySet<string> => {
-    const filters = prepareFilters(ask, cluster, rules)
+    const filters = prepareFilters(request, cluster, rules)
     return new Set(cluster.hosts.filter((host) => !refusal(filters, host)).map(({ name }) => name))
   }
   return { wanted: taking(LASTING), bearing: taking([nodeAffinity, noExecute]) }
@@ -191,14 +201,14 @@ export function findDaemonMachines(unit: Readonly<Unit>, machines: readonly Read
 const LASTING = FILTERS.filter((rule) => rule.fixed && rule !== ready)
 
 /** Most units have no inter-unit constraints. Skipping them avoids building the whole cluster for each Global unit. */
-function matters(unit: Readonly<Unit>, ask: PlacementRequest): boolean {
-  return ABOUT_OTHERS.some((rule) => rule.of(ask) !== undefined) || restrictsOtherUnits(unit)
+function matters(unit: Readonly<Unit>, request: PlacementRequest): boolean {
+  return ABOUT_OTHERS.some((rule) => rule.of(request) !== undefined) || restrictsOtherUnits(unit)
 }
 
 /** Whether the unit restricts the placement of other units, including Global ones. */
 export function restrictsOtherUnits(unit: Readonly<Unit>): boolean {
-  const ask = getPlacementRequest(unit)
-  return MUTUAL.some((rule) => rule.of(ask) !== undefined)
+  const request = getPlacementRequest(unit)
+  return MUTUAL.some((rule) => rule.of(request) !== undefined)
 }
 
 function isLesserGlobal(unit: Readonly<Unit>, parent: Readonly<Unit>): boolean {
@@ -212,10 +222,10 @@ function createRuleCheck(
   parent: Readonly<Unit>,
   rules: readonly Rule[],
 ): (machine: string) => string | undefined {
-  const ask = getPlacementRequest(parent)
+  const request = getPlacementRequest(parent)
   const cluster = buildCluster({ machines, units: [...units, parent], now })
-  cluster.remove(ask)
-  const filters = prepareFilters(ask, cluster, rules)
+  cluster.remove(request)
+  const filters = prepareFilters(request, cluster, rules)
   return (machine) => {
     const host = cluster.hostNamed(machine)
     return host && refusal(filters, host)?.rule
@@ -234,12 +244,13 @@ export function createFitCheck(observed: Observed): (units: readonly Readonly<Un
 
 const NOWHERE: ReadonlyMap<string, Host> = new Map()
 
-function hasPlace(asks: readonly PlacementRequest[], cluster: ClusterCache): boolean {
-  const homes = asks.map((ask) => ({ ask, home: cluster.hostOf(ask) }))
-  for (const ask of asks) cluster.remove(ask)
-  const [ask] = asks
-  const found = asks.length === 1 && ask ? selectBestHost(ask, cluster) : placeTogether(asks, NOWHERE, cluster)
-  if (found && asks.length > 1) for (const each of asks) cluster.remove(each)
+function hasPlace(requests: readonly PlacementRequest[], cluster: ClusterCache): boolean {
+  const homes = requests.map((request) => ({ ask: request, home: cluster.hostOf(request) }))
+  for (const request of requests) cluster.remove(request)
+  const [request] = requests
+  const found =
+    requests.length === 1 && request ? selectBestHost(request, cluster) : placeTogether(requests, NOWHERE, cluster)
+  if (found && requests.length > 1) for (const each of requests) cluster.remove(each)
   for (const { ask: each, home } of homes) if (home) cluster.place(each, home)
   return found !== undefined
 }

@@ -143,8 +143,8 @@ function whyChanged({ range, leaseLength }: Network, leases: readonly Lease[]): 
 
 function whyNotEverywhere(machines: readonly Readonly<Machine>[]): Fault | undefined {
   const outside = machines.flatMap(({ metadata, status }) => {
-    const said = findCondition(status?.conditions, NETWORK_READY)
-    return said?.status === 'False' ? `${metadata.name}: ${said.message}` : []
+    const networkCondition = findCondition(status?.conditions, NETWORK_READY)
+    return networkCondition?.status === 'False' ? `${metadata.name}: ${networkCondition.message}` : []
   })
   if (outside.length === 0) return undefined
   return { reason: 'NotOnAllMachines', message: named(outside.toSorted()) }

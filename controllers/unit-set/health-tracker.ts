@@ -24,15 +24,15 @@ export function createHealthTracker(clock: Clock): HealthTracker {
     look: (parent, children) => {
       const before = sets.get(parent)
       const nowMs = clock.monotonicMs()
-      const well = new Map<string, Since>()
+      const healthySince = new Map<string, Since>()
       for (const child of children) {
         if (!isSettled(child)) continue
         const run = runOf(child)
         const known = before?.get(child.metadata.name)
-        well.set(child.metadata.name, known?.run === run ? known : { run, ms: nowMs })
+        healthySince.set(child.metadata.name, known?.run === run ? known : { run, ms: nowMs })
       }
-      sets.set(parent, well)
-      return ({ metadata }) => nowMs - (well.get(metadata.name)?.ms ?? nowMs)
+      sets.set(parent, healthySince)
+      return ({ metadata }) => nowMs - (healthySince.get(metadata.name)?.ms ?? nowMs)
     },
     forget: (parent) => void sets.delete(parent),
   }

@@ -87,8 +87,8 @@ export function createUnitSet(options: UnitSetOptions): Runnable {
 
 /** Requeues after the shortest of the given delays, if any. */
 function requeueSoonest(...afterMs: readonly (number | undefined)[]): Result {
-  const asked = afterMs.filter((ms) => ms !== undefined)
-  return asked.length > 0 ? { requeueAfterMs: Math.min(...asked) } : DONE
+  const delays = afterMs.filter((ms) => ms !== undefined)
+  return delays.length > 0 ? { requeueAfterMs: Math.min(...delays) } : DONE
 }
 
 interface Memory {
@@ -123,8 +123,15 @@ function observe(
           now,
         })
       : { machines: [], dependsOnUnits: false }
-  const wellForMs = steady.look(parent.metadata.name, children)
-  const observed: Observed = { parent, children, machines: answer.machines, isReachable, isTaken, wellForMs }
+  const healthyForMs = steady.look(parent.metadata.name, children)
+  const observed: Observed = {
+    parent,
+    children,
+    machines: answer.machines,
+    isReachable,
+    isTaken,
+    wellForMs: healthyForMs,
+  }
   return { observed, reasons: { forNames, forUnits: answer.dependsOnUnits } }
 }
 
@@ -278,16 +285,21 @@ const NO_COUNTS = {
   updatedReplicas: null,
 }
 
-async function report(deps: ApplyDeps, parent: Readonly<Unit>, said: Report, signal: AbortSignal): Promise<void> {
+async function report(
+  deps: ApplyDeps,
+  parent: Readonly<Unit>,
+  statusReport: Report,
+  signal: AbortSignal,
+): Promise<void> {
   const { name, resourceVersion, generation } = parent.metadata
   const others = (parent.status?.conditions ?? []).filter(({ type }) =>
-    said.condition ? !NOT_OF_PARENTS.has(type) : type !== PROGRESSING,
+    statusReport.condition ? !NOT_OF_PARENTS.has(type) : type !== PROGRESSING,
   )
-  const conditions = said.condition ? setCondition(others, said.condition, deps.clock.now()) : others
-  const status = { ...(said.counts ?? NO_COUNTS), conditions, observedGeneration: generation }
+  const conditions = statusReport.condition ? setCondition(others, statusReport.condition, deps.clock.now()) : others
+  const status = { ...(statusReport.counts ?? NO_COUNTS), conditions, observedGeneration: generation }
   const body = { metadata: { resourceVersion }, status }
   deps.learn(await deps.client.patch(Unit, name, { type: 'merge', subresource: 'status', body, signal }))
-  const { condition, isNews } = said
+  const { condition, isNews } = statusReport
   if (!condition || !isNews) return
   const type = condition.status === 'False' ? 'Warning' : 'Normal'
   deps.events.record(parent, { type, reason: condition.reason, message: condition.message })

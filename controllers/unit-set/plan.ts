@@ -13,7 +13,7 @@ import {
   isAtRest,
   isSettled,
   isUp,
-  RESTED_BEFORE,
+  PREVIOUSLY_AT_REST,
   unschedulableReason,
 } from '../../lib/fleet/unit-state.ts'
 import { byKey, hasNewest, type Instance, instancesOf, type Spec, withBinding, withoutRoll } from './instances.ts'
@@ -49,18 +49,26 @@ interface Written {
 export function plan(observed: Observed): Action[] {
   const { parent, children, isTaken } = observed
   if (parent.metadata.deletionTimestamp) return []
-  const asked = instancesOf(parent, keysOf(observed))
-  const invalid = asked.filter(({ name }) => checkUnitName(name) !== undefined)
-  const taken = asked.filter(({ name }) => isTaken(name))
+  const requested = instancesOf(parent, keysOf(observed))
+  const invalid = requested.filter(({ name }) => checkUnitName(name) !== undefined)
+  const taken = requested.filter(({ name }) => isTaken(name))
   const impossible = new Set([...invalid, ...taken])
-  const wanted = asked.filter((each) => !impossible.has(each))
+  const wanted = requested.filter((each) => !impossible.has(each))
   const byName = new Map(children.map((child) => [child.metadata.name, child]))
   const members = wanted.map((instance): Member => ({ instance, child: byName.get(instance.name) }))
-  const maxUnavailable = maxUnavailableOf(parent.spec.maxUnavailable, asked.length)
+  const maxUnavailable = maxUnavailableOf(parent.spec.maxUnavailable, requested.length)
   const isSteady = (child: Readonly<Unit>): boolean => observed.wellForMs(child) >= minReadyMsOf(parent)
   const roll = planRollout(members, maxUnavailable, { isReachable: observed.isReachable, isSteady })
   const changes = members.flatMap((member) => planMember(parent, member, roll.next.has(member.instance.name)))
-  const set: SetState = { parent, members, roll, desired: asked.length, taken, invalid, isChanging: changes.length > 0 }
+  const set: SetState = {
+    parent,
+    members,
+    roll,
+    desired: requested.length,
+    taken,
+    invalid,
+    isChanging: changes.length > 0,
+  }
   return [
     ...deletionsOf(children, wanted),
     ...changes,
@@ -95,8 +103,8 @@ function deletionsOf(children: readonly Readonly<Unit>[], wanted: readonly Insta
 const known = new WeakMap<Readonly<Unit>, Readonly<Spec>>()
 
 function planMember(parent: Readonly<Unit>, { instance, child }: Member, isNext: boolean): Action[] {
-  const { labels = {}, annotations: asked } = parent.spec.template ?? {}
-  const own = { ...asked, [INSTANCE_OF]: parent.metadata.name }
+  const { labels = {}, annotations: requested } = parent.spec.template ?? {}
+  const own = { ...requested, [INSTANCE_OF]: parent.metadata.name }
   if (child === undefined)
     return [
       { do: 'create', name: instance.name, spec: instance.spec, labels, annotations: own, reason: 'does not exist' },
@@ -113,8 +121,8 @@ function planMember(parent: Readonly<Unit>, { instance, child }: Member, isNext:
 }
 
 function restOf(child: Readonly<Unit>): Labels {
-  const isTold = isAtRest(child) || child.metadata.annotations?.[RESTED_BEFORE] !== undefined
-  return isTold ? { [RESTED_BEFORE]: String(isAtRest(child)) } : {}
+  const needsAnnotation = isAtRest(child) || child.metadata.annotations?.[PREVIOUSLY_AT_REST] !== undefined
+  return needsAnnotation ? { [PREVIOUSLY_AT_REST]: String(isAtRest(child)) } : {}
 }
 
 /** Labels must equal the template's. Other clients may add annotations. */
@@ -257,11 +265,11 @@ function reportOf(set: SetState): Report[] {
   }
   const counts = countsOf(set)
   const condition = conditionOf(set)
-  const isSaid =
+  const isReported =
     hasSameCondition(status?.conditions, condition) && status?.observedGeneration === parent.metadata.generation
   const isCounted = Object.entries(counts).every(([name, count]) => status?.[name as keyof Counts] === count)
-  const isNews = findCondition(status?.conditions, PROGRESSING)?.reason !== condition.reason
-  return isSaid && isCounted ? [] : [{ counts, condition, isNews }]
+  const isChanged = findCondition(status?.conditions, PROGRESSING)?.reason !== condition.reason
+  return isReported && isCounted ? [] : [{ counts, condition, isNews: isChanged }]
 }
 
 function countsOf({ members, roll, desired }: SetState): Counts {
@@ -278,9 +286,9 @@ function countsOf({ members, roll, desired }: SetState): Counts {
 function conditionOf(set: SetState): NewCondition {
   const { parent, roll, members } = set
   const { generation } = parent.metadata
-  const trouble = findProblem(set)
+  const problem = findProblem(set)
   const about = { type: PROGRESSING, ...(generation === undefined ? {} : { observedGeneration: generation }) }
-  if (trouble) return { ...about, status: 'False', ...trouble }
+  if (problem) return { ...about, status: 'False', ...problem }
   const isComplete = !set.isChanging && roll.updated === members.length && roll.unsettled.length === 0
   const message = isComplete ? `all instances are up to date${resting(members)}` : `${progress(set)}${waitsFor(roll)}`
   return { ...about, status: 'True', reason: isComplete ? 'Complete' : 'RollingOut', message }

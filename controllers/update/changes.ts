@@ -12,7 +12,7 @@ import {
   type RebootSlot,
   restoreMachine,
   revokeSlot,
-  TURN,
+  SLOT_ANNOTATION,
 } from './reboot-slot.ts'
 import { type Candidate, getSlotUpdate } from './target.ts'
 
@@ -20,14 +20,14 @@ type Policy = Readonly<UpdatePolicy>
 
 export function planSlotHolderChanges(
   policy: Policy,
-  turns: readonly RebootSlot[],
+  slots: readonly RebootSlot[],
   members: readonly Candidate[],
   terms: PolicyLimits,
 ): Change[] {
-  const aims = new Map(members.map((member) => [member.machine, member]))
-  return turns.flatMap((turn) => {
-    const aim = turn.machine && aims.get(turn.machine)
-    return (aim && planSlotHolderChange(policy, turn, aim, terms)) ?? []
+  const targets = new Map(members.map((member) => [member.machine, member]))
+  return slots.flatMap((slot) => {
+    const target = slot.machine && targets.get(slot.machine)
+    return (target && planSlotHolderChange(policy, slot, target, terms)) ?? []
   })
 }
 
@@ -51,8 +51,8 @@ function planSlotHolderChange(
     }
     case 'withdrawn': {
       const change = planRevocation(policy, member, verdict.why, terms, revokeSlot(machine, terms, verdict.isInVain))
-      const saying = { type: 'Warning', reason: 'UpdateTurnWithdrawn', message: verdict.why } as const
-      return change && { ...change, saying }
+      const event = { type: 'Warning', reason: 'UpdateTurnWithdrawn', message: verdict.why } as const
+      return change && { ...change, saying: event }
     }
     case 'over':
       return changeOf(machine, atRest(policy, member), restoreMachine(machine), verdict.why)
@@ -88,7 +88,10 @@ export function planIdleChanges(policy: Policy, members: readonly Candidate[], t
   return resting.flatMap((member) => {
     const { machine, standing } = member
     // The reboot slot was revoked manually.
-    if (machine.metadata.annotations?.[TURN] !== undefined || machine.spec?.desiredUpdate?.until !== undefined)
+    if (
+      machine.metadata.annotations?.[SLOT_ANNOTATION] !== undefined ||
+      machine.spec?.desiredUpdate?.until !== undefined
+    )
       return planRevocation(policy, member, 'it holds no reboot slot', terms, restoreMachine(machine)) ?? []
     if (terms.holdsAll && terms.holdsAll.reason !== 'Off') return []
     const isFetch = standing === 'behind' && !hasDesiredUpdate(member) && member.desired?.rollback !== true

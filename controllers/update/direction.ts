@@ -38,17 +38,17 @@ export function decideDirection(
 ): RolloutDirection {
   const { release, approvals = [], failureAction } = spec
   const budget = spec.failureBudget === undefined ? 0 : maxUnavailableOf(spec.failureBudget, machines)
-  const bears = failureAction === 'continue' ? Number.POSITIVE_INFINITY : budget
-  if (release === undefined) return decidePackageDirection({ spec, status }, failures, bears)
+  const maxFailures = failureAction === 'continue' ? Number.POSITIVE_INFINITY : budget
+  if (release === undefined) return decidePackageDirection({ spec, status }, failures, maxFailures)
   const { version, sha256 } = release
   const others = (status?.blocked ?? []).filter((each) => !isSame(each, release))
-  const isAskedBack = approvals.includes(rollbackApproval(version))
-  const open = openFailures({ spec, status }, release, failures.length, bears)
-  if (open === 0 && !isAskedBack) return { goes: 'on', halted: undefined, awaiting: undefined, blocked: others }
+  const isRollbackRequested = approvals.includes(rollbackApproval(version))
+  const open = openFailures({ spec, status }, release, failures.length, maxFailures)
+  if (open === 0 && !isRollbackRequested) return { goes: 'on', halted: undefined, awaiting: undefined, blocked: others }
   const halted = open > 0 ? reasonOf({ status }, release, failures) : 'a rollback was requested'
   const block = { version, ...(sha256 !== undefined && { sha256 }), reason: halted }
   return {
-    goes: isAskedBack || failureAction === 'rollback' ? 'back' : 'nowhere',
+    goes: isRollbackRequested || failureAction === 'rollback' ? 'back' : 'nowhere',
     halted,
     awaiting: open > 0 ? awaitingFor(failuresApproval(version, open), `${version}: ${halted}`) : undefined,
     blocked: [...others, block].slice(-MAX_BLOCKED),
@@ -59,11 +59,11 @@ export function decideDirection(
 function decidePackageDirection(
   { spec, status }: Policy,
   failures: readonly Failure[],
-  bears: number,
+  maxFailures: number,
 ): RolloutDirection {
   const blocked = status?.blocked ?? []
   const approval = failedBootsApproval(failures.map(({ machine }) => machine.status?.bootID ?? machine.metadata.name))
-  if (failures.length <= bears || spec.approvals?.includes(approval))
+  if (failures.length <= maxFailures || spec.approvals?.includes(approval))
     return { goes: 'on', halted: undefined, awaiting: undefined, blocked }
   const halted = describeFailures(failures)
   return { goes: 'nowhere', halted, awaiting: awaitingFor(approval, halted), blocked }
@@ -74,11 +74,11 @@ function awaitingFor(approval: string, why: string): Status['awaiting'] {
 }
 
 /** Returns the number of unapproved failures, or 0 if they are within the budget. */
-function openFailures({ spec, status }: Policy, release: Release, failures: number, bears: number): number {
-  if (!Number.isFinite(bears)) return 0
+function openFailures({ spec, status }: Policy, release: Release, failures: number, maxFailures: number): number {
+  if (!Number.isFinite(maxFailures)) return 0
   const seen = failuresSeen({ status }, release)
   const most = Math.max(failures, seen)
-  const isOver = failures > bears || seen > 0
+  const isOver = failures > maxFailures || seen > 0
   return isOver && approvedFailures(spec.approvals ?? [], release.version) < most ? most : 0
 }
 
@@ -90,12 +90,12 @@ function reasonOf({ status }: Pick<Policy, 'status'>, release: Release, failures
 /** The failures recorded by an unapproved halt, whose machines may have been deleted. */
 function failuresSeen({ status }: Pick<Policy, 'status'>, release: Release): number {
   const { awaiting, blocked = [] } = status ?? {}
-  const asked = awaiting ? approvedFailures([awaiting.approval], release.version) : 0
-  return Math.max(asked, blocked.some((each) => isSame(each, release)) ? 1 : 0)
+  const approved = awaiting ? approvedFailures([awaiting.approval], release.version) : 0
+  return Math.max(approved, blocked.some((each) => isSame(each, release)) ? 1 : 0)
 }
 
 function describeFailures(failures: readonly Failure[]): string {
-  const told = failures.slice(0, SHOWN).map(({ machine, why }) => `${machine.metadata.name}: ${why}`)
-  const more = failures.length - told.length
-  return `${told.join('; ')}${more > 0 ? ` and ${more} more` : ''}`
+  const descriptions = failures.slice(0, SHOWN).map(({ machine, why }) => `${machine.metadata.name}: ${why}`)
+  const more = failures.length - descriptions.length
+  return `${descriptions.join('; ')}${more > 0 ? ` and ${more} more` : ''}`
 }

@@ -27,11 +27,11 @@ export interface DisruptionLimiter {
 export function createDisruptionLimiter(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],
-  away: readonly Unavailable[],
+  unavailable: readonly Unavailable[],
   servers: Servers,
 ): DisruptionLimiter {
-  const down = away.flatMap(({ machine }) => machine ?? [])
-  let count = away.length
+  const down = unavailable.flatMap(({ machine }) => machine ?? [])
+  let count = unavailable.length
   const limits = strategyOf(policy) === 'immediate' ? [] : limitsOf(policy, machines, () => ({ count, down }))
   return {
     claim: (machine) => {
@@ -92,10 +92,10 @@ function countBy(machines: readonly Readonly<Machine>[], label: string): Map<str
  */
 function checkQuorum(
   { metadata: { name } }: Readonly<Machine>,
-  { count, machines, away }: Servers,
+  { count, machines, away: unavailable }: Servers,
 ): string | undefined {
   if (!machines.has(name)) return undefined
-  const other = [...away].find((each) => each !== name)
+  const other = [...unavailable].find((each) => each !== name)
   if (other !== undefined) return `it runs an API server, and the one on ${other} is down`
   return count === 2 ? 'it runs an API server, and the only other one would lose quorum' : undefined
 }

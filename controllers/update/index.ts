@@ -50,7 +50,7 @@ export function createUpdates(options: UpdateOptions): Runnable {
   const policies = createInformer({ client, kind: UpdatePolicy, log })
   const ofServers = { namespace: 'default', labelSelector: SERVERS_SELECTOR }
   const slices = createInformer({ client, kind: EndpointSlice, ...ofServers, log })
-  const followClock = createClockKeeper(options, policies, clock)
+  const followClock = createClockStepHandler(options, policies, clock)
   let restUntilMs = 0
   const reconcile: Reconcile = async (_, { signal, log }) => {
     const begunMs = clock.monotonicMs()
@@ -81,7 +81,7 @@ export function createUpdates(options: UpdateOptions): Runnable {
 }
 
 /** The returned function resolves to false after a conflict: that policy's times still need to be shifted. */
-function createClockKeeper(
+function createClockStepHandler(
   options: UpdateOptions,
   policies: Pick<Informer<UpdatePolicy>, 'get' | 'list'>,
   clock: Clock,
@@ -96,11 +96,11 @@ function createClockKeeper(
       const policy = policies.get(name)
       const status = policy && shiftTimes(policy, byMs)
       const message = `the clock was stepped by ${Math.round(byMs / 1_000)} s: reboot slot deadlines were shifted accordingly`
-      const sayings = [{ about: 'policy', type: 'Warning', reason: 'ClockSet', message }] as const
+      const clockEvents = [{ about: 'policy', type: 'Warning', reason: 'ClockSet', message }] as const
       if (
         policy &&
         status &&
-        !(await writeUnlessChanged(() => writeStatus(options, { policy, status, sayings }, signal)))
+        !(await writeUnlessChanged(() => writeStatus(options, { policy, status, sayings: clockEvents }, signal)))
       )
         return false
       owedMs.delete(name)
@@ -128,11 +128,11 @@ async function areMachinesUnchanged(
 
 async function writeStatus(
   { client, events }: UpdateOptions,
-  { policy, status, sayings }: Omit<Report, 'judged'>,
+  { policy, status, sayings: clockEvents }: Omit<Report, 'judged'>,
   signal: AbortSignal,
 ): Promise<void> {
   await client.update(UpdatePolicy, { ...policy, status }, { subresource: 'status', signal })
-  for (const { about, ...saying } of sayings) events.record(about === 'policy' ? policy : about, saying)
+  for (const { about, ...saying } of clockEvents) events.record(about === 'policy' ? policy : about, saying)
 }
 
 async function apply(

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
-import { type Desired, type Marks, MOVING, restoreMachine, TURN } from './reboot-slot.ts'
+import { type Desired, type Marks, MOVING, restoreMachine, SLOT_ANNOTATION } from './reboot-slot.ts'
 
 export interface Change {
   readonly machine: Readonly<Machine>
@@ -42,5 +42,7 @@ export function changeOfLeftOver(machine: Readonly<Machine>): Change | undefined
 
 /** Whether this controller has modified the machine for a policy. */
 export function isTouched(machine: Readonly<Machine> | undefined): boolean {
-  return machine?.spec?.desiredUpdate?.policy !== undefined || machine?.metadata.annotations?.[TURN] !== undefined
+  return (
+    machine?.spec?.desiredUpdate?.policy !== undefined || machine?.metadata.annotations?.[SLOT_ANNOTATION] !== undefined
+  )
 }

@@ -8,7 +8,7 @@ import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import type { Servers } from './disruption-limiter.ts'
 import { type Change, changeOfLeftOver } from './machine-change.ts'
 import { assignMachines } from './members.ts'
-import { POSTPONED, SKEW_MS, TURN } from './reboot-slot.ts'
+import { POSTPONED, SKEW_MS, SLOT_ANNOTATION } from './reboot-slot.ts'
 import { buildEvents, type RolloutEvent, type Status, statusOf } from './report.ts'
 import { planRollout, type Rollout } from './rollout.ts'
 
@@ -57,8 +57,8 @@ export function plan({ policies, machines, servers: addresses, now }: Observed):
       const judged = rollout.ended.map(({ grant, machine }) => {
         return { name: grant.machine ?? '', resourceVersion: machine?.metadata.resourceVersion }
       })
-      const isSaid = isDeepStrictEqual(status, policy.status)
-      return isSaid ? [] : { policy, status, judged, sayings: buildEvents(rollout, status) }
+      const isStatusCurrent = isDeepStrictEqual(status, policy.status)
+      return isStatusCurrent ? [] : { policy, status, judged, sayings: buildEvents(rollout, status) }
     }),
     changes: [
       ...rollouts.flatMap(({ changes }) => changes),
@@ -73,15 +73,15 @@ function serversOf(
   machines: readonly Readonly<Machine>[],
   addresses: ReadonlySet<string>,
 ): Servers {
-  const away = new Set(
+  const unavailable = new Set(
     policies.flatMap((policy) =>
       rebootLocksOf(policy).grants.flatMap(({ machine, server }) => (server && machine) || []),
     ),
   )
   const answering = machines.filter(({ status }) => status?.addresses?.some(({ address }) => addresses.has(address)))
   const names = new Set(answering.map(({ metadata }) => metadata.name))
-  const silent = [...away].filter((name) => !names.has(name))
-  return { count: addresses.size + silent.length, machines: new Set([...names, ...silent]), away }
+  const silent = [...unavailable].filter((name) => !names.has(name))
+  return { count: addresses.size + silent.length, machines: new Set([...names, ...silent]), away: unavailable }
 }
 
 /** Returns the earliest future deadline. */
@@ -89,12 +89,12 @@ function nextTime(rollouts: readonly Rollout[], now: Date): Date | undefined {
   const times = rollouts.flatMap(({ terms, progress, turns, members }) => {
     const { opening, drainTimeoutMs } = terms
     const ofMachines = members.flatMap(({ machine: { metadata, spec } }) => {
-      const { [TURN]: since, [POSTPONED]: postponedTo } = metadata.annotations ?? {}
+      const { [SLOT_ANNOTATION]: since, [POSTPONED]: postponedTo } = metadata.annotations ?? {}
       return [inMs(since) + drainTimeoutMs, inMs(postponedTo), inMs(spec?.desiredUpdate?.until) + SKEW_MS]
     })
-    const ofTurns = turns.grants.map(({ deadline }) => inMs(deadline))
+    const slotDeadlines = turns.grants.map(({ deadline }) => inMs(deadline))
     const ofWindows = inMs(opening.isOpen ? opening.closesAt : opening.opensAt)
-    return [ofWindows, inMs(progress?.againAt), ...ofMachines, ...ofTurns]
+    return [ofWindows, inMs(progress?.againAt), ...ofMachines, ...slotDeadlines]
   })
   const ahead = times.filter((ms) => ms > now.getTime())
   return ahead.length === 0 ? undefined : new Date(Math.min(...ahead))

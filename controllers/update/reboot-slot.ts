@@ -10,7 +10,7 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import { isReady, type Phase } from './members.ts'
 
 /** Machine annotation: when its reboot slot began. */
-export const TURN = 'flotilla.dev/update-turn'
+export const SLOT_ANNOTATION = 'flotilla.dev/update-turn'
 /** Machine annotation: what to undo afterward, `cordon` or `drain`. Absent if the machine was already draining. */
 export const UNDO = 'flotilla.dev/update-undo'
 /** Machine annotation: its slot was revoked, and it gets no other before this time. */
@@ -45,7 +45,7 @@ export interface Rules {
 export type Verdict =
   /** The slot is released. */
   | { readonly is: 'over'; readonly why: string }
-  /** The unused slot is revoked. `isInVain`: an immediate retry would fail the same way. */
+  /** The unused slot is revoked. `isRetryFutile`: an immediate retry would fail the same way. */
   | { readonly is: 'withdrawn'; readonly why: string; readonly isInVain: boolean }
   | { readonly is: 'leaving' }
   /** A slot that is being revoked still occupies the capacity. */
@@ -80,15 +80,19 @@ export function evaluateSlot(
   const { allowReboot, until } = machine.spec?.desiredUpdate ?? {}
   if (allowReboot && until !== undefined) {
     if (now.getTime() < Date.parse(until) + SKEW_MS) return { is: 'allowed', until: new Date(until) }
-    const said = machine.status?.update?.message
-    return { is: 'withdrawn', why: `the reboot slot was not used in time${said ? `: ${said}` : ''}`, isInVain: true }
+    const updateMessage = machine.status?.update?.message
+    return {
+      is: 'withdrawn',
+      why: `the reboot slot was not used in time${updateMessage ? `: ${updateMessage}` : ''}`,
+      isInVain: true,
+    }
   }
   return evaluateDrain(machine, rules)
 }
 
 function evaluateDrain(machine: Readonly<Machine>, rules: Rules): Verdict {
   const { opening, now, drains, drainsByForce, drainTimeoutMs } = rules
-  const since = machine.metadata.annotations?.[TURN]
+  const since = machine.metadata.annotations?.[SLOT_ANNOTATION]
   if (since === undefined) return { is: 'leaving' }
   const drained = findCondition(machine.status?.conditions, DRAINED)
   const isFresh = drained?.observedGeneration === machine.metadata.generation
@@ -112,10 +116,10 @@ function evaluateReturn(grant: Grant, machine: Readonly<Machine>, now: Date): Ve
   const isOfThisBoot = update?.bootID === undefined ? ENDED.has(phase) : update.bootID === bootID
   const isAtRest = bootID !== grant.bootID && isOfThisBoot && !MOVING.has(phase) && !STUCK.has(phase)
   if (isAtRest && isReady(machine)) return { is: 'over', why: update?.message ?? 'the machine is back' }
-  const said = update?.message ? `: ${update.message}` : ''
-  if (STUCK.has(phase)) return { is: 'failed', why: `its update failed${said}` }
+  const updateMessage = update?.message ? `: ${update.message}` : ''
+  if (STUCK.has(phase)) return { is: 'failed', why: `its update failed${updateMessage}` }
   const isLate = grant.deadline !== undefined && !(now.getTime() < Date.parse(grant.deadline))
-  return isLate ? { is: 'failed', why: `it did not become healthy in time${said}` } : { is: 'under way' }
+  return isLate ? { is: 'failed', why: `it did not become healthy in time${updateMessage}` } : { is: 'under way' }
 }
 
 type Spec = NonNullable<Machine['spec']>
@@ -129,10 +133,10 @@ export interface Marks {
 
 /** Starts the drain. Returns undefined if the slot has already begun. */
 export function beginSlot(machine: Readonly<Machine>, { now, drains }: Rules): Marks | undefined {
-  if (machine.metadata.annotations?.[TURN] !== undefined) return undefined
+  if (machine.metadata.annotations?.[SLOT_ANNOTATION] !== undefined) return undefined
   const isCordoned = machine.spec?.unschedulable === true
   const undo = isCordoned ? 'drain' : 'cordon'
-  const annotations = { [TURN]: now.toISOString() }
+  const annotations = { [SLOT_ANNOTATION]: now.toISOString() }
   if (!drains || isDraining(machine)) return { annotations, spec: {} }
   const taints = [...withoutDrain(machine), { key: DRAIN_TAINT, effect: 'NoSchedule' as const }]
   return { annotations: { ...annotations, [UNDO]: undo }, spec: { unschedulable: true, taints } }
@@ -140,9 +144,9 @@ export function beginSlot(machine: Readonly<Machine>, { now, drains }: Rules): M
 
 /** Undoes `begin`. Returns undefined if there is nothing to undo. */
 export function restoreMachine(machine: Readonly<Machine>): Marks | undefined {
-  const { [TURN]: turn, [UNDO]: undo } = machine.metadata.annotations ?? {}
-  if (turn === undefined) return undefined
-  const annotations = { [TURN]: null, [UNDO]: null, [POSTPONED]: null }
+  const { [SLOT_ANNOTATION]: slotStart, [UNDO]: undo } = machine.metadata.annotations ?? {}
+  if (slotStart === undefined) return undefined
+  const annotations = { [SLOT_ANNOTATION]: null, [UNDO]: null, [POSTPONED]: null }
   if (undo === undefined) return { annotations, spec: {} }
   const left = withoutDrain(machine)
   const taints = drainTaint(machine) && { taints: left.length > 0 ? left : null }
@@ -159,11 +163,11 @@ const SETTLED_MS = 30_000
 export function revokeSlot(
   machine: Readonly<Machine>,
   { now, drainTimeoutMs }: Rules,
-  isInVain: boolean,
+  isRetryFutile: boolean,
 ): Marks | undefined {
   const marks = restoreMachine(machine)
   if (marks === undefined && isPostponed(machine, now)) return undefined
-  const postponedTo = new Date(now.getTime() + (isInVain ? Math.max(drainTimeoutMs, SETTLED_MS) : SETTLED_MS))
+  const postponedTo = new Date(now.getTime() + (isRetryFutile ? Math.max(drainTimeoutMs, SETTLED_MS) : SETTLED_MS))
   return { spec: {}, ...marks, annotations: { ...marks?.annotations, [POSTPONED]: postponedTo.toISOString() } }
 }
 

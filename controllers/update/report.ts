@@ -29,7 +29,7 @@ export function statusOf(rollout: Rollout): Status {
     failed: failures.length,
     release: releaseName(policy.spec.release),
     ...stageIn(rollout),
-    ...turnSecondsIn(rollout),
+    ...slotDurationsIn(rollout),
     holders: [...turns.holders],
     grants: [...turns.grants],
     blocked: [...course.blocked],
@@ -46,7 +46,7 @@ export function statusOf(rollout: Rollout): Status {
 const MOST_TIMES = 20
 
 /** Records durations only for machines that rebooted and returned in time. */
-function turnSecondsIn({ policy: { status }, ended, terms }: Rollout): Pick<Status, 'turnSeconds'> {
+function slotDurationsIn({ policy: { status }, ended, terms }: Rollout): Pick<Status, 'turnSeconds'> {
   const taken = ended.flatMap(({ grant, machine, verdict }) => {
     const isBack = verdict.is === 'over' && machine !== undefined && machine.status?.bootID !== grant.bootID
     const isInTime = grant.deadline !== undefined && terms.now.getTime() <= Date.parse(grant.deadline)
@@ -82,7 +82,7 @@ function conditionsOf(rollout: Rollout, { phase, message }: PhaseSummary): NewCo
   const { policy, course, terms } = rollout
   const { generation } = policy.metadata
   const { halted } = course
-  const say = (type: string, holds: boolean, reason: string, words = ''): NewCondition => ({
+  const buildCondition = (type: string, holds: boolean, reason: string, words = ''): NewCondition => ({
     type,
     status: holds ? 'True' : 'False',
     reason,
@@ -91,11 +91,16 @@ function conditionsOf(rollout: Rollout, { phase, message }: PhaseSummary): NewCo
   })
   const fault = faultOf(rollout)
   return [
-    say('Progressing', phase === 'RollingOut' || phase === 'RollingBack', phase, message),
-    say('Halted', halted !== undefined, halted === undefined ? 'NotHalted' : 'Halted', halted),
-    say('Complete', phase === 'Complete', phase, phase === 'Complete' ? message : ''),
-    say('WindowOpen', terms.opening.isOpen, terms.opening.isOpen ? 'Open' : 'Closed', describeWindow(terms.opening)),
-    say('Accepted', fault === undefined, fault?.reason ?? 'Accepted', fault?.message),
+    buildCondition('Progressing', phase === 'RollingOut' || phase === 'RollingBack', phase, message),
+    buildCondition('Halted', halted !== undefined, halted === undefined ? 'NotHalted' : 'Halted', halted),
+    buildCondition('Complete', phase === 'Complete', phase, phase === 'Complete' ? message : ''),
+    buildCondition(
+      'WindowOpen',
+      terms.opening.isOpen,
+      terms.opening.isOpen ? 'Open' : 'Closed',
+      describeWindow(terms.opening),
+    ),
+    buildCondition('Accepted', fault === undefined, fault?.reason ?? 'Accepted', fault?.message),
   ]
 }
 
@@ -174,10 +179,10 @@ export interface RolloutEvent extends EventDetails {
 export function buildEvents({ policy, members, given, ended, failures }: Rollout, status: Status): RolloutEvent[] {
   const { name } = policy.metadata
   const machines = new Map(members.map(({ machine }) => [machine.metadata.name, machine]))
-  const turned = (type: string): boolean =>
+  const hasTransitioned = (type: string): boolean =>
     findCondition(status.conditions, type)?.status === 'True' &&
     findCondition(policy.status?.conditions, type)?.status !== 'True'
-  const say = (
+  const buildCondition = (
     about: RolloutEvent['about'] | undefined,
     type: RolloutEvent['type'],
     reason: string,
@@ -187,13 +192,20 @@ export function buildEvents({ policy, members, given, ended, failures }: Rollout
   const summary = findCondition(status.conditions, 'Complete')?.message ?? ''
   return [
     ...given.flatMap(({ machine, version }) =>
-      say(machines.get(machine ?? ''), 'Normal', 'UpdateTurnGiven', `${name} granted a reboot slot for ${version}`),
+      buildCondition(
+        machines.get(machine ?? ''),
+        'Normal',
+        'UpdateTurnGiven',
+        `${name} granted a reboot slot for ${version}`,
+      ),
     ),
     ...ended.flatMap(({ machine, verdict }) =>
-      verdict.is === 'over' ? say(machine, 'Normal', 'UpdateTurnOver', verdict.why) : [],
+      verdict.is === 'over' ? buildCondition(machine, 'Normal', 'UpdateTurnOver', verdict.why) : [],
     ),
-    ...(isWorse ? failures : []).flatMap(({ machine, why }) => say(machine, 'Warning', 'UpdateFailed', why)),
-    ...(turned('Halted') ? say('policy', 'Warning', 'UpdateHalted', status.haltedReason ?? '') : []),
-    ...(turned('Complete') ? say('policy', 'Normal', 'UpdateComplete', summary) : []),
+    ...(isWorse ? failures : []).flatMap(({ machine, why }) => buildCondition(machine, 'Warning', 'UpdateFailed', why)),
+    ...(hasTransitioned('Halted')
+      ? buildCondition('policy', 'Warning', 'UpdateHalted', status.haltedReason ?? '')
+      : []),
+    ...(hasTransitioned('Complete') ? buildCondition('policy', 'Normal', 'UpdateComplete', summary) : []),
   ]
 }

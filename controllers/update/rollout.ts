@@ -16,7 +16,7 @@ import { type PolicyLimits, resolveLimits } from './limits.ts'
 import type { Change } from './machine-change.ts'
 import { isReady, isSame, type Membership, type Release, releaseName } from './members.ts'
 import { sortForUpdate } from './order.ts'
-import { type Desired, evaluateSlot, isEnded, isPostponed, type RebootSlot, TURN } from './reboot-slot.ts'
+import { type Desired, evaluateSlot, isEnded, isPostponed, type RebootSlot, SLOT_ANNOTATION } from './reboot-slot.ts'
 import { type Member, type Progress, progressOf } from './stages.ts'
 import { type Candidate, getSlotUpdate, resolveTarget, type UpdateTarget } from './target.ts'
 
@@ -46,36 +46,36 @@ export function planRollout(
   const { machines } = membership
   const terms = resolveLimits(policy, now)
   const failures = failuresOf(policy, machines, terms)
-  const course = decideDirection(policy, machines.length, failures)
-  const turns = evaluateSlots(policy, machines, course, terms, servers)
-  const byMachine = new Map(turns.map((turn) => [turn.machine, turn]))
+  const direction = decideDirection(policy, machines.length, failures)
+  const slots = evaluateSlots(policy, machines, direction, terms, servers)
+  const byMachine = new Map(slots.map((slot) => [slot.machine, slot]))
   const members = machines.map((machine): Candidate => {
-    return { machine, hasTurn: byMachine.has(machine), ...resolveTarget(machine, policy, course, terms) }
+    return { machine, hasTurn: byMachine.has(machine), ...resolveTarget(machine, policy, direction, terms) }
   })
   const { release } = policy.spec
   const isNew = policy.status?.release !== releaseName(release)
-  const isStaged = release !== undefined && course.goes === 'on' && strategyOf(policy) !== 'immediate'
+  const isStaged = release !== undefined && direction.goes === 'on' && strategyOf(policy) !== 'immediate'
   const progress = isStaged ? progressOf(policy, release, members, isNew, now) : undefined
-  const ended = turns.filter((turn) => isEnded(turn, now))
+  const ended = slots.filter((slot) => isEnded(slot, now))
   const left = releaseSlots(rebootLocksOf(policy), ended)
-  const { given, inTheWay } = grantSlots({ policy, members, terms, progress, left, servers })
+  const { given, inTheWay: blocker } = grantSlots({ policy, members, terms, progress, left, servers })
   return {
     policy,
     membership,
     terms,
-    course,
+    course: direction,
     progress,
     members,
     failures,
     given,
     ended,
-    inTheWay,
+    inTheWay: blocker,
     turns: {
       holders: [...left.holders, ...given.map(({ holder }) => holder)].toSorted(),
       grants: [...left.grants, ...given],
     },
     changes: [
-      ...planSlotHolderChanges(policy, turns, members, terms),
+      ...planSlotHolderChanges(policy, slots, members, terms),
       ...planIdleChanges(policy, fetchingInOrder(members, release, servers), terms),
     ],
   }
@@ -112,20 +112,20 @@ function failuresOf(
 function evaluateSlots(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],
-  course: RolloutDirection,
+  direction: RolloutDirection,
   terms: PolicyLimits,
   servers: Servers,
 ): RebootSlot[] {
   const byName = new Map(machines.map((machine) => [machine.metadata.name, machine]))
-  const turns = rebootLocksOf(policy).grants.flatMap((grant): RebootSlot[] => {
+  const slots = rebootLocksOf(policy).grants.flatMap((grant): RebootSlot[] => {
     if (grant.machine === undefined) return []
     const machine = byName.get(grant.machine)
-    const aim = machine && resolveTarget(machine, policy, course, terms)
-    const objection = terms.holdsAll?.message ?? (aim && findRevocationReason(grant, aim, course))
+    const target = machine && resolveTarget(machine, policy, direction, terms)
+    const objection = terms.holdsAll?.message ?? (target && findRevocationReason(grant, target, direction))
     return [{ grant, machine, verdict: evaluateSlot(grant, machine, objection, terms) }]
   })
-  const places = createPlaces(policy, machines, turns, servers)
-  return turns.map((turn) => (hasBegun(turn) || turn.machine === undefined ? turn : places(turn, turn.machine)))
+  const places = createPlaces(policy, machines, slots, servers)
+  return slots.map((slot) => (hasBegun(slot) || slot.machine === undefined ? slot : places(slot, slot.machine)))
 }
 
 function hasBegun({ verdict }: RebootSlot): boolean {
@@ -136,28 +136,28 @@ function hasBegun({ verdict }: RebootSlot): boolean {
 function createPlaces(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],
-  turns: readonly RebootSlot[],
+  slots: readonly RebootSlot[],
   servers: Servers,
-): (turn: RebootSlot, machine: Readonly<Machine>) => RebootSlot {
+): (slot: RebootSlot, machine: Readonly<Machine>) => RebootSlot {
   const { holders } = rebootLocksOf(policy)
   const without = (gone: readonly RebootSlot[]) => {
     const names = new Set(gone.map(({ grant }) => grant.holder))
     const staying = holders.filter((holder) => !names.has(holder))
-    return createDisruptionLimiter(policy, machines, awayOf(machines, staying, holders), servers)
+    return createDisruptionLimiter(policy, machines, findUnavailable(machines, staying, holders), servers)
   }
-  const waiting = turns.filter((turn) => !hasBegun(turn))
+  const waiting = slots.filter((slot) => !hasBegun(slot))
   const now = without(waiting)
-  const soon = without([...waiting, ...turns.filter(({ verdict }) => verdict.is === 'withdrawn')])
-  return (turn, machine) => {
+  const soon = without([...waiting, ...slots.filter(({ verdict }) => verdict.is === 'withdrawn')])
+  return (slot, machine) => {
     const why = soon.claim(machine)
-    if (why !== undefined) return { ...turn, verdict: { is: 'withdrawn', why, isInVain: false } }
+    if (why !== undefined) return { ...slot, verdict: { is: 'withdrawn', why, isInVain: false } }
     const isHeldUp = now.claim(machine) !== undefined && !machine.spec?.desiredUpdate?.allowReboot
-    return isHeldUp ? { ...turn, verdict: { is: 'held up' } } : turn
+    return isHeldUp ? { ...slot, verdict: { is: 'held up' } } : slot
   }
 }
 
 /** Returns the slot holders and the machines that are down without a slot. */
-function awayOf(
+function findUnavailable(
   machines: readonly Readonly<Machine>[],
   counted: readonly string[],
   holders: readonly string[] = counted,
@@ -167,9 +167,9 @@ function awayOf(
   return [...counted.map((holder) => ({ machine: byHolder.get(holder) })), ...unplanned.map((machine) => ({ machine }))]
 }
 
-function findRevocationReason(grant: Grant, aim: UpdateTarget, { halted }: RolloutDirection): string | undefined {
-  if (getSlotUpdate(grant, aim) !== undefined) return undefined
-  return halted ?? (aim.desired ? `it should run ${aim.desired.version} now` : 'a reboot is no longer needed')
+function findRevocationReason(grant: Grant, target: UpdateTarget, { halted }: RolloutDirection): string | undefined {
+  if (getSlotUpdate(grant, target) !== undefined) return undefined
+  return halted ?? (target.desired ? `it should run ${target.desired.version} now` : 'a reboot is no longer needed')
 }
 
 function releaseSlots({ holders, grants }: RebootLocks, ended: readonly RebootSlot[]): RebootLocks {
@@ -199,32 +199,32 @@ function grantSlots({
   if (isTooLate(opening, policy.status?.turnSeconds, now))
     return { given: [], inTheWay: 'the window closes before another machine would be back' }
   const machines = members.map(({ machine }) => machine)
-  const room = createDisruptionLimiter(policy, machines, awayOf(machines, left.holders), servers)
+  const room = createDisruptionLimiter(policy, machines, findUnavailable(machines, left.holders), servers)
   const taken: Member[] = members.filter(({ machine }) => left.holders.includes(holderOf(machine)))
   const given: Grant[] = []
-  let inTheWay: string | undefined
+  let blocker: string | undefined
   for (const candidate of sortForUpdate(members.filter(isCandidate(left, now)), policy.spec.release, servers)) {
     const isItsStage = candidate.standing === 'staged' && (progress?.admits(candidate, taken) ?? true)
     const desired = (isItsStage ? candidate.desired : undefined) ?? candidate.reboot
     if (desired === undefined) continue
     const why = room.claim(candidate.machine)
-    inTheWay ??= why && `${candidate.machine.metadata.name} waits: ${why}`
+    blocker ??= why && `${candidate.machine.metadata.name} waits: ${why}`
     if (why !== undefined) continue
     taken.push(candidate)
     given.push(grantFor(candidate.machine, desired, terms, servers))
   }
-  return { given, inTheWay }
+  return { given, inTheWay: blocker }
 }
 
 /** Estimates by the slowest recent reboot. An update that fits in no window may start in any. */
 function isTooLate(
   opening: Extract<WindowState, { isOpen: true }>,
-  turnSeconds: readonly number[] = [],
+  slotSeconds: readonly number[] = [],
   now: Date,
 ): boolean {
   const { openedAt, closesAt } = opening
   if (openedAt === undefined || closesAt === undefined) return false
-  const neededMs = Math.max(0, ...turnSeconds) * 1_000
+  const neededMs = Math.max(0, ...slotSeconds) * 1_000
   return closesAt.getTime() - now.getTime() < neededMs && closesAt.getTime() - openedAt.getTime() >= neededMs
 }
 
@@ -233,7 +233,7 @@ function isCandidate({ holders }: RebootLocks, now: Date) {
     (standing === 'staged' || reboot !== undefined) &&
     isReady(machine) &&
     machine.status?.bootID !== undefined &&
-    machine.metadata.annotations?.[TURN] === undefined &&
+    machine.metadata.annotations?.[SLOT_ANNOTATION] === undefined &&
     !isPostponed(machine, now) &&
     !holders.includes(holderOf(machine))
 }

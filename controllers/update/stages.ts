@@ -58,40 +58,40 @@ export function progressOf(
 ): Progress {
   const stages = stagesOf(spec)
   const known = isNew ? -1 : stages.findIndex(({ name }) => name === status?.stage)
-  const looks = stages.map((stage) => evaluateStage(stage, members))
+  const evaluations = stages.map((stage) => evaluateStage(stage, members))
   let open = known
-  let wellSince = isNew ? undefined : status?.wellSince
-  const told = (rest: Partial<Progress> = {}): Progress => ({
+  let healthySince = isNew ? undefined : status?.wellSince
+  const buildProgress = (rest: Partial<Progress> = {}): Progress => ({
     stage: stages[open]?.name,
-    wellSince,
+    wellSince: healthySince,
     awaiting: undefined,
     waits: undefined,
     againAt: undefined,
-    admits: (member, taken) => looks.slice(0, open + 1).some((look) => look.admits(member, taken)),
+    admits: (member, taken) => evaluations.slice(0, open + 1).some((evaluation) => evaluation.admits(member, taken)),
     ...rest,
   })
-  for (; open < stages.length - 1; open++, wellSince = undefined) {
-    const look = looks[open]
+  for (; open < stages.length - 1; open++, healthySince = undefined) {
+    const evaluation = evaluations[open]
     const next = stages[open + 1]
-    if (look && !look.isDone) {
-      wellSince = undefined
-      return told({ waits: look.waits })
+    if (evaluation && !evaluation.isDone) {
+      healthySince = undefined
+      return buildProgress({ waits: evaluation.waits })
     }
     // Clamped, because a clock that was set back would delay the stage indefinitely.
-    const sinceMs = Math.min(Date.parse(wellSince ?? '') || now.getTime(), now.getTime())
-    wellSince = look && new Date(sinceMs).toISOString()
+    const sinceMs = Math.min(Date.parse(healthySince ?? '') || now.getTime(), now.getTime())
+    healthySince = evaluation && new Date(sinceMs).toISOString()
     const opensMs = sinceMs + pauseMs(stages[open])
     if (opensMs > now.getTime()) {
       const againAt = new Date(opensMs)
-      return told({ againAt, waits: `stage ${next?.name} opens at ${againAt.toISOString()}` })
+      return buildProgress({ againAt, waits: `stage ${next?.name} opens at ${againAt.toISOString()}` })
     }
     const approval = stageApproval(release.version, next?.name ?? '')
     if (next?.approval && !spec.approvals?.includes(approval)) {
       const message = `stage ${next.name} of ${release.version} begins after approval`
-      return told({ awaiting: { approval, message }, waits: message })
+      return buildProgress({ awaiting: { approval, message }, waits: message })
     }
   }
-  return told()
+  return buildProgress()
 }
 
 function pauseMs(stage: Stage | undefined): number {
@@ -121,17 +121,17 @@ export function reachedIn(stage: Stage, members: readonly Member[]) {
 function evaluateStage(stage: Stage, members: readonly Member[]): StageState {
   const { name } = stage
   const { isIn, inside, there, most } = reachedIn(stage, members)
-  const isComing = ({ machine, standing, hasTurn }: Member) =>
+  const isPending = ({ machine, standing, hasTurn }: Member) =>
     hasTurn || (isReady(machine) && (standing === 'staged' || standing === 'behind'))
-  const isDone = there.some(({ machine }) => isReady(machine)) && (there.length >= most || !inside.some(isComing))
+  const isDone = there.some(({ machine }) => isReady(machine)) && (there.length >= most || !inside.some(isPending))
   const emptyWords =
     inside.length === 0 ? `stage ${name} selects no machine` : `no machine of stage ${name} can be updated`
   return {
     isDone,
-    waits: isDone || inside.some(isComing) ? undefined : emptyWords,
+    waits: isDone || inside.some(isPending) ? undefined : emptyWords,
     admits: (member, taken) => {
-      const going = taken.filter((each) => isIn(each) && each.standing !== 'there' && each.standing !== 'failed')
-      return isIn(member) && there.length + going.length < most
+      const inProgress = taken.filter((each) => isIn(each) && each.standing !== 'there' && each.standing !== 'failed')
+      return isIn(member) && there.length + inProgress.length < most
     },
   }
 }

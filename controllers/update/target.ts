@@ -24,14 +24,14 @@ export interface Candidate extends Member, UpdateTarget {}
 export function resolveTarget(
   machine: Readonly<Machine>,
   policy: Readonly<UpdatePolicy>,
-  course: Pick<RolloutDirection, 'goes'>,
+  direction: Pick<RolloutDirection, 'goes'>,
   terms: PolicyLimits,
 ): UpdateTarget {
   const { version, phase } = machine.status?.update ?? {}
-  const isAsked = version !== undefined && wantsReboot(machine) && phase !== undefined && WAITING.has(phase)
-  const reboot = isAsked ? { version, policy: policy.metadata.name } : undefined
+  const isRequested = version !== undefined && wantsReboot(machine) && phase !== undefined && WAITING.has(phase)
+  const reboot = isRequested ? { version, policy: policy.metadata.name } : undefined
   const isForPackages = policy.spec.release === undefined
-  return { ...resolveReleaseTarget(machine, policy, course, terms), isForPackages, reboot }
+  return { ...resolveReleaseTarget(machine, policy, direction, terms), isForPackages, reboot }
 }
 
 /** Returns the desired update for this reboot slot, or undefined if the reboot is no longer needed. */
@@ -57,8 +57,8 @@ function resolveReleaseTarget(
   }
   const desired = { ...release, policy }
   if (goes === 'on') return { standing, desired }
-  const isAskedBack = spec.approvals?.includes(rollbackApproval(release.version)) ?? false
-  if (goes === 'back' && (isAskedBack || isOnProbation(machine, terms)))
+  const isRollbackRequested = spec.approvals?.includes(rollbackApproval(release.version)) ?? false
+  if (goes === 'back' && (isRollbackRequested || isOnProbation(machine, terms)))
     return resolveRollbackTarget(machine, release, policy)
   return { standing, desired: standing === 'there' ? desired : undefined }
 }

@@ -12,10 +12,10 @@ export function parseDurationMs(text: string): number {
 }
 
 /** Returns `fallback` if the text is absent or invalid. Validation reports invalid text separately. */
-export function durationOr<T>(text: string | undefined, usual: T): number | T {
+export function durationOr<T>(text: string | undefined, fallback: T): number | T {
   try {
-    return text === undefined ? usual : parseDurationMs(text)
+    return text === undefined ? fallback : parseDurationMs(text)
   } catch {
-    return usual
+    return fallback
   }
 }

@@ -92,7 +92,7 @@ export interface View {
 export interface RelatedObjects {
   find(kind: Kind, name: string): ApiObject | undefined
   /** `isSelected` filters by label before an object is decoded. */
-  list(kind: Kind, isMeant?: (object: { readonly labels: Metadata['labels'] }) => boolean): readonly ApiObject[]
+  list(kind: Kind, isSelected?: (object: { readonly labels: Metadata['labels'] }) => boolean): readonly ApiObject[]
 }
 
 /** Reads stored objects of cluster-scoped kinds. */
@@ -157,7 +157,7 @@ export interface Allocator {
   /** Kinds that use the same values without claiming them. Values that they use are not allocated. */
   readonly users?: readonly ClaimUser[]
   /** Fills in missing values in place, and reports requested values that are unavailable. */
-  allot(object: ApiObject, market: AllocationState): readonly Violation[]
+  allot(object: ApiObject, state: AllocationState): readonly Violation[]
 }
 
 /** A field validation error in Kubernetes' format. */
@@ -214,7 +214,7 @@ export interface KindOptions {
    * Fills in a new object from related objects. Returns the reason if creation must be rejected; the call is then
    * retried.
    */
-  readonly join?: (object: ApiObject, beside: RelatedObjects) => string | undefined
+  readonly join?: (object: ApiObject, related: RelatedObjects) => string | undefined
   readonly allotment?: Allocator
   /** Records the creator in a new object, overriding any value from the client. */
   readonly authored?: (object: ApiObject, author: Author) => void
@@ -236,7 +236,7 @@ export interface KindOptions {
   /** Set for a metrics kind: the kind whose objects it reports the usage of, by name. Metrics are not stored. */
   readonly measures?: Kind
   /** Returns the deletion grace period, given the one requested. With 0, the object is removed immediately. */
-  readonly graceSeconds?: (object: ApiObject, asked: number | undefined) => number
+  readonly graceSeconds?: (object: ApiObject, requested: number | undefined) => number
   /** DELETE returns the deleted object instead of a Status, as Kubernetes does for some kinds. */
   readonly answersDeleted?: boolean
   /** The rules of `check` in CEL, for an external kube-apiserver. */

@@ -22,7 +22,8 @@ const shared = {
   scope: 'Cluster',
   generation: true,
 } as const
-const NOT_ASKED = 'is stored, but NOT ENFORCED: its webhooks are never called, so they cannot reject or modify requests'
+const WEBHOOKS_NOT_CALLED =
+  'is stored, but NOT ENFORCED: its webhooks are never called, so they cannot reject or modify requests'
 
 const rule = { apiGroups: Texts, apiVersions: Texts, operations: Texts, resources: Texts, scope: text }
 const MatchConditions = keyedList(z.strictObject({ name: z.string(), expression: z.string() }), 'name').optional()
@@ -66,7 +67,7 @@ export const MutatingWebhookConfiguration = defineBuiltIn({
   kind: 'MutatingWebhookConfiguration',
   plural: 'mutatingwebhookconfigurations',
   description: 'Webhooks that modify objects during admission. Stored, but not enforced.',
-  storedOnly: NOT_ASKED,
+  storedOnly: WEBHOOKS_NOT_CALLED,
   fields: { webhooks: keyedList(z.strictObject({ ...webhook, reinvocationPolicy: text }), 'name').optional() },
   columns: WEBHOOK_COLUMNS,
   complete: (object) => {
@@ -81,7 +82,7 @@ export const ValidatingWebhookConfiguration = defineBuiltIn({
   kind: 'ValidatingWebhookConfiguration',
   plural: 'validatingwebhookconfigurations',
   description: 'Webhooks that validate objects during admission. Stored, but not enforced.',
-  storedOnly: NOT_ASKED,
+  storedOnly: WEBHOOKS_NOT_CALLED,
   fields: { webhooks: keyedList(z.strictObject(webhook), 'name').optional() },
   columns: WEBHOOK_COLUMNS,
   complete: completeWebhooks,

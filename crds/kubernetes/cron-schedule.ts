@@ -115,7 +115,7 @@ type Wanted = Readonly<Record<'minutes' | 'hours' | 'daysOfMonth' | 'months' | '
 const MINUTE_MS = 60_000
 const HOUR_MS = 3_600_000
 /** Long enough to reach the next February 29. */
-const FAR_MS = 5 * 366 * 24 * HOUR_MS
+const SEARCH_HORIZON_MS = 5 * 366 * 24 * HOUR_MS
 /** From this hour on, the search advances hourly, because daylight saving can shorten or lengthen a day. */
 const LATE_HOUR = 21
 
@@ -124,7 +124,7 @@ type WallOf = (timeMs: number) => Date
 
 function nextOf(wanted: Wanted, wallOf: WallOf, afterMs: number): number | undefined {
   let timeMs = (Math.floor(afterMs / MINUTE_MS) + 1) * MINUTE_MS
-  while (timeMs <= afterMs + FAR_MS) {
+  while (timeMs <= afterMs + SEARCH_HORIZON_MS) {
     const wall = wallOf(timeMs)
     const [hour, minute] = [wall.getUTCHours(), wall.getUTCMinutes()]
     const toNextHourMs = HOUR_MS - minute * MINUTE_MS

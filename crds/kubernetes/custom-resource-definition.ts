@@ -142,7 +142,7 @@ function warnAboutConversion(object: ApiObject): string[] {
 
 function checkGroup(group: unknown): Violation[] {
   const labels = String(group).split('.')
-  const message = labels.map(dns1035).find((wrong) => wrong !== undefined)
+  const message = labels.map(dns1035).find((problem) => problem !== undefined)
   if (message) return violationIf(['spec', 'group'], message)
   return labels.length > 1 ? [] : violationIf(['spec', 'group'], 'should be a domain with at least one dot')
 }
@@ -172,11 +172,11 @@ function checkVersions(spec: Record<string, unknown>): Violation[] {
       ? [required(...path, at, 'schema', 'openAPIV3Schema')]
       : []),
   ])
-  const say = (message: string) => violations.push({ path, value: names, message })
-  if (new Set(names).size < names.length) say('must contain unique version names')
+  const report = (message: string) => violations.push({ path, value: names, message })
+  if (new Set(names).size < names.length) report('must contain unique version names')
   if (versions.filter(({ storage }) => storage === true).length !== 1)
-    say('must have exactly one version marked as storage version')
-  if (!versions.some(({ served }) => served === true)) say('must have at least one served version')
+    report('must have exactly one version marked as storage version')
+  if (!versions.some(({ served }) => served === true)) report('must have at least one served version')
   return violations
 }
 

@@ -135,16 +135,16 @@ const UNSET = '<unset>'
 const MAX_SHOWN = 3
 
 function portsText(object: ApiObject): string {
-  return some(recordsAt(object, 'ports').map(({ port, name }) => String(port ?? name ?? '*')))
+  return summarize(recordsAt(object, 'ports').map(({ port, name }) => String(port ?? name ?? '*')))
 }
 
 function addressesText(object: ApiObject): string {
-  return some(
+  return summarize(
     recordsAt(object, 'endpoints').flatMap(({ addresses }) => (Array.isArray(addresses) ? addresses.map(String) : [])),
   )
 }
 
-function some(texts: readonly string[]): string {
+function summarize(texts: readonly string[]): string {
   if (texts.length === 0) return UNSET
   const more = texts.length > MAX_SHOWN ? ` + ${texts.length - MAX_SHOWN} more...` : ''
   return texts.slice(0, MAX_SHOWN).join(',') + more

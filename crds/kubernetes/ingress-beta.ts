@@ -56,7 +56,7 @@ function absorb(source: ApiObject, changed: ApiObject): ApiObject {
   return { ...source, metadata: changed.metadata, spec: { ...spec, ...defaultBackend } }
 }
 
-function withBackends(spec: Json, turn: (backend: Json) => Json): Json {
+function withBackends(spec: Json, convert: (backend: Json) => Json): Json {
   if (!Array.isArray(spec.rules)) return spec
   const rules = recordsAt(spec, 'rules').map((rule) => {
     const http = recordAt(rule, 'http')
@@ -64,7 +64,7 @@ function withBackends(spec: Json, turn: (backend: Json) => Json): Json {
     const paths = recordsAt(http, 'paths').map((path) => ({
       pathType: 'ImplementationSpecific',
       ...path,
-      backend: turn(recordAt(path, 'backend') ?? {}),
+      backend: convert(recordAt(path, 'backend') ?? {}),
     }))
     return { ...rule, http: { ...http, paths } }
   })

@@ -25,11 +25,13 @@ export const SERVICE_ALLOCATOR: Allocator = {
     { kind: Pod as Kind, mark: '"hostPort"', uses: portsOfPod },
     { kind: Unit as Kind, mark: '"ports"', uses: ({ spec }) => recordsAt(spec, 'ports').map(portUsed) },
   ],
-  allot: (object, market) => {
+  allot: (object, state) => {
     const spec = recordAt(object, 'spec')
     if (spec === undefined || spec.type === 'ExternalName') return []
-    const wrong = resolveIpFamilies(spec)
-    return wrong.length > 0 ? wrong : [...allocateClusterIp(object, spec, market), ...allocateNodePorts(spec, market)]
+    const violations = resolveIpFamilies(spec)
+    return violations.length > 0
+      ? violations
+      : [...allocateClusterIp(object, spec, state), ...allocateNodePorts(spec, state)]
   },
 }
 
@@ -68,7 +70,11 @@ function resolveIpFamilies(spec: Spec): Violation[] {
   return []
 }
 
-function allocateClusterIp({ metadata }: ApiObject, spec: Spec, { isTaken, dice }: AllocationState): Violation[] {
+function allocateClusterIp(
+  { metadata }: ApiObject,
+  spec: Spec,
+  { isTaken, dice: random }: AllocationState,
+): Violation[] {
   const path = ['spec', 'clusterIPs']
   const wanted = String(spec.clusterIP ?? '')
   if (wanted === 'None') return []
@@ -83,14 +89,14 @@ function allocateClusterIp({ metadata }: ApiObject, spec: Spec, { isTaken, dice 
     return !RESERVED.has(address) && !isTaken(addressClaim(address))
   }
   // The first and last address of the range are reserved.
-  const found = findFree({ first: 1, low: LOW_ADDRESSES, end: sizeOf(SERVICE_RANGE) - 1 }, isFree, dice)
+  const found = findFree({ first: 1, low: LOW_ADDRESSES, end: sizeOf(SERVICE_RANGE) - 1 }, isFree, random)
   if (found === undefined) return [{ path, message: 'failed to allocate a serviceIP: range is full' }]
   spec.clusterIP = addressText(SERVICE_RANGE.first + found)
   spec.clusterIPs = [spec.clusterIP]
   return []
 }
 
-function checkRequestedIp(wanted: string, who: string, isTaken: AllocationState['isTaken']): string | undefined {
+function checkRequestedIp(wanted: string, serviceKey: string, isTaken: AllocationState['isTaken']): string | undefined {
   const first = parseAddress(wanted)
   const at = first === undefined ? -1 : first - SERVICE_RANGE.first
   if (
@@ -100,31 +106,37 @@ function checkRequestedIp(wanted: string, who: string, isTaken: AllocationState[
     at === sizeOf(SERVICE_RANGE) - 1
   )
     return `the provided IP (${wanted}) is not in the valid range. The range of valid IPs is ${rangeText(SERVICE_RANGE)}`
-  const isReserved = (RESERVED.get(wanted) ?? who) !== who
+  const isReserved = (RESERVED.get(wanted) ?? serviceKey) !== serviceKey
   return isReserved || isTaken(addressClaim(wanted)) ? 'provided IP is already allocated' : undefined
 }
 
-function allocateNodePorts(spec: Spec, market: AllocationState): Violation[] {
+function allocateNodePorts(spec: Spec, state: AllocationState): Violation[] {
   if (!hasNodePorts(spec)) return []
   const ports = recordsAt(spec, 'ports')
   const own = new Set<string>()
   const isFree = (port: Spec, nodePort: number) => {
     const claim = portClaim(port.protocol, nodePort)
-    return !own.has(claim) && !market.isTaken(claim)
+    return !own.has(claim) && !state.isTaken(claim)
   }
-  const wrong = ports.flatMap((port, at): Violation[] => {
+  const violations = ports.flatMap((port, at): Violation[] => {
     if (!port.nodePort) return []
     const why = checkRequestedNodePort(Number(port.nodePort), (nodePort) => isFree(port, nodePort))
     for (const claim of portClaims(port)) own.add(claim)
     return why === undefined ? [] : [{ path: ['spec', 'ports', at, 'nodePort'], message: why }]
   })
-  if (wrong.length > 0 || (spec.type === 'LoadBalancer' && spec.allocateLoadBalancerNodePorts === false)) return wrong
+  if (violations.length > 0 || (spec.type === 'LoadBalancer' && spec.allocateLoadBalancerNodePorts === false))
+    return violations
   for (const [at, port] of ports.entries()) {
     if (port.nodePort) continue
     // The same port with two protocols shares one node port.
-    const twin = Number(ports.find(({ port: number, nodePort }) => number === port.port && nodePort)?.nodePort)
+    const sharedNodePort = Number(
+      ports.find(({ port: number, nodePort }) => number === port.port && nodePort)?.nodePort,
+    )
     const range = { first: FIRST_NODE_PORT, low: FIRST_NODE_PORT + LOW_PORTS, end: LAST_NODE_PORT + 1 }
-    const found = twin && isFree(port, twin) ? twin : findFree(range, (nodePort) => isFree(port, nodePort), market.dice)
+    const found =
+      sharedNodePort && isFree(port, sharedNodePort)
+        ? sharedNodePort
+        : findFree(range, (nodePort) => isFree(port, nodePort), state.dice)
     if (found === undefined)
       return [{ path: ['spec', 'ports', at, 'nodePort'], message: 'failed to allocate a nodePort: range is full' }]
     port.nodePort = found
@@ -150,13 +162,13 @@ interface Choice {
 function findFree(
   { first, low, end }: Choice,
   isFree: (one: number) => boolean,
-  dice: () => number,
+  random: () => number,
 ): number | undefined {
   for (const [from, to] of [
     [low, end],
     [first, low],
   ] as const) {
-    const start = Math.floor(dice() * (to - from))
+    const start = Math.floor(random() * (to - from))
     for (let step = 0; step < to - from; step++) {
       const one = from + ((start + step) % (to - from))
       if (isFree(one)) return one

@@ -210,9 +210,10 @@ function keepAddress(spec: Record<string, unknown>, previous: Record<string, unk
  */
 function keepNodePorts(spec: Record<string, unknown>, previous: Record<string, unknown> | undefined): void {
   const [ports, before] = [recordsAt(spec, 'ports'), recordsAt(previous, 'ports')]
-  const had = new Set(before.map(({ nodePort }) => nodePort))
+  const previousNodePorts = new Set(before.map(({ nodePort }) => nodePort))
   if (!hasNodePorts(spec)) {
-    if (ports.every(({ nodePort }) => !nodePort || had.has(nodePort))) for (const port of ports) delete port.nodePort
+    if (ports.every(({ nodePort }) => !nodePort || previousNodePorts.has(nodePort)))
+      for (const port of ports) delete port.nodePort
     return
   }
   const used = new Set(ports.map(({ nodePort }) => nodePort))
@@ -336,6 +337,6 @@ function checkExternalName({ externalName }: Record<string, unknown>): Violation
   const labels = String(externalName).replace(/\.$/, '').split('.')
   return violationIf(
     path,
-    labels.map(dnsLabel).find((wrong) => wrong !== undefined),
+    labels.map(dnsLabel).find((problem) => problem !== undefined),
   )
 }

@@ -326,8 +326,8 @@ function checkClaimChange(object: ApiObject, previous: ApiObject | undefined): V
   const { volumeName: before, storageClassName } = recordAt(previous, 'spec') ?? {}
   const isMoved = before !== undefined && before !== recordAt(object, 'spec')?.volumeName
   const isClassed = storageClassName === undefined && before === undefined
-  const asked = { ...fixed(previous), ...(isClassed && { storageClassName: fixed(object).storageClassName }) }
-  if (!isMoved && isDeepStrictEqual(plain(asked), plain(fixed(object)))) return []
+  const allowed = { ...fixed(previous), ...(isClassed && { storageClassName: fixed(object).storageClassName }) }
+  if (!isMoved && isDeepStrictEqual(plain(allowed), plain(fixed(object)))) return []
   const message =
     'spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims'
   return [{ path: ['spec'], message, reason: 'FieldValueForbidden' }]

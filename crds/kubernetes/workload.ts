@@ -48,8 +48,8 @@ export function checkWorkload(object: ApiObject, previous: ApiObject | undefined
   if (previous && !isDeepStrictEqual(recordAt(previous, 'spec')?.selector, spec.selector))
     violations.push({ path: ['spec', 'selector'], message: 'field is immutable' })
   if (template === undefined) return [...violations, required('spec', 'template')]
-  const made = withClaims(template, recordsAt(spec, 'volumeClaimTemplates'))
-  return [...violations, ...checkTemplate(made, ['spec', 'template'], ['Always'])]
+  const templateWithClaims = withClaims(template, recordsAt(spec, 'volumeClaimTemplates'))
+  return [...violations, ...checkTemplate(templateWithClaims, ['spec', 'template'], ['Always'])]
 }
 
 /** The ratcheted rules of a workload: its selector and its pod template. */

@@ -37,8 +37,8 @@ export function isDraining(machine: Pick<Machine, 'spec'>): boolean {
 }
 
 export function drainParallelism(machine: Pick<Machine, 'spec'>): number {
-  const asked = Number(drainTaint(machine)?.value)
-  return Number.isInteger(asked) && asked >= 1 ? Math.min(asked, MAX_PARALLEL) : DEFAULT_PARALLEL
+  const requested = Number(drainTaint(machine)?.value)
+  return Number.isInteger(requested) && requested >= 1 ? Math.min(requested, MAX_PARALLEL) : DEFAULT_PARALLEL
 }
 
 /** Units that must be moved together. */
@@ -58,7 +58,7 @@ export function findDrainGroups(machine: string, units: readonly Readonly<Unit>[
     .filter((unit) => unit.spec.machineName === machine && isMovable(unit))
     .toSorted((a, b) => (a.metadata.name < b.metadata.name ? -1 : 1))
   const followed = buildPeerGraph(placed)
-  const parties: DrainGroup[] = []
+  const groups: DrainGroup[] = []
   const seen = new Set<Readonly<Unit>>()
   for (const unit of placed) {
     if (seen.has(unit)) continue
@@ -68,14 +68,14 @@ export function findDrainGroups(machine: string, units: readonly Readonly<Unit>[
       placed.filter((each) => members.has(each)),
       followed.by,
     )
-    parties.push({ units: inOrder, stays: explainGroupPinned(inOrder) })
+    groups.push({ units: inOrder, stays: explainGroupPinned(inOrder) })
   }
-  return parties
+  return groups
 }
 
 function isMovable(unit: Readonly<Unit>): boolean {
-  const isEnding = unit.metadata.deletionTimestamp !== undefined || unit.spec.desiredState === 'inactive'
-  return !isEnding && !isParent(unit) && !isBoundByOwner(unit)
+  const isStopping = unit.metadata.deletionTimestamp !== undefined || unit.spec.desiredState === 'inactive'
+  return !isStopping && !isParent(unit) && !isBoundByOwner(unit)
 }
 
 type Relation = ReadonlyMap<Readonly<Unit>, ReadonlySet<Readonly<Unit>>>

@@ -74,17 +74,17 @@ export function readSubnets(subnets: readonly Readonly<Subnet>[]): SubnetAnalysi
   const network = read && 'range' in read ? read : undefined
   if (root && read && !('range' in read)) faults.set(root.metadata.name, read)
   const parts = byAge.filter(({ spec }) => spec.parent !== undefined)
-  const sound = parts.flatMap((subnet): Lease[] => {
+  const validLeases = parts.flatMap((subnet): Lease[] => {
     const lease = readLease(subnet, network)
     if (!('reason' in lease)) return [lease]
     faults.set(subnet.metadata.name, lease)
     return []
   })
-  for (const [{ subnet }, older] of overlaps(sound)) {
+  for (const [{ subnet }, older] of overlaps(validLeases)) {
     const message = `${subnet.spec.cidr} overlaps ${older.subnet.spec.cidr} of ${older.subnet.metadata.name}, which is older`
     faults.set(subnet.metadata.name, { reason: 'Overlaps', message })
   }
-  const leases = sound.filter(({ subnet }) => !faults.has(subnet.metadata.name))
+  const leases = validLeases.filter(({ subnet }) => !faults.has(subnet.metadata.name))
   const taken = parts.flatMap(({ spec }) => parseRange(spec.cidr) ?? []).filter((range) => isPart(range, network))
   return { root, network, leases, taken, faults }
 }
@@ -158,9 +158,9 @@ function overlaps(leases: readonly Lease[]): [Lease, Lease][] {
       open = lease
       continue
     }
-    const isYounger = Number(age.get(lease)) > Number(age.get(open))
-    found.push(isYounger ? [lease, open] : [open, lease])
-    if (!isYounger) open = lease
+    const isNewer = Number(age.get(lease)) > Number(age.get(open))
+    found.push(isNewer ? [lease, open] : [open, lease])
+    if (!isNewer) open = lease
   }
   return found
 }

@@ -58,12 +58,12 @@ function checkSection(type: string, section: string, entries: readonly UnitEntry
   return first(({ key }) => !known.has(key) && !key.startsWith('X-')).flatMap(({ key, line }) => {
     const place = own.find((other) => SYSTEMD_OPTIONS[other]?.has(key))
     const hint = place === undefined ? suggestSpelling(key, [...known]) : undefined
-    const told = place
+    const advice = place
       ? `: it belongs in [${place}]`
       : hint
         ? `: did you mean ${hint}=?`
         : ': no such option in systemd 258 or earlier'
-    return [{ line, message: `systemd ignores ${cut(key)}= in [${section}]${told}` }]
+    return [{ line, message: `systemd ignores ${truncate(key)}= in [${section}]${advice}` }]
   })
 }
 
@@ -71,24 +71,24 @@ function checkFleetOption({ key, value, line }: UnitEntry): readonly UnitFileWar
   const { why, options } = ignoredInXFleet(key, value)
   if (why === undefined) return []
   const hint = options && suggestSpelling(key, options)
-  return [{ line, message: `[X-Fleet] ${cut(key)}=${hint ? ` is ignored: did you mean ${hint}=?` : why}` }]
+  return [{ line, message: `[X-Fleet] ${truncate(key)}=${hint ? ` is ignored: did you mean ${hint}=?` : why}` }]
 }
 
-function cut(text: string): string {
+function truncate(text: string): string {
   return text.length > MAX_VALUE ? `${text.slice(0, MAX_VALUE)}…` : text
 }
 
 /** Returns the closest of `words` if it is near enough to be a likely typo. */
 export function suggestSpelling(word: string, words: readonly string[]): string | undefined {
-  const most = word.length < 5 ? 1 : 2
+  const maxDistance = word.length < 5 ? 1 : 2
   const lower = word.toLowerCase()
-  const close = words.map((other) => [distance(lower, other.toLowerCase(), most), other] as const)
-  return close.filter(([far]) => far <= most).toSorted(([a], [b]) => a - b)[0]?.[1]
+  const close = words.map((other) => [distance(lower, other.toLowerCase(), maxDistance), other] as const)
+  return close.filter(([editDistance]) => editDistance <= maxDistance).toSorted(([a], [b]) => a - b)[0]?.[1]
 }
 
 /** Levenshtein distance. The result is exact only up to the given limit. */
-function distance(a: string, b: string, most: number): number {
-  if (Math.abs(a.length - b.length) > most) return most + 1
+function distance(a: string, b: string, maxDistance: number): number {
+  if (Math.abs(a.length - b.length) > maxDistance) return maxDistance + 1
   let row = Array.from({ length: b.length + 1 }, (_, at) => at)
   for (const [at, letter] of [...a].entries()) {
     const next = [at + 1]

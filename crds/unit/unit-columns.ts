@@ -119,15 +119,15 @@ function activeCell(unit: ApiObject): string | null {
 
 /** `Failed: exit-code 1` */
 function reasonCell(unit: ApiObject): string | null {
-  const telling = summaryCondition(unit)
-  if (telling === undefined) return null
-  const ending = telling.type === ACTIVE && ENDED.has(telling.reason) ? formatExitResult(statusOf(unit)) : ''
-  return ending === '' ? telling.reason : `${telling.reason}: ${ending}`
+  const summary = summaryCondition(unit)
+  if (summary === undefined) return null
+  const exitResult = summary.type === ACTIVE && ENDED.has(summary.reason) ? formatExitResult(statusOf(unit)) : ''
+  return exitResult === '' ? summary.reason : `${summary.reason}: ${exitResult}`
 }
 
 function sinceCell(unit: ApiObject, now: Date): string | null {
-  const telling = summaryCondition(unit)
-  return telling ? age(telling.lastTransitionTime, now) : null
+  const summary = summaryCondition(unit)
+  return summary ? age(summary.lastTransitionTime, now) : null
 }
 
 /** Includes Starting, which is the reason of a unit in a restart loop. */

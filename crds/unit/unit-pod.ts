@@ -51,14 +51,14 @@ function podOf(source: ApiObject): ApiObject | undefined {
 
 async function podsOn(machine: string, stored: Stored): Promise<Mirrors> {
   const units = await unitsOn(machine, stored)
-  const staying = findDrainGroups(machine, units).flatMap(({ units, stays }) =>
+  const unmovable = findDrainGroups(machine, units).flatMap(({ units, stays }) =>
     stays === undefined ? [] : units.map((unit) => ({ unit, stays })),
   )
-  const stay = new Set(staying.map(({ unit }) => unit))
-  const moved = units.filter((unit) => !stay.has(unit) && !isBoundByOwner(unit))
+  const unmovableUnits = new Set(unmovable.map(({ unit }) => unit))
+  const moved = units.filter((unit) => !unmovableUnits.has(unit) && !isBoundByOwner(unit))
   return {
     objects: moved.flatMap((unit) => podOf(unit as unknown as ApiObject) ?? []),
-    warnings: staying.map(({ unit, stays }) => `unit/${unit.metadata.name} stays on ${machine}: ${stays}`),
+    warnings: unmovable.map(({ unit, stays }) => `unit/${unit.metadata.name} stays on ${machine}: ${stays}`),
   }
 }
 
@@ -77,8 +77,8 @@ async function explainEvictionRefusal(
 ): Promise<string | undefined> {
   const { machineName: machine } = spec as Unit['spec']
   if (!machine) return undefined
-  const parties = findDrainGroups(machine, await unitsOn(machine, stored))
-  return parties.find(({ units }) => units.some(({ metadata }) => metadata.name === name))?.stays
+  const groups = findDrainGroups(machine, await unitsOn(machine, stored))
+  return groups.find(({ units }) => units.some(({ metadata }) => metadata.name === name))?.stays
 }
 
 /**

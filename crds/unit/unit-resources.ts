@@ -39,16 +39,23 @@ export function checkSupportsLimits(unitName: string): string | undefined {
 }
 
 /** Rejects amounts that are meaningless or that systemd rejects. Values unchanged from `before` are accepted. */
-export function checkResources(unitName: string, asked: Resources | undefined, before: Resources = {}): Violation[] {
-  if (asked === undefined) return []
-  return [...checkLimits(unitName, asked.limits, before.limits), ...checkRequests(asked.requests, before.requests)]
+export function checkResources(
+  unitName: string,
+  requested: Resources | undefined,
+  before: Resources = {},
+): Violation[] {
+  if (requested === undefined) return []
+  return [
+    ...checkLimits(unitName, requested.limits, before.limits),
+    ...checkRequests(requested.requests, before.requests),
+  ]
 }
 
 function checkLimits(unitName: string, limits: Limits = {}, before: Limits = {}): Violation[] {
   const given = LIMITS.filter((limit) => limits[limit] !== undefined && limits[limit] !== before[limit])
   const path = ['spec', 'resources', 'limits']
-  const wrong = given.length > 0 ? checkSupportsLimits(unitName) : undefined
-  if (wrong !== undefined) return [{ path, message: wrong }]
+  const problem = given.length > 0 ? checkSupportsLimits(unitName) : undefined
+  if (problem !== undefined) return [{ path, message: problem }]
   return given.flatMap((limit) => {
     const isEnough = quantityNumber(limits[limit]) >= MINIMUM_LIMITS[limit]
     const message = isEnough ? checkResourceAmount(limit, limits[limit]) : `must be at least ${MINIMUM_LIMITS[limit]}`
@@ -67,14 +74,14 @@ function checkRequests(requests: Amounts = {}, before: Amounts = {}): Violation[
 /** Rounds invalid amounts, stored before they were validated, to valid ones. */
 export function sanitizeResources<R extends Resources>(resources: R): R {
   const { requests = {}, limits = {} } = resources
-  const isSound = ([name, amount]: readonly [string, unknown]): boolean =>
+  const isValid = ([name, amount]: readonly [string, unknown]): boolean =>
     checkResourceAmount(name, amount) === undefined
-  if ([...Object.entries(requests), ...Object.entries(limits)].every(isSound)) return resources
+  if ([...Object.entries(requests), ...Object.entries(limits)].every(isValid)) return resources
   const rounded = (amounts: Amounts | Limits, round: (value: number) => number) =>
     Object.fromEntries(
       Object.entries(amounts).map((each) => [
         each[0],
-        isSound(each) ? each[1] : Math.max(0, round(quantityNumber(each[1]))),
+        isValid(each) ? each[1] : Math.max(0, round(quantityNumber(each[1]))),
       ]),
     )
   return { ...resources, requests: rounded(requests, Math.ceil), limits: rounded(limits, Math.floor) }

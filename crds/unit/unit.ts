@@ -166,19 +166,19 @@ function warnAboutUnit(object: ApiObject, previous: ApiObject | undefined): stri
   const stored = checkResources(unitName, resources).map(({ path, message }) => `${path.join('.')}: ${message}`)
   const ignored = content === before?.content ? [] : ignoredSettings(unitName, content)
   const names = [...warnAboutReservedNames(object), ...warnAboutTemplate(unitName, spec)]
-  const vain =
+  const mirrorWarnings =
     isMirror(object) && previous
       ? [`this unit is defined by a file on ${spec.machineName}; edit that file to change it`]
       : []
-  return [...vain, ...ignored.map((line) => `spec.content ${line}`), ...stored, ...names]
+  return [...mirrorWarnings, ...ignored.map((line) => `spec.content ${line}`), ...stored, ...names]
 }
 
 function checkUnit(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const spec = object.spec as SpecLike
   const name = spec.unitName ?? object.metadata.name
   const violations: Violation[] = []
-  const wrongName = checkUnitName(name)
-  if (wrongName) violations.push({ path: ['spec', 'unitName'], message: wrongName })
+  const nameError = checkUnitName(name)
+  if (nameError) violations.push({ path: ['spec', 'unitName'], message: nameError })
   else if (isTemplate(name) && spec.replicas === undefined && spec.desiredState !== 'inactive')
     violations.push({
       path: ['spec', 'desiredState'],

@@ -88,6 +88,6 @@ export function holderOf({ metadata, status }: Pick<Readonly<Machine>, 'metadata
 export const REBOOT_REQUEST = 'flotilla.dev/reboot'
 
 export function wantsReboot({ metadata, status }: Pick<Readonly<Machine>, 'metadata' | 'status'>): boolean {
-  const meant = metadata.annotations?.[REBOOT_REQUEST]
-  return meant !== undefined && meant === status?.bootID
+  const requestedBootId = metadata.annotations?.[REBOOT_REQUEST]
+  return requestedBootId !== undefined && requestedBootId === status?.bootID
 }

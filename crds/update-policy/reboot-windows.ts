@@ -130,10 +130,10 @@ function readWindow({ start, length, days, timezone = 'UTC' }: Window): WindowRu
   if (numbers?.length === 0) return 'days must not be empty'
   if (!isZone(timezone)) return `unknown time zone "${timezone}"; use a name such as Europe/Berlin`
   const lengthMs = durationOr(length, undefined)
-  const mostMs = day === undefined ? DAY_MS : WEEK_DAYS * DAY_MS
+  const maxLengthMs = day === undefined ? DAY_MS : WEEK_DAYS * DAY_MS
   if (lengthMs === undefined) return `length "${length}" is not a valid duration; use a value such as 90m or 1h30m`
   if (lengthMs <= 0) return 'length must be greater than 0'
-  if (lengthMs > mostMs)
+  if (lengthMs > maxLengthMs)
     return `length "${length}" must not exceed one ${day === undefined ? 'day' : 'week'} (the interval at which the window repeats)`
   const every = new Set(numbers ?? DAYS.keys())
   return { startMs: (Number(hours) * 60 + Number(minutes)) * 60_000, lengthMs, days: every, timezone }

@@ -24,7 +24,7 @@ type Path = readonly (string | number)[]
 /** Ratcheted: errors that the stored object already has are accepted, so that it stays updatable. */
 export function checkUpdatePolicy(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const known = new Set(previous && validatePolicySpec(previous.spec as Spec).map(formatViolation))
-  return validatePolicySpec(object.spec as Spec).filter((fault) => !known.has(formatViolation(fault)))
+  return validatePolicySpec(object.spec as Spec).filter((problem) => !known.has(formatViolation(problem)))
 }
 
 function formatViolation({ path, message }: Violation): string {
@@ -33,13 +33,13 @@ function formatViolation({ path, message }: Violation): string {
 
 export function validatePolicySpec(spec: Spec): Violation[] {
   const { windows = [], blackouts = [], groups = [], healthGates = [] } = spec
-  const faults = [
-    ...windows.map((window, at) => fault(['windows', at], validateWindow(window))),
-    ...blackouts.map((blackout, at) => fault(['blackouts', at], validateBlackout(blackout))),
+  const problems = [
+    ...windows.map((window, at) => problem(['windows', at], validateWindow(window))),
+    ...blackouts.map((blackout, at) => problem(['blackouts', at], validateBlackout(blackout))),
     ...[['soak'], ['probation'], ['drain', 'timeout']].map((path) => validateDuration(spec, path)),
     ...healthGates.flatMap((gate, at) => [
       validateDuration(spec, ['healthGates', at, 'timeout']),
-      fault(
+      problem(
         ['healthGates', at],
         Object.keys(gate).every((key) => key === 'timeout') && 'must specify at least one check',
       ),
@@ -49,13 +49,13 @@ export function validatePolicySpec(spec: Spec): Violation[] {
       ['limits', 'diskWrite'],
     ].map((path) => validateRate(spec, path)),
     ...groups.map(({ label }, at) =>
-      fault(['groups', at, 'label'], isRepeated(groups, 'label', at) && duplicateMessage(label)),
+      problem(['groups', at, 'label'], isRepeated(groups, 'label', at) && duplicateMessage(label)),
     ),
   ]
-  return [...faults.flat(), ...validateStages(spec)]
+  return [...problems.flat(), ...validateStages(spec)]
 }
 
-function fault(path: Path, message: string | false | undefined): Violation[] {
+function problem(path: Path, message: string | false | undefined): Violation[] {
   return message ? [{ path: ['spec', ...path], message }] : []
 }
 
@@ -79,13 +79,13 @@ function validateDuration(spec: Spec, path: Path): Violation[] {
     if (text !== undefined) parseDurationMs(text)
     return []
   } catch (error) {
-    return fault(path, (error as Error).message)
+    return problem(path, (error as Error).message)
   }
 }
 
 function validateRate(spec: Spec, path: Path): Violation[] {
   const text = textAt(spec, path)
-  return fault(
+  return problem(
     path,
     text !== undefined && !(quantityNumber(text) > 0) && 'must be a positive number of bytes per second, such as 8M',
   )
@@ -94,9 +94,9 @@ function validateRate(spec: Spec, path: Path): Violation[] {
 function validateStages({ stages = [], release, approvals = [] }: Spec): Violation[] {
   // Packages differ between machines, so there is no common release for a stage to test.
   if (stages.length > 0 && release === undefined)
-    return fault(['stages'], 'stages require spec.release: package updates cannot be rolled out in stages')
+    return problem(['stages'], 'stages require spec.release: package updates cannot be rolled out in stages')
   let reached = 0
-  const faults = stages.flatMap((stage, at) => {
+  const problems = stages.flatMap((stage, at) => {
     const path: Path = ['stages', at]
     const { percent, machines, machineSelector, name } = stage
     const share = machineSelector === undefined ? (percent ?? (machines === undefined ? 100 : 0)) : 0
@@ -104,11 +104,17 @@ function validateStages({ stages = [], release, approvals = [] }: Spec): Violati
     const message = `${name} would cover ${share}% of the machines, fewer than the stages before it (${reached}%)`
     reached = Math.max(reached, share)
     return [
-      ...fault([...path, 'name'], isRepeated(stages, 'name', at) && duplicateMessage(name)),
-      ...fault(path, percent !== undefined && machines !== undefined && 'percent and machines are mutually exclusive'),
-      ...fault([...path, 'percent'], isLess && message),
+      ...problem([...path, 'name'], isRepeated(stages, 'name', at) && duplicateMessage(name)),
+      ...problem(
+        path,
+        percent !== undefined && machines !== undefined && 'percent and machines are mutually exclusive',
+      ),
+      ...problem([...path, 'percent'], isLess && message),
       ...validateDuration({ stages }, [...path, 'pause']),
     ]
   })
-  return [...faults, ...approvals.flatMap((word, at) => fault(['approvals', at], word === '' && 'must not be empty'))]
+  return [
+    ...problems,
+    ...approvals.flatMap((word, at) => problem(['approvals', at], word === '' && 'must not be empty')),
+  ]
 }

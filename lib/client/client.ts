@@ -190,8 +190,8 @@ const MANY = { accept: `application/json;as=PartialObjectMetadataList;${PARTIAL}
 function createMetadataClient(request: Transport['request'], credentials: Credentials): MetadataClient {
   return {
     resources: async (options) => {
-      const ask = (path: string) => request('GET', path, { ...options, accept: DISCOVERY_TYPES })
-      return (await Promise.all([ask('/api'), ask('/apis')])).flatMap(resourcesIn)
+      const fetchDiscovery = (path: string) => request('GET', path, { ...options, accept: DISCOVERY_TYPES })
+      return (await Promise.all([fetchDiscovery('/api'), fetchDiscovery('/apis')])).flatMap(resourcesIn)
     },
     get: (resource, name, o) => request('GET', objectPath(resource, name, o), { ...o, ...ONE }),
     list: (resource, o) => listAll(request, resource, o),

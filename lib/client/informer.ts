@@ -203,9 +203,9 @@ export function createObjectCache(log: Logger): ObjectCache {
     for (const index of indexes.values()) index.change(key, objects.get(key), object)
     if (object) objects.set(key, stripManagedFields(object))
     else objects.delete(key)
-    tell(key)
+    notify(key)
   }
-  const tell = (key: string): void => {
+  const notify = (key: string): void => {
     for (const handler of handlers) {
       try {
         handler(key)
@@ -234,8 +234,8 @@ export function createObjectCache(log: Logger): ObjectCache {
       objects = new Map(list.map((object) => [keyOf(object), stripManagedFields(object)]))
       // Rebuilt on next use.
       indexes.clear()
-      for (const key of before.keys()) if (!objects.has(key)) tell(key)
-      for (const [key, object] of objects) if (!isSame(before.get(key), object)) tell(key)
+      for (const key of before.keys()) if (!objects.has(key)) notify(key)
+      for (const [key, object] of objects) if (!isSame(before.get(key), object)) notify(key)
     },
     subscribe: (onChange) => {
       handlers.add(onChange)

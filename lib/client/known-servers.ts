@@ -52,7 +52,7 @@ export function knownServers({
   const server = `${configured.host}:${configured.port}`
   const pause = createBackoff({ firstMs: Math.min(FIRST_POLL_MS, askEveryMs), maxMs: askEveryMs })
 
-  const ask = async (client: Pick<ApiReader, 'list'>, signal: AbortSignal): Promise<void> => {
+  const poll = async (client: Pick<ApiReader, 'list'>, signal: AbortSignal): Promise<void> => {
     const { items } = await client.list(EndpointSlice, { namespace: 'default', signal })
     const now = addressesOf(items)
     // An empty list means that the server has not registered yet.
@@ -63,17 +63,17 @@ export function knownServers({
     await write(file, found).catch((err: unknown) => log.warn({ err, file }, 'cannot save the list of API servers'))
   }
   const start = async (client: Pick<ApiReader, 'list'>, signal: AbortSignal): Promise<void> => {
-    let said: string | undefined
+    let lastLogged: string | undefined
     do {
-      const why = await ask(client, signal).then(
+      const why = await poll(client, signal).then(
         () => undefined,
         (error: unknown) => (isApiError(error, 403) ? undefined : explainApiFailure(server, error)),
       )
       if (signal.aborted) return
-      if (why !== undefined && why !== said) log.warn(why)
-      if (why === undefined && said !== undefined) log.warn('an API server is reachable again')
-      if (why !== said) pause.reset()
-      said = why
+      if (why !== undefined && why !== lastLogged) log.warn(why)
+      if (why === undefined && lastLogged !== undefined) log.warn('an API server is reachable again')
+      if (why !== lastLogged) pause.reset()
+      lastLogged = why
     } while (await sleep(systemClock, pause.nextMs(), signal))
   }
   return { list, follow: (client) => ({ name: 'API servers', start: (signal) => start(client, signal) }) }
@@ -95,8 +95,8 @@ type Slice = Pick<EndpointSlice, 'endpoints' | 'ports' | 'metadata'>
 
 /** Every address on its slice's first TCP port; those that are not ready come last. */
 export function addressesOf(slices: readonly Slice[]): ServerAddress[] {
-  const ours = slices.filter(({ metadata }) => isServerSlice(metadata))
-  const all = ours.flatMap(({ endpoints, ports }) => {
+  const serverSlices = slices.filter(({ metadata }) => isServerSlice(metadata))
+  const all = serverSlices.flatMap(({ endpoints, ports }) => {
     const port = ports?.find(({ protocol }) => (protocol ?? 'TCP') === 'TCP')?.port ?? HTTPS_PORT
     return endpoints.flatMap(({ addresses, conditions }) =>
       addresses.map((host) => ({

@@ -38,8 +38,8 @@ export function createServerList(servers: readonly ServerAddress[], clock: Clock
   const failures = new Map<string, number>()
   const rank = (server: ServerAddress): number => {
     const key = keyOf(server)
-    const isShunned = clock.monotonicMs() - (failures.get(key) ?? Number.NEGATIVE_INFINITY) < PENALTY_MS
-    if (isShunned) return 2
+    const failedRecently = clock.monotonicMs() - (failures.get(key) ?? Number.NEGATIVE_INFINITY) < PENALTY_MS
+    if (failedRecently) return 2
     return key === preferred ? 0 : 1
   }
   return {

@@ -198,7 +198,7 @@ export function createTrigger(name: string, sources: readonly Source[], fire: ()
     name,
     start: async (signal) => {
       let due: NodeJS.Immediate | undefined
-      const soon = (): void => {
+      const scheduleFire = (): void => {
         due ??= setImmediate(() => {
           due = undefined
           fire()
@@ -206,10 +206,10 @@ export function createTrigger(name: string, sources: readonly Source[], fire: ()
       }
       const unsubscribes = sources.map(({ subscribe, matters = () => true }) =>
         subscribe((key) => {
-          if (matters(key)) soon()
+          if (matters(key)) scheduleFire()
         }),
       )
-      soon()
+      scheduleFire()
       await aborted(signal)
       for (const unsubscribe of unsubscribes) unsubscribe()
       clearImmediate(due)

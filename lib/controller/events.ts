@@ -30,7 +30,7 @@ export interface EventDetails {
 }
 
 export interface EventRecorder extends Runnable {
-  record(subject: Subject, saying: EventDetails): void
+  record(subject: Subject, details: EventDetails): void
   /** The number of Events dropped by the queue limit or the rate limit. */
   readonly dropped: number
 }
@@ -70,15 +70,22 @@ export function createRecorder(options: RecorderOptions): EventRecorder {
   const allowed = createLimiter(clock)
   let dropped = 0
 
-  const record = (subject: Subject, saying: EventDetails): void => {
-    const key = JSON.stringify([subject.kind, subject.metadata.name, subject.metadata.uid, saying])
+  const record = (subject: Subject, details: EventDetails): void => {
+    const key = JSON.stringify([subject.kind, subject.metadata.name, subject.metadata.uid, details])
     const now = timestamp(clock)
     const before = known.get(key)
     if (!allowed(`${subject.kind}/${subject.metadata.name}`) || (queue.size >= MAX_WAITING && !before)) {
       dropped++
       return
     }
-    const event = before ?? { subject, saying, firstTimestamp: now, lastTimestamp: now, count: 0, name: undefined }
+    const event = before ?? {
+      subject,
+      saying: details,
+      firstTimestamp: now,
+      lastTimestamp: now,
+      count: 0,
+      name: undefined,
+    }
     event.count++
     event.lastTimestamp = now
     known.set(key, event)
@@ -127,7 +134,7 @@ async function sendEvent(options: RecorderOptions, event: RecordedEvent, signal:
 
 function eventObject({ component, host }: RecorderOptions, event: RecordedEvent, namespace: string) {
   const { subject, firstTimestamp, lastTimestamp, count } = event
-  const { annotations, ...saying } = event.saying
+  const { annotations, ...details } = event.saying
   const { name, uid, resourceVersion } = subject.metadata
   return {
     metadata: { name: eventName(name), namespace, ...(annotations && { annotations: { ...annotations } }) },
@@ -139,8 +146,8 @@ function eventObject({ component, host }: RecorderOptions, event: RecordedEvent,
       ...(uid === undefined ? {} : { uid }),
       ...(resourceVersion === undefined ? {} : { resourceVersion }),
     },
-    ...saying,
-    message: saying.message.slice(0, MAX_MESSAGE_LENGTH),
+    ...details,
+    message: details.message.slice(0, MAX_MESSAGE_LENGTH),
     source: { component, ...(host === undefined ? {} : { host }) },
     reportingComponent: component,
     reportingInstance: host ?? '',

@@ -259,13 +259,13 @@ function isFree(state: LeaseState, { spec, metadata }: Lease): boolean {
 function claim(current: Lease | undefined, { identity, timing, clock }: LeaseSettings): Lease['spec'] {
   const now = microTime(clock)
   const before = current?.spec
-  const mine = before?.holderIdentity === identity
+  const isOwnLease = before?.holderIdentity === identity
   return {
     holderIdentity: identity,
     leaseDurationSeconds: Math.max(1, Math.ceil(timing.leaseDurationMs / 1_000)),
-    acquireTime: mine ? (before?.acquireTime ?? now) : now,
+    acquireTime: isOwnLease ? (before?.acquireTime ?? now) : now,
     renewTime: now,
-    leaseTransitions: (before?.leaseTransitions ?? 0) + (mine || !current ? 0 : 1),
+    leaseTransitions: (before?.leaseTransitions ?? 0) + (isOwnLease || !current ? 0 : 1),
   }
 }
 

@@ -106,7 +106,7 @@ export function createQueue(
   }
 }
 
-function addNow({ clock, observer, delayed, working, again, waiting, takers }: State, key: string): void {
+function addNow({ clock, observer, delayed, working, again, waiting, takers: idleWorkers }: State, key: string): void {
   delayed.get(key)?.cancel()
   delayed.delete(key)
   if (working.has(key)) {
@@ -117,9 +117,9 @@ function addNow({ clock, observer, delayed, working, again, waiting, takers }: S
     waiting.set(key, clock.monotonicMs())
     observer?.added()
   }
-  const [wake] = takers
+  const [wake] = idleWorkers
   if (!wake) return
-  takers.delete(wake)
+  idleWorkers.delete(wake)
   wake()
 }
 
@@ -147,17 +147,17 @@ async function take(state: State, signal: AbortSignal): Promise<string | undefin
 }
 
 /** Resolves when a key was added for this taker, or when `signal` fires. */
-function wakeUp(takers: Set<() => void>, signal: AbortSignal): Promise<void> {
+function wakeUp(idleWorkers: Set<() => void>, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const wake = () => {
       signal.removeEventListener('abort', stop)
       resolve()
     }
     const stop = () => {
-      takers.delete(wake)
+      idleWorkers.delete(wake)
       resolve()
     }
-    takers.add(wake)
+    idleWorkers.add(wake)
     signal.addEventListener('abort', stop, { once: true })
   })
 }

@@ -10,11 +10,11 @@ export function diffLines(before: string, after: string, maxCells: number): Diff
   const [old, fresh] = [linesOf(before), linesOf(after)]
   const top = commonLines(old, fresh)
   const end = commonLines(old.slice(top).toReversed(), fresh.slice(top).toReversed())
-  const stays = (text: string): DiffLine => ({ sign: ' ', text })
+  const unchanged = (text: string): DiffLine => ({ sign: ' ', text })
   return [
-    ...old.slice(0, top).map(stays),
+    ...old.slice(0, top).map(unchanged),
     ...middle(old.slice(top, old.length - end), fresh.slice(top, fresh.length - end), maxCells),
-    ...old.slice(old.length - end).map(stays),
+    ...old.slice(old.length - end).map(unchanged),
   ]
 }
 
@@ -35,18 +35,18 @@ function middle(old: readonly string[], fresh: readonly string[], maxCells: numb
   const lines: DiffLine[] = []
   let [row, column] = [0, 0]
   while (row < old.length || column < fresh.length) {
-    const [gone = '', come = ''] = [old[row], fresh[column]]
+    const [oldLine = '', newLine = ''] = [old[row], fresh[column]]
     const below = common?.[(row + 1) * width + column] ?? 0
-    const beside = common?.[row * width + column + 1] ?? 0
-    if (common && row < old.length && column < fresh.length && gone === come) {
-      lines.push({ sign: ' ', text: gone })
+    const right = common?.[row * width + column + 1] ?? 0
+    if (common && row < old.length && column < fresh.length && oldLine === newLine) {
+      lines.push({ sign: ' ', text: oldLine })
       row++
       column++
-    } else if (row < old.length && (column === fresh.length || below >= beside)) {
-      lines.push({ sign: '-', text: gone })
+    } else if (row < old.length && (column === fresh.length || below >= right)) {
+      lines.push({ sign: '-', text: oldLine })
       row++
     } else {
-      lines.push({ sign: '+', text: come })
+      lines.push({ sign: '+', text: newLine })
       column++
     }
   }

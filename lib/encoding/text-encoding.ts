@@ -49,6 +49,6 @@ function notUtf8(bytes: Uint8Array): string {
 
 function codePageHint(line: number, bytes: Uint8Array): string {
   const text = new TextDecoder('windows-1252').decode(bytes)
-  const seems = /.{0,20}[^ -~\t].{0,20}/.exec(text)?.[0].trim()
-  return `line ${line} is not valid UTF-8. In Windows-1252 it reads "${seems}": if that is correct, convert the file with iconv -f WINDOWS-1252 -t UTF-8; otherwise save it again as UTF-8`
+  const excerpt = /.{0,20}[^ -~\t].{0,20}/.exec(text)?.[0].trim()
+  return `line ${line} is not valid UTF-8. In Windows-1252 it reads "${excerpt}": if that is correct, convert the file with iconv -f WINDOWS-1252 -t UTF-8; otherwise save it again as UTF-8`
 }

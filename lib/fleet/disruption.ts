@@ -85,10 +85,10 @@ function membersOf(budget: ApiObject, { pods, units }: BudgetContext): Member[] 
 
 export function observeBudget(budget: ApiObject, around: BudgetContext, now: Date): BudgetStatus {
   const members = membersOf(budget, around)
-  const staying = members.filter(({ metadata }) => metadata.deletionTimestamp === undefined)
-  const names = new Set(staying.map(({ name }) => name))
+  const active = members.filter(({ metadata }) => metadata.deletionTimestamp === undefined)
+  const names = new Set(active.map(({ name }) => name))
   const disruptedPods = Object.fromEntries(pendingDisruptions(budget, now).filter(([name]) => names.has(name)))
-  const currentHealthy = staying.filter(({ name, isHealthy }) => isHealthy && !(name in disruptedPods)).length
+  const currentHealthy = active.filter(({ name, isHealthy }) => isHealthy && !(name in disruptedPods)).length
   const expectedPods = expected(budget, members, around)
   const desiredHealthy = desired(budget, expectedPods)
   const { generation } = budget.metadata

@@ -26,10 +26,10 @@ export function restartHash({ spec }: Readonly<Unit>): string {
     ...credentials.map(({ name, secretKeyRef: ref }) => ['credential', name, ref.name, ref.key]),
   ]
   // Sorted, because these are keyed lists that an apply may reorder.
-  return hashTogether(content, parts.map((part) => JSON.stringify(part)).toSorted())
+  return combinedHash(content, parts.map((part) => JSON.stringify(part)).toSorted())
 }
 
-export function hashTogether(content: string, parts: readonly unknown[]): string {
+export function combinedHash(content: string, parts: readonly unknown[]): string {
   return parts.length === 0 ? contentHash(content) : contentHash(JSON.stringify([content, ...parts]))
 }
 

@@ -12,15 +12,15 @@ const BROKEN = new Set<string>(['Failed', 'Refused', 'NotSupported'] satisfies A
  * Marks an instance that was already skipped or exited before its update, for example on a machine without a required
  * disk. The same result afterward does not block the rollout.
  */
-export const RESTED_BEFORE = 'flotilla.dev/rested-before'
+export const PREVIOUSLY_AT_REST = 'flotilla.dev/rested-before'
 
 export function isAtRest({ status }: Readonly<Unit>): boolean {
   const active = findCondition(status?.conditions, ACTIVE)
   return active?.status === 'False' && AT_REST.has(active.reason)
 }
 
-function restsAsBefore(unit: Readonly<Unit>): boolean {
-  return isAtRest(unit) && unit.metadata.annotations?.[RESTED_BEFORE] === 'true'
+function isStillAtRest(unit: Readonly<Unit>): boolean {
+  return isAtRest(unit) && unit.metadata.annotations?.[PREVIOUSLY_AT_REST] === 'true'
 }
 
 /** Whether the unit is in its desired state, in any generation. */
@@ -33,20 +33,20 @@ export function isUp({ spec, status }: Readonly<Unit>): boolean {
 
 /** Whether the status describes the current generation. */
 function isCurrent({ metadata, status }: Readonly<Unit>): boolean {
-  const said = findCondition(status?.conditions, ACTIVE)?.observedGeneration ?? status?.observedGeneration
-  return said === metadata.generation
+  const reportedGeneration = findCondition(status?.conditions, ACTIVE)?.observedGeneration ?? status?.observedGeneration
+  return reportedGeneration === metadata.generation
 }
 
 /** Whether the unit is in its desired state in the current generation. */
 export function isSettled(unit: Readonly<Unit>): boolean {
-  return unit.spec.desiredState === 'inactive' || (isCurrent(unit) && (isUp(unit) || restsAsBefore(unit)))
+  return unit.spec.desiredState === 'inactive' || (isCurrent(unit) && (isUp(unit) || isStillAtRest(unit)))
 }
 
 /** The message of a persistent failure in the current generation, if any. */
 export function failure(unit: Readonly<Unit>): string | undefined {
   const active = findCondition(unit.status?.conditions, ACTIVE)
   if (unit.spec.desiredState === 'inactive' || active?.status !== 'False' || !isCurrent(unit)) return undefined
-  if (restsAsBefore(unit)) return undefined
+  if (isStillAtRest(unit)) return undefined
   // A crash-looping service never reaches the failed state.
   const isRestarting = unit.status?.systemd?.subState === 'auto-restart'
   return BROKEN.has(active.reason) || AT_REST.has(active.reason) || isRestarting ? active.message : undefined

@@ -78,14 +78,14 @@ export async function runOrThrow(file: string, args: readonly string[], options:
   return stdout
 }
 
-function collect(child: ChildProcessWithoutNullStreams, maxBytes: number, onTooMuch: () => void) {
+function collect(child: ChildProcessWithoutNullStreams, maxBytes: number, onOverflow: () => void) {
   const chunks = { stdout: [] as Buffer[], stderr: [] as Buffer[] }
   let bytes = 0
   for (const stream of ['stdout', 'stderr'] as const) {
     child[stream].on('data', (chunk: Buffer) => {
       bytes += chunk.length
       if (bytes <= maxBytes) chunks[stream].push(chunk)
-      else if (bytes - chunk.length <= maxBytes) onTooMuch()
+      else if (bytes - chunk.length <= maxBytes) onOverflow()
     })
   }
   return () => ({ stdout: Buffer.concat(chunks.stdout).toString(), stderr: Buffer.concat(chunks.stderr).toString() })
@@ -121,13 +121,13 @@ interface WaitOptions {
 
 /** Resolves with the first value that is not undefined. Rejects at the deadline, on abort, or when `check` throws. */
 export async function waitFor<T>(
-  look: () => T | undefined | Promise<T | undefined>,
+  check: () => T | undefined | Promise<T | undefined>,
   { timeoutMs, what, everyMs = 10, signal }: WaitOptions,
 ): Promise<T> {
   const deadline = performance.now() + timeoutMs
   for (;;) {
     signal?.throwIfAborted()
-    const seen = await look()
+    const seen = await check()
     if (seen !== undefined) return seen
     if (performance.now() >= deadline) throw new Error(`${what}: timed out after ${timeoutMs} ms`)
     await delay(everyMs, undefined, { signal })

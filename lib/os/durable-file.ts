@@ -28,24 +28,24 @@ export async function writeDurable(
 }
 
 /** Removes temporary files left by killed writers. Recent ones are kept, because their writer may be alive. */
-export async function sweepTemporaries(folder: string, nowMs: number): Promise<void> {
-  for (const name of await readdir(folder)) {
+export async function sweepTemporaries(directory: string, nowMs: number): Promise<void> {
+  for (const name of await readdir(directory)) {
     if (!TEMPORARY.test(name)) continue
-    const { mtimeMs } = await stat(join(folder, name))
-    if (nowMs - mtimeMs > ABANDONED_AFTER_MS) await unlink(join(folder, name))
+    const { mtimeMs } = await stat(join(directory, name))
+    if (nowMs - mtimeMs > ABANDONED_AFTER_MS) await unlink(join(directory, name))
   }
 }
 
 /** Replaces a private file that has a single writer. It is durable after `syncDirectory`, which can cover many files. */
 export async function replaceSynced(path: string, content: string): Promise<void> {
-  const beside = `${path}.new`
-  await writeSynced(beside, content, { mode: 0o600, flags: 'w' })
-  await rename(beside, path)
+  const stagedPath = `${path}.new`
+  await writeSynced(stagedPath, content, { mode: 0o600, flags: 'w' })
+  await rename(stagedPath, path)
 }
 
 /** A new or renamed file survives a power loss only after its directory is synced. */
-export async function syncDirectory(folder: string): Promise<void> {
-  const handle = await open(folder, 'r')
+export async function syncDirectory(directory: string): Promise<void> {
+  const handle = await open(directory, 'r')
   try {
     await handle.sync()
   } finally {

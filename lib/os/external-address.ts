@@ -19,8 +19,8 @@ export function findExternalAddress(
     infos
       .filter(({ internal, address }) => !internal && !/^(?:fe[89ab]|169\.254\.)/i.test(address))
       .map(({ address, family }) => {
-        const isFar = leadingOut.has(name) ? 0 : INNER.test(name) ? 4 : 1
-        return { address, rank: isFar + (family === 'IPv4' ? 0 : 2) }
+        const interfaceRank = leadingOut.has(name) ? 0 : INNER.test(name) ? 4 : 1
+        return { address, rank: interfaceRank + (family === 'IPv4' ? 0 : 2) }
       }),
   )
   return found.toSorted((one, other) => one.rank - other.rank)[0]?.address

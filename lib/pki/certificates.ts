@@ -36,20 +36,20 @@ export function publicKeyOf(key: string): KeyObject {
 }
 
 /** Reads `<directory>/<name>.key`. Undefined if it is missing or invalid. */
-export async function readKey(folder: string, name: string): Promise<string | undefined> {
-  const text = await readText(join(folder, `${name}.key`))
+export async function readKey(directory: string, name: string): Promise<string | undefined> {
+  const text = await readText(join(directory, `${name}.key`))
   return text !== undefined && parses(() => createPrivateKey(text)) ? text : undefined
 }
 
 /** Reads `<directory>/<name>.crt`, including its chain. Undefined if it is missing or invalid. */
-export async function readCertificate(folder: string, name: string): Promise<string | undefined> {
-  const text = await readText(join(folder, `${name}.crt`))
+export async function readCertificate(directory: string, name: string): Promise<string | undefined> {
+  const text = await readText(join(directory, `${name}.crt`))
   return text !== undefined && parses(() => new X509Certificate(text)) ? text : undefined
 }
 
 /** Undefined unless both files exist and match; a crash may have updated only one. */
-export async function readPair(folder: string, name: string): Promise<KeyPair | undefined> {
-  const [key, certificate] = await Promise.all([readKey(folder, name), readCertificate(folder, name)])
+export async function readPair(directory: string, name: string): Promise<KeyPair | undefined> {
+  const [key, certificate] = await Promise.all([readKey(directory, name), readCertificate(directory, name)])
   if (key === undefined || certificate === undefined || !keyMatchesCertificate({ certificate, key })) return undefined
   return { certificate, key }
 }
@@ -58,12 +58,12 @@ export function keyMatchesCertificate({ certificate, key }: KeyPair): boolean {
   return new X509Certificate(certificate).checkPrivateKey(createPrivateKey(key))
 }
 
-export function writeKey(folder: string, name: string, key: string): Promise<void> {
-  return writeDurable(join(folder, `${name}.key`), key, KEY_MODE)
+export function writeKey(directory: string, name: string, key: string): Promise<void> {
+  return writeDurable(join(directory, `${name}.key`), key, KEY_MODE)
 }
 
-export function writeCertificate(folder: string, name: string, certificate: string): Promise<void> {
-  return writeDurable(join(folder, `${name}.crt`), certificate, CERTIFICATE_MODE)
+export function writeCertificate(directory: string, name: string, certificate: string): Promise<void> {
+  return writeDurable(join(directory, `${name}.crt`), certificate, CERTIFICATE_MODE)
 }
 
 async function readText(path: string): Promise<string | undefined> {
@@ -235,8 +235,8 @@ export function splitPemCertificates(pem: string): string[] {
 export function selectPinnedCas(hash: string, shown: readonly X509Certificate[]): X509Certificate[] {
   const all = shown.filter(({ ca }) => ca)
   const known = all.filter(({ publicKey }) => keyHash(publicKey) === hash)
-  const vouchedFor = all.filter((one) => known.some(({ publicKey }) => one.verify(publicKey)))
-  const hashes = new Set([...known, ...vouchedFor].map(({ publicKey }) => keyHash(publicKey)))
+  const crossSigned = all.filter((one) => known.some(({ publicKey }) => one.verify(publicKey)))
+  const hashes = new Set([...known, ...crossSigned].map(({ publicKey }) => keyHash(publicKey)))
   return all.filter((one) => hashes.has(keyHash(one.publicKey)) && one.checkIssued(one) && one.verify(one.publicKey))
 }
 

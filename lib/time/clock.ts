@@ -23,12 +23,12 @@ const RECHECK_INTERVAL_MS = 3_600_000
 /** Calls `fn` at wall time `timeMs`, or now if that has passed. Returns a cancel function. The timer is unref'd. */
 export function atTime(timeMs: number, fn: () => void): () => void {
   let timer: NodeJS.Timeout | undefined
-  const look = (): void => {
+  const check = (): void => {
     const leftMs = timeMs - Date.now()
     if (leftMs <= 0) fn()
-    else timer = setTimeout(look, Math.min(leftMs, RECHECK_INTERVAL_MS)).unref()
+    else timer = setTimeout(check, Math.min(leftMs, RECHECK_INTERVAL_MS)).unref()
   }
-  look()
+  check()
   return () => clearTimeout(timer)
 }
 

@@ -73,8 +73,8 @@ const systemctl = (...args: readonly string[]) => runOrThrow('systemctl', args, 
 
 async function setHostname(name: string, root: string): Promise<string | undefined> {
   const path = join(root, 'etc/hostname')
-  const isSaid = (await readFile(path, 'utf8').catch(() => '')).trim() === name
-  if (isSaid && (root !== '/' || hostname() === name)) return undefined
+  const isCurrent = (await readFile(path, 'utf8').catch(() => '')).trim() === name
+  if (isCurrent && (root !== '/' || hostname() === name)) return undefined
   if (root === '/') await runOrThrow('hostnamectl', ['set-hostname', name])
   else await writeDurable(path, `${name}\n`, 0o644)
   return `hostname: ${name}`
@@ -135,19 +135,19 @@ async function prepareFilePath(path: string, root: string): Promise<string> {
   const parts = dirname(path)
     .split('/')
     .filter((part) => part !== '')
-  let folder = root
+  let directory = root
   for (const part of parts) {
-    folder = join(folder, part)
-    const isNew = await mkdir(folder, { mode: DIRECTORY_MODE }).then(
+    directory = join(directory, part)
+    const isNew = await mkdir(directory, { mode: DIRECTORY_MODE }).then(
       () => true,
       (error: NodeJS.ErrnoException) => {
         if (error.code !== 'EEXIST') throw error
         return false
       },
     )
-    if (isNew) await chmod(folder, DIRECTORY_MODE) // the umask may have cleared bits
+    if (isNew) await chmod(directory, DIRECTORY_MODE) // the umask may have cleared bits
   }
-  const [real, realRoot] = [await realpath(folder), await realpath(root)]
+  const [real, realRoot] = [await realpath(directory), await realpath(root)]
   if (realRoot !== '/' && real !== realRoot && !real.startsWith(`${realRoot}/`))
     throw new Error(`${path} resolves outside ${root} through a symlink: fix the link`)
   return join(real, file.slice(dirname(file).length))

@@ -98,8 +98,8 @@ function checkFiles(config: CloudConfig, checking: CheckContext): void {
       findings.error(place('path'), `${path} is a directory on this host: write the name of a file`)
     if (path === '/etc/hosts' && config.manage_etc_hosts)
       findings.warn(place('path'), 'manage_etc_hosts replaces this file: remove one of the two')
-    const doubt = permissions && permissionsWarning(permissions)
-    if (doubt) findings.warn(place('permissions'), doubt)
+    const modeWarning = permissions && permissionsWarning(permissions)
+    if (modeWarning) findings.warn(place('permissions'), modeWarning)
     try {
       decodeContent(content, encoding)
     } catch (error) {
@@ -111,11 +111,12 @@ function checkFiles(config: CloudConfig, checking: CheckContext): void {
 
 function checkOwner(config: CloudConfig, owner: string, at: number, { findings, host }: CheckContext): void {
   const [user = '', group = ''] = owner.split(':')
-  const coming = new Set(config.users?.map(({ name }) => name))
-  if (config.ssh_authorized_keys) coming.add('core')
+  const declaredUsers = new Set(config.users?.map(({ name }) => name))
+  if (config.ssh_authorized_keys) declaredUsers.add('core')
   if (!host) return
-  if (user !== '' && !host.hasUser(user) && !coming.has(user)) findings.error(at, missingAccountMessage('user', user))
-  if (group !== '' && !host.hasGroup(group) && !coming.has(group))
+  if (user !== '' && !host.hasUser(user) && !declaredUsers.has(user))
+    findings.error(at, missingAccountMessage('user', user))
+  if (group !== '' && !host.hasGroup(group) && !declaredUsers.has(group))
     findings.error(at, missingAccountMessage('group', group))
 }
 
@@ -160,7 +161,7 @@ function checkDropIns(unit: string, dropIns: Unit['drop_ins'], place: OffsetLook
 function checkUnitText(name: string, { text, block, at }: SourceScalar, { findings }: CheckContext): void {
   if (isNetworkFile(name)) return
   for (const message of ignoredSettings(name, text)) {
-    const [, line = '1', said = message] = /^line (\d+): (.*)$/s.exec(message) ?? []
-    findings.warn(at, said, block === '|' ? Number(line) : 0)
+    const [, line = '1', detail = message] = /^line (\d+): (.*)$/s.exec(message) ?? []
+    findings.warn(at, detail, block === '|' ? Number(line) : 0)
   }
 }

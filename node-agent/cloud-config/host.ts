@@ -53,7 +53,7 @@ export function inspectHost(root: string): KnownHost {
     hasInterface: (name) => root !== '/' || existsSync(join('/sys/class/net', name)),
     hasUnit: (name) =>
       [name, name.replace(/^([^@]*@).*(?=\.)/, '$1')].some((file) =>
-        UNIT_DIRECTORIES.some((folder) => existsSync(join(root, folder, file))),
+        UNIT_DIRECTORIES.some((directory) => existsSync(join(root, directory, file))),
       ),
   }
 }
@@ -61,11 +61,11 @@ export function inspectHost(root: string): KnownHost {
 /** /etc/environment takes precedence over the detected address of the outbound interface. */
 export function addressesOf(environment: string, outside: string | undefined): Addresses {
   const found = PLACEHOLDERS.flatMap((name) => {
-    const said = new RegExp(`^[ \\t]*(?:export[ \\t]+)?${variableOf(name)}=["']?([^"'\\s]+)`, 'm').exec(
+    const assignment = new RegExp(`^[ \\t]*(?:export[ \\t]+)?${variableOf(name)}=["']?([^"'\\s]+)`, 'm').exec(
       environment,
     )?.[1]
     const isFit = outside !== undefined && name.endsWith(outside.includes(':') ? 'ipv6' : 'ipv4')
-    const address = said ?? (isFit ? outside : undefined)
+    const address = assignment ?? (isFit ? outside : undefined)
     return address === undefined ? [] : [[name, address] as const]
   })
   return Object.fromEntries(found)

@@ -22,21 +22,19 @@ export type UserDataRead = { readonly findings: readonly Finding[] } & (
 type ReadOptions = Pick<CheckContext, 'host' | 'discoveryFault'>
 
 /** Without a host, uses example addresses and does not check that users and units exist. */
-export function readUserData(bytes: Buffer, surroundings: ReadOptions = {}): UserDataRead {
+export function readUserData(bytes: Buffer, options: ReadOptions = {}): UserDataRead {
   const data = detectFormat(bytes)
   if (data.is === 'empty') return { is: 'nothing', findings: [] }
   if (data.is === 'unknown') {
     const finding = { severity: 'error' as const, line: 1, column: data.column, message: data.why }
     return { is: 'nothing', findings: [finding] }
   }
-  const addresses = surroundings.host?.addresses ?? EXAMPLE_ADDRESSES
+  const addresses = options.host?.addresses ?? EXAMPLE_ADDRESSES
   if (data.is === 'script') return readScript(data.text, addresses)
   const control = CONTROL.exec(data.text)
   if (control) return { is: 'nothing', findings: [controlCharacter(data.text, control)] }
   const composed = compose(data.text)
-  return 'documents' in composed
-    ? readConfig(composed, addresses, surroundings)
-    : { is: 'nothing', findings: [composed] }
+  return 'documents' in composed ? readConfig(composed, addresses, options) : { is: 'nothing', findings: [composed] }
 }
 
 const BUDGET = { tokens: Number.POSITIVE_INFINITY, marks: 10_000, characters: MAX_BYTES }
@@ -77,7 +75,7 @@ function readScript(written: string, addresses: Addresses): UserDataRead {
 const unknownAddress = (name: string): string =>
   `the address for $${name} is not known: write COREOS_${name.toUpperCase()}=ADDRESS into /etc/environment`
 
-function readConfig(composed: Composed, addresses: Addresses, surroundings: ReadOptions): UserDataRead {
+function readConfig(composed: Composed, addresses: Addresses, options: ReadOptions): UserDataRead {
   const findings = findingsIn(composed.lines)
   const nothing = (): UserDataRead => ({ is: 'nothing', findings: findings.all() })
   const syntaxError = firstSyntaxError(composed)
@@ -103,7 +101,7 @@ function readConfig(composed: Composed, addresses: Addresses, surroundings: Read
     return nothing()
   }
   const config = validateTree(reader, tree, findings)
-  if (config) checkConfig(config, { placeOf: (...path) => reader.placeOf(tree, path), findings, ...surroundings })
+  if (config) checkConfig(config, { placeOf: (...path) => reader.placeOf(tree, path), findings, ...options })
   const all = findings.all()
   return config && !hasErrors(all) ? { is: 'cloud-config', config, findings: all } : nothing()
 }

@@ -42,13 +42,13 @@ export function createForwarder(options: NameServersOptions): Forwarder {
       const key = `${transport} ${packet.toString('latin1', 2)}`
       const known = cache.get(key)
       if (known && known.untilMs > performance.now()) return withId(known.answer, packet)
-      let asking = pending.get(key)
-      if (asking === undefined) {
+      let inFlight = pending.get(key)
+      if (inFlight === undefined) {
         if (pending.size >= MAX_PENDING) return undefined
-        asking = begin(packet, transport, key).finally(() => pending.delete(key))
-        pending.set(key, asking)
+        inFlight = begin(packet, transport, key).finally(() => pending.delete(key))
+        pending.set(key, inFlight)
       }
-      const answer = await asking
+      const answer = await inFlight
       return answer && withId(answer, packet)
     },
   }

@@ -33,7 +33,7 @@ export interface DnsManager {
 export function createDnsManager(options: DnsManagerOptions, signal: AbortSignal): DnsManager {
   const { network, onState, log } = options
   const kept = lastKnown<StoredRecords>(options.dataDir, RECORDS_FILE, systemClock.monotonicMs)
-  const told = lastKnown<DnsState>(options.dataDir, STATE_FILE, systemClock.monotonicMs)
+  const stateFile = lastKnown<DnsState>(options.dataDir, STATE_FILE, systemClock.monotonicMs)
   const resolve = async (): Promise<void> => {
     if (!(options.hasNamesService && (await startService()))) await serveDns(options, signal)
   }
@@ -43,13 +43,13 @@ export function createDnsManager(options: DnsManagerOptions, signal: AbortSignal
       resolving ??= resolve().catch((error: unknown) => log.error({ err: error }, 'failed to start the DNS server'))
       await kept.keep([...buildDnsRecords({ ...objects, machines: network.machines() })], true)
       await ensureDnsAddress()
-      onState?.(await told.read())
+      onState?.(await stateFile.read())
     },
     end: async (isForGood) => {
       await resolving
       if (!isForGood) return
       if (options.hasNamesService) await run('systemctl', ['stop', SERVICE])
-      await Promise.all([kept.remove(), told.remove()])
+      await Promise.all([kept.remove(), stateFile.remove()])
       onState?.(undefined)
     },
   }

@@ -42,7 +42,7 @@ export function buildZone(records: Records): DnsZone {
  * Returns undefined for a name that must be forwarded. `name` is lowercase. `rotation` rotates the answers, which spreads
  * clients that use only the first.
  */
-export function lookUp(names: DnsZone, name: string, type: string, turn = 0): LookupResult | undefined {
+export function lookUp(names: DnsZone, name: string, type: string, rotation = 0): LookupResult | undefined {
   const answers: Answer[] = []
   let at = name
   for (let hops = 0; hops < MAX_HOPS; hops++) {
@@ -56,7 +56,7 @@ export function lookUp(names: DnsZone, name: string, type: string, turn = 0): Lo
     const [alias] = records
     if (alias?.type !== 'CNAME' || type === 'CNAME') {
       const fitting = records.filter((record) => record.type === type || type === 'ANY')
-      answers.push(...rotate(fitting, turn).map((record) => answerOf(at, record)))
+      answers.push(...rotate(fitting, rotation).map((record) => answerOf(at, record)))
       const authorities = fitting.length === 0 ? [soaRecord(at)] : []
       return { rcode: RCODE.NOERROR, answers, authorities, additionals: targetsOf(names, fitting) }
     }
@@ -78,8 +78,8 @@ function isAuthoritative(name: string): boolean {
   return !name.includes('.') || DOMAINS.some((domain) => name === domain || name.endsWith(`.${domain}`))
 }
 
-function rotate<T>(list: readonly T[], turn: number): T[] {
-  const at = list.length === 0 ? 0 : turn % list.length
+function rotate<T>(list: readonly T[], rotation: number): T[] {
+  const at = list.length === 0 ? 0 : rotation % list.length
   return [...list.slice(at), ...list.slice(0, at)]
 }
 

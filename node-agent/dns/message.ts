@@ -58,18 +58,18 @@ export function readQuery(packet: Buffer, transport: Transport): Query | undefin
   if (records > MAX_QUERY_RECORDS) return { ...none, rcode: RCODE.FORMERR }
   try {
     const { questions = [], additionals = [] } = dnsPacket.decode(packet)
-    const [asked] = questions
+    const [firstQuestion] = questions
     const question = packet.subarray(HEADER_BYTES, questionEnd(packet))
-    if (asked === undefined || questions.length > 1) return { ...none, rcode: RCODE.FORMERR }
+    if (firstQuestion === undefined || questions.length > 1) return { ...none, rcode: RCODE.FORMERR }
     const edns = additionals.find((record) => record.type === 'OPT')
     const offered = Math.min(MAX_UDP_BYTES, Math.max(PLAIN_UDP_BYTES, edns?.udpPayloadSize ?? 0))
-    const isRefused = asked.class !== 'IN' || TRANSFERS.includes(asked.type)
+    const isRefused = firstQuestion.class !== 'IN' || TRANSFERS.includes(firstQuestion.type)
     return {
       id,
       flags,
       question,
-      name: asked.name.toLowerCase(),
-      type: asked.type,
+      name: firstQuestion.name.toLowerCase(),
+      type: firstQuestion.type,
       hasEdns: edns !== undefined,
       maxBytes: transport === 'tcp' ? maxBytes : offered,
       rcode: isRefused ? RCODE.REFUSED : RCODE.NOERROR,
@@ -108,11 +108,12 @@ export function writeReply(query: Query, { rcode, answers, authorities = [], add
   const isCut = sections[0].length < answers.length
   const header = Buffer.alloc(HEADER_BYTES)
   const { AUTHORITATIVE_ANSWER, TRUNCATED_RESPONSE, RECURSION_DESIRED, RECURSION_AVAILABLE } = dnsPacket
-  const asAsked = query.flags & (OPCODE | RECURSION_DESIRED)
+  const echoedFlags = query.flags & (OPCODE | RECURSION_DESIRED)
   const own = RESPONSE | AUTHORITATIVE_ANSWER | RECURSION_AVAILABLE | (isCut ? TRUNCATED_RESPONSE : 0)
   const counts = [question.length > 0 ? 1 : 0, ...sections.map((section) => section.length)]
   counts[3] = (counts[3] ?? 0) + edns.length
-  for (const [at, value] of [query.id, asAsked | own | rcode, ...counts].entries()) header.writeUInt16BE(value, at * 2)
+  for (const [at, value] of [query.id, echoedFlags | own | rcode, ...counts].entries())
+    header.writeUInt16BE(value, at * 2)
   return Buffer.concat([header, question, ...sections.flat(), ...edns])
 }
 

@@ -40,11 +40,11 @@ const PROBE_DOMAIN = 'loop.flotilla'
 export function createNameServers({ resolvConf, onState, log }: NameServersOptions): NameServers {
   const prober = createProber()
   let listed: readonly string[] = []
-  let [changedMs, readMs, lookedMs] = [Number.NaN, 0, Number.NEGATIVE_INFINITY]
+  let [changedMs, readMs, checkedMs] = [Number.NaN, 0, Number.NEGATIVE_INFINITY]
   let retries = retriesOf(new Map())
   let isLooping = false
   let preferred: string | undefined
-  const look = async (): Promise<void> => {
+  const refresh = async (): Promise<void> => {
     const mtimeMs = await stat(resolvConf).then(
       (found) => found.mtimeMs,
       () => 0,
@@ -61,20 +61,20 @@ export function createNameServers({ resolvConf, onState, log }: NameServersOptio
     if (state) log.warn(state.message)
     else if (listed.length === 0) log.warn(`${resolvConf} lists no name server; only cluster names are resolved`)
   }
-  let looking: Promise<void> | undefined
+  let refreshing: Promise<void> | undefined
   return {
     isProbe: prober.isProbe,
     prefer: (server) => {
       preferred = server
     },
     list: async () => {
-      if (looking === undefined && performance.now() - lookedMs > RELOAD_INTERVAL_MS) {
-        lookedMs = performance.now()
-        looking = look().finally(() => {
-          looking = undefined
+      if (refreshing === undefined && performance.now() - checkedMs > RELOAD_INTERVAL_MS) {
+        checkedMs = performance.now()
+        refreshing = refresh().finally(() => {
+          refreshing = undefined
         })
       }
-      await looking
+      await refreshing
       const servers = listed.toSorted((one, other) => Number(other === preferred) - Number(one === preferred))
       return { servers, ...retries }
     },
@@ -82,13 +82,17 @@ export function createNameServers({ resolvConf, onState, log }: NameServersOptio
 }
 
 /** Listing the cluster DNS address along with other servers is fine: it lets host programs resolve cluster names. */
-function stateOf(resolvConf: string, asked: readonly string[], looping: readonly string[]): DnsState | undefined {
-  const isReady = asked.length > 0
-  const strange = isReady ? looping.filter((server) => server !== DNS_ADDRESS) : looping
-  if (strange.length === 0) return undefined
-  const why = `${strange.join(' and ')} in ${resolvConf} ${strange.length === 1 ? 'forwards' : 'forward'} back to this machine`
+function stateOf(
+  resolvConf: string,
+  usableServers: readonly string[],
+  looping: readonly string[],
+): DnsState | undefined {
+  const isReady = usableServers.length > 0
+  const unexpected = isReady ? looping.filter((server) => server !== DNS_ADDRESS) : looping
+  if (unexpected.length === 0) return undefined
+  const why = `${unexpected.join(' and ')} in ${resolvConf} ${unexpected.length === 1 ? 'forwards' : 'forward'} back to this machine`
   const message = isReady
-    ? `${why}, and ${strange.length === 1 ? 'is' : 'are'} skipped`
+    ? `${why}, and ${unexpected.length === 1 ? 'is' : 'are'} skipped`
     : `external names cannot be resolved: ${why}; add another name server to that file`
   return { isReady, message }
 }

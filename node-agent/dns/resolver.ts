@@ -38,13 +38,13 @@ async function resolveExternalCname(
 ): Promise<Buffer> {
   const questions = [{ name, type: query.type as dnsPacket.RecordType }]
   const question = dnsPacket.encode({ type: 'query', flags: dnsPacket.RECURSION_DESIRED, questions })
-  const askBy = async (transport: Transport): Promise<dnsPacket.DecodedPacket & { readonly rcode: number }> => {
+  const queryOver = async (transport: Transport): Promise<dnsPacket.DecodedPacket & { readonly rcode: number }> => {
     const answer = (await ask(question, transport)) ?? Buffer.alloc(0)
     return { ...dnsPacket.decode(answer), rcode: answer.readUInt8(3) & 0xf }
   }
   try {
-    const first = await askBy('udp')
-    const { rcode, answers: more = [], authorities = [] } = first.flag_tc ? await askBy('tcp') : first
+    const first = await queryOver('udp')
+    const { rcode, answers: more = [], authorities = [] } = first.flag_tc ? await queryOver('tcp') : first
     return writeReply(query, { rcode, answers: [...answers, ...more], authorities })
   } catch {
     return writeReply(query, { rcode: RCODE.SERVFAIL, answers })

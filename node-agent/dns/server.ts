@@ -55,40 +55,40 @@ export async function serveDns(
   })
   const forwarder = createForwarder({ resolvConf, onState: createStateWriter(dataDir, log), log })
   const resolve = createResolver(() => names, forwarder)
-  let said: string | undefined
+  let lastReported: string | undefined
   do {
     try {
       await listen(resolve, forwarder.prepare, signal)
     } catch (error) {
       const why = (error as Error).message
-      if (why !== said) log.warn({ err: error }, 'the DNS server cannot listen; retrying')
-      said = why
+      if (why !== lastReported) log.warn({ err: error }, 'the DNS server cannot listen; retrying')
+      lastReported = why
     }
   } while (await sleep(systemClock, RETRY_MS, signal))
   await following
 }
 
 function createStateWriter(dataDir: string, log: Logger): (state: DnsState | undefined) => void {
-  const told = lastKnown<DnsState>(dataDir, STATE_FILE, systemClock.monotonicMs)
-  const inTurn = createSerializer()
+  const stateFile = lastKnown<DnsState>(dataDir, STATE_FILE, systemClock.monotonicMs)
+  const serialize = createSerializer()
   return (state) => {
-    const telling = inTurn<unknown>(() => (state ? told.keep(state, true) : told.remove()))
-    telling.catch((error: unknown) => log.warn({ err: error }, 'failed to write the DNS state for the agent'))
+    const saving = serialize<unknown>(() => (state ? stateFile.keep(state, true) : stateFile.remove()))
+    saving.catch((error: unknown) => log.warn({ err: error }, 'failed to write the DNS state for the agent'))
   }
 }
 
-async function followRecords(dataDir: string, signal: AbortSignal, tell: (names: DnsZone) => void): Promise<void> {
+async function followRecords(dataDir: string, signal: AbortSignal, onZone: (names: DnsZone) => void): Promise<void> {
   const kept = lastKnown<StoredRecords>(dataDir, RECORDS_FILE, systemClock.monotonicMs)
-  const folder = join(dataDir, 'agent')
+  const directory = join(dataDir, 'agent')
   const waker = createWaker()
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  const watcher = watch(folder, (_, name) => {
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  const watcher = watch(directory, (_, name) => {
     if (name === `${RECORDS_FILE}.json`) waker.wake()
   })
   watcher.on('error', waker.wake)
   while (!signal.aborted) {
     const found = await kept.read()
-    if (found) tell(buildZone(new Map(found)))
+    if (found) onZone(buildZone(new Map(found)))
     await waker.wait(READ_EVERY_MS, signal)
   }
   watcher.close()

@@ -57,7 +57,7 @@ async function openWithRetries(
   { log, retryMs, signal }: Retrying,
 ): Promise<Forward | undefined> {
   const { host, port } = options
-  let said = ''
+  let lastLogged = ''
   while (!signal.aborted) {
     try {
       const forward = await forwardEtcdV2(options)
@@ -65,8 +65,8 @@ async function openWithRetries(
       return forward
     } catch (error) {
       const why = (error as NodeJS.ErrnoException).code ?? String(error)
-      if (why !== said) log.warn({ host, port, err: error }, 'cannot listen for etcd v2 clients; retrying')
-      said = why
+      if (why !== lastLogged) log.warn({ host, port, err: error }, 'cannot listen for etcd v2 clients; retrying')
+      lastLogged = why
     }
     await sleep(systemClock, retryMs, signal)
   }

@@ -108,8 +108,8 @@ function* pointsOf(before: UsageSample, now: UsageSample): Generator<readonly [S
   ]
   for (const [name, usage] of now.units) yield [`unit/${name}`, groupPoint(usage, before.units.get(name))]
   const containers = new Map(before.pods.flatMap((pod) => [...pod.containers]))
-  for (const { pod, containers: looks } of now.pods) {
-    const points = [...looks].map(([id, usage]) => groupPoint(usage, containers.get(id)))
+  for (const { pod, containers: containerSamples } of now.pods) {
+    const points = [...containerSamples].map(([id, usage]) => groupPoint(usage, containers.get(id)))
     yield [`pod/${pod.uid}`, { cpu: sum(points, 'cpu'), memory: sum(points, 'memory') }]
   }
 }

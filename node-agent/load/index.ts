@@ -41,18 +41,18 @@ const FIRST_WINDOW_MS = 500
 
 export function machineLoad(options: LoadOptions): MachineLoad {
   const cgroups = openCgroups()
-  const look = (known?: UsageSample) => takeSample({ ...options, cgroups }, known)
+  const collectSample = (known?: UsageSample) => takeSample({ ...options, cgroups }, known)
   let before: UsageSample | undefined
   let newest: UsageSample | undefined
   const ageMs = () => (newest === undefined ? Number.POSITIVE_INFINITY : performance.now() - newest.atMs)
   const measure = async (): Promise<StatsSummary> => {
     if (before === undefined || newest === undefined || ageMs() >= MIN_WINDOW_MS) {
       if (newest === undefined || ageMs() > MAX_WINDOW_MS) {
-        newest = await look()
+        newest = await collectSample()
         await delay(FIRST_WINDOW_MS)
       }
       before = newest
-      newest = await look()
+      newest = await collectSample()
     }
     return summarize(options.machineName, before, newest)
   }
@@ -64,19 +64,19 @@ export function machineLoad(options: LoadOptions): MachineLoad {
       })
       return measuring
     },
-    ...createHistoryRecorder(look),
+    ...createHistoryRecorder(collectSample),
   }
 }
 
 function createHistoryRecorder(
-  look: (known?: UsageSample) => Promise<UsageSample>,
+  collectSample: (known?: UsageSample) => Promise<UsageSample>,
 ): Pick<MachineLoad, 'history' | 'remember'> {
   const history = new LoadHistory()
   let last: UsageSample | undefined
   const start = async (signal: AbortSignal): Promise<void> => {
-    last = await look()
+    last = await collectSample()
     while (await sleep(systemClock, untilNextStepMs(Date.now()), signal)) {
-      const now = await look(last)
+      const now = await collectSample(last)
       history.record(last, now)
       last = now
     }

@@ -61,7 +61,7 @@ function networkStats(time: string, interfaces: readonly InterfaceStats[], main:
 
 function podStats(
   time: string,
-  { pod, startedAt, containers: looks, interfaces }: PodSample,
+  { pod, startedAt, containers: containerSamples, interfaces }: PodSample,
   containers: ContainerStats[],
 ): PodStats {
   const { name, namespace, uid } = pod
@@ -83,6 +83,6 @@ function podStats(
       rssBytes: sum(({ memory }) => memory?.rssBytes),
     },
     ...(interfaces && { network: networkStats(time, interfaces, 'eth0') }),
-    process_stats: { process_count: [...looks.values()].reduce((total, { tasks = 0 }) => total + tasks, 0) },
+    process_stats: { process_count: [...containerSamples.values()].reduce((total, { tasks = 0 }) => total + tasks, 0) },
   }
 }

@@ -124,18 +124,18 @@ async function run(options: RegistrationOptions, waker: Waker, signal: AbortSign
   const watching = informer.start(signal)
   // Register without waiting for the watch, so that scheduling can begin sooner.
   let known: Readonly<Machine> | undefined
-  let said: string | undefined
-  const tell = (error: unknown): void => {
+  let lastLogged: string | undefined
+  const reportError = (error: unknown): void => {
     const why = String(error)
-    log[why === said ? 'debug' : 'warn']({ err: error }, 'failed to register the machine')
-    said = why
+    log[why === lastLogged ? 'debug' : 'warn']({ err: error }, 'failed to register the machine')
+    lastLogged = why
   }
   while (!signal.aborted) {
     const afterMs = await attempt(
       async () => {
         known = await register(options, newest(informer.get(machineName), known), signal)
       },
-      tell,
+      reportError,
       signal,
     )
     await waker.wait(afterMs, signal)
@@ -147,14 +147,14 @@ async function run(options: RegistrationOptions, waker: Waker, signal: AbortSign
 
 async function attempt(
   work: () => Promise<void>,
-  tell: (error: unknown) => void,
+  reportError: (error: unknown) => void,
   signal: AbortSignal,
 ): Promise<number> {
   try {
     await work()
     return RESYNC_MS
   } catch (error) {
-    if (!signal.aborted) tell(error)
+    if (!signal.aborted) reportError(error)
     return RETRY_MS
   }
 }

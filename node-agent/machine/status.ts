@@ -58,14 +58,14 @@ export function statusChange(
   now: Date,
 ): Partial<Status> | undefined {
   const before: Status = machine.status ?? {}
-  const isAsked = machine.metadata.annotations?.[AUTHORITIES_ANNOTATION] !== undefined
+  const isRequested = machine.metadata.annotations?.[AUTHORITIES_ANNOTATION] !== undefined
   const desired: Partial<Status> = {
     ...seen.facts,
     ...(seen.docker && { allocatable: allocatable(before, seen.facts, seen.docker) }),
     agentVersion: seen.agentVersion,
     unitDriver: seen.driver,
     ...(seen.endpoint === undefined ? {} : { agent: seen.endpoint }),
-    ...(isAsked && seen.authorities ? { authorities: [...seen.authorities] } : {}),
+    ...(isRequested && seen.authorities ? { authorities: [...seen.authorities] } : {}),
     ...(machine.metadata.generation === undefined ? {} : { observedGeneration: machine.metadata.generation }),
     conditions: conditionsOf(before.conditions, seen, machine.metadata.generation, now),
     ...(seen.listens && { listens: seen.listens }),
@@ -95,28 +95,32 @@ function isFields(value: unknown): value is Readonly<Record<string, unknown>> {
 }
 
 /** No pods are scheduled to a machine without allocatable pods. In a merge patch, null removes a field. */
-function allocatable(before: Status, { allocatable = {} }: Facts, { trouble }: EngineState): Status['allocatable'] {
-  if (trouble === undefined) return { ...allocatable, pods: String(MAX_PODS) }
+function allocatable(
+  before: Status,
+  { allocatable = {} }: Facts,
+  { trouble: problem }: EngineState,
+): Status['allocatable'] {
+  if (problem === undefined) return { ...allocatable, pods: String(MAX_PODS) }
   return before.allocatable?.pods === undefined ? allocatable : { ...allocatable, pods: null as never }
 }
 
 function conditionsOf(
   before: readonly Condition[] | undefined,
-  { driver, trouble, network, names, docker, manifests, pressure = [] }: MachineFacts,
+  { driver, trouble: problem, network, names, docker, manifests, pressure = [] }: MachineFacts,
   generation: number | undefined,
   now: Date,
 ): Condition[] {
   const about = generation === undefined ? {} : { observedGeneration: generation }
-  const systemd = { type: 'SystemdReady', ...systemdReady(driver, trouble) }
+  const systemd = { type: 'SystemdReady', ...systemdReady(driver, problem) }
   const ready =
-    trouble === undefined
+    problem === undefined
       ? { status: 'True' as const, reason: 'AgentReady', message: 'the agent is running and can run units' }
-      : { status: 'False' as const, reason: 'DriverUnavailable', message: `cannot run units: ${trouble}` }
-  const said = [systemd, ...pressure].reduce(
+      : { status: 'False' as const, reason: 'DriverUnavailable', message: `cannot run units: ${problem}` }
+  const reported = [systemd, ...pressure].reduce(
     (all, one) => setCondition(all, { ...one, ...about }, now),
     setCondition(before, { type: 'Ready', ...about, ...ready }, now),
   )
-  const others = said.filter(
+  const others = reported.filter(
     ({ type }) => !OPTIONAL_CONDITIONS.includes(type) && (type !== DOCKER_READY || docker === undefined),
   )
   const sometimes = [
@@ -129,7 +133,7 @@ function conditionsOf(
     ...others,
     ...sometimes.flatMap((one) =>
       setCondition(
-        said.filter(({ type }) => type === one.type),
+        reported.filter(({ type }) => type === one.type),
         one,
         now,
       ),
@@ -156,22 +160,22 @@ function manifestsRead({ files, troubles }: ManifestState) {
   const message = `${files} ${files === 1 ? 'file' : 'files'} read`
   if (troubles.length === 0) return { status: 'True' as const, reason: 'Read', message }
   const more = troubles.length > MAX_LISTED_ERRORS ? ` and ${troubles.length - MAX_LISTED_ERRORS} more` : ''
-  const said = troubles.slice(0, MAX_LISTED_ERRORS).join('; ').slice(0, MAX_MESSAGE)
-  return { status: 'False' as const, reason: 'BrokenFile', message: `${said}${more}` }
+  const reported = troubles.slice(0, MAX_LISTED_ERRORS).join('; ').slice(0, MAX_MESSAGE)
+  return { status: 'False' as const, reason: 'BrokenFile', message: `${reported}${more}` }
 }
 
 /** Docker is installed and no pod has needed it. */
-function isUnused({ isUsed, trouble }: EngineState): boolean {
-  return !isUsed && trouble === undefined
+function isUnused({ isUsed, trouble: problem }: EngineState): boolean {
+  return !isUsed && problem === undefined
 }
 
-function dockerReady({ isUsed, trouble }: EngineState) {
-  if (trouble === undefined) return { status: 'True' as const, reason: 'Answers', message: 'Docker is responding' }
-  return { status: 'False' as const, reason: isUsed ? 'Unreachable' : 'NoDocker', message: trouble }
+function dockerReady({ isUsed, trouble: problem }: EngineState) {
+  if (problem === undefined) return { status: 'True' as const, reason: 'Answers', message: 'Docker is responding' }
+  return { status: 'False' as const, reason: isUsed ? 'Unreachable' : 'NoDocker', message: problem }
 }
 
-function systemdReady(driver: UnitDriver['kind'], trouble: string | undefined) {
-  if (trouble !== undefined) return { status: 'False' as const, reason: 'Unreachable', message: trouble }
+function systemdReady(driver: UnitDriver['kind'], problem: string | undefined) {
+  if (problem !== undefined) return { status: 'False' as const, reason: 'Unreachable', message: problem }
   if (driver === 'system') return { status: 'True' as const, reason: 'SystemManager', message: 'systemd is responding' }
   if (driver === 'user')
     return { status: 'True' as const, reason: 'UserManager', message: "the user's systemd is responding" }

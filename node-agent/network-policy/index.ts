@@ -51,49 +51,49 @@ const CATCH_UP_MS = 30_000
 export function createPolicies(options: PoliciesOptions): Policies {
   const { network } = options
   const waker = createWaker()
-  const keeper = createPolicySyncer(options)
+  const syncer = createPolicySyncer(options)
   return {
     name: 'policies',
     start: async (signal) => {
-      const ends = [network.subscribe(waker.wake), network.hearRules(createMonitorHandler(keeper.table, waker))]
+      const ends = [network.subscribe(waker.wake), network.hearRules(createMonitorHandler(syncer.table, waker))]
       while (!signal.aborted) {
-        if (network.own()) await serve(options, keeper, waker, signal)
+        if (network.own()) await serve(options, syncer, waker, signal)
         else await waker.wait(RESYNC_MS, signal)
       }
-      keeper.follow(undefined)
+      syncer.follow(undefined)
       for (const end of ends) end()
     },
     guard: async (pod, address) => {
-      if (!pod.spec.hostNetwork) await guard(options, keeper, pod, address)
+      if (!pod.spec.hostNetwork) await guard(options, syncer, pod, address)
     },
   }
 }
 
 async function guard(
   options: PoliciesOptions,
-  keeper: PolicySyncer,
+  syncer: PolicySyncer,
   pod: Readonly<Pod>,
   address: string,
 ): Promise<void> {
   const { network } = options
   const hasNetwork = network.own() !== undefined
   if (hasNetwork) {
-    keeper.starting.add(pod, address)
-    await keeper.begun
-    await keeper.known()?.ready
+    syncer.starting.add(pod, address)
+    await syncer.begun
+    await syncer.known()?.ready
   }
-  const policies = keeper.known()?.policies() ?? (await fetchPolicies(options, pod.metadata.namespace ?? ''))
+  const policies = syncer.known()?.policies() ?? (await fetchPolicies(options, pod.metadata.namespace ?? ''))
   const [policy] = policiesSelecting(policies, pod.metadata)
   // The table must also forget a previous pod with this address. A failure is reported by the next round.
-  if (policy === undefined) return hasNetwork ? keeper.settle().catch(() => undefined) : undefined
-  const observe = () => [network.own(), hasBridgeFilter(), keeper.known()?.policies()?.length].join()
+  if (policy === undefined) return hasNetwork ? syncer.settle().catch(() => undefined) : undefined
+  const observe = () => [network.own(), hasBridgeFilter(), syncer.known()?.policies()?.length].join()
   const before = observe()
   try {
     if (!hasNetwork) throw new Error('it is not in the pod network; see the condition NetworkReady of the Machine')
     await ensureBridgeFilter()
-    await withDeadline(undefined, CATCH_UP_MS, async () => keeper.known()?.caughtUp())
-    await keeper.settle()
-    if (policiesSelecting(keeper.known()?.scene()?.policies ?? [], pod.metadata).length === 0)
+    await withDeadline(undefined, CATCH_UP_MS, async () => syncer.known()?.caughtUp())
+    await syncer.settle()
+    if (policiesSelecting(syncer.known()?.scene()?.policies ?? [], pod.metadata).length === 0)
       throw new Error('the agent has not received it yet')
   } catch (error) {
     const message = `this machine cannot enforce NetworkPolicy ${policy.metadata.name}: ${(error as Error).message}`
@@ -107,7 +107,7 @@ type PolicySyncer = ReturnType<typeof createPolicySyncer>
 function createPolicySyncer({ log, network }: PoliciesOptions) {
   const table = createPolicyTable()
   const starting = trackStartingPods()
-  const complain = createWarnOnce(log)
+  const warnOnce = createWarnOnce(log)
   let known: KnownPolicies | undefined
   /** The last plan, memoized by its input. */
   let last: { readonly scene: PolicySnapshot; readonly rules: Rules | undefined } | undefined
@@ -118,11 +118,11 @@ function createPolicySyncer({ log, network }: PoliciesOptions) {
   return {
     table,
     starting,
-    complain,
+    complain: warnOnce,
     known: () => known,
     /** Reports the outcome of a round; undefined means success. */
     report: (error: unknown): void => {
-      if (error !== undefined) complain('cannot apply NetworkPolicies', error)
+      if (error !== undefined) warnOnce('cannot apply NetworkPolicies', error)
       network.reportPolicyError(error)
     },
     /** Resolves once the first watch has been set up. */
@@ -134,9 +134,9 @@ function createPolicySyncer({ log, network }: PoliciesOptions) {
     },
     settle: async (): Promise<void> => {
       await known?.ready
-      const scene = known?.scene()
-      if (scene === undefined) return
-      const joined = starting.join(scene)
+      const snapshot = known?.scene()
+      if (snapshot === undefined) return
+      const joined = starting.join(snapshot)
       if (last?.scene !== joined) last = { scene: joined, rules: plan(joined) }
       const { rules } = last
       await table.keep(rules)
@@ -146,18 +146,18 @@ function createPolicySyncer({ log, network }: PoliciesOptions) {
 }
 
 /** Runs until the machine leaves the pod network. */
-async function serve(options: PoliciesOptions, keeper: PolicySyncer, waker: Waker, signal: AbortSignal): Promise<void> {
+async function serve(options: PoliciesOptions, syncer: PolicySyncer, waker: Waker, signal: AbortSignal): Promise<void> {
   const { network, isTemporary } = options
   const leaving = new AbortController()
   const leave = () => leaving.abort()
   signal.addEventListener('abort', leave, { once: true })
   const known = followPolicies({ ...options, subnets: network.subnets, onChange: waker.wake }, leaving.signal)
-  keeper.follow(known)
+  syncer.follow(known)
   await known.ready
   const pause = createBackoff(RETRY)
   while (network.own() && !signal.aborted) {
     const begunMs = systemClock.monotonicMs()
-    const afterMs = await round(keeper, known, pause)
+    const afterMs = await round(syncer, known, pause)
     const tookMs = systemClock.monotonicMs() - begunMs
     await waker.wait(afterMs, signal)
     await sleep(systemClock, Math.max(COALESCE_MS, REST * tookMs), signal)
@@ -165,26 +165,26 @@ async function serve(options: PoliciesOptions, keeper: PolicySyncer, waker: Wake
   signal.removeEventListener('abort', leave)
   leave()
   await known.ended
-  if (!signal.aborted) keeper.report(undefined)
-  keeper.follow(undefined)
-  if (!signal.aborted || isTemporary) await keeper.table.keep(undefined).catch(() => undefined) // removed with the network
+  if (!signal.aborted) syncer.report(undefined)
+  syncer.follow(undefined)
+  if (!signal.aborted || isTemporary) await syncer.table.keep(undefined).catch(() => undefined) // removed with the network
   await (signal.aborted ? known.keep(true) : known.forget()).catch(() => undefined) // the API server is the source of truth
 }
 
 /** Resolves with the delay until the next round. */
 async function round(
-  keeper: PolicySyncer,
+  syncer: PolicySyncer,
   known: KnownPolicies,
   pause: ReturnType<typeof createBackoff>,
 ): Promise<number> {
   try {
-    await keeper.settle()
-    keeper.report(undefined)
-    await known.keep().catch((error: unknown) => keeper.complain('cannot save NetworkPolicies to disk', error))
+    await syncer.settle()
+    syncer.report(undefined)
+    await known.keep().catch((error: unknown) => syncer.complain('cannot save NetworkPolicies to disk', error))
     pause.reset()
     return RESYNC_MS
   } catch (error) {
-    keeper.report(error)
+    syncer.report(error)
     return pause.nextMs()
   }
 }
@@ -204,20 +204,20 @@ function trackStartingPods() {
       const party = podWorkload(pod, new Map(), address)
       if (party) byAddress.set(address, party)
     },
-    join: (scene: PolicySnapshot): PolicySnapshot => {
+    join: (snapshot: PolicySnapshot): PolicySnapshot => {
       for (const {
         uid,
         addresses: [address = ''],
-      } of scene.own)
+      } of snapshot.own)
         if (byAddress.get(address)?.uid === uid) byAddress.delete(address)
-      if (byAddress.size === 0) return scene
+      if (byAddress.size === 0) return snapshot
       const starting = [...byAddress.values()]
       const uids = new Set(starting.map(({ uid }) => uid))
       const isLeft = ({ uid, addresses }: Workload) => !uids.has(uid) && !addresses.some((each) => byAddress.has(each))
       return {
-        ...scene,
-        parties: [...scene.parties.filter(isLeft), ...starting],
-        own: [...scene.own.filter(isLeft), ...starting],
+        ...snapshot,
+        parties: [...snapshot.parties.filter(isLeft), ...starting],
+        own: [...snapshot.own.filter(isLeft), ...starting],
       }
     },
   }

@@ -71,7 +71,7 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
   const copy = openCheckpoint(dataDir)
   let last: PolicySnapshot | undefined
   let kept: PolicySnapshot | undefined
-  let [isHeard, isUrgent] = [false, false]
+  let [isSynced, isUrgent] = [false, false]
   const policies = createInformer({
     client,
     kind: NetworkPolicy,
@@ -84,22 +84,22 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
   })
   const fleet = createWorkloadCache(options)
   const ended = policies.start(signal).then(fleet.stop)
-  const caughtUp = async () => (isHeard && policies.list().length > 0 && !signal.aborted ? fleet.isReady() : undefined)
-  const heard = policies.ready.then(() => {
-    isHeard = true
+  const caughtUp = async () => (isSynced && policies.list().length > 0 && !signal.aborted ? fleet.isReady() : undefined)
+  const synced = policies.ready.then(() => {
+    isSynced = true
     return caughtUp()
   })
   const start = async (): Promise<void> => {
     last = await copy.read()
-    await Promise.race([heard, sleep(systemClock, serverWaitMs, signal)])
+    await Promise.race([synced, sleep(systemClock, serverWaitMs, signal)])
   }
   return {
     ready: start(),
     ended,
     caughtUp,
-    policies: () => (isHeard ? policies.list() : undefined),
+    policies: () => (isSynced ? policies.list() : undefined),
     scene: () => {
-      if (!isHeard || signal.aborted) return last
+      if (!isSynced || signal.aborted) return last
       const all = policies.list()
       if (all.length > 0) last = fleet.look(all) ?? last
       else {
@@ -109,7 +109,7 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
       return last
     },
     keep: async (isLast = false) => {
-      if (!isHeard || last === undefined || last === kept) return
+      if (!isSynced || last === undefined || last === kept) return
       if (last === NOTHING) await copy.remove()
       else if (!(await copy.keep(last, isLast || isUrgent))) return
       kept = last
@@ -123,11 +123,11 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
 function createWorkloadCache({ client, machineName, subnets, log, ...options }: KnownPoliciesOptions) {
   /** Keeps its identity while nothing changes, so that callers can skip planning. */
   let last: { readonly scene: PolicySnapshot; readonly machines: MachineAddresses } | undefined
-  const forgetLook = (): void => {
+  const invalidateSnapshot = (): void => {
     last = undefined
   }
   const onChange = (): void => {
-    forgetLook()
+    invalidateSnapshot()
     options.onChange()
   }
   const begin = () => watchWorkloads({ client, log }, onChange)
@@ -146,7 +146,7 @@ function createWorkloadCache({ client, machineName, subnets, log, ...options }: 
         last = { scene: buildSnapshot(policies, following, machines, machineName), machines }
       return last.scene
     },
-    forgetLook,
+    forgetLook: invalidateSnapshot,
     stop: async (): Promise<void> => {
       const before = following
       following = undefined

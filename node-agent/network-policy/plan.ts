@@ -47,10 +47,10 @@ const ADDRESSES_AND_PORTS = 'ipv4_addr . inet_proto . inet_service'
 const MAX_PORT = 65_535
 
 /** Undefined if no policy selects a pod on this machine. */
-export function plan(scene: PolicySnapshot): Rules | undefined {
-  const draft = createDraft(scene)
-  for (const pod of scene.own) {
-    const near = policiesSelecting(scene.policies, pod)
+export function plan(snapshot: PolicySnapshot): Rules | undefined {
+  const draft = createDraft(snapshot)
+  for (const pod of snapshot.own) {
+    const near = policiesSelecting(snapshot.policies, pod)
     for (const direction of ['ingress', 'egress'] as const) {
       const policies = near.filter(({ spec }) => typesOf(spec).includes(direction))
       if (policies.length === 0) continue
@@ -84,7 +84,7 @@ function rulesOf({ ingress = [], egress = [] }: Partial<Spec> = {}, direction: D
 
 type Draft = ReturnType<typeof createDraft>
 
-function createDraft(scene: PolicySnapshot) {
+function createDraft(snapshot: PolicySnapshot) {
   const sets = new Map<string, string>()
   const chains = new Map<string, readonly string[]>()
   const elements = new Map<string, Group>()
@@ -113,7 +113,7 @@ function createDraft(scene: PolicySnapshot) {
         ADDRESSES,
         [namespace, peers],
         ({ addresses }) => addresses,
-        () => selectWorkloads(scene, namespace, peers),
+        () => selectWorkloads(snapshot, namespace, peers),
       ),
     /** The set of matching addresses and ports with this port name. Without selectors, every workload matches. */
     namedPorts: (namespace: string, peers: readonly Peer[], name: string, protocol: string): string => {
@@ -121,7 +121,7 @@ function createDraft(scene: PolicySnapshot) {
         ports
           .filter((port) => port.name === name && port.protocol === protocol)
           .flatMap(({ port }) => addresses.map((address) => `${address} . ${protocol} . ${port}`))
-      const found = () => (peers.length === 0 ? scene.parties : selectWorkloads(scene, namespace, peers))
+      const found = () => (peers.length === 0 ? snapshot.parties : selectWorkloads(snapshot, namespace, peers))
       return set(ADDRESSES_AND_PORTS, [namespace, peers, name, protocol], keysOf, found)
     },
     restrict: ({ addresses: [address = ''] }: Workload, direction: Direction, lines: readonly string[]): void => {
@@ -138,10 +138,10 @@ function selectWorkloads(
   namespace: string,
   peers: readonly Peer[],
 ): readonly Workload[] {
-  const isMeant = (party: Workload, { podSelector = {}, namespaceSelector }: Peer) =>
+  const isSelected = (party: Workload, { podSelector = {}, namespaceSelector }: Peer) =>
     (namespaceSelector ? selects(namespaceSelector, namespaces[party.namespace]) : party.namespace === namespace) &&
     selects(podSelector, party.labels)
-  return parties.filter((party) => peers.some((peer) => isMeant(party, peer)))
+  return parties.filter((party) => peers.some((peer) => isSelected(party, peer)))
 }
 
 /** The nft rules for one policy rule; none if it refers only to ports or peers that do not exist. */

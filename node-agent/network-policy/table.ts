@@ -26,7 +26,7 @@ const OPTIONS = { timeoutMs: 30_000 }
 const SERIALS = 2 ** 32
 
 export function createPolicyTable(): PolicyTable {
-  const inTurn = createSerializer()
+  const serialize = createSerializer()
   /** The table's contents; undefined if unknown. */
   let written: Written | undefined
   let isNone = false
@@ -52,7 +52,7 @@ export function createPolicyTable(): PolicyTable {
   }
   return {
     keep: (rules) =>
-      inTurn(async () => {
+      serialize(async () => {
         const wasNone = isNone
         isNone = false
         if (rules) return write(rules)

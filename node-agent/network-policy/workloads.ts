@@ -81,8 +81,8 @@ const isAddress = (text: string): boolean => parseAddress(text) !== undefined
 
 function namedPort(name: string | undefined, port: number, protocolName = 'TCP'): NamedPort[] {
   const protocol = protocolName.toLowerCase()
-  const isSound = PROTOCOLS.has(protocol) && Number.isInteger(port) && port > 0 && port <= MAX_PORT
-  return name && isSound ? [{ name, port, protocol }] : []
+  const isValid = PROTOCOLS.has(protocol) && Number.isInteger(port) && port > 0 && port <= MAX_PORT
+  return name && isValid ? [{ name, port, protocol }] : []
 }
 
 export function labelsOf(namespaces: readonly Readonly<Namespace>[]): Readonly<Record<string, Labels>> {

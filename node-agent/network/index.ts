@@ -51,13 +51,13 @@ export interface MachineNetwork extends Runnable {
   /** True shortly after startup, while a range may still be assigned. */
   isAwaited(): boolean
   /** Calls `listener` when `own` or `isAwaited` changes. Returns the unsubscribe function. */
-  subscribe(told: () => void): () => void
+  subscribe(listener: () => void): () => void
   /** The nftables table, which also holds the elements of Services. */
   readonly table: Pick<Table, 'keepElements'>
   /** From the informer, or from the checkpoint until it has synced. */
   subnets(): readonly Readonly<Subnet>[]
   /** Subscribes to the output of `nft monitor`; see `Table`. Returns the unsubscribe function. */
-  hearRules(hear: Table['hear']): () => void
+  hearRules(onLine: Table['hear']): () => void
   /** Why NetworkPolicies cannot be enforced, for the condition NetworkReady; undefined once they can. */
   reportPolicyError(error: unknown): void
 }
@@ -74,25 +74,25 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   const informer = createInformer({ client, log, kind: Subnet, onChange: waker.wake })
   const copies = lastKnown<readonly Subnet[]>(dataDir, SUBNETS_FILE, systemClock.monotonicMs)
   const table = createTable()
-  const { tell, settle, ...listeners } = createListeners()
+  const { tell: notify, settle, ...listeners } = createListeners()
   let copied: readonly Subnet[] | undefined
-  let isHeard = false
-  const subnets = () => (isHeard ? informer.list() : (copied ?? []))
-  const ears = createMonitorFanOut(table)
-  const heard = informer.ready.then(() => {
-    isHeard = true
+  let isSynced = false
+  const subnets = () => (isSynced ? informer.list() : (copied ?? []))
+  const monitorFanOut = createMonitorFanOut(table)
+  const synced = informer.ready.then(() => {
+    isSynced = true
     waker.wake()
   })
   const reconciler = createReconciler({
     ...options,
     copies,
     subnets,
-    table: { ...table, hear: ears.hear },
+    table: { ...table, hear: monitorFanOut.hear },
     now: systemClock.now,
     below: (count) => randomInt(count),
     complain: createWarnOnce(log),
     onOwn: () => {
-      tell()
+      notify()
       probe.wake()
     },
     onKernelChange: waker.wake,
@@ -111,11 +111,11 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     void sleep(systemClock, 2 * serverWaitMs, signal).then(settle)
     copied = await copies.read()
     // Without a checkpoint there is nothing to fall back on, so wait for the API server.
-    await Promise.race([heard, copied ? sleep(systemClock, serverWaitMs, signal) : following])
+    await Promise.race([synced, copied ? sleep(systemClock, serverWaitMs, signal) : following])
     while (!signal.aborted) {
       const begunMs = systemClock.monotonicMs()
       const afterMs = await round(signal)
-      if (isHeard && informer.list().length === 0) settle()
+      if (isSynced && informer.list().length === 0) settle()
       const tookMs = systemClock.monotonicMs() - begunMs
       await waker.wait(afterMs, signal)
       await sleep(systemClock, Math.max(COALESCE_MS, tookMs), signal)
@@ -135,14 +135,14 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     table,
     subnets,
     machines,
-    hearRules: ears.add,
+    hearRules: monitorFanOut.add,
     ...listeners,
   }
 }
 
 /** Fans out `nft monitor` lines to the owner of each table. */
-function createMonitorFanOut({ hear }: Pick<Table, 'hear'>) {
-  const all = new Set([hear])
+function createMonitorFanOut({ hear: onLine }: Pick<Table, 'hear'>) {
+  const all = new Set([onLine])
   return {
     hear: (line: string | undefined) => [...all].map((each) => each(line)).includes(true),
     add: (other: Table['hear']) => {
@@ -162,21 +162,21 @@ function machinesIn(subnets: readonly Readonly<Subnet>[]): ReadonlyMap<string, s
 /** Tracks the subscribers to the machine's range, and whether a range is still expected. */
 function createListeners() {
   const all = new Set<() => void>()
-  const tell = (): void => {
-    for (const told of all) told()
+  const notify = (): void => {
+    for (const listener of all) listener()
   }
   let isAwaited = true
   return {
-    tell,
+    tell: notify,
     isAwaited: () => isAwaited,
     settle: () => {
       if (!isAwaited) return
       isAwaited = false
-      tell()
+      notify()
     },
-    subscribe: (told: () => void) => {
-      all.add(told)
-      return () => all.delete(told)
+    subscribe: (listener: () => void) => {
+      all.add(listener)
+      return () => all.delete(listener)
     },
   }
 }

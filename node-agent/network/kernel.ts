@@ -21,11 +21,11 @@ const MAX_OUTPUT_BYTES = 64 * 1024 * 1024
 
 /** Reads the neighbor and FDB entries of `device`. `address` is the machine's own, if known. */
 export async function observe(device: string, address?: string): Promise<Kernel> {
-  const looks = ['link show type vxlan', 'addr show', 'route show', `neigh show dev ${device} nud permanent`]
+  const queries = ['link show type vxlan', 'addr show', 'route show', `neigh show dev ${device} nud permanent`]
   const options = { timeoutMs: TIMEOUT_MS, maxOutputBytes: MAX_OUTPUT_BYTES }
   const [shown, forwarding] = await Promise.all([
     // The last command fails, and prints nothing, if the device does not exist.
-    run('ip', ['-4', '-json', '-details', '-force', '-batch', '-'], { ...options, input: `${looks.join('\n')}\n` }),
+    run('ip', ['-4', '-json', '-details', '-force', '-batch', '-'], { ...options, input: `${queries.join('\n')}\n` }),
     run('bridge', ['-json', 'fdb', 'show', 'dev', device], options),
   ])
   const [links, addresses, routes, neighbours = []] = shown.stdout
@@ -187,17 +187,17 @@ const MONITORS = [
 const RESTART_MS = 5_000
 
 /**
- * Calls `onChange` when the agent's kernel state may have changed, until `signal` fires. `hearRules` receives each
+ * Calls `onChange` when the agent's kernel state may have changed, until `signal` fires. `onRuleEvent` receives each
  * nftables line, or undefined if lines may have been lost, and returns whether it indicates such a change.
  */
 export async function followKernel(
   onChange: () => void,
-  hearRules: (line: string | undefined) => boolean,
+  onRuleEvent: (line: string | undefined) => boolean,
   signal: AbortSignal,
 ): Promise<void> {
   await Promise.all(
     MONITORS.map(async ({ argv, matters }) => {
-      const isOurs = argv[0] === 'nft' ? hearRules : () => false
+      const isOurs = argv[0] === 'nft' ? onRuleEvent : () => false
       for (;;) {
         await follow(argv, (line) => (isOurs(line) || matters.test(line)) && onChange(), signal)
         if (!(await sleep(systemClock, RESTART_MS, signal))) return

@@ -79,21 +79,21 @@ export interface Changes {
 
 export function diffElements(before: Elements, after: Elements): Changes {
   const gone: string[] = []
-  const come: [string, string][] = []
+  const additions: [string, string][] = []
   for (const [front, group] of before) {
     const next = after.get(front)
     if (next !== group) for (const [key, value] of group) if (next?.get(key) !== value) gone.push(key)
   }
   for (const [front, group] of after) {
     const last = before.get(front)
-    if (last !== group) for (const [key, value] of group) if (last?.get(key) !== value) come.push([key, value])
+    if (last !== group) for (const [key, value] of group) if (last?.get(key) !== value) additions.push([key, value])
   }
-  return { gone, come }
+  return { gone, come: additions }
 }
 
 /** The nft commands, deletions first. */
-export function formatChanges({ gone, come }: Changes, table: string): string[] {
-  const added = come.map(([key, value]) => (value === '' ? key : `${key} : ${value}`))
+export function formatChanges({ gone, come: additions }: Changes, table: string): string[] {
+  const added = additions.map(([key, value]) => (value === '' ? key : `${key} : ${value}`))
   return [...linesFor('delete', gone, table), ...linesFor('add', added, table)]
 }
 

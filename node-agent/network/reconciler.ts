@@ -130,7 +130,7 @@ function networkOf({ root, network, faults }: SubnetAnalysis): Network {
 }
 
 /** Holds the lock that lets only one agent manage the machine's network, and monitors the kernel meanwhile. */
-function createMembership(onKernelChange: () => void, hearRules: Table['hear']) {
+function createMembership(onKernelChange: () => void, onRuleEvent: Table['hear']) {
   let held: { readonly lock: Lock; readonly following: Promise<void>; readonly ending: AbortController } | undefined
   return {
     isHeld: () => held !== undefined,
@@ -140,7 +140,7 @@ function createMembership(onKernelChange: () => void, hearRules: Table['hear']) 
       const lock = await tryLock('network') // scoped to the network namespace
       if (lock === undefined) throw new Error('another agent already manages the pod network of this machine')
       const ending = new AbortController()
-      held = { lock, ending, following: followKernel(onKernelChange, hearRules, ending.signal) }
+      held = { lock, ending, following: followKernel(onKernelChange, onRuleEvent, ending.signal) }
     },
     end: async (): Promise<void> => {
       const before = held

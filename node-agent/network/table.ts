@@ -47,12 +47,12 @@ const OPTIONS = { timeoutMs: 30_000, maxOutputBytes: 256 * 1024 * 1024 }
 const SERIALS = 2 ** 32
 
 export function createTable(): Table {
-  const [inTurn, writer] = [createSerializer(), createWriter()]
+  const [serialize, writer] = [createSerializer(), createWriter()]
   let ranges: Ranges | undefined
   /** Undefined until first set; existing elements are kept until then. */
   let wanted: Elements | undefined
   let seen: ObservedTable | undefined
-  let [foreignChanges, lastUnread, lastMended] = [0, 0, 0]
+  let [foreignChanges, lastUnread, lastRepaired] = [0, 0, 0]
   const settle = async (own: Ranges, isTrusted: boolean): Promise<readonly string[]> => {
     if (!isTrusted && seen && (await readStamp()) !== seen.stamp) seen = undefined
     const changesBefore = foreignChanges
@@ -61,11 +61,11 @@ export function createTable(): Table {
     const elements = wanted ?? before.elements
     const changes = diffElements(before.elements, elements)
     const lines = [...missingChains(changes, before.chains), ...formatChanges(changes, TABLE)]
-    const isEnough = lastUnread <= lastMended && before.isSound && before.chains.has(`n${maxEndpoints(changes)}`)
+    const isEnough = lastUnread <= lastRepaired && before.isSound && before.chains.has(`n${maxEndpoints(changes)}`)
     const after = isEnough
       ? await writer.change(before, elements, lines)
       : await writer.makeAnew(own, elements, wanted !== undefined)
-    if (!isEnough) lastMended = changesBefore
+    if (!isEnough) lastRepaired = changesBefore
     if (foreignChanges === changesBefore) seen = after
     return isEnough ? lines : [`table ${TABLE}`]
   }
@@ -76,7 +76,7 @@ export function createTable(): Table {
       seen = undefined
     }),
     keepRules: (next) =>
-      inTurn(async () => {
+      serialize(async () => {
         if (!isDeepStrictEqual(next, ranges)) seen = undefined
         ranges = next
         if (next) return settle(next, false)
@@ -84,7 +84,7 @@ export function createTable(): Table {
         return removeTable(TABLE)
       }),
     keepElements: (change) =>
-      inTurn(async () => {
+      serialize(async () => {
         const own = ranges
         if (own === undefined) return undefined
         seen ??= await observeTable(own)
@@ -110,8 +110,8 @@ function createWriter() {
     const text = tableText(own, chainCapacity(all))
     const rest = [...missingChains(all, new Set()), ...formatChanges(all, TABLE)]
     await write([`add table ${TABLE}`, `delete table ${TABLE}`, text, ...rest], '')
-    const made = readListing(await listTable())
-    return { ...made, stamp: await write([], commentOf(own, made)), isSound: true }
+    const created = readListing(await listTable())
+    return { ...created, stamp: await write([], commentOf(own, created)), isSound: true }
   }
   return {
     makeAnew: (own: Ranges, elements: Elements, isWanted: boolean): Promise<ObservedTable> =>

@@ -28,7 +28,7 @@ export function createAccountTokens(client: Pick<ApiClient, 'createToken'>, sign
       const key = `${audience ?? ''} ${expirationSeconds}`
       const known = ofPod.get(key)
       if (known !== undefined && Date.now() < known.renewAtMs) return known.token
-      const askedMs = Date.now()
+      const requestedMs = Date.now()
       const { token, expirationTimestamp }: IssuedToken = await client.createToken(
         spec.serviceAccountName || 'default',
         {
@@ -39,8 +39,8 @@ export function createAccountTokens(client: Pick<ApiClient, 'createToken'>, sign
           boundObjectRef: { kind: 'Pod', apiVersion: 'v1', name, uid },
         },
       )
-      const lifeMs = Date.parse(expirationTimestamp) - askedMs
-      ofPod.set(key, { token, renewAtMs: askedMs + RENEW_AT_FRACTION * lifeMs })
+      const lifeMs = Date.parse(expirationTimestamp) - requestedMs
+      ofPod.set(key, { token, renewAtMs: requestedMs + RENEW_AT_FRACTION * lifeMs })
       return token
     },
     areDue: (uid) => [...(held.get(uid)?.values() ?? [])].some(({ renewAtMs }) => Date.now() >= renewAtMs),

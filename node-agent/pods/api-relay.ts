@@ -26,7 +26,7 @@ const ADDRESS = `${CLUSTER_ADDRESS}/32`
 
 /** Runs until `signal` fires, then removes the address. */
 export async function relayApi({ servers, log }: RelayOptions, signal: AbortSignal): Promise<void> {
-  let said: string | undefined
+  let lastLogged: string | undefined
   do {
     try {
       await runOrThrow('ip', ['address', 'replace', ADDRESS, ...DEVICE, 'scope', 'host'])
@@ -34,9 +34,9 @@ export async function relayApi({ servers, log }: RelayOptions, signal: AbortSign
     } catch (error) {
       // Another agent on this host may hold the address; keep retrying to take over.
       const why = error instanceof Error ? error.message : String(error)
-      if (why !== said && !signal.aborted)
+      if (why !== lastLogged && !signal.aborted)
         log.warn({ err: error }, 'API relay failed; pods cannot reach the API through this agent')
-      said = why
+      lastLogged = why
     }
   } while (await sleep(systemClock, RETRY_MS, signal))
 }

@@ -101,8 +101,8 @@ export function createPodContents(options: ContentsOptions): PodContents {
 
 async function servicesFor({ metadata, spec }: Readonly<Pod>, { services, signal }: ContentsOptions) {
   if (spec.enableServiceLinks === false) return []
-  const ask = (stop: AbortSignal) => services.inNamespace(metadata.namespace ?? '', stop)
-  return withDeadline(signal, SERVICES_MS, ask).catch(() => {
+  const listServices = (stop: AbortSignal) => services.inNamespace(metadata.namespace ?? '', stop)
+  return withDeadline(signal, SERVICES_MS, listServices).catch(() => {
     throw new ContainerError(
       'CreateContainerConfigError',
       'timed out waiting for the list of Services from the API server',
@@ -127,9 +127,9 @@ function createRefresher(
     async look(pod: Readonly<Pod>): Promise<void> {
       const uid = uidOf(pod)
       const { labels, annotations } = pod.metadata
-      const madeOf = JSON.stringify([objects.versionOf(pod), labels, annotations])
-      if (written.get(uid) === madeOf && !tokens.areDue(uid)) return
-      written.set(uid, madeOf)
+      const cacheKey = JSON.stringify([objects.versionOf(pod), labels, annotations])
+      if (written.get(uid) === cacheKey && !tokens.areDue(uid)) return
+      written.set(uid, cacheKey)
       try {
         await refresh(pod)
       } catch (error) {

@@ -112,10 +112,10 @@ const CHANGES = JSON.stringify({
 
 /** Does not connect: that would activate Docker on a machine without pods. */
 export function idleEngineState(socketPath: string = DOCKER_SOCKET): EngineState {
-  const trouble = existsSync(socketPath)
+  const problem = existsSync(socketPath)
     ? undefined
     : `pods require Docker, but ${socketPath} does not exist; install Docker`
-  return { isUsed: false, trouble }
+  return { isUsed: false, trouble: problem }
 }
 
 export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<Engine> {
@@ -123,13 +123,13 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
   const docker = new Docker({ socketPath })
   const container = (id: string) => docker.getContainer(id)
   const seen: ListingCache = { known: new Map(), unstarted: new Set(), told: new Set() }
-  const inTurn = createSerializer()
+  const serialize = createSerializer()
   return {
     docker,
     containers: () => call(() => listContainers(docker, seen, LABEL.uid)),
     inspect: (id) => call(() => inspectContainer(docker, id)),
     create: async (options) => {
-      const id = await call(() => createOnce(docker, options, inTurn), START_MS)
+      const id = await call(() => createOnce(docker, options, serialize), START_MS)
       seen.unstarted.add(id)
       return id
     },
@@ -196,14 +196,14 @@ async function ignoreStatus(work: Promise<unknown>, ...codes: readonly number[])
 async function createOnce(
   docker: Dockerode,
   options: Dockerode.ContainerCreateOptions,
-  inTurn: Serializer,
+  serialize: Serializer,
 ): Promise<string> {
   const create = async () => (await docker.createContainer(options)).id
   try {
     return await create()
   } catch (error) {
     if (isStatus(error, 404) && options.Image === SANDBOX_IMAGE) {
-      await inTurn(() => ensureSandboxImage(docker))
+      await serialize(() => ensureSandboxImage(docker))
       return create()
     }
     if (!isStatus(error, 409) || options.name === undefined) throw error
@@ -300,8 +300,8 @@ async function load(docker: Dockerode, archive: Readable, signal: AbortSignal): 
   const stop = () => archive.destroy(signal.reason)
   signal.addEventListener('abort', stop, { once: true })
   try {
-    const news = await awaitProgress(docker, await docker.loadImage(archive, { quiet: true }))
-    return news.flatMap(({ stream = '' }) => /^Loaded image(?: ID)?: (.+)$/m.exec(stream)?.[1] ?? [])
+    const progressEvents = await awaitProgress(docker, await docker.loadImage(archive, { quiet: true }))
+    return progressEvents.flatMap(({ stream = '' }) => /^Loaded image(?: ID)?: (.+)$/m.exec(stream)?.[1] ?? [])
   } finally {
     signal.removeEventListener('abort', stop)
   }

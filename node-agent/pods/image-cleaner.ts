@@ -43,7 +43,7 @@ export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: 
     const { blocks, bavail } = await statfs(DockerRootDir)
     return 1 - bavail / blocks
   }
-  const inTurn = createSerializer()
+  const serialize = createSerializer()
   const clean = async (most: number, enough: number): Promise<readonly string[]> => {
     const ids = await known()
     if (ids.length === 0) return []
@@ -62,15 +62,15 @@ export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: 
   return {
     pulled: (id) => {
       const add = async () => keep([...(await known()).filter((one) => one !== id), id])
-      inTurn(add).catch((error) =>
+      serialize(add).catch((error) =>
         log.warn({ err: error, image: id }, 'failed to record the pulled image; it will not be garbage collected'),
       )
     },
-    clean: (most, enough) => inTurn(() => clean(most, enough)),
+    clean: (most, enough) => serialize(() => clean(most, enough)),
     run: async (signal) => {
       do {
         try {
-          const gone = await withDeadline(signal, CLEAN_MS, () => inTurn(() => clean(HIGH_THRESHOLD, LOW_THRESHOLD)))
+          const gone = await withDeadline(signal, CLEAN_MS, () => serialize(() => clean(HIGH_THRESHOLD, LOW_THRESHOLD)))
           if (gone.length > 0) log.info({ images: gone }, 'removed unused images to free disk space')
         } catch (error) {
           if (!signal.aborted) log.warn({ err: error }, 'image garbage collection failed')

@@ -31,8 +31,8 @@ export async function ensureImage(
   try {
     await withDeadline(signal, PULL_MS, (stop) => engine.pull(image, login, stop))
   } catch (error) {
-    const said = error instanceof Error ? error.message : String(error)
-    throw new ContainerError('ErrImagePull', said)
+    const errorText = error instanceof Error ? error.message : String(error)
+    throw new ContainerError('ErrImagePull', errorText)
   }
   const pulled = await engine.image(image)
   if (pulled === undefined)

@@ -47,7 +47,7 @@ export async function openKnownPods({ bound, ready, isLate, own, copies, log }: 
   const kept = new Map(
     await copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable pod checkpoint')),
   )
-  let areTold = false
+  let areSynced = false
   let failure: unknown
   const copy = async (pods: readonly Readonly<Pod>[]): Promise<boolean> => {
     try {
@@ -61,15 +61,15 @@ export async function openKnownPods({ bound, ready, isLate, own, copies, log }: 
     }
   }
   void ready.then(() => {
-    areTold = true
+    areSynced = true
   })
-  const told = () =>
-    (areTold ? bound.list() : isLate() ? [...kept.values()] : []).filter(
+  const apiPods = () =>
+    (areSynced ? bound.list() : isLate() ? [...kept.values()] : []).filter(
       (pod) => !isMirror(pod) && !isStaticUid(uidOf(pod)),
     )
   const files = trackStaticPods(own, kept, (uid) => bound.get(uid)?.status)
   return {
-    list: () => [...told(), ...files.list()],
+    list: () => [...apiPods(), ...files.list()],
     keep: async (pods) => {
       const fresh = new Set(pods.filter((pod) => !isSameSpec(kept.get(uidOf(pod)), pod)))
       const areKept = fresh.size === 0 || (await copy([...fresh]))
@@ -83,8 +83,8 @@ export async function openKnownPods({ bound, ready, isLate, own, copies, log }: 
         )
     },
     copied: () => [...kept.keys()],
-    areTold: () => areTold,
-    areAny: () => kept.size > 0 || own.list().length > 0 || told().length > 0,
+    areTold: () => areSynced,
+    areAny: () => kept.size > 0 || own.list().length > 0 || apiPods().length > 0,
     note: files.note,
     forget: async (uid) => {
       await copies.forget([uid])

@@ -185,8 +185,9 @@ function planSandbox({ pod, observed, troubles, nowMs }: PodView, last: EngineCo
   const strays = [...observed.containers.values()].flat().filter(isRunning)
   if (strays.length > 0)
     return { steps: strays.map((one) => stop(one, 0, 'Pod sandbox changed, it will be killed and re-created.')) }
-  const trouble = troubles.get('')
-  if (trouble && trouble.retryAtMs > nowMs) return { steps: [], againAtMs: nextRequeueAt(trouble, nowMs) }
+  const startFailure = troubles.get('')
+  if (startFailure && startFailure.retryAtMs > nowMs)
+    return { steps: [], againAtMs: nextRequeueAt(startFailure, nowMs) }
   const isUnused = last?.state === 'created' && !hasStarted(last)
   const attempt = last === undefined ? 0 : attemptOf(last) + (isUnused ? 0 : 1)
   const { initContainers = [], containers } = pod.spec
@@ -228,8 +229,9 @@ function planContainer(view: PodView, container: PodContainer, policy: string): 
   const { observed, nowMs } = view
   const [newest] = observed.containers.get(container.name) ?? []
   if (newest !== undefined && isRunning(newest)) return planRunningContainer(view, container, newest)
-  const trouble = view.troubles.get(container.name)
-  if (trouble && trouble.retryAtMs > nowMs) return { steps: [], againAtMs: nextRequeueAt(trouble, nowMs) }
+  const startFailure = view.troubles.get(container.name)
+  if (startFailure && startFailure.retryAtMs > nowMs)
+    return { steps: [], againAtMs: nextRequeueAt(startFailure, nowMs) }
   if (newest === undefined) return { steps: [{ do: 'start', container, attempt: 0 }] }
   if (!hasExited(newest)) {
     if (newest.state === 'removing') return { steps: [], againAtMs: nowMs + REMOVAL_POLL_MS }

@@ -184,7 +184,7 @@ async function watchDocker(engine: Engine, wake: () => void, signal: AbortSignal
 async function round(options: ReconcilerOptions, memories: Map<string, PodWorkerState>, tools: Tools): Promise<number> {
   const { pods, waker } = options
   // Read before listing: pods that arrive during this round must not be mistaken for orphans.
-  const [areTold, copied] = [pods.areTold(), pods.copied()]
+  const [areSynced, copied] = [pods.areTold(), pods.copied()]
   const listed = pods.list()
   await pods.keep(listed)
   tools.keepContents(listed)
@@ -215,7 +215,7 @@ async function round(options: ReconcilerOptions, memories: Map<string, PodWorker
   tools.probes.keepTo(known)
   const all = new Set([...observed.keys(), ...memories.keys(), ...copied])
   for (const uid of all) {
-    if (known.has(uid) || !(areTold || isStaticUid(uid))) continue
+    if (known.has(uid) || !(areSynced || isStaticUid(uid))) continue
     const orphan = observed.get(uid) ?? emptyObservedPod(uid)
     const steps = planOrphan(orphan, ORPHAN_GRACE_SECONDS)
     startSteps(steps, subjectOf(undefined, orphan), ensurePodState(uid, memories), tools, waker.wake)

@@ -31,9 +31,9 @@ const HEADERS_BYTES = 64 + 56
 
 /** The arguments of `docker import`: a file system archive and the entry point. */
 export function sandboxImage(arch: string = process.arch): { readonly archive: Buffer; readonly changes: string[] } {
-  const processor = ARCHITECTURES[arch]
-  if (processor === undefined) throw new Error(`pods are not supported on this CPU architecture (${arch})`)
-  return { archive: createTar('pause', program(processor)), changes: ['ENTRYPOINT ["/pause"]'] }
+  const architecture = ARCHITECTURES[arch]
+  if (architecture === undefined) throw new Error(`pods are not supported on this CPU architecture (${arch})`)
+  return { archive: createTar('pause', program(architecture)), changes: ['ENTRYPOINT ["/pause"]'] }
 }
 
 /** An ELF executable with a single segment that covers the whole file. */

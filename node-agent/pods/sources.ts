@@ -35,11 +35,11 @@ interface NamespaceWatches {
 const WAIT_MS = 10_000
 
 export function followPodObjects(options: SourcesOptions): PodObjects {
-  const news = new EventEmitter().setMaxListeners(0)
+  const emitter = new EventEmitter().setMaxListeners(0)
   const followingsIn = followNamespaces({
     ...options,
     onChange: () => {
-      news.emit('change')
+      emitter.emit('change')
       options.onChange()
     },
   })
@@ -52,7 +52,7 @@ export function followPodObjects(options: SourcesOptions): PodObjects {
       ...named.claims.map((name) => ({ what: `persistentvolumeclaim "${name}"`, known: claims.get(name) })),
     ]
   }
-  const untold = (pod: Readonly<Pod>) => knownOf(pod).find(({ known }) => !known.told)
+  const unsynced = (pod: Readonly<Pod>) => knownOf(pod).find(({ known }) => !known.told)
   return {
     keepTo(pods) {
       const needs = referencesByNamespace(pods)
@@ -64,11 +64,11 @@ export function followPodObjects(options: SourcesOptions): PodObjects {
       }
     },
     async of(pod) {
-      const allTold = async (signal: AbortSignal) => {
-        while (untold(pod)) await once(news, 'change', { signal })
+      const waitForSync = async (signal: AbortSignal) => {
+        while (unsynced(pod)) await once(emitter, 'change', { signal })
       }
-      await withDeadline(options.signal, scaledTimeout(WAIT_MS), allTold).catch(() => {
-        throw new ContainerError('CreateContainerConfigError', describeUnsynced(untold(pod)))
+      await withDeadline(options.signal, scaledTimeout(WAIT_MS), waitForSync).catch(() => {
+        throw new ContainerError('CreateContainerConfigError', describeUnsynced(unsynced(pod)))
       })
       const { configMaps, secrets, claims } = followingsIn(pod.metadata.namespace ?? '')
       return {
@@ -105,9 +105,9 @@ interface UnsyncedReference {
   readonly known: WatchedState<ConfigMap | Secret | PersistentVolumeClaim>
 }
 
-function describeUnsynced(untold: UnsyncedReference | undefined): string {
-  if (untold === undefined || untold.known.told) return 'the agent was stopped'
-  return `${untold.what}: ${untold.known.why ?? 'timed out waiting for the API server'}`
+function describeUnsynced(unsynced: UnsyncedReference | undefined): string {
+  if (unsynced === undefined || unsynced.known.told) return 'the agent was stopped'
+  return `${unsynced.what}: ${unsynced.known.why ?? 'timed out waiting for the API server'}`
 }
 
 function objectIn<T>(following: ObjectWatcher<T>, name: string): Readonly<T> | undefined {

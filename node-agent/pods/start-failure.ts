@@ -40,8 +40,8 @@ export function toStartFailure(
 }
 
 /** Ends the backoff of failures whose cause has changed. */
-export function expireResolvedBackoffs(troubles: Map<string, StartFailure>): void {
-  for (const [name, trouble] of troubles) if (trouble.hasChanged?.()) troubles.set(name, { ...trouble, retryAtMs: 0 })
+export function expireResolvedBackoffs(failures: Map<string, StartFailure>): void {
+  for (const [name, failure] of failures) if (failure.hasChanged?.()) failures.set(name, { ...failure, retryAtMs: 0 })
 }
 
 /** The kubelet's backoff: 10 s, doubling up to five minutes. */

@@ -121,13 +121,13 @@ function containerStatus(view: PodView, container: PodContainer, isInit: boolean
 }
 
 function stateOf(view: PodView, container: PodContainer, newest: EngineContainer | undefined): ContainerState {
-  const sandboxTrouble = view.troubles.get('')
+  const sandboxFailure = view.troubles.get('')
   // Only a refusal has a reason of its own; other sandbox errors are reported as Events.
-  const refusal = sandboxTrouble?.reason === 'CreateContainerError' ? undefined : sandboxTrouble
-  const trouble = refusal ?? view.troubles.get(container.name)
+  const refusal = sandboxFailure?.reason === 'CreateContainerError' ? undefined : sandboxFailure
+  const startFailure = refusal ?? view.troubles.get(container.name)
   if (newest !== undefined && isRunning(newest)) return { running: { startedAt: seconds(newest.startedAt) } }
   const isDone = newest !== undefined && hasExited(newest) && isOver(view)
-  if (trouble && !isDone) return { waiting: waitingState(trouble, view.nowMs) }
+  if (startFailure && !isDone) return { waiting: waitingState(startFailure, view.nowMs) }
   if (newest === undefined || !hasExited(newest)) return { waiting: { reason: waitingReason(view, container) } }
   const pauseMs = view.pausesMs.get(container.name) ?? 0
   const willStart = !isOver(view) && willRestart(view, container, newest)
@@ -189,16 +189,16 @@ function conditionsOf(
   )
   const areReady = !isOver && unready.length === 0
   const isReady = areReady && gates.length === 0
-  const say = (type: string, holds: boolean, otherwise: Pick<Condition, 'reason' | 'message'>): Condition =>
+  const buildCondition = (type: string, holds: boolean, otherwise: Pick<Condition, 'reason' | 'message'>): Condition =>
     holds ? { type, status: 'True' } : { type, status: 'False', ...otherwise }
   const all = [
-    say('PodScheduled', true, why),
-    say('Initialized', isInitialized(view), {
+    buildCondition('PodScheduled', true, why),
+    buildCondition('Initialized', isInitialized(view), {
       reason: 'ContainersNotInitialized',
       message: 'containers with incomplete status',
     }),
-    say('ContainersReady', areReady, why),
-    say('Ready', isReady, areReady ? { reason: 'ReadinessGatesNotReady', message: '' } : why),
+    buildCondition('ContainersReady', areReady, why),
+    buildCondition('Ready', isReady, areReady ? { reason: 'ReadinessGatesNotReady', message: '' } : why),
     ...(view.isPressureVictim ? [{ ...DISRUPTED, message: view.excess ?? '' }] : []),
   ]
   const before = pod.status?.conditions ?? []
@@ -209,8 +209,8 @@ function conditionsOf(
 /** Keeps `lastTransitionTime` unless the status changed. */
 function withTransitionTime(condition: Condition, before: readonly Condition[], now: Date): Condition {
   const last = before.find(({ type }) => type === condition.type)
-  const turned = last?.status === condition.status ? last.lastTransitionTime : undefined
-  return { ...condition, lastProbeTime: null, lastTransitionTime: turned ?? seconds(now.toISOString()) }
+  const transitionTime = last?.status === condition.status ? last.lastTransitionTime : undefined
+  return { ...condition, lastProbeTime: null, lastTransitionTime: transitionTime ?? seconds(now.toISOString()) }
 }
 
 function seconds(time: string | undefined): string | undefined {

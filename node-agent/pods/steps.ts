@@ -165,14 +165,14 @@ async function executeStep(
   subject: Subject,
   memory: PodWorkerState,
   tools: StepTools,
-  isToldToEnd: boolean,
+  isStopRequested: boolean,
 ): Promise<void> {
   const { engine, forget, log } = tools
   const { pod, uid } = subject
   log.debug({ uid, step: step.do, name: nameOf(step) }, 'step')
   if (step.do === 'remove') return engine.remove(step.id)
   if (step.do === 'forget') return forget(uid)
-  if (step.do === 'stop') return stopContainer(step, subject, tools, isToldToEnd)
+  if (step.do === 'stop') return stopContainer(step, subject, tools, isStopRequested)
   if (pod === undefined) return
   if (step.do === 'make sandbox') return createSandbox(pod, step, subject, memory, tools)
   await start(pod, step, subject, memory, tools)
@@ -197,9 +197,9 @@ async function createSandbox(
       memory.making.set(step.container.name, { sandboxId, attempt: step.attempt, id })
     }
     await engine.start(sandboxId).catch(async (error: unknown) => {
-      const made = [...memory.making.values()]
+      const pendingCreates = [...memory.making.values()]
       memory.making.clear()
-      await Promise.allSettled(made.map(async ({ id }) => engine.remove(await id)))
+      await Promise.allSettled(pendingCreates.map(async ({ id }) => engine.remove(await id)))
       throw error
     })
   })
@@ -269,11 +269,11 @@ async function createContainer(
   const { name, image = '' } = container
   const { environment, mounts } = await tools.contents(pod, container, sandbox)
   const contents = { environment, mounts: [...mounts, ...(await tools.lastWords.mounts(pod, container, attempt))] }
-  const news = {
+  const callbacks = {
     onPulled: tools.onPulled,
     tell: (reason: string, message: string) => onEvent(pod, 'Normal', reason, message),
   }
-  const { user } = await ensureImage(engine, container, await tools.login(pod, image), news, signal)
+  const { user } = await ensureImage(engine, container, await tools.login(pod, image), callbacks, signal)
   refuseRoot(pod, container, user)
   const targetId = targetOf(container, subject)
   const request = { pod, container, attempt, sandboxId: sandbox.id, targetId, contents, imageUser: user }
@@ -315,11 +315,11 @@ export async function stopContainer(
   { id, name, graceSeconds, why }: Extract<Step, { do: 'stop' }>,
   { pod, sandbox }: Subject,
   tools: StepTools,
-  isToldToEnd: boolean,
+  isStopRequested: boolean,
 ): Promise<void> {
   const begunMs = performance.now()
   const container = pod && containerOf(pod.spec, name)
-  if (pod && container && !isToldToEnd) {
+  if (pod && container && !isStopRequested) {
     tools.onEvent(pod, 'Normal', 'Killing', why ?? `Stopping container ${name}`)
     const target = { id, container, address: addressOf(pod, sandbox, tools) }
     await tools.hooks.stopping(target, graceSeconds).catch((error: Error) => {
@@ -347,9 +347,9 @@ function recordFailure(
   if (error instanceof EngineUnavailableError || (step.do !== 'start' && step.do !== 'make sandbox')) return
   const name = step.do === 'start' ? step.container.name : ''
   const image = step.do === 'start' ? (step.container.image ?? '') : ''
-  const trouble = toStartFailure(error, image, memory.troubles.get(name), Date.now())
-  memory.troubles.set(name, trouble)
-  if (pod) tools.onEvent(pod, 'Warning', eventOf(trouble, name), trouble.message)
+  const startFailure = toStartFailure(error, image, memory.troubles.get(name), Date.now())
+  memory.troubles.set(name, startFailure)
+  if (pod) tools.onEvent(pod, 'Warning', eventOf(startFailure, name), startFailure.message)
 }
 
 const EVENTS: Readonly<Record<string, string>> = {

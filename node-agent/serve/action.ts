@@ -75,7 +75,7 @@ export async function handleAction(
   driver: Driver,
   subject: ActionSubject,
   request: ActionRequest,
-  onDone: (news: ActionEvent) => void,
+  onDone: (event: ActionEvent) => void,
   response: ServerResponse,
   signal: AbortSignal,
 ): Promise<void> {
@@ -94,7 +94,7 @@ function performAction(
   driver: Driver,
   subject: ActionSubject,
   request: ActionRequest,
-  onDone: (news: ActionEvent) => void,
+  onDone: (event: ActionEvent) => void,
   signal: AbortSignal,
 ): Promise<ActionResponse> {
   if (request.do === 'kill') return kill(driver, subject, request, onDone)
@@ -104,7 +104,7 @@ function performAction(
 async function reload(
   driver: Driver,
   subject: ActionSubject,
-  onDone: (news: ActionEvent) => void,
+  onDone: (event: ActionEvent) => void,
 ): Promise<ActionResponse> {
   const { refused } = await driver.reload(subject.unitName)
   const after = await observeUnit(driver, subject.unitName)
@@ -117,19 +117,23 @@ async function kill(
   driver: Driver,
   subject: ActionSubject,
   { signal, who }: Extract<ActionRequest, { do: 'kill' }>,
-  onDone: (news: ActionEvent) => void,
+  onDone: (event: ActionEvent) => void,
 ): Promise<ActionResponse> {
   const { refused } = await driver.signal(subject.unitName, signal, who)
   if (refused !== undefined) return { refused }
-  const whom = who === 'all' ? 'all of its processes' : `its ${who} process`
-  onDone({ subject, reason: 'SignalledByHand', message: `${signal} sent to ${whom} manually by "${subject.actor}"` })
+  const targetText = who === 'all' ? 'all of its processes' : `its ${who} process`
+  onDone({
+    subject,
+    reason: 'SignalledByHand',
+    message: `${signal} sent to ${targetText} manually by "${subject.actor}"`,
+  })
   return {}
 }
 
 async function restart(
   driver: Driver,
   subject: ActionSubject,
-  onDone: (news: ActionEvent) => void,
+  onDone: (event: ActionEvent) => void,
   signal: AbortSignal,
 ): Promise<ActionResponse> {
   const { unitName, actor } = subject

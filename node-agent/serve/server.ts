@@ -42,7 +42,7 @@ interface ServeOptions extends ServeSettings {
   /** Default: /run/docker.sock. */
   readonly dockerSocket?: string | undefined
   /** Called after a manual action on a unit. */
-  readonly onAction?: (news: ActionEvent) => void
+  readonly onAction?: (event: ActionEvent) => void
   readonly log: Logger
   readonly signal: AbortSignal
 }
@@ -191,7 +191,7 @@ function isApiServer(request: IncomingMessage): boolean {
 
 interface Call {
   readonly driver: UnitDriver
-  readonly onAction: (news: ActionEvent) => void
+  readonly onAction: (event: ActionEvent) => void
   readonly request: IncomingMessage
   readonly response: ServerResponse
   /** Fires when the client disconnects. */

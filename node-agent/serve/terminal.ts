@@ -29,9 +29,9 @@ export function withTerminal(command: readonly string[], size: WindowSize | unde
 
 /** Returns an error message if no terminal can be allocated. */
 export async function checkTerminalSupport(path = process.env.PATH ?? ''): Promise<string | undefined> {
-  for (const folder of path.split(delimiter)) {
+  for (const directory of path.split(delimiter)) {
     try {
-      await access(join(folder, 'script'), constants.X_OK)
+      await access(join(directory, 'script'), constants.X_OK)
       return undefined
     } catch {
       // Not in this directory.

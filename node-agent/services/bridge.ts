@@ -13,14 +13,14 @@ export interface Bridge {
 }
 
 export function createBridge(nowMs: () => number): Bridge {
-  let lookedAtMs = Number.NEGATIVE_INFINITY
+  let checkedAtMs = Number.NEGATIVE_INFINITY
   return {
     keepOpen: async (before, after) => {
       const own = after.get(SELF)
       if (own === undefined) return
       const isNew = [...own.keys()].some((key) => !before.get(SELF)?.has(key))
-      if (!isNew && nowMs() - lookedAtMs < RESYNC_MS) return
-      lookedAtMs = nowMs()
+      if (!isNew && nowMs() - checkedAtMs < RESYNC_MS) return
+      checkedAtMs = nowMs()
       await enableHairpin()
       await ensureBridgeFilter()
     },

@@ -25,17 +25,17 @@ export interface Connections {
 
 const OPTIONS = { timeoutMs: 10_000, maxOutputBytes: 256 * 1024 * 1024 }
 
-export function createConnections(onTrouble: (error: unknown) => void): Connections {
-  const inTurn = createSerializer()
-  inTurn(() => run('conntrack', ['--version'])).catch(onTrouble) // a separate package, which may be missing
+export function createConnections(onError: (error: unknown) => void): Connections {
+  const serialize = createSerializer()
+  serialize(() => run('conntrack', ['--version'])).catch(onError) // a separate package, which may be missing
   return {
     follow: (before, after, isLost) => {
       const udp = changedEndpoints(before, after, 'udp')
-      if (udp.size > 0) inTurn(() => deleteStaleFlows(udp)).catch(onTrouble)
+      if (udp.size > 0) serialize(() => deleteStaleFlows(udp)).catch(onError)
       const gone = removedAddresses(changedEndpoints(before, after, 'tcp'), after)
-      if (gone.length > 0) inTurn(() => deleteLostConnections(gone, isLost)).catch(onTrouble)
+      if (gone.length > 0) serialize(() => deleteLostConnections(gone, isLost)).catch(onError)
     },
-    idle: () => inTurn(async () => undefined),
+    idle: () => serialize(async () => undefined),
   }
 }
 

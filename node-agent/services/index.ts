@@ -98,8 +98,8 @@ async function serve(options: RunOptions, waker: Waker, signal: AbortSignal): Pr
   signal.addEventListener('abort', leave, { once: true })
   const known = followServices({ ...options, onChange: waker.wake }, leaving.signal)
   options.onKnown(known)
-  const complain = createWarnOnce(options.log)
-  const keeper = createProxier(options, complain, leaving.signal)
+  const warnOnce = createWarnOnce(options.log)
+  const proxier = createProxier(options, warnOnce, leaving.signal)
   const names = createDnsManager({ ...options, onState: options.onNames }, leaving.signal)
   const failures = createBackoff(RETRY)
   await known.ready
@@ -107,42 +107,42 @@ async function serve(options: RunOptions, waker: Waker, signal: AbortSignal): Pr
     let afterMs = failures.nextMs()
     const naming = names
       .keep(known.objects())
-      .catch((error: unknown) => complain('failed to update DNS records', error))
+      .catch((error: unknown) => warnOnce('failed to update DNS records', error))
     try {
-      afterMs = await keeper.apply(known.objects(), own)
+      afterMs = await proxier.apply(known.objects(), own)
       failures.reset()
     } catch (error) {
-      complain('failed to update Service rules', error)
+      warnOnce('failed to update Service rules', error)
     }
     await naming
-    await known.keep().catch((error: unknown) => complain('failed to checkpoint Services', error))
+    await known.keep().catch((error: unknown) => warnOnce('failed to checkpoint Services', error))
     await waker.wait(afterMs, signal)
     await sleep(systemClock, COALESCE_MS, signal)
   }
   signal.removeEventListener('abort', leave)
   options.onKnown(undefined)
   leave()
-  await Promise.all([known.ended, keeper.idle(), names.end(!signal.aborted)])
+  await Promise.all([known.ended, proxier.idle(), names.end(!signal.aborted)])
   await (signal.aborted ? known.keep(true) : known.forget()).catch(() => undefined) // the API server is the source of truth
 }
 
-function createProxier({ client, machineName, network }: ServicesOptions, complain: WarnOnce, signal: AbortSignal) {
+function createProxier({ client, machineName, network }: ServicesOptions, warnOnce: WarnOnce, signal: AbortSignal) {
   const pause = createBackoff(RETRY)
   const bridge = createBridge(systemClock.monotonicMs)
   const connections = createConnections((error) =>
-    complain(
+    warnOnce(
       'failed to clear connections to removed endpoints, so clients may hang; check that conntrack is installed',
       error,
     ),
   )
   let former: Objects['slices'] = []
   let place: MachineContext | undefined
-  let [listensAt, lookedAtMs, isAwaited] = [createListeners(), systemClock.monotonicMs(), false]
+  let [listensAt, checkedAtMs, isAwaited] = [createListeners(), systemClock.monotonicMs(), false]
   /** Resolves with the delay until the next round. */
   const apply = async (objects: Objects, own: OwnRange): Promise<number> => {
     const { services, slices } = objects
     const nowMs = systemClock.monotonicMs()
-    if (isAwaited || nowMs - lookedAtMs > LISTENERS_MS) [listensAt, lookedAtMs] = [createListeners(), nowMs]
+    if (isAwaited || nowMs - checkedAtMs > LISTENERS_MS) [listensAt, checkedAtMs] = [createListeners(), nowMs]
     const next = buildMachineContext(machineName, own, network, objects, listensAt)
     if (place === undefined || !isDeepStrictEqual(place, next)) place = next
     const fronts = buildFrontends(services, slices, place, listensAt)
@@ -156,7 +156,7 @@ function createProxier({ client, machineName, network }: ServicesOptions, compla
     await bridge
       .keepOpen(before, after)
       .catch((error: unknown) =>
-        complain('failed to configure the pod bridge; pods may not reach local endpoints through Services', error),
+        warnOnce('failed to configure the pod bridge; pods may not reach local endpoints through Services', error),
       )
     const were = former
     connections.follow(before, after, (address) => isLost(client, machineOf(were, address), machineName, signal))

@@ -43,35 +43,35 @@ export function followServices(options: KnownServicesOptions, signal: AbortSigna
   const { client, dataDir, serverWaitMs = 5_000, log } = options
   const copy = lastKnown<Objects>(dataDir, 'services', systemClock.monotonicMs)
   let copied: Objects = { services: [], slices: [] }
-  let isHeard = false
+  let isSynced = false
   let [changes, keptChanges] = [0, 0]
   const onChange = (): void => {
     changes += 1
-    if (isHeard) options.onChange()
+    if (isSynced) options.onChange()
   }
   const services = createInformer({ client, kind: Service, onChange, log })
   const slices = createInformer({ client, kind: EndpointSlice, onChange, log })
   const units = followUnitPorts(options, onChange)
   const informers = [services, slices, units.informer]
   const ended = Promise.all(informers.map((informer) => informer.start(signal)))
-  const heard = Promise.all(informers.map(({ ready }) => ready)).then(() => {
-    isHeard = true
+  const synced = Promise.all(informers.map(({ ready }) => ready)).then(() => {
+    isSynced = true
     options.onChange()
   })
   const start = async (): Promise<void> => {
     const found = await copy.read()
     if (found) copied = found
-    await Promise.race([heard, found ? sleep(systemClock, serverWaitMs, signal) : ended])
+    await Promise.race([synced, found ? sleep(systemClock, serverWaitMs, signal) : ended])
   }
   const objects = () =>
-    isHeard ? { services: services.list(), slices: slices.list(), unitPorts: units.ports() } : copied
+    isSynced ? { services: services.list(), slices: slices.list(), unitPorts: units.ports() } : copied
   return {
     ready: start(),
     ended,
     objects,
     keep: async (isLast) => {
       const now = changes
-      if (now !== keptChanges && isHeard && (await copy.keep(objects(), isLast))) keptChanges = now
+      if (now !== keptChanges && isSynced && (await copy.keep(objects(), isLast))) keptChanges = now
     },
     forget: copy.remove,
   }

@@ -24,14 +24,15 @@ export const WRITE_SETTLE_MS = 150
 const POLL_INTERVAL_MS = 20_000
 
 /** Returns the files sorted by name, or none if the directory is missing. Rejects if it is unreadable. */
-export async function readManifestDirectory(folder: string): Promise<ReadonlyMap<string, ManifestFile>> {
-  const names = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
+export async function readManifestDirectory(directory: string): Promise<ReadonlyMap<string, ManifestFile>> {
+  const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return []
     throw error
   })
   const files = new Map<string, ManifestFile>()
   for (const name of names.filter((one) => MANIFEST.test(one)).toSorted()) {
-    const found = files.size < MAX_FILES ? await readOne(join(folder, name)) : { why: `more than ${MAX_FILES} files` }
+    const found =
+      files.size < MAX_FILES ? await readOne(join(directory, name)) : { why: `more than ${MAX_FILES} files` }
     if (found !== undefined) files.set(name, found)
   }
   return files
@@ -64,15 +65,15 @@ function whyUnusable(file: Stats): string | undefined {
  * that is created later or recreated, so the nearest existing ancestor is watched until then.
  */
 export async function watchManifestDirectory(
-  folder: string,
+  directory: string,
   onChange: () => void,
   { log, signal }: { readonly log: Logger; readonly signal: AbortSignal },
 ): Promise<void> {
   while (!signal.aborted) {
-    const place = await nearestExistingDirectory(folder)
-    const error = await watchDirectory(place, folder, onChange, signal)
+    const place = await nearestExistingDirectory(directory)
+    const error = await watchDirectory(place, directory, onChange, signal)
     if (error === undefined) continue
-    log.warn({ err: error, folder }, 'cannot watch the manifest directory; falling back to polling')
+    log.warn({ err: error, folder: directory }, 'cannot watch the manifest directory; falling back to polling')
     await sleep(systemClock, POLL_INTERVAL_MS, signal)
   }
 }
@@ -80,7 +81,7 @@ export async function watchManifestDirectory(
 /** Resolves when a different directory must be watched, with the error if there was one. */
 async function watchDirectory(
   place: string,
-  folder: string,
+  directory: string,
   onChange: () => void,
   signal: AbortSignal,
 ): Promise<unknown> {
@@ -88,13 +89,13 @@ async function watchDirectory(
   let end = (): void => {}
   const over = new Promise<unknown>((resolve) => {
     end = () => resolve(undefined)
-    const look = async (): Promise<void> => {
+    const poll = async (): Promise<void> => {
       onChange()
-      if ((await nearestExistingDirectory(folder)) !== place) end()
+      if ((await nearestExistingDirectory(directory)) !== place) end()
     }
-    watcher.on('ready', look).on('error', resolve)
+    watcher.on('ready', poll).on('error', resolve)
     // A recreated directory needs a new watch.
-    watcher.on('all', (event, path) => (event === 'unlinkDir' && path === place ? end() : void look()))
+    watcher.on('all', (event, path) => (event === 'unlinkDir' && path === place ? end() : void poll()))
   })
   signal.addEventListener('abort', end)
   if (signal.aborted) end()
@@ -104,10 +105,10 @@ async function watchDirectory(
   return error
 }
 
-async function nearestExistingDirectory(folder: string): Promise<string> {
-  const isThere = await access(folder).then(
+async function nearestExistingDirectory(directory: string): Promise<string> {
+  const isThere = await access(directory).then(
     () => true,
-    () => folder === dirname(folder),
+    () => directory === dirname(directory),
   )
-  return isThere ? folder : nearestExistingDirectory(dirname(folder))
+  return isThere ? directory : nearestExistingDirectory(dirname(directory))
 }

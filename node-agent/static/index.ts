@@ -19,7 +19,7 @@ import { type Manifest, readManifest } from './manifest.ts'
 export interface StaticObjectSource<T> {
   list(): readonly Readonly<T>[]
   /** Calls `listener` whenever the list changes. Returns the function that unsubscribes. */
-  subscribe(told: () => void): () => void
+  subscribe(listener: () => void): () => void
 }
 
 export interface StaticObjects extends Runnable {
@@ -65,27 +65,27 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
   const files = await openFiles(options)
   let state: ManifestState = { files: 0, troubles: [] }
   let all = EMPTY_MANIFEST
-  const look = async (): Promise<boolean> => {
+  const reload = async (): Promise<boolean> => {
     const { manifest, isFresh, ...now } = await files.read()
-    for (const trouble of now.troubles)
-      if (!state.troubles.includes(trouble)) log.warn({ folder, trouble }, 'ignoring invalid manifest')
+    for (const problem of now.troubles)
+      if (!state.troubles.includes(problem)) log.warn({ folder, trouble: problem }, 'ignoring invalid manifest')
     if (!isDeepStrictEqual(now, state)) onState(now)
     state = now
     if (!isSame(all, manifest)) {
       all = manifest
       log.info({ folder, pods: all.pods.length, units: all.units.length }, 'loaded static manifests')
-      for (const told of listeners) told()
+      for (const listener of listeners) listener()
     }
     return isFresh
   }
   const rounds = async (signal: AbortSignal): Promise<void> => {
-    while (!signal.aborted) await waker.wait((await look()) ? WRITE_SETTLE_MS : IDLE_WAIT_MS, signal)
+    while (!signal.aborted) await waker.wait((await reload()) ? WRITE_SETTLE_MS : IDLE_WAIT_MS, signal)
   }
-  const subscribe = (told: () => void) => {
-    listeners.add(told)
-    return () => listeners.delete(told)
+  const subscribe = (listener: () => void) => {
+    listeners.add(listener)
+    return () => listeners.delete(listener)
   }
-  await look()
+  await reload()
   return {
     name: 'static objects',
     start: async (signal) => {
@@ -119,9 +119,9 @@ async function openFiles({ folder, machineName, dataDir, log }: Options): Promis
   let before: ReadonlyMap<string, ManifestFile> = new Map()
   return {
     read: async () => {
-      const troubles: string[] = []
+      const problems: string[] = []
       before = await readManifestDirectory(folder).catch((error: Error) => {
-        troubles.push(error.message)
+        problems.push(error.message)
         return before
       })
       for (const [name, found] of before) {
@@ -131,7 +131,7 @@ async function openFiles({ folder, machineName, dataDir, log }: Options): Promis
           used.set(name, now)
           await cacheManifest(copies, name, now.text, log)
         } else if (now !== undefined || 'why' in found)
-          troubles.push(`${name}: ${now ?? ('why' in found && found.why)}`)
+          problems.push(`${name}: ${now ?? ('why' in found && found.why)}`)
       }
       const gone = [...used.keys()].filter((name) => !before.has(name))
       for (const name of gone) used.delete(name)
@@ -140,7 +140,7 @@ async function openFiles({ folder, machineName, dataDir, log }: Options): Promis
         .catch((error) => log.warn({ err: error }, 'failed to remove unused cached manifest'))
       const { manifest, refused } = mergeManifests(used)
       const isFresh = [...before.values()].some((found) => 'isFresh' in found)
-      return { manifest, isFresh, files: before.size, troubles: [...troubles, ...refused] }
+      return { manifest, isFresh, files: before.size, troubles: [...problems, ...refused] }
     },
   }
 }

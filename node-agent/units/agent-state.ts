@@ -114,8 +114,8 @@ export interface RecordFile {
 }
 
 export function openRecords(dataDir: string): RecordFile {
-  const folder = join(dataDir, 'agent')
-  const place = join(folder, 'records.json')
+  const directory = join(dataDir, 'agent')
+  const place = join(directory, 'records.json')
   return {
     load: async () => {
       try {
@@ -127,7 +127,7 @@ export function openRecords(dataDir: string): RecordFile {
       }
     },
     save: async (records) => {
-      await mkdir(folder, { recursive: true, mode: 0o700 })
+      await mkdir(directory, { recursive: true, mode: 0o700 })
       await writeFile(`${place}.new`, JSON.stringify([...records.values()]), { mode: 0o600 })
       await rename(`${place}.new`, place)
     },
@@ -174,7 +174,7 @@ export function createHints({ onDue, signal, nowMs = () => performance.now() }: 
     const pauseMs = Math.min(MAX_DELAY_MS, FIRST_DELAY_MS * 2 ** Math.min(looks - UNTHROTTLED_CHECKS, 10))
     return lastMs + pauseMs - nowMs()
   }
-  const tellLate = (name: string, afterMs: number): void => {
+  const notifyLater = (name: string, afterMs: number): void => {
     if (late.has(name) || signal.aborted) return
     late.add(name)
     const due = (): void => {
@@ -187,7 +187,7 @@ export function createHints({ onDue, signal, nowMs = () => performance.now() }: 
       const due: string[] = []
       for (const name of names) {
         const afterMs = delayMs(name)
-        if (afterMs > 0) tellLate(name, afterMs)
+        if (afterMs > 0) notifyLater(name, afterMs)
         else due.push(name)
       }
       if (due.length > 0) onDue(due)

@@ -43,11 +43,11 @@ export function createIgnoredSettingsChecker({
 }: IgnoredSettingsDeps): IgnoredSettingsChecker {
   const known = new Map<string, readonly string[]>()
   const waiting = new Map<string, PendingCheck>()
-  let isAsking = false
-  const ask = async (): Promise<void> => {
+  let isChecking = false
+  const runCheck = async (): Promise<void> => {
     const batch = [...waiting].slice(0, BATCH_SIZE)
     const files = new Map(batch.map(([, { file }]) => [file.name, file]))
-    const said = await driver.ignored?.([...files.values()]).catch((err: unknown) => {
+    const warnings = await driver.ignored?.([...files.values()]).catch((err: unknown) => {
       log.warn({ err, units: files.size }, 'failed to check units for settings that systemd ignores')
       return undefined
     })
@@ -55,18 +55,18 @@ export function createIgnoredSettingsChecker({
       waiting.delete(key)
       const [oldest] = known.size >= MAX_KNOWN ? known.keys() : []
       if (oldest !== undefined) known.delete(oldest)
-      known.set(key, mergeWarnings(file, said?.get(file.name)))
+      known.set(key, mergeWarnings(file, warnings?.get(file.name)))
       onKnown(uid)
     }
   }
-  const askSoon = (): void => {
-    if (isAsking || waiting.size === 0 || signal.aborted) return
-    isAsking = true
+  const scheduleCheck = (): void => {
+    if (isChecking || waiting.size === 0 || signal.aborted) return
+    isChecking = true
     const done = (): void => {
-      isAsking = false
-      askSoon()
+      isChecking = false
+      scheduleCheck()
     }
-    setTimeout(() => void ask().then(done), CHECK_DELAY_MS).unref()
+    setTimeout(() => void runCheck().then(done), CHECK_DELAY_MS).unref()
   }
   return {
     conditionOf: (unit) => {
@@ -75,21 +75,23 @@ export function createIgnoredSettingsChecker({
       const lines = known.get(key)
       if (lines !== undefined) return condition(unit, lines)
       waiting.set(key, { uid: uidOf(unit), file })
-      askSoon()
+      scheduleCheck()
       return undefined
     },
   }
 }
 
 /** systemd ignores [X-Fleet] silently. Without systemd, all warnings come from our own parser. */
-function mergeWarnings({ name, content }: UnitFile, said: readonly string[] | undefined): readonly string[] {
+function mergeWarnings({ name, content }: UnitFile, warnings: readonly string[] | undefined): readonly string[] {
   const inText = ignoredSettings(name, content)
-  return said === undefined ? inText : [...said, ...inText.filter((line) => line.includes('[X-Fleet]'))]
+  return warnings === undefined ? inText : [...warnings, ...inText.filter((line) => line.includes('[X-Fleet]'))]
 }
 
 function condition({ metadata, status }: Readonly<Unit>, lines: readonly string[]): NewCondition | undefined {
   const about = { type: CONTENT_UNDERSTOOD, observedGeneration: metadata.generation ?? 1 }
   if (lines.length > 0) return { ...about, status: 'False', reason: 'Ignored', message: lines.join('; ') }
-  const wasTold = findCondition(status?.conditions, CONTENT_UNDERSTOOD) !== undefined
-  return wasTold ? { ...about, status: 'True', reason: 'Understood', message: 'no settings are ignored' } : undefined
+  const wasReported = findCondition(status?.conditions, CONTENT_UNDERSTOOD) !== undefined
+  return wasReported
+    ? { ...about, status: 'True', reason: 'Understood', message: 'no settings are ignored' }
+    : undefined
 }

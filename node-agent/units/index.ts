@@ -33,7 +33,7 @@ export interface UnitsOptions extends Pick<ListenerTrackerOptions, 'isOfPod' | '
   readonly epoch: string
   /** How long to wait for a server before starting from the disk cache. Defaults to 5,000. */
   readonly serverWaitMs?: number
-  readonly onDriver: (trouble: string | undefined) => void
+  readonly onDriver: (problem: string | undefined) => void
   readonly onEvent: (unit: Readonly<Unit>, event: UnitEvent, message: string) => void
   /** Lets exclusive units run while the lease is renewed. */
   readonly exclusive: Exclusive

@@ -45,27 +45,27 @@ export function createListenerTracker(options: ListenerTrackerOptions): Listener
   let known: Listening | undefined
   let before: readonly ListeningSocket[] = []
   let running: string | undefined
-  let looks = 0
-  let lookedMs = Number.NEGATIVE_INFINITY
+  let scanCount = 0
+  let scannedMs = Number.NEGATIVE_INFINITY
   let due: { readonly atMs: number; readonly timer: NodeJS.Timeout } | undefined
-  const lookIn = (afterMs: number): void => {
+  const scheduleScan = (afterMs: number): void => {
     const atMs = performance.now() + afterMs
     if (signal.aborted || driver.listening === undefined || (due && due.atMs <= atMs)) return
     clearTimeout(due?.timer)
-    due = { atMs, timer: setTimeout(() => void look(), afterMs).unref() }
+    due = { atMs, timer: setTimeout(() => void scan(), afterMs).unref() }
   }
-  const look = async (): Promise<void> => {
+  const scan = async (): Promise<void> => {
     due = undefined
-    lookedMs = performance.now()
+    scannedMs = performance.now()
     const sockets = await driver.listening?.(signal)
     if (sockets && !signal.aborted) {
       const now = groupSockets(filterTransientSockets(sockets, before), new Set(uids.keys()), options.isOfPod)
       before = sockets
-      tell(now, known)
+      notify(now, known)
     }
-    lookIn(SCAN_DELAYS_MS[++looks] ?? IDLE_SCAN_INTERVAL_MS)
+    scheduleScan(SCAN_DELAYS_MS[++scanCount] ?? IDLE_SCAN_INTERVAL_MS)
   }
-  const tell = (now: Listening, last: Listening | undefined): void => {
+  const notify = (now: Listening, last: Listening | undefined): void => {
     known = now
     for (const [name, uid] of uids)
       if (last === undefined || !isDeepStrictEqual(now.units.get(name), last.units.get(name))) options.onChange(uid)
@@ -78,8 +78,8 @@ export function createListenerTracker(options: ListenerTrackerOptions): Listener
       const last = running
       running = runningUnitsKey([...uids.keys()], options.state)
       if (running === last) return
-      looks = 0
-      lookIn(Math.max(SCAN_DELAYS_MS[0] ?? 0, lookedMs + MIN_SCAN_INTERVAL_MS - performance.now()))
+      scanCount = 0
+      scheduleScan(Math.max(SCAN_DELAYS_MS[0] ?? 0, scannedMs + MIN_SCAN_INTERVAL_MS - performance.now()))
     },
     of: (unitName) => (known ? { listens: known.units.get(unitName) } : {}),
   }

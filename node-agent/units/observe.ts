@@ -94,7 +94,7 @@ async function readStates(driver: Observer, state: AgentState, desired: readonly
   for (const name of state.observed.keys()) if (!relevant.has(name)) forget(name, state)
 }
 
-/** Memoizes `readUnit` by object and by the other inputs in `madeOf`. */
+/** Memoizes `readUnit` by object and by the other inputs in `cacheKey`. */
 const desiredCache = new WeakMap<
   Readonly<Unit>,
   { readonly madeOf: readonly unknown[]; readonly desired: DesiredUnit }
@@ -103,11 +103,11 @@ const desiredCache = new WeakMap<
 /** Objects are immutable and every pass visits all of them, so each is rendered, hashed and validated once. */
 function desiredUnit(unit: Readonly<Unit>, driver: Observer, state: AgentState, now: ObserveInput): DesiredUnit {
   const copy = state.copies.get(uidOf(unit))
-  const madeOf = [copy, now.online, now.isWaiting(unit), referencesSources(unit) && now.sources]
+  const cacheKey = [copy, now.online, now.isWaiting(unit), referencesSources(unit) && now.sources]
   const before = desiredCache.get(unit)
-  if (before?.madeOf.every((part, index) => part === madeOf[index])) return before.desired
+  if (before?.madeOf.every((part, index) => part === cacheKey[index])) return before.desired
   const desired = readUnit(unit, driver, copy, now)
-  desiredCache.set(unit, { madeOf, desired })
+  desiredCache.set(unit, { madeOf: cacheKey, desired })
   return desired
 }
 

@@ -50,12 +50,12 @@ const UNHEALTHY: UnitEvent = { type: 'Warning', reason: 'Unhealthy' }
 
 export function createReadiness(options: ReadinessOptions): Readiness {
   const { machineName, units, state, signal } = options
-  const asked = new Map<string, ActiveProbe>()
+  const active = new Map<string, ActiveProbe>()
   const keepTo = (uids: ReadonlySet<string>): void => {
-    for (const [uid, { probe }] of asked) {
+    for (const [uid, { probe }] of active) {
       if (uids.has(uid)) continue
       probe.stop()
-      asked.delete(uid)
+      active.delete(uid)
     }
   }
   signal.addEventListener('abort', () => keepTo(new Set()), { once: true })
@@ -69,13 +69,13 @@ export function createReadiness(options: ReadinessOptions): Readiness {
         if (!observed || !isActive(observed) || signal.aborted) continue
         running.add(uid)
         const key = JSON.stringify([observed.mainPID, settings, unit.spec.ports])
-        if (asked.get(uid)?.key === key) continue
-        asked.get(uid)?.probe.stop()
-        asked.set(uid, startUnitProbe(unit, observed, { settings, key }, options))
+        if (active.get(uid)?.key === key) continue
+        active.get(uid)?.probe.stop()
+        active.set(uid, startUnitProbe(unit, observed, { settings, key }, options))
       }
       keepTo(running)
     },
-    conditionOf: (unit) => (unit.spec.readinessProbe ? condition(asked.get(uidOf(unit))) : undefined),
+    conditionOf: (unit) => (unit.spec.readinessProbe ? condition(active.get(uidOf(unit))) : undefined),
   }
 }
 
@@ -111,10 +111,10 @@ function probeTarget({ metadata: { name }, spec }: Readonly<Unit>): HandlerTarge
   return { id: name, container: { name, ports }, address: LOOPBACK }
 }
 
-function condition(asked: ActiveProbe | undefined): NewCondition {
+function condition(active: ActiveProbe | undefined): NewCondition {
   const no = (reason: string, message: string) => ({ type: READY, status: 'False', reason, message }) as const
-  if (asked === undefined) return no('NotRunning', 'the unit is not running')
-  const { probe, wasReady, failure } = asked
+  if (active === undefined) return no('NotRunning', 'the unit is not running')
+  const { probe, wasReady, failure } = active
   if (probe.result ?? wasReady)
     return { type: READY, status: 'True', reason: 'ProbeSucceeded', message: 'the readiness probe succeeded' }
   return probe.result === false ? no('ProbeFailed', failure) : no('NotAnswered', failure || 'not probed yet')

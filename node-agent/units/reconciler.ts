@@ -31,7 +31,7 @@ export interface ReconcilerDeps extends Omit<ApplyDeps, 'unit'> {
   /** Called after each pass with the desired units. */
   readonly onRound: (desired: readonly DesiredUnit[]) => void
   /** Called with the error while the manager is unreachable, and with undefined once it responds. */
-  readonly onDriver: (trouble: string | undefined) => void
+  readonly onDriver: (problem: string | undefined) => void
 }
 
 interface PassResult {
@@ -61,9 +61,9 @@ async function tryPass(deps: ReconcilerDeps): Promise<PassResult> {
     return await runPass(deps)
   } catch (error) {
     deps.state.isStale = true
-    const isAway = error instanceof DriverUnavailableError
-    if (isAway) deps.onDriver(error.message)
-    deps.log[isAway ? 'warn' : 'error']({ err: error }, 'failed to reconcile units')
+    const isUnavailable = error instanceof DriverUnavailableError
+    if (isUnavailable) deps.onDriver(error.message)
+    deps.log[isUnavailable ? 'warn' : 'error']({ err: error }, 'failed to reconcile units')
     return { again: false, afterMs: RETRY_MS }
   }
 }

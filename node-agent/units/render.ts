@@ -6,7 +6,7 @@ import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { CREDENTIAL_NAME, GENERATED } from '../../crds/unit/unit-files.ts'
 import { checkSupportsLimits, type Limits } from '../../crds/unit/unit-resources.ts'
-import { hashTogether } from '../../lib/fleet/unit-hash.ts'
+import { combinedHash } from '../../lib/fleet/unit-hash.ts'
 import { unitNameOf } from './bound-units.ts'
 import type { DropIn, UnitDriver, UnitFile } from './driver.ts'
 import { withSortedDropIns } from './unit-directory.ts'
@@ -213,7 +213,7 @@ export const LIMITS_DROP_IN = 'zz-flotilla-limits.conf'
 /** Empty if the unit has no limits or its type supports none (`unlimitable`). */
 export function limitsDropIn(unitName: string, limits: Limits | undefined): readonly DropIn[] {
   const lines = [
-    ...line('CPUQuota', limits?.cpu, (processors) => `${percent(processors)}%`),
+    ...line('CPUQuota', limits?.cpu, (cores) => `${percent(cores)}%`),
     ...line('MemoryMax', limits?.memory, wholeNumber),
     ...line('TasksMax', limits?.tasks, wholeNumber),
   ]
@@ -226,8 +226,8 @@ function line(option: string, quantity: string | number | undefined, write: (val
 }
 
 /** systemd accepts two decimal places and no quota of zero. */
-function percent(processors: number): number {
-  return Math.max(0.01, Math.round(processors * 10_000) / 100)
+function percent(cores: number): number {
+  return Math.max(0.01, Math.round(cores * 10_000) / 100)
 }
 
 /** Avoids exponent notation, which systemd does not parse. */
@@ -243,5 +243,5 @@ function sectionOf(unitName: string): string {
 /** Hashes a unit file together with its drop-ins. */
 export function filesHash(file: UnitFile): string {
   const { content, dropIns = [] } = withSortedDropIns(file)
-  return hashTogether(content, dropIns.length === 0 ? [] : dropIns.map(({ name, content: text }) => [name, text]))
+  return combinedHash(content, dropIns.length === 0 ? [] : dropIns.map(({ name, content: text }) => [name, text]))
 }

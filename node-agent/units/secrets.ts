@@ -125,37 +125,37 @@ interface CredentialBlobs {
 const SUFFIX = '.cred'
 
 export async function openCredentialBlobs(dataDir: string): Promise<CredentialBlobs> {
-  const folder = join(dataDir, 'agent', 'credentials')
-  const present = new Set(await listFiles(folder))
+  const directory = join(dataDir, 'agent', 'credentials')
+  const present = new Set(await listFiles(directory))
   const fileOf = (use: SecretUse) => createHash('sha256').update(useId(use)).digest('hex').slice(0, 32) + SUFFIX
   const oneByOne = limiter(1)
-  const pathOf = (use: SecretUse) => join(folder, fileOf(use))
+  const pathOf = (use: SecretUse) => join(directory, fileOf(use))
   return {
     pathOf,
     has: (use) => present.has(fileOf(use)),
     put: (use, blob) =>
       oneByOne(async () => {
-        await mkdir(folder, { recursive: true, mode: 0o700 })
+        await mkdir(directory, { recursive: true, mode: 0o700 })
         await replaceSynced(pathOf(use), blob)
-        await syncDirectory(folder)
+        await syncDirectory(directory)
         present.add(fileOf(use))
       }),
     keepTo: (uses) =>
       oneByOne(async () => {
         const kept = new Set(uses.map(fileOf))
         const strays = [...present].filter((file) => !kept.has(file))
-        await Promise.all(strays.map((file) => rm(join(folder, file), { force: true })))
+        await Promise.all(strays.map((file) => rm(join(directory, file), { force: true })))
         for (const file of strays) present.delete(file)
       }),
   }
 }
 
-async function listFiles(folder: string): Promise<string[]> {
+async function listFiles(directory: string): Promise<string[]> {
   try {
-    return (await readdir(folder)).filter((file) => file.endsWith(SUFFIX))
+    return (await readdir(directory)).filter((file) => file.endsWith(SUFFIX))
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw new Error(`cannot read the credentials in ${folder}`, { cause: error })
+    throw new Error(`cannot read the credentials in ${directory}`, { cause: error })
   }
 }
 
@@ -180,8 +180,8 @@ export const encryptForHost: Encrypt = (credential, plain, signal) =>
     // A child that exits early closes the pipe; its stderr is the more useful error.
     child.stdin.on('error', () => undefined)
     child.stdin.end(plain)
-    const [code, blob, complaint] = await Promise.all([exit, text(child.stdout), text(child.stderr)])
-    if (code !== 0) throw new Error(`systemd-creds: ${complaint.trim() || `exit status ${code}`}`)
+    const [code, blob, stderrText] = await Promise.all([exit, text(child.stdout), text(child.stderr)])
+    if (code !== 0) throw new Error(`systemd-creds: ${stderrText.trim() || `exit status ${code}`}`)
     return blob
   })
 

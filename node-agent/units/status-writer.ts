@@ -75,7 +75,8 @@ export function createStatusWriter(deps: StatusWriterDeps): StatusWriter {
   }
   const write = async (uid: string): Promise<void> => {
     try {
-      if (await limit(() => writeStatus(uid, reports.of(uid), askers, deps))) lastWriteMs.set(uid, performance.now())
+      if (await limit(() => writeStatus(uid, reports.of(uid), statusSources, deps)))
+        lastWriteMs.set(uid, performance.now())
       else if (deps.units.get(uid) === undefined) lastWriteMs.delete(uid)
     } catch (error) {
       // A failed `test` means that this machine no longer holds the unit, which the informer will report.
@@ -89,11 +90,11 @@ export function createStatusWriter(deps: StatusWriterDeps): StatusWriter {
     const sinceMs = performance.now() - (lastWriteMs.get(uid) ?? Number.NEGATIVE_INFINITY)
     schedule(uid, Math.max(COALESCE_MS, MIN_INTERVAL_MS - sinceMs))
   }
-  const askers = createStatusSources(deps, writeSoon)
+  const statusSources = createStatusSources(deps, writeSoon)
   return {
     update: (desired) => {
-      askers.readiness.follow(desired)
-      askers.listens.follow(desired)
+      statusSources.readiness.follow(desired)
+      statusSources.listens.follow(desired)
       reports.update(desired).forEach(writeSoon)
     },
     idle: async () => {
@@ -150,12 +151,12 @@ interface StatusSources {
   readonly listens: ListenerTracker
 }
 
-/** `onNews` is called when the status of a unit needs an update. */
-function createStatusSources(deps: StatusWriterDeps, onNews: (uid: string) => void): StatusSources {
+/** `onUpdate` is called when the status of a unit needs an update. */
+function createStatusSources(deps: StatusWriterDeps, onUpdate: (uid: string) => void): StatusSources {
   return {
-    ignored: createIgnoredSettingsChecker({ ...deps, onKnown: onNews }),
-    readiness: createReadiness({ ...deps, onChange: onNews }),
-    listens: createListenerTracker({ ...deps, onChange: onNews }),
+    ignored: createIgnoredSettingsChecker({ ...deps, onKnown: onUpdate }),
+    readiness: createReadiness({ ...deps, onChange: onUpdate }),
+    listens: createListenerTracker({ ...deps, onChange: onUpdate }),
   }
 }
 
@@ -179,8 +180,8 @@ async function writeStatus(
   // A mirror is always held by the machine that has the static Unit.
   const isNew = isMirror(found) && !found.status?.machineName
   const unit = isNew ? await send(claimPatch(found, deps.machineName, new Date())) : found
-  const said = { ...report, ...listens.of(unitNameOf(unit)) }
-  const body = statusPatch(unit, said, deps.machineName, new Date(), [
+  const reported = { ...report, ...listens.of(unitNameOf(unit)) }
+  const body = statusPatch(unit, reported, deps.machineName, new Date(), [
     ignored.conditionOf(unit),
     readiness.conditionOf(unit),
   ])
@@ -201,9 +202,9 @@ async function addExplanation(
   if (report === undefined || unit === undefined) return report
   const why = await driver.explain(unit.spec.unitName ?? unit.metadata.name)
   if (why === '' || report.active.message.includes(why)) return report
-  const said = report.active.message
+  const reported = report.active.message
   // The explanation often starts with the existing message; avoid repeating it.
-  const message = report.active.reason === 'Failed' || why.startsWith(said) ? why : `${said}: ${why}`
+  const message = report.active.reason === 'Failed' || why.startsWith(reported) ? why : `${reported}: ${why}`
   return { ...report, active: { ...report.active, message } }
 }
 
@@ -219,8 +220,8 @@ export function statusPatch(
   if (status === undefined || status.machineName !== machineName) return undefined
   // Drop the Ready condition when the probe is removed.
   const before = status.conditions?.filter(({ type }) => type !== READY || unit.spec.readinessProbe !== undefined)
-  const said = [activeCondition(report, unit), ...also].filter((one) => one !== undefined)
-  const conditions = said.reduce((list, one) => setCondition(list, one, now), before ?? [])
+  const reported = [activeCondition(report, unit), ...also].filter((one) => one !== undefined)
+  const conditions = reported.reduce((list, one) => setCondition(list, one, now), before ?? [])
   // Clear the token before removing the fence: while it is set, controllers assume that the machine fences the unit.
   const isFreed = unit.spec.failover !== 'exclusive' && status.fencingToken !== undefined
   const changes = [

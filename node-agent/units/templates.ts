@@ -107,8 +107,8 @@ function readTemplates(unit: Readonly<Unit>): readonly string[] {
   // A timer, path or socket activates the service of the same name, or an instance of it per connection.
   const isSplit = instance !== '' || isOne || TRUE.test(text.last('Socket', 'Accept') ?? '')
   const implied = STARTED_BY_NAME.has(type) && isSplit ? [`${prefix}@.service`] : []
-  const asked = words.filter((word) => /[@%]/.test(word)).map((word) => templateOf(withSpecifiers(word, own)))
-  return [...new Set([...asked, ...implied])].filter(
+  const requested = words.filter((word) => /[@%]/.test(word)).map((word) => templateOf(withSpecifiers(word, own)))
+  return [...new Set([...requested, ...implied])].filter(
     (name) => isUnitName(name) && name !== own && !isEssentialHostUnit(name),
   )
 }

@@ -98,9 +98,9 @@ async function readUnit(dir: string, name: string, hasDropIns: boolean): Promise
   return withSortedDropIns({ name, content, dropIns: hasDropIns ? await readDropIns(join(dir, name + SUFFIX)) : [] })
 }
 
-async function readDropIns(folder: string): Promise<DropIn[]> {
-  const names = (await readdir(folder)).filter((name) => DROP_IN_NAME.test(name))
-  return Promise.all(names.map(async (name) => ({ name, content: await readFile(join(folder, name), 'utf8') })))
+async function readDropIns(directory: string): Promise<DropIn[]> {
+  const names = (await readdir(directory)).filter((name) => DROP_IN_NAME.test(name))
+  return Promise.all(names.map(async (name) => ({ name, content: await readFile(join(directory, name), 'utf8') })))
 }
 
 /** Writes the unit file first: drop-ins without one would never be listed or removed. */
@@ -108,27 +108,27 @@ async function writeUnit(
   dir: string,
   file: UnitFile,
   before: UnitFile | undefined,
-  hasFolder: boolean,
+  hasDirectory: boolean,
 ): Promise<WriteResult> {
   if (before !== undefined && isSameFile(before, file)) return 'same'
   if (before?.content !== file.content) await writeAtomically(dir, file.name, file.content)
-  await writeDropIns(join(dir, file.name + SUFFIX), file.dropIns ?? [], hasFolder)
+  await writeDropIns(join(dir, file.name + SUFFIX), file.dropIns ?? [], hasDirectory)
   return before === undefined ? 'new' : 'changed'
 }
 
-async function writeDropIns(folder: string, dropIns: readonly DropIn[], hasFolder: boolean): Promise<void> {
-  if (dropIns.length > 0) await mkdir(folder, { recursive: true, mode: 0o755 })
-  await Promise.all(dropIns.map(({ name, content }) => writeAtomically(folder, name, content)))
-  if (!hasFolder) return
+async function writeDropIns(directory: string, dropIns: readonly DropIn[], hasDirectory: boolean): Promise<void> {
+  if (dropIns.length > 0) await mkdir(directory, { recursive: true, mode: 0o755 })
+  await Promise.all(dropIns.map(({ name, content }) => writeAtomically(directory, name, content)))
+  if (!hasDirectory) return
   const wanted = new Set(dropIns.map(({ name }) => name))
-  const strays = (await readdir(folder)).filter((name) => !wanted.has(name))
-  await Promise.all(strays.map((name) => rm(join(folder, name), { force: true })))
-  if (dropIns.length === 0) await rmdir(folder)
+  const strays = (await readdir(directory)).filter((name) => !wanted.has(name))
+  await Promise.all(strays.map((name) => rm(join(directory, name), { force: true })))
+  if (dropIns.length === 0) await rmdir(directory)
 }
 
 /** A leading dot keeps half-written files out of `read` (no unit name starts with one) and away from systemd. */
-async function writeAtomically(folder: string, name: string, content: string): Promise<void> {
-  const beside = join(folder, `.${name}`)
+async function writeAtomically(directory: string, name: string, content: string): Promise<void> {
+  const beside = join(directory, `.${name}`)
   await writeFile(beside, content, { mode: 0o644 })
-  await rename(beside, join(folder, name))
+  await rename(beside, join(directory, name))
 }

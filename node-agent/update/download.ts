@@ -62,21 +62,21 @@ const MAX_RESUMPTIONS = 10
 /** Disk space to leave free: this much, or 5% of a small disk. */
 const RESERVED_BYTES = 256 * 2 ** 20
 
-export function openDownloads(folder: string, { stallMs = STALL_MS, maxBytes = MAX_BYTES }: Limits = {}): Downloads {
+export function openDownloads(directory: string, { stallMs = STALL_MS, maxBytes = MAX_BYTES }: Limits = {}): Downloads {
   return {
     fetch: async (release, options) => {
       const url = parseReleaseUrl(release)
       const name = release.sha256 ?? createHash('sha256').update(url.href).digest('hex')
-      await mkdir(folder, { recursive: true, mode: 0o700 })
-      await removeAllBut(folder, [name, `${name}.part`])
-      const whole = join(folder, name)
+      await mkdir(directory, { recursive: true, mode: 0o700 })
+      await removeAllBut(directory, [name, `${name}.part`])
+      const whole = join(directory, name)
       if (release.sha256 !== undefined && (await hashOf(whole))?.digest('hex') === release.sha256) return whole
       await fetchAndVerify({ ...options, url, release, part: `${whole}.part`, stallMs, maxBytes })
       await rename(`${whole}.part`, whole)
-      await syncDirectory(folder)
+      await syncDirectory(directory)
       return whole
     },
-    clear: () => rm(folder, { recursive: true, force: true }),
+    clear: () => rm(directory, { recursive: true, force: true }),
   }
 }
 
@@ -86,8 +86,9 @@ function parseReleaseUrl({ url = '' }: Release): URL {
   throw new DownloadError('BadAddress', `"${url}" is not an HTTP or HTTPS URL`)
 }
 
-async function removeAllBut(folder: string, kept: readonly string[]): Promise<void> {
-  for (const name of await readdir(folder)) if (!kept.includes(name)) await rm(join(folder, name), { recursive: true })
+async function removeAllBut(directory: string, kept: readonly string[]): Promise<void> {
+  for (const name of await readdir(directory))
+    if (!kept.includes(name)) await rm(join(directory, name), { recursive: true })
 }
 
 /** Undefined when there is no such file. */
@@ -264,12 +265,12 @@ async function receive(
 ): Promise<void> {
   const { url, part, maxBytes, stallMs, onPercent, signal } = fetching
   let size = from
-  let lookedAt = from
+  let checkedAt = from
   for await (const chunk of withStallTimeout(answer.body, stallMs, url)) {
     size += chunk.length
     if (size > maxBytes) throw new DownloadError('TooBig', `${url.href} exceeds the limit of ${maxBytes} bytes`)
-    if (size - lookedAt > SPACE_CHECK_INTERVAL_BYTES) {
-      lookedAt = size
+    if (size - checkedAt > SPACE_CHECK_INTERVAL_BYTES) {
+      checkedAt = size
       if ((await freeBytes(part)) < 0)
         throw new DownloadError('NoSpace', `not enough disk space for more than ${size} bytes`)
     }

@@ -26,6 +26,6 @@ export async function findEngine({ kind }: Pick<UnitDriver, 'kind'>): Promise<Fo
     () => true,
     () => false, // another distribution
   )
-  const lacks = hasApt ? undefined : 'this machine cannot update itself: it has neither RAUC nor apt'
-  return { engine: packagesEngine(), lacks }
+  const unsupportedReason = hasApt ? undefined : 'this machine cannot update itself: it has neither RAUC nor apt'
+  return { engine: packagesEngine(), lacks: unsupportedReason }
 }

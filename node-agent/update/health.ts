@@ -49,20 +49,20 @@ export function machineHealth(options: HealthOptions): Health {
     }),
     illness: async ({ gates, before }, signal) => {
       const answers = gates.map(async (gate) => {
-        const whys = await Promise.all(
+        const reasons = await Promise.all(
           checksForGate(gate, before, options).map((question) => runCheck(question, signal)),
         )
-        const why = whys.filter((one) => one !== undefined).join('; ')
+        const why = reasons.filter((one) => one !== undefined).join('; ')
         return why === '' ? [] : [{ why, withinMs: durationOr(gate.timeout, UPDATE_DEFAULTS.gateMs) }]
       })
-      const ills = (await Promise.all(answers)).flat()
-      return ills.toSorted((one, other) => one.withinMs - other.withinMs)[0]
+      const failures = (await Promise.all(answers)).flat()
+      return failures.toSorted((one, other) => one.withinMs - other.withinMs)[0]
     },
     lastWords: async (boot, signal) => {
       const args = [`--boot=${boot === 'this' ? 0 : -1}`, `--lines=${LOG_LINES}`, '--no-pager', '--quiet']
       // The machine may have no journal.
-      const said = await run('journalctl', args, { signal }).catch(() => undefined)
-      return said?.code === 0 ? said.stdout.slice(-MAX_LOG_CHARACTERS) : ''
+      const journalText = await run('journalctl', args, { signal }).catch(() => undefined)
+      return journalText?.code === 0 ? journalText.stdout.slice(-MAX_LOG_CHARACTERS) : ''
     },
   }
 }

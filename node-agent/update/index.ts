@@ -62,8 +62,8 @@ const FAILURES_BEFORE_REPORT = 6
 const RELEASE_CHANGED = new Error('the desired release changed')
 
 export function machineUpdates(options: UpdatesOptions): MachineUpdates {
-  const ear = createMachineObserver(options.bootID)
-  return { name: 'updates', heed: ear.heed, start: (signal) => run(options, ear, signal) }
+  const observer = createMachineObserver(options.bootID)
+  return { name: 'updates', heed: observer.heed, start: (signal) => run(options, observer, signal) }
 }
 
 interface MachineObserver {
@@ -77,21 +77,21 @@ interface MachineObserver {
 
 function createMachineObserver(bootID: string): MachineObserver {
   const waker = createWaker()
-  let heard: Readonly<Machine> | undefined
+  let lastSeen: Readonly<Machine> | undefined
   let cut: AbortController | undefined
-  const wishOf = (machine: Readonly<Machine> | undefined): UpdateRequest => ({
+  const toUpdateRequest = (machine: Readonly<Machine> | undefined): UpdateRequest => ({
     desired: machine?.spec?.desiredUpdate,
     isRebootAsked: machine !== undefined && wantsReboot({ ...machine, status: { ...machine.status, bootID } }),
     generation: machine?.metadata.generation,
   })
   return {
     waker,
-    wish: () => wishOf(heard),
-    conditions: () => heard?.status?.conditions ?? [],
+    wish: () => toUpdateRequest(lastSeen),
+    conditions: () => lastSeen?.status?.conditions ?? [],
     heed: (machine) => {
-      const [before, now] = [wishOf(heard), wishOf(machine)]
-      const isFirst = heard === undefined
-      heard = machine
+      const [before, now] = [toUpdateRequest(lastSeen), toUpdateRequest(machine)]
+      const isFirst = lastSeen === undefined
+      lastSeen = machine
       if (!isSameRelease(before.desired ?? {}, now.desired ?? {}) || before.desired?.url !== now.desired?.url)
         cut?.abort(RELEASE_CHANGED)
       if (isFirst || !isDeepStrictEqual(before, now)) waker.wake()
@@ -112,7 +112,7 @@ function createMachineObserver(bootID: string): MachineObserver {
   }
 }
 
-async function run(options: UpdatesOptions, ear: MachineObserver, signal: AbortSignal): Promise<void> {
+async function run(options: UpdatesOptions, observer: MachineObserver, signal: AbortSignal): Promise<void> {
   const { driver, parts, onState, log } = options
   const found: FoundEngine = parts?.engine ? { engine: parts.engine, lacks: undefined } : await findEngine(driver)
   if (found.engine === undefined) {
@@ -120,86 +120,90 @@ async function run(options: UpdatesOptions, ear: MachineObserver, signal: AbortS
     return aborted(signal)
   }
   const about = { engine: found.engine.name, bootID: options.bootID, lacks: found.lacks }
-  const teller = createStatusReporter(about, onState)
-  const updater = await open(options, found.engine, ear, teller)
-  const following = found.engine.name === 'packages' ? watchRebootRequired(ear.waker.wake, { log, signal }) : undefined
-  await ear.waker.wait(SERVER_WAIT_MS, signal)
-  await runUpdateLoop(options, ear, { updater, teller }, signal)
+  const reporter = createStatusReporter(about, onState)
+  const updater = await open(options, found.engine, observer, reporter)
+  const following =
+    found.engine.name === 'packages' ? watchRebootRequired(observer.waker.wake, { log, signal }) : undefined
+  await observer.waker.wait(SERVER_WAIT_MS, signal)
+  await runUpdateLoop(options, observer, { updater, teller: reporter }, signal)
   await following
 }
 
 function open(
   { dataDir, driver, bootID, pods, conditions, parts, log }: UpdatesOptions,
   engine: UpdateEngine,
-  ear: MachineObserver,
-  { news: onNews }: StatusReporter,
+  observer: MachineObserver,
+  { news: onChange }: StatusReporter,
 ): Promise<Updater> {
-  const ask = systemBus()
+  const callBus = systemBus()
   const workloads = () => findWorkloads({ dataDir, driver, pods })
-  const allConditions = async () => [...(await conditions()), ...ear.conditions()]
+  const allConditions = async () => [...(await conditions()), ...observer.conditions()]
   return createUpdater({
     downloads: openDownloads(join(dataDir, 'agent', 'update')),
-    health: machineHealth({ driver, workloads, failedUnits: () => failedUnits(ask), conditions: allConditions }),
-    power: createLogindRebooter({ ask, log }),
+    health: machineHealth({ driver, workloads, failedUnits: () => failedUnits(callBus), conditions: allConditions }),
+    power: createLogindRebooter({ ask: callBus, log }),
     ...parts,
     engine,
     journal: openJournal(dataDir, log),
     bootID,
     now: () => new Date(),
     bootMs: () => monotonicUs() / 1_000,
-    onNews,
+    onNews: onChange,
     log,
   })
 }
 
 interface StatusReporter {
   /** Progress-only updates are rate-limited. */
-  readonly news: (news: UpdateReport) => void
+  readonly news: (updateReport: UpdateReport) => void
   /** Records a failed pass. Only repeated failures are reported, which hides a brief service restart. */
   readonly trouble: (error: unknown) => void
 }
 
 function createStatusReporter(about: EngineInfo, onState: (state: UpdateState) => void): StatusReporter {
   let last: UpdateState | undefined
-  let toldMs = 0
+  let reportedMs = 0
   let failures = 0
-  const tell = (state: UpdateState): void => {
+  const publish = (state: UpdateState): void => {
     last = state
-    toldMs = performance.now()
+    reportedMs = performance.now()
     onState(state)
   }
   return {
-    news: (news) => {
+    news: (updateReport) => {
       failures = 0
-      const isPercent = news.percent !== undefined && news.phase === last?.update.phase
-      if (!isPercent || performance.now() - toldMs >= PROGRESS_INTERVAL_MS) tell(updateState(news, about))
+      const isPercent = updateReport.percent !== undefined && updateReport.phase === last?.update.phase
+      if (!isPercent || performance.now() - reportedMs >= PROGRESS_INTERVAL_MS)
+        publish(updateState(updateReport, about))
     },
     trouble: (error) => {
       failures++
       if (failures >= FAILURES_BEFORE_REPORT)
-        tell(stalledState(last, about, error instanceof Error ? error.message : String(error)))
+        publish(stalledState(last, about, error instanceof Error ? error.message : String(error)))
     },
   }
 }
 
 async function runUpdateLoop(
   { client, log }: UpdatesOptions,
-  ear: MachineObserver,
-  { updater, teller }: { readonly updater: Updater; readonly teller: StatusReporter },
+  observer: MachineObserver,
+  { updater, teller: reporter }: { readonly updater: Updater; readonly teller: StatusReporter },
   signal: AbortSignal,
 ): Promise<void> {
-  const complain = createWarnOnce(log)
+  const warnOnce = createWarnOnce(log)
   while (!signal.aborted) {
     let againMs: number | undefined = RETRY_MS
     try {
-      const wish = ear.wish()
-      againMs = await ear.whileWanted(signal, (cut) => updater.round(wish, () => readRules(client, wish, cut), cut))
+      const request = observer.wish()
+      againMs = await observer.whileWanted(signal, (cut) =>
+        updater.round(request, () => readRules(client, request, cut), cut),
+      )
     } catch (error) {
       if (signal.aborted || error === RELEASE_CHANGED) continue
-      complain('update step failed', error)
-      teller.trouble(error)
+      warnOnce('update step failed', error)
+      reporter.trouble(error)
     }
-    if (againMs !== 0) await ear.waker.wait(againMs ?? IDLE_WAIT_MS, signal)
+    if (againMs !== 0) await observer.waker.wait(againMs ?? IDLE_WAIT_MS, signal)
   }
 }
 

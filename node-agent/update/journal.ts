@@ -102,8 +102,8 @@ export interface JournalFile {
 export const EMPTY_JOURNAL: Journal = { progress: { at: 'steady' }, rejected: [] }
 
 export function openJournal(dataDir: string, log: Pick<Logger, 'error'>): JournalFile {
-  const folder = join(dataDir, 'agent')
-  const place = join(folder, 'update.json')
+  const directory = join(dataDir, 'agent')
+  const place = join(directory, 'update.json')
   return {
     load: async () => {
       try {
@@ -116,7 +116,7 @@ export function openJournal(dataDir: string, log: Pick<Logger, 'error'>): Journa
       }
     },
     save: async (journal) => {
-      await mkdir(folder, { recursive: true, mode: 0o700 })
+      await mkdir(directory, { recursive: true, mode: 0o700 })
       await writeDurable(place, JSON.stringify(journal), 0o600)
     },
   }

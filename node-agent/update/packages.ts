@@ -17,7 +17,7 @@ const WATCH_FAILED = 'cannot watch for reboot-required; falling back to polling'
 /** The fallback when file watches are unavailable. */
 const POLL_INTERVAL_MS = 3_600_000
 
-export function packagesEngine({ folder = RUN_DIR, kernel = release() } = {}): UpdateEngine {
+export function packagesEngine({ folder: directory = RUN_DIR, kernel = release() } = {}): UpdateEngine {
   const nothing = async (): Promise<void> => {}
   return {
     name: 'packages',
@@ -25,7 +25,7 @@ export function packagesEngine({ folder = RUN_DIR, kernel = release() } = {}): U
       slots: [],
       version: kernel,
       compatible: undefined,
-      waiting: await waitingPackages(folder),
+      waiting: await waitingPackages(directory),
     }),
     stage: async ({ version }) => {
       throw new UpdateRefusedError('Unsupported', `${version} is an image, and this machine has no slots for one`)
@@ -38,14 +38,14 @@ export function packagesEngine({ folder = RUN_DIR, kernel = release() } = {}): U
 }
 
 /** Lists the packages that require a reboot, or returns undefined if none does. */
-async function waitingPackages(folder: string): Promise<string | undefined> {
-  const isRequired = await access(join(folder, REQUIRED)).then(
+async function waitingPackages(directory: string): Promise<string | undefined> {
+  const isRequired = await access(join(directory, REQUIRED)).then(
     () => true,
     () => false, // no reboot requested since boot
   )
   if (!isRequired) return undefined
   // A package may request a reboot without listing its name.
-  const text = await readFile(join(folder, `${REQUIRED}.pkgs`), 'utf8').catch(() => '')
+  const text = await readFile(join(directory, `${REQUIRED}.pkgs`), 'utf8').catch(() => '')
   const names = [...new Set(text.split('\n').map((line) => line.trim()))].filter((name) => name !== '').toSorted()
   if (names.length === 0) return 'packages'
   const more = names.length > MAX_LISTED ? ` and ${names.length - MAX_LISTED} more` : ''
@@ -55,17 +55,21 @@ async function waitingPackages(folder: string): Promise<string | undefined> {
 /** Calls `onChange` whenever a reboot may have been requested, until `signal` aborts. */
 export async function watchRebootRequired(
   onChange: () => void,
-  { log, signal, folder = RUN_DIR }: { readonly log: Logger; readonly signal: AbortSignal; readonly folder?: string },
+  {
+    log,
+    signal,
+    folder: directory = RUN_DIR,
+  }: { readonly log: Logger; readonly signal: AbortSignal; readonly folder?: string },
 ): Promise<void> {
   let watcher: FSWatcher | undefined
   try {
-    watcher = watch(folder, { persistent: false }, (_, name) => {
+    watcher = watch(directory, { persistent: false }, (_, name) => {
       if (name === null || name.startsWith(REQUIRED)) onChange()
     })
-    watcher.on('error', (error) => log.warn({ err: error, folder }, WATCH_FAILED))
+    watcher.on('error', (error) => log.warn({ err: error, folder: directory }, WATCH_FAILED))
   } catch (error) {
     // The inotify watch limit is exhausted.
-    log.warn({ err: error, folder }, WATCH_FAILED)
+    log.warn({ err: error, folder: directory }, WATCH_FAILED)
   }
   while (await sleep(systemClock, POLL_INTERVAL_MS, signal)) onChange()
   watcher?.close()

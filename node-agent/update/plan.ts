@@ -96,8 +96,8 @@ export function plan(view: UpdateObservation): Step {
   return view.desired === undefined ? planIdle(view) : planRelease(view, view.desired)
 }
 
-function step(deed: UpdateOperation, phase: Phase, message: string): Action {
-  return { do: deed, phase, message }
+function step(operation: UpdateOperation, phase: Phase, message: string): Action {
+  return { do: operation, phase, message }
 }
 
 function waitStep(phase: Phase, message: string, againMs?: number): WaitStep {
@@ -161,12 +161,17 @@ function spareSlot({ slots }: EngineFacts): Slot | undefined {
 }
 
 /** Plans `operation` once the machine holds a valid reboot slot and nothing blocks the reboot. */
-function planWithRebootSlot(view: UpdateObservation, release: Release, deed: 'depart' | 'giveUp', ready: string): Step {
+function planWithRebootSlot(
+  view: UpdateObservation,
+  release: Release,
+  operation: 'depart' | 'giveUp',
+  ready: string,
+): Step {
   if (!view.desired?.allowReboot) return waitStep('Staged', ready)
   const why = rebootSlotProblem(view, release)
   if (why !== undefined) return waitStep('Staged', `${ready}; the reboot slot cannot be used: ${why}`, BLOCKER_POLL_MS)
   if (view.obstacle !== undefined) return waitStep('Granted', `${ready}; ${view.obstacle}`, BLOCKER_POLL_MS)
-  return step(deed, 'Granted', `${ready}, and the machine holds a reboot slot`)
+  return step(operation, 'Granted', `${ready}, and the machine holds a reboot slot`)
 }
 
 /** Returns the reason if the granted reboot slot cannot be used. */
@@ -230,11 +235,11 @@ function planSoak({ trip, wellSinceMs }: ProgressAt<'trial'>, bootMs: number): S
 
 function planFailedTrial(view: UpdateObservation, { trip, boots }: ProgressAt<'trial'>, { why }: HealthFailure): Step {
   const { release, terms, fromSlot } = trip
-  const said = `${release.version} is unhealthy: ${why}`
-  if (fromSlot === undefined) return waitStep('Failed', said, FAILED_POLL_MS)
-  if (boots >= terms.bootTries) return step('giveUp', 'RollingBack', said)
-  if (view.obstacle !== undefined) return waitStep('Trial', `${said}; ${view.obstacle}`, BLOCKER_POLL_MS)
-  return step('reboot', 'Trial', `${said}; rebooting to try again`)
+  const unhealthyMessage = `${release.version} is unhealthy: ${why}`
+  if (fromSlot === undefined) return waitStep('Failed', unhealthyMessage, FAILED_POLL_MS)
+  if (boots >= terms.bootTries) return step('giveUp', 'RollingBack', unhealthyMessage)
+  if (view.obstacle !== undefined) return waitStep('Trial', `${unhealthyMessage}; ${view.obstacle}`, BLOCKER_POLL_MS)
+  return step('reboot', 'Trial', `${unhealthyMessage}; rebooting to try again`)
 }
 
 /** Rolling back a failed release needs no new reboot slot: the machine still holds the one for the trial. */
@@ -243,13 +248,13 @@ function planRollback(view: UpdateObservation, progress: ProgressAt<'returning'>
   const isBack = view.engine.slots.some(({ name, isBooted }) => isBooted && name !== leaves)
   if (isBack)
     return step('returned', isFailure ? 'FellBack' : 'RolledBack', `${release.version} was rolled back: ${why}`)
-  const inTheWay = (isFailure ? undefined : rebootSlotProblem(view, release)) ?? view.obstacle
+  const blocker = (isFailure ? undefined : rebootSlotProblem(view, release)) ?? view.obstacle
   if (bootID !== view.bootID || !spareSlot(view.engine)?.isNext) {
     // Do not reboot forever if the boot loader keeps choosing the same slot.
     if (tries >= MAX_ROLLBACK_ATTEMPTS) return waitStep('Failed', `${release.version} could not be rolled back: ${why}`)
-    if (isFailure || inTheWay === undefined) return step('goBack', 'RollingBack', why)
-    return step('withdraw', 'Confirmed', `the reboot slot cannot be used: ${inTheWay}`)
+    if (isFailure || blocker === undefined) return step('goBack', 'RollingBack', why)
+    return step('withdraw', 'Confirmed', `the reboot slot cannot be used: ${blocker}`)
   }
-  if (inTheWay === undefined) return step('reboot', 'RollingBack', `rolling back ${release.version}: ${why}`)
-  return waitStep('RollingBack', `the next boot rolls back ${release.version}; ${inTheWay}`, BLOCKER_POLL_MS)
+  if (blocker === undefined) return step('reboot', 'RollingBack', `rolling back ${release.version}: ${why}`)
+  return waitStep('RollingBack', `the next boot rolls back ${release.version}; ${blocker}`, BLOCKER_POLL_MS)
 }

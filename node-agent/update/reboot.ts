@@ -31,29 +31,34 @@ const USER_GRACE_MS = 600_000
 /** Services may be slow to stop. */
 const SHUTDOWN_TIMEOUT_MS = 600_000
 
-export function createLogindRebooter({ ask, log, clock = systemClock, tellAll = wall }: RebooterOptions): Rebooter {
+export function createLogindRebooter({
+  ask: callBus,
+  log,
+  clock = systemClock,
+  tellAll = wall,
+}: RebooterOptions): Rebooter {
   /** When a logged-in user was first seen; undefined while there are none. */
   let usersSinceMs: number | undefined
   return {
     obstacle: async () => {
-      const inhibitors = await findInhibitors(ask)
+      const inhibitors = await findInhibitors(callBus)
       if (inhibitors === undefined) return undefined
       const blocker = inhibitors.find(([what, , , mode]) => mode === 'block' && what.split(':').includes('shutdown'))
       if (blocker) return `${blocker[1]} blocks a shutdown: ${blocker[2]}`
-      const users = await listLoggedInUsers(ask)
+      const users = await listLoggedInUsers(callBus)
       if (users.length === 0) usersSinceMs = undefined
       if (users.length === 0) return undefined
-      const isNews = usersSinceMs === undefined
+      const isFirstNotice = usersSinceMs === undefined
       usersSinceMs ??= clock.monotonicMs()
       const leftMs = usersSinceMs + USER_GRACE_MS - clock.monotonicMs()
       if (leftMs <= 0) return undefined
-      if (isNews) await tellAll(`This machine reboots for an update in ${USER_GRACE_MS / 60_000} minutes.`)
+      if (isFirstNotice) await tellAll(`This machine reboots for an update in ${USER_GRACE_MS / 60_000} minutes.`)
       return `${users.join(', ')} logged in; waiting up to ${USER_GRACE_MS / 60_000} minutes`
     },
     reboot: async (signal) => {
       log.info('rebooting for an update')
-      if (await findInhibitors(ask)) await ask({ ...MANAGER, member: 'Reboot', signature: 'b', body: [false] })
-      else await startUnit(ask, 'reboot.target', 'replace-irreversibly')
+      if (await findInhibitors(callBus)) await callBus({ ...MANAGER, member: 'Reboot', signature: 'b', body: [false] })
+      else await startUnit(callBus, 'reboot.target', 'replace-irreversibly')
       if (await sleep(clock, SHUTDOWN_TIMEOUT_MS, signal))
         throw new Error('the machine is still up after the reboot request')
     },
@@ -64,24 +69,26 @@ export function createLogindRebooter({ ask, log, clock = systemClock, tellAll = 
 type Inhibitor = readonly [string, string, string, string]
 
 /** Undefined if logind is absent. Activation errors have many names, so this checks for a name owner instead. */
-async function findInhibitors(ask: SystemBusCall): Promise<readonly Inhibitor[] | undefined> {
+async function findInhibitors(callBus: SystemBusCall): Promise<readonly Inhibitor[] | undefined> {
   try {
-    const [inhibitors] = (await ask({ ...MANAGER, member: 'ListInhibitors' })) as [readonly Inhibitor[]]
+    const [inhibitors] = (await callBus({ ...MANAGER, member: 'ListInhibitors' })) as [readonly Inhibitor[]]
     return inhibitors
   } catch (error) {
     if (!(error instanceof BusRefusedError)) throw error
-    const [isThere] = await ask({ ...BUS, member: 'NameHasOwner', signature: 's', body: [LOGIN.destination] })
+    const [isThere] = await callBus({ ...BUS, member: 'NameHasOwner', signature: 's', body: [LOGIN.destination] })
     if (isThere) throw error
     return undefined
   }
 }
 
 /** Excludes the sessions of greeters and services. */
-async function listLoggedInUsers(ask: SystemBusCall): Promise<string[]> {
-  const [sessions] = (await ask({ ...MANAGER, member: 'ListSessions' })) as [[string, number, string, string, string][]]
+async function listLoggedInUsers(callBus: SystemBusCall): Promise<string[]> {
+  const [sessions] = (await callBus({ ...MANAGER, member: 'ListSessions' })) as [
+    [string, number, string, string, string][],
+  ]
   const users = await Promise.all(
     sessions.map(async ([, , user, , path]) => {
-      const read = (name: string) => sessionProperty(ask, path, name)
+      const read = (name: string) => sessionProperty(callBus, path, name)
       const [kind, state] = await Promise.all([read('Class'), read('State')])
       return kind === 'user' && state !== 'closing' ? [user] : []
     }),
@@ -90,7 +97,7 @@ async function listLoggedInUsers(ask: SystemBusCall): Promise<string[]> {
 }
 
 /** Undefined for a session that has ended meanwhile. */
-async function sessionProperty(ask: SystemBusCall, path: string, name: string): Promise<unknown> {
+async function sessionProperty(callBus: SystemBusCall, path: string, name: string): Promise<unknown> {
   const body = ['org.freedesktop.login1.Session', name]
   const property = {
     ...LOGIN,
@@ -100,7 +107,7 @@ async function sessionProperty(ask: SystemBusCall, path: string, name: string): 
     signature: 'ss',
     body,
   }
-  return await ask(property).then(
+  return await callBus(property).then(
     ([value]) => (value as { readonly value: unknown }).value,
     () => undefined,
   )

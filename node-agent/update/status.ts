@@ -23,8 +23,12 @@ export interface EngineInfo {
 }
 
 /** The state of a machine without an engine. */
-export function unableState(lacks: string): UpdateState {
-  return { update: { phase: 'Unable', message: lacks }, conditions: [engineReady(lacks)], slots: undefined }
+export function unableState(unsupportedReason: string): UpdateState {
+  return {
+    update: { phase: 'Unable', message: unsupportedReason },
+    conditions: [engineReady(unsupportedReason)],
+    slots: undefined,
+  }
 }
 
 /** Keeps the last state and reports that the update is stalled. */
@@ -35,15 +39,18 @@ export function stalledState(
 ): UpdateState {
   const update = last?.update ?? { phase: 'Failed' as const, engine, bootID }
   const others = last?.conditions.filter(({ type }) => type !== 'EngineReady') ?? []
-  const trouble = { type: 'EngineReady', status: 'False' as const, reason: 'DoesNotGoOn', message }
-  return { update: { ...update, message }, conditions: [trouble, ...others], slots: last?.slots }
+  const stalledCondition = { type: 'EngineReady', status: 'False' as const, reason: 'DoesNotGoOn', message }
+  return { update: { ...update, message }, conditions: [stalledCondition, ...others], slots: last?.slots }
 }
 
-export function updateState(news: UpdateReport, { engine, bootID, lacks }: EngineInfo): UpdateState {
-  const { facts, journal, percent, generation } = news
-  const isIdle = lacks !== undefined && news.phase === 'Idle'
-  const { phase, message } = isIdle ? { phase: 'Unable' as const, message: lacks } : news
-  const staged = stagedOf(news)
+export function updateState(
+  report: UpdateReport,
+  { engine, bootID, lacks: unsupportedReason }: EngineInfo,
+): UpdateState {
+  const { facts, journal, percent, generation } = report
+  const isIdle = unsupportedReason !== undefined && report.phase === 'Idle'
+  const { phase, message } = isIdle ? { phase: 'Unable' as const, message: unsupportedReason } : report
+  const staged = stagedOf(report)
   const { progress, rejected, outcome } = journal
   const log = outcome?.phase === 'FellBack' ? outcome.failedBootLog : undefined
   return {
@@ -60,7 +67,11 @@ export function updateState(news: UpdateReport, { engine, bootID, lacks }: Engin
       ...(log && { failedBootLog: log }),
       ...(generation !== undefined && { observedGeneration: generation }),
     },
-    conditions: [engineReady(lacks), rebootRequired(staged?.version), ...bootHealthyCondition(phase, message)],
+    conditions: [
+      engineReady(unsupportedReason),
+      rebootRequired(staged?.version),
+      ...bootHealthyCondition(phase, message),
+    ],
     slots: facts.slots.length === 0 ? undefined : facts.slots.map(slotStatus),
   }
 }
@@ -77,8 +88,9 @@ function stagedOf({ journal: { progress }, facts }: UpdateReport): UpdateStatus[
   return facts.waiting === undefined ? undefined : { version: facts.waiting }
 }
 
-function engineReady(lacks: string | undefined): NewCondition {
-  if (lacks !== undefined) return { type: 'EngineReady', status: 'False', reason: 'NoEngine', message: lacks }
+function engineReady(unsupportedReason: string | undefined): NewCondition {
+  if (unsupportedReason !== undefined)
+    return { type: 'EngineReady', status: 'False', reason: 'NoEngine', message: unsupportedReason }
   return { type: 'EngineReady', status: 'True', reason: 'Answers', message: 'the machine can update itself' }
 }
 
@@ -107,12 +119,12 @@ export function updateStatus(
 ): UpdateStatus {
   const isSamePhase = before?.phase === update.phase && before.since !== undefined
   const since = isSamePhase ? before.since : now.toISOString().replace(/\.\d+Z$/, 'Z')
-  const said = conditions.flatMap((one) =>
+  const mergedConditions = conditions.flatMap((one) =>
     setCondition(
       before?.conditions?.filter(({ type }) => type === one.type),
       one,
       now,
     ),
   )
-  return { ...update, since, conditions: said }
+  return { ...update, since, conditions: mergedConditions }
 }

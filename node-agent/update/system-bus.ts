@@ -24,13 +24,13 @@ const SYSTEMD = {
   interface: 'org.freedesktop.systemd1.Manager',
 }
 
-export async function failedUnits(ask: SystemBusCall): Promise<readonly string[]> {
+export async function failedUnits(callBus: SystemBusCall): Promise<readonly string[]> {
   const call = { ...SYSTEMD, member: 'ListUnitsFiltered', signature: 'as', body: [['failed']] }
-  const [units] = (await ask(call)) as [[string][]]
+  const [units] = (await callBus(call)) as [[string][]]
   return units.map(([name]) => name).toSorted()
 }
 
 /** Resolves once systemd has queued the job. */
-export async function startUnit(ask: SystemBusCall, name: string, mode: string): Promise<void> {
-  await ask({ ...SYSTEMD, member: 'StartUnit', signature: 'ss', body: [name, mode] })
+export async function startUnit(callBus: SystemBusCall, name: string, mode: string): Promise<void> {
+  await callBus({ ...SYSTEMD, member: 'StartUnit', signature: 'ss', body: [name, mode] })
 }

@@ -26,7 +26,7 @@ export interface UpdaterOptions extends UpdateDependencies {
   readonly now: () => Date
   /** Monotonic time within this boot. */
   readonly bootMs: () => number
-  readonly onNews: (news: UpdateReport) => void
+  readonly onNews: (updateReport: UpdateReport) => void
   readonly log: Pick<Logger, 'info'>
 }
 
@@ -40,7 +40,7 @@ export type ReadRules = () => Promise<Rules>
 
 export interface Updater {
   /** Executes one step. Returns the delay before the next pass, or undefined to wait for a change. */
-  round(wish: UpdateRequest, readRules: ReadRules, signal: AbortSignal): Promise<number | undefined>
+  round(request: UpdateRequest, readRules: ReadRules, signal: AbortSignal): Promise<number | undefined>
 }
 
 const FIRST_RETRY_MS = 5_000
@@ -65,19 +65,19 @@ export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
     state.journal = next
   }
   return {
-    round: async (wish, readRules, signal) => {
-      const { generation } = wish
+    round: async (request, readRules, signal) => {
+      const { generation } = request
       const rules = state.journal.progress.at === 'trial' ? evaluatePolicy(undefined, options.now()) : await readRules()
-      const view = await observeUpdate(options, state, wish, rules, signal)
-      const idea = plan(view)
-      const isLeaving = REBOOT_STEPS.has(idea.do)
-      const step = isLeaving ? plan({ ...view, obstacle: await options.power.obstacle(signal) }) : idea
-      const tell = (phase: Phase, message: string, percent?: number): void =>
+      const view = await observeUpdate(options, state, request, rules, signal)
+      const tentativeStep = plan(view)
+      const isLeaving = REBOOT_STEPS.has(tentativeStep.do)
+      const step = isLeaving ? plan({ ...view, obstacle: await options.power.obstacle(signal) }) : tentativeStep
+      const reportPhase = (phase: Phase, message: string, percent?: number): void =>
         options.onNews({ phase, message, percent, facts: view.engine, journal: state.journal, generation })
-      if (!UNREPORTED_STEPS.has(step.do)) tell(step.phase, step.message)
+      if (!UNREPORTED_STEPS.has(step.do)) reportPhase(step.phase, step.message)
       if (step.do === 'rest') return step.againMs
       options.log.info({ step: step.do, why: step.message }, 'executing update step')
-      await STEP_HANDLERS[step.do]({ ...options, view, step, rules, write, tell, signal })
+      await STEP_HANDLERS[step.do]({ ...options, view, step, rules, write, tell: reportPhase, signal })
       if (step.do === 'stage') updateStagingBackoff(state, options.bootMs())
       return 0
     },
@@ -97,16 +97,16 @@ interface State {
 async function observeUpdate(
   { engine, health, bootID, now, bootMs }: UpdaterOptions,
   state: State,
-  wish: UpdateRequest,
+  request: UpdateRequest,
   rules: Rules,
   signal: AbortSignal,
 ): Promise<UpdateObservation> {
-  const { desired, isRebootAsked } = wish
+  const { desired, isRebootAsked } = request
   const facts = await engine.look(signal)
   const { progress } = state.journal
   const isTrial = progress.at === 'trial' && progress.bootID === bootID
-  const ill = isTrial ? await health.illness(progress.trip.terms, signal) : undefined
-  state.illSinceMs = ill && (state.illSinceMs ?? bootMs())
+  const healthFailure = isTrial ? await health.illness(progress.trip.terms, signal) : undefined
+  state.illSinceMs = healthFailure && (state.illSinceMs ?? bootMs())
   return {
     desired,
     isRebootAsked,
@@ -114,16 +114,16 @@ async function observeUpdate(
     engine: facts,
     bootID,
     bootMs: bootMs(),
-    turnLeftMs: turnLeftMs(state, desired?.until, now(), bootMs()),
+    turnLeftMs: slotTimeLeftMs(state, desired?.until, now(), bootMs()),
     closed: rules.closed,
     delay: rules.held ? { phase: 'Held', message: rules.held, againMs: HELD_MS } : delayOf(state, desired, bootMs()),
     obstacle: undefined,
-    illness: ill && { ...ill, lastsMs: bootMs() - (state.illSinceMs ?? 0) },
+    illness: healthFailure && { ...healthFailure, lastsMs: bootMs() - (state.illSinceMs ?? 0) },
   }
 }
 
 /** Setting the clock back does not extend a reboot slot. */
-function turnLeftMs(state: State, until: string | undefined, now: Date, bootMs: number): number {
+function slotTimeLeftMs(state: State, until: string | undefined, now: Date, bootMs: number): number {
   if (until === undefined) return Number.POSITIVE_INFINITY
   const leftMs = Date.parse(until) - now.getTime()
   if (state.turn?.until !== until) state.turn = { until, endsMs: bootMs + leftMs }

@@ -47,7 +47,7 @@ export function createIdTokens(options: OidcOptions, about: Pick<ProviderOptions
       requiredClaims: ['exp'],
     }
     const { payload } = await jwtVerify(token, provider.keyOf, rules).catch((error: unknown) => {
-      throw refusalOf(error, options)
+      throw toInvalidTokenError(error, options)
     })
     const endMs = ((payload.exp ?? 0) + LEEWAY_SECONDS) * 1000
     if (nowMs >= endMs) throw tokenExpired(payload)
@@ -78,7 +78,7 @@ const tokenExpired = ({ exp = 0 }: JWTPayload) =>
   refuse(`the ID token expired at ${new Date(exp * 1000).toISOString()}; ${LOGIN_HINT}`)
 
 /** Converts jose's validation errors to `InvalidTokenError`. Other errors pass through. */
-function refusalOf(error: unknown, { clientId, signingAlgs }: OidcOptions): unknown {
+function toInvalidTokenError(error: unknown, { clientId, signingAlgs }: OidcOptions): unknown {
   if (error instanceof ProviderUnavailableError)
     return refuse(`failed to fetch the keys of the OpenID provider (${error.message}); try again later`)
   const { code, claim, payload = {} } = error as { code?: string; claim?: string; payload?: JWTPayload }

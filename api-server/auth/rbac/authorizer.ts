@@ -82,13 +82,15 @@ function notFound({ kind, name }: RoleRef): string {
 function fixedRules(identity: Identity, namespace: string | undefined): Omit<UserRules, 'missing'> {
   const roles = rolesOf(identity)
   const resources = roles.flatMap((role) => role.resources)
-  const here = resources.filter(({ namespaces }) => namespaces === undefined || namespaces.includes(namespace ?? ''))
+  const applicable = resources.filter(
+    ({ namespaces }) => namespaces === undefined || namespaces.includes(namespace ?? ''),
+  )
   return {
     rules: [
-      ...here.filter(({ condition }) => condition === undefined).map(resourcePolicy),
+      ...applicable.filter(({ condition }) => condition === undefined).map(resourcePolicy),
       ...roles.flatMap((role) => role.paths.map(({ verbs, paths }) => ({ verbs, nonResourceURLs: paths }))),
     ],
-    incomplete: here.some(({ condition }) => condition !== undefined),
+    incomplete: applicable.some(({ condition }) => condition !== undefined),
   }
 }
 

@@ -216,14 +216,14 @@ export function updatedRole<R extends RoleObject>(existing: R, wanted: RoleObjec
   if (isProtected(existing)) return undefined
   const missing = isAggregated(wanted) ? [] : missingRules(existing.rules ?? [], wanted.rules ?? [])
   const selectors = existing.aggregationRule?.clusterRoleSelectors ?? []
-  const lacking = (wanted.aggregationRule?.clusterRoleSelectors ?? []).filter(
+  const missingItems = (wanted.aggregationRule?.clusterRoleSelectors ?? []).filter(
     (selector) => !selectors.some((known) => isDeepStrictEqual(known, selector)),
   )
   return changed(existing, {
     ...existing,
     metadata: mergedMetadata(existing, wanted),
     ...(missing.length > 0 && { rules: [...(existing.rules ?? []), ...missing] }),
-    ...(lacking.length > 0 && { aggregationRule: { clusterRoleSelectors: [...selectors, ...lacking] } }),
+    ...(missingItems.length > 0 && { aggregationRule: { clusterRoleSelectors: [...selectors, ...missingItems] } }),
   })
 }
 
@@ -231,11 +231,11 @@ export function updatedRole<R extends RoleObject>(existing: R, wanted: RoleObjec
 export function updatedBinding<B extends BindingObject>(existing: B, wanted: BindingObject): B | undefined {
   if (isProtected(existing) || existing.roleRef.name !== wanted.roleRef.name) return undefined
   const known = existing.subjects ?? []
-  const lacking = (wanted.subjects ?? []).filter((subject) => !known.some((one) => sameSubject(one, subject)))
+  const missingItems = (wanted.subjects ?? []).filter((subject) => !known.some((one) => sameSubject(one, subject)))
   return changed(existing, {
     ...existing,
     metadata: mergedMetadata(existing, wanted),
-    ...(lacking.length > 0 && { subjects: [...known, ...lacking] }),
+    ...(missingItems.length > 0 && { subjects: [...known, ...missingItems] }),
   })
 }
 

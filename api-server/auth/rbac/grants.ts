@@ -80,9 +80,9 @@ export class Grants {
     const binding = { namespace, name: metadata.name, slot, subjects: bound }
     this.#bindings.set(bindingKey(namespace, metadata.name), binding)
     for (const { kind, name } of bound) {
-      const byNamespace = getOrMake(this.#subjects(kind), name, () => new Map<string, ByRole>())
-      const byRole = getOrMake(byNamespace, namespace, () => new Map<RoleSlot, Set<Binding>>())
-      getOrMake(byRole, slot, () => new Set<Binding>()).add(binding)
+      const byNamespace = getOrCreate(this.#subjects(kind), name, () => new Map<string, ByRole>())
+      const byRole = getOrCreate(byNamespace, namespace, () => new Map<RoleSlot, Set<Binding>>())
+      getOrCreate(byRole, slot, () => new Set<Binding>()).add(binding)
     }
   }
 
@@ -92,9 +92,9 @@ export class Grants {
 
   /** The first grant that allows the request. */
   find(identity: Identity, attributes: Attributes): Grant | undefined {
-    const question = buildRuleQuery(attributes)
+    const query = buildRuleQuery(attributes)
     const allows = (slot: RoleSlot): boolean => {
-      for (const rule of slot.rules) if (ruleAllows(rule, question)) return true
+      for (const rule of slot.rules) if (ruleAllows(rule, query)) return true
       return false
     }
     return this.#first(identity, '', allows) ?? this.#first(identity, requestNamespace(attributes), allows)
@@ -144,8 +144,8 @@ export class Grants {
   }
 
   #slot(ref: RoleRef, namespace: string): RoleSlot {
-    const make = (): RoleSlot => ({ ref, namespace, exists: false, rules: [], bindings: 0 })
-    return getOrMake(this.#roles, slotKey(ref, namespace), make)
+    const create = (): RoleSlot => ({ ref, namespace, exists: false, rules: [], bindings: 0 })
+    return getOrCreate(this.#roles, slotKey(ref, namespace), create)
   }
 
   #dropUnused(slot: RoleSlot): void {
@@ -176,8 +176,12 @@ export class Grants {
 /** Maps a ServiceAccount to its user name. Its namespace defaults to the binding's. */
 function boundSubject({ kind, name, namespace: own }: Subject, namespace: string): BoundSubject {
   if (kind !== 'ServiceAccount') return { kind, name, text: `${kind} "${name}"` }
-  const home = own || namespace
-  return { kind: 'User', name: serviceAccountUser(home, name), text: `${kind} "${name}/${home}"` }
+  const accountNamespace = own || namespace
+  return {
+    kind: 'User',
+    name: serviceAccountUser(accountNamespace, name),
+    text: `${kind} "${name}/${accountNamespace}"`,
+  }
 }
 
 function firstIn(
@@ -186,11 +190,11 @@ function firstIn(
   allows: (slot: RoleSlot) => boolean,
 ): Grant | undefined {
   if (roles === undefined) return undefined
-  const isAsker = ({ kind, name }: BoundSubject) => (kind === 'Group' ? groups.includes(name) : name === user)
+  const isRequester = ({ kind, name }: BoundSubject) => (kind === 'Group' ? groups.includes(name) : name === user)
   for (const [slot, bindings] of roles) {
     if (!allows(slot)) continue
     for (const { namespace, name, subjects } of bindings)
-      return { binding: describe(namespace, name), role: slot.ref, subject: subjects.find(isAsker)?.text ?? '' }
+      return { binding: describe(namespace, name), role: slot.ref, subject: subjects.find(isRequester)?.text ?? '' }
   }
   return undefined
 }
@@ -212,10 +216,10 @@ const refOf = (namespace: string | undefined, name: string): RoleRef => ({
 const bindingKey = (namespace: string, name: string) => `${namespace}/${name}`
 const slotKey = ({ kind, name }: RoleRef, namespace: string) => `${kind}/${namespace}/${name}`
 
-function getOrMake<K, V>(map: Map<K, V>, key: K, make: () => V): V {
+function getOrCreate<K, V>(map: Map<K, V>, key: K, create: () => V): V {
   let value = map.get(key)
   if (value === undefined) {
-    value = make()
+    value = create()
     map.set(key, value)
   }
   return value
@@ -269,12 +273,12 @@ function buildRuleQuery(attributes: Attributes): RuleQuery {
     : { attributes, resource, anyWithSubresource: undefined }
 }
 
-function ruleAllows(rule: CompiledRule, question: RuleQuery): boolean {
-  const { attributes } = question
+function ruleAllows(rule: CompiledRule, query: RuleQuery): boolean {
+  const { attributes } = query
   if (!rule.anyVerb && !rule.verbs.has(attributes.verb)) return false
   if (attributes.path !== undefined) return pathAllowed(rule, attributes.path)
   return (
-    resourceAllowed(rule, question) &&
+    resourceAllowed(rule, query) &&
     (rule.anyGroup || rule.groups.has(attributes.group)) &&
     (rule.names === undefined || rule.names.has(attributes.name ?? ''))
   )
@@ -288,6 +292,6 @@ function resourceAllowed(rule: CompiledRule, { resource, anyWithSubresource }: R
   )
 }
 
-function pathAllowed({ paths, pathBeginnings }: CompiledRule, asked: string): boolean {
-  return paths.has(asked) || pathBeginnings.some((beginning) => asked.startsWith(beginning))
+function pathAllowed({ paths, pathBeginnings }: CompiledRule, requested: string): boolean {
+  return paths.has(requested) || pathBeginnings.some((prefix) => requested.startsWith(prefix))
 }

@@ -159,8 +159,8 @@ export function ruleText(rule: PolicyRule): string {
     ['ResourceNames', rule.resourceNames],
     ['Verbs', rule.verbs],
   ]
-  const said = parts.flatMap(([name, list]) => (list && list.length > 0 ? [`${name}:${quotedList(list)}`] : []))
-  return `{${said.join(', ')}}`
+  const formatted = parts.flatMap(([name, list]) => (list && list.length > 0 ? [`${name}:${quotedList(list)}`] : []))
+  return `{${formatted.join(', ')}}`
 }
 
 /** `["a" "b"]` */

@@ -30,7 +30,7 @@ const uuidOf = (version: string, variant = '[0-9a-f]'): TextCheck =>
 const ATOM = String.raw`[\w!#$%&'*+/=?^\x60{|}~\u0080-\u{10ffff}-]+`
 const QUOTED = String.raw`"(?:[^"\\]|\\.)*"`
 const MAILBOX = new RegExp(String.raw`^(?:${ATOM}(?:\.${ATOM})*|${QUOTED})@${ATOM}(?:\.${ATOM})*$`, 'u')
-const PERSON = new RegExp(String.raw`^(?:[\s.]|${ATOM.slice(0, -1)})*$|^${QUOTED}$`, 'u')
+const DISPLAY_NAME = new RegExp(String.raw`^(?:[\s.]|${ATOM.slice(0, -1)})*$|^${QUOTED}$`, 'u')
 
 /**
  * Letters and symbols of any script. As in Kubernetes, a single-label name may have a dash only after its first letter.
@@ -91,8 +91,8 @@ export function formatFor(name: string): TextCheck | undefined {
 
 /** `me@here`, or `Me <me@here>`. */
 function isEmail(text: string): boolean {
-  const [, person = '', mailbox = text] = /^([^<]*)<([^>]*)>\s*$/.exec(text) ?? []
-  return PERSON.test(person.trim()) && MAILBOX.test(mailbox.trim())
+  const [, displayName = '', mailbox = text] = /^([^<]*)<([^>]*)>\s*$/.exec(text) ?? []
+  return DISPLAY_NAME.test(displayName.trim()) && MAILBOX.test(mailbox.trim())
 }
 
 function isHostname(text: string): boolean {

@@ -94,9 +94,9 @@ function junctorCauses(into: JunctorEntry, inside: readonly Located[], subject: 
   const text = first ? fieldOf(pathTo(first, into), subject).text : ''
   const own = inside.find(({ steps }) => steps.length === into.at + 1)?.error
   const branches = branchesOf(inside, into.at + 1)
-  const told = into.kind === 'allOf' ? [...branches.values()].flat() : closest(branches, own)
+  const reported = into.kind === 'allOf' ? [...branches.values()].flat() : closest(branches, own)
   const sentence = `${JSON.stringify(text)} ${junctorMessage(into, own, failedAll(branches.size, first, into, subject))}`
-  return [...collectCauses(told, into.at + 2, subject), onNoField(sentence)]
+  return [...collectCauses(reported, into.at + 2, subject), onNoField(sentence)]
 }
 
 function junctorMessage({ kind }: JunctorEntry, own: ErrorObject | undefined, none: boolean): string {

@@ -58,16 +58,16 @@ const CERTIFICATE_EXPIRED = 'Unauthorized: the client certificate has expired; u
 const ONE_CHECK = /^\/(?:livez|readyz)\/[^/]+$/
 
 export function createAccess(registry: Registry, authorizer: Authorizer, issuers: TokenIssuers): Access {
-  const grounds = new RevocationWatcher(registry)
-  const bearers = createTokenAuthenticator(grounds, issuers)
-  const senderOf = createAuthenticator(registry, grounds, bearers)
+  const revocations = new RevocationWatcher(registry)
+  const bearers = createTokenAuthenticator(revocations, issuers)
+  const senderOf = createAuthenticator(registry, revocations, bearers)
   const caller = (request: IncomingMessage): Caller =>
     applyImpersonation(authorizer, senderOf(request).identity, request)
   return {
     authorizer,
     prepare: bearers.prepare,
     caller,
-    whenGone: (request, end) => grounds.follow(() => senderOf(request), end),
+    whenGone: (request, end) => revocations.follow(() => senderOf(request), end),
     ownerOfToken: bearers.ownerOf,
     authorize: (request, verb, target, query) => {
       const { identity } = caller(request)
@@ -122,10 +122,10 @@ function unitSecretGuard(
 /** Returns a function that authenticates a request, ignoring impersonation, or throws 401. */
 function createAuthenticator(
   registry: Registry,
-  grounds: RevocationWatcher,
+  revocations: RevocationWatcher,
   bearers: TokenAuthenticator,
 ): (request: IncomingMessage) => Credential {
-  const keyHashes = machineKeyHashes(grounds)
+  const keyHashes = machineKeyHashes(revocations)
   return (request) => {
     const { socket } = request
     if (!(socket instanceof TLSSocket)) return nonExpiring(ANONYMOUS)

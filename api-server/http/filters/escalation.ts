@@ -38,29 +38,29 @@ export function escalationGuard(
   target: ResourceRequest,
 ): WriteOptions['guard'] {
   if (target.kind.group !== RBAC_GROUP || isSuperuser(identity)) return undefined
-  const asker = { authorizer, identity, target }
+  const requester = { authorizer, identity, target }
   const check = target.kind.plural.endsWith('bindings') ? checkBinding : checkRole
   return (object, next) => {
     if (next === undefined) return
     const previous = next === object ? undefined : object
-    if (previous === undefined || !differsOnlyInGcFields(next, previous)) check(asker, next, previous)
+    if (previous === undefined || !differsOnlyInGcFields(next, previous)) check(requester, next, previous)
   }
 }
 
-function checkRole(asker: EscalationContext, next: ApiObject, previous: ApiObject | undefined): void {
-  const { authorizer, identity, target } = asker
+function checkRole(requester: EscalationContext, next: ApiObject, previous: ApiObject | undefined): void {
+  const { authorizer, identity, target } = requester
   const { kind, namespace, name } = target
   const escalate = { verb: 'escalate', group: RBAC_GROUP, resource: kind.plural, namespace, name }
   if (authorizer.decide(identity, escalate).allowed) return
   const role = next as unknown as RoleObject
-  requireHeld(asker, role.metadata.name, role.rules ?? [])
+  requireHeld(requester, role.metadata.name, role.rules ?? [])
   const gathers = isAggregated(role) || (previous !== undefined && isAggregated(previous as unknown as RoleObject))
-  if (gathers && missingRules(heldRules(asker), FULL_AUTHORITY).length > 0)
-    throw refuse(asker, role.metadata.name, 'must have cluster-admin privileges to use the aggregationRule')
+  if (gathers && missingRules(heldRules(requester), FULL_AUTHORITY).length > 0)
+    throw refuse(requester, role.metadata.name, 'must have cluster-admin privileges to use the aggregationRule')
 }
 
-function checkBinding(asker: EscalationContext, next: ApiObject): void {
-  const { authorizer, identity, target } = asker
+function checkBinding(requester: EscalationContext, next: ApiObject): void {
+  const { authorizer, identity, target } = requester
   const { namespace } = target
   const { metadata, roleRef } = next as unknown as BindingObject
   const plural = roleRef.kind === 'Role' ? 'roles' : 'clusterroles'
@@ -69,23 +69,23 @@ function checkBinding(asker: EscalationContext, next: ApiObject): void {
   const rules = authorizer.rulesOf(namespace, roleRef)
   // Kubernetes also reports the binding's kind here.
   if (rules === undefined) throw notFound(target.kind, roleRef.name)
-  requireHeld(asker, metadata.name, rules)
+  requireHeld(requester, metadata.name, rules)
 }
 
-function requireHeld(asker: EscalationContext, name: string, rules: readonly PolicyRule[]): void {
-  const held = heldRules(asker)
+function requireHeld(requester: EscalationContext, name: string, rules: readonly PolicyRule[]): void {
+  const held = heldRules(requester)
   if (comparisonCost(held, rules) > MAX_COMPARISON_COST)
     throw refuse(
-      asker,
+      requester,
       name,
       'the role has too many combinations of verb, group, resource and name to compare with your permissions; split it, or ask for the escalate permission',
     )
-  const lacking = missingRules(held, rules)
-  if (lacking.length === 0) return
-  const { user, groups } = asker.identity
-  const list = [...new Set(lacking.map(ruleText))].sort().join('\n')
-  const who = `user ${JSON.stringify(user)} (groups=${quotedList(groups)})`
-  throw refuse(asker, name, `${who} is attempting to grant RBAC permissions not currently held:\n${list}`)
+  const missing = missingRules(held, rules)
+  if (missing.length === 0) return
+  const { user, groups } = requester.identity
+  const list = [...new Set(missing.map(ruleText))].sort().join('\n')
+  const userText = `user ${JSON.stringify(user)} (groups=${quotedList(groups)})`
+  throw refuse(requester, name, `${userText} is attempting to grant RBAC permissions not currently held:\n${list}`)
 }
 
 function heldRules({ authorizer, identity, target }: EscalationContext): readonly PolicyRule[] {

@@ -12,7 +12,7 @@ import type { RequestRecord } from '../request.ts'
 export interface Priority {
   readonly levels: Readonly<Record<LevelName, PriorityLevel>>
   /** Returns undefined for exempt requests. */
-  enter(record: RequestRecord, turn: SeatCallbacks): QueuedRequest | undefined
+  enter(record: RequestRecord, callbacks: SeatCallbacks): QueuedRequest | undefined
 }
 
 type LevelName = 'fleet' | 'others'
@@ -36,14 +36,14 @@ export function createPriority(
   }
   return {
     levels,
-    enter: (record, turn) => {
+    enter: (record, callbacks) => {
       const { caller } = record
       if (caller === undefined || record.isProbe) {
-        turn.start()
+        callbacks.start()
         return undefined
       }
       const { user } = caller.impersonatedBy ?? caller.identity
-      return levels[levelOf(record)].enter(user, estimateSeats(registry, record), turn)
+      return levels[levelOf(record)].enter(user, estimateSeats(registry, record), callbacks)
     },
   }
 }
@@ -103,11 +103,11 @@ export class QueuedRequest {
   state: 'waiting' | 'seated' | 'overdue' | 'gone' = 'waiting'
   sinceMs = 0
 
-  constructor(level: { release(request: QueuedRequest): void }, user: string, seats: number, turn: SeatCallbacks) {
+  constructor(level: { release(request: QueuedRequest): void }, user: string, seats: number, callbacks: SeatCallbacks) {
     this.#level = level
     this.user = user
     this.seats = seats
-    this.turn = turn
+    this.turn = callbacks
   }
 
   release(): void {
@@ -142,8 +142,8 @@ export class PriorityLevel {
   }
 
   /** May start or reject the request synchronously. */
-  enter(user: string, seats: number, turn: SeatCallbacks): QueuedRequest {
-    const request = new QueuedRequest(this, user, seats, turn)
+  enter(user: string, seats: number, callbacks: SeatCallbacks): QueuedRequest {
+    const request = new QueuedRequest(this, user, seats, callbacks)
     if (this.#waiting === 0 && this.#fits(request)) this.#seat(request)
     else this.#enqueue(request)
     return request

@@ -14,7 +14,7 @@ import { RejectionLimiter } from './rejection-limiter.ts'
 const CLIENT_GONE = 499
 const REFUSED: ReadonlySet<number> = new Set([401, 403, 408, 413, 431])
 
-export interface Refusal {
+export interface Rejection {
   /** Undefined if the connection failed before HTTP. */
   readonly code: number | undefined
   readonly why: string
@@ -63,7 +63,7 @@ export class RequestRecorder {
   }
 
   /** Records that the server closed a connection, before a request arrived or while waiting for its body. */
-  cutOff(socket: Duplex & { readonly remoteAddress?: string | undefined }, refusal: Refusal): void {
+  cutOff(socket: Duplex & { readonly remoteAddress?: string | undefined }, refusal: Rejection): void {
     const record = this.#open.get(socket)
     if (record) record.cutOff ??= refusal
     else this.#refusals.add({ time: new Date().toISOString(), ...refusal, source: socket.remoteAddress })

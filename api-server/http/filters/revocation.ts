@@ -28,7 +28,7 @@ export class RevocationWatcher {
   /** Calls `end` once, when `identify` throws or its credential expires. Returns a cancel function. */
   follow(identify: () => Credential, end: (why: unknown) => void): () => void {
     let cancelTimer = (): void => {}
-    const cancels = this.#placesOf(identify).map((place) => this.#whenChanged(place, () => look()))
+    const cancels = this.#placesOf(identify).map((place) => this.#whenChanged(place, () => recheck()))
     const forget = (): void => {
       cancelTimer()
       for (const cancel of cancels) cancel()
@@ -37,7 +37,7 @@ export class RevocationWatcher {
       forget()
       end(why)
     }
-    const look = (): void => {
+    const recheck = (): void => {
       cancelTimer()
       try {
         const { endMs } = identify()
@@ -46,13 +46,13 @@ export class RevocationWatcher {
         finish(error)
       }
     }
-    look()
+    recheck()
     return forget
   }
 
   #placesOf(identify: () => unknown): readonly ObjectLocation[] {
-    const looked: ObjectLocation[] = []
-    this.#looked = looked
+    const dependencies: ObjectLocation[] = []
+    this.#looked = dependencies
     try {
       identify()
     } catch {
@@ -60,12 +60,12 @@ export class RevocationWatcher {
     } finally {
       this.#looked = undefined
     }
-    return looked
+    return dependencies
   }
 
-  #whenChanged({ kind, namespace, name }: ObjectLocation, look: () => void): () => void {
+  #whenChanged({ kind, namespace, name }: ObjectLocation, recheck: () => void): () => void {
     const deliver = ({ entry, previous }: { entry: Entry | undefined; previous: Entry | undefined }): void => {
-      if ((entry ?? previous)?.namespace === namespace) look()
+      if ((entry ?? previous)?.namespace === namespace) recheck()
     }
     const { watchers } = this.#registry.feed.cache(kind as Kind)
     return watchers.add({ deliver }, [{ path: 'metadata.name', value: name, equal: true }])

@@ -62,13 +62,13 @@ export function createTokenAuthenticator(
     (claims: TokenClaims): FindOwner =>
     (audiences) =>
       authenticateServiceAccount(claims, find, Date.now(), audiences)
-  const ofPerson =
-    (person: Credential): FindOwner =>
+  const fromIdToken =
+    (credential: Credential): FindOwner =>
     () =>
-      person
+      credential
   const read = (token: string): FindOwner | Promise<FindOwner> =>
     people?.isFromProvider(token)
-      ? then(people.read(token, Date.now()), ofPerson)
+      ? then(people.read(token, Date.now()), fromIdToken)
       : then(accounts.read(token, Date.now()), ofAccount)
   return {
     prepare: (request) => {
@@ -79,7 +79,7 @@ export function createTokenAuthenticator(
         prepared.set(request, owner)
         return undefined
       }
-      return owner.catch(refusalOnly).then((outcome) => void prepared.set(request, outcome))
+      return owner.catch(expectTokenError).then((outcome) => void prepared.set(request, outcome))
     },
     ownerIn: (request) => {
       const token = bearerToken(request.headers.authorization)
@@ -103,11 +103,11 @@ export function createTokenAuthenticator(
 }
 
 /** Like `Promise.then`, but synchronous for a plain value. */
-function then<T, U>(value: T | Promise<T>, turn: (value: T) => U): U | Promise<U> {
-  return value instanceof Promise ? value.then(turn) : turn(value)
+function then<T, U>(value: T | Promise<T>, transform: (value: T) => U): U | Promise<U> {
+  return value instanceof Promise ? value.then(transform) : transform(value)
 }
 
-function refusalOnly(error: unknown): InvalidTokenError {
+function expectTokenError(error: unknown): InvalidTokenError {
   if (error instanceof InvalidTokenError) return error
   throw error
 }

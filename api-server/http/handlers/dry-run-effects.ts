@@ -18,7 +18,7 @@ export function createEffectPredictor(
   log: Logger,
 ): PredictEffects {
   if (foresight === undefined) return async () => []
-  const stock: StoreView = {
+  const storeView: StoreView = {
     list: (kind) => registry.feed.cache(kind).entries.from(''),
     find: (kind, namespace, name) => registry.find({ kind, namespace, name }),
     // `list` and `find` return only entries.
@@ -26,7 +26,7 @@ export function createEffectPredictor(
   }
   return (change) =>
     withDeadline(undefined, scaledTimeout(DEADLINE_MS), () =>
-      foresight(resolveViewChange(registry, change), stock),
+      foresight(resolveViewChange(registry, change), storeView),
     ).catch((error: unknown) => {
       log.warn({ err: error, kind: change.kind.kind }, 'failed to predict the effects of a dry run')
       return []

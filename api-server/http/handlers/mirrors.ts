@@ -63,13 +63,13 @@ export async function evictMirror(call: Call, dryRun: boolean): Promise<boolean>
   const source = registry.find(place)
   if (source === undefined) throw notFound(target.kind, name)
   const stored = storedIn(registry)
-  const stays = await refusal(objectOf(source), stored)
-  if (stays !== undefined)
-    throw new StatusError(429, 'TooManyRequests', `Cannot evict ${kind.singular} ${name}: ${stays}`)
+  const blocker = await refusal(objectOf(source), stored)
+  if (blocker !== undefined)
+    throw new StatusError(429, 'TooManyRequests', `Cannot evict ${kind.singular} ${name}: ${blocker}`)
   const change = (current: ApiObject): ApiObject => {
-    const asked = request(current, stored, dryRun)
-    if (asked === undefined) throw notFound(target.kind, name)
-    return asked
+    const marked = request(current, stored, dryRun)
+    if (marked === undefined) throw notFound(target.kind, name)
+    return marked
   }
   await registry.update(place, change, undefined, { dryRun, guard, author: authorOf(call) })
   return true

@@ -156,11 +156,11 @@ async function create({ call, options, request }: Applying): Promise<AppliedPatc
   const { registry, target } = call
   const { kind, namespace, name = '' } = target
   const guard = call.access.authorize(call.request.raw, 'create', target)
-  const made = applyTo(undefined, request())
-  refuseIdentity(kind, made)
+  const newObject = applyTo(undefined, request())
+  refuseIdentity(kind, newObject)
   if (namespace !== undefined) requireNamespace(registry, kind, namespace, name)
   try {
-    return { code: 201, written: await registry.create(kind, namespace, made, { ...options, guard }) }
+    return { code: 201, written: await registry.create(kind, namespace, newObject, { ...options, guard }) }
   } catch (error) {
     if (isA(error, 'AlreadyExists')) return undefined
     throw error

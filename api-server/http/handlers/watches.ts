@@ -68,25 +68,25 @@ export class WatchStreams {
     this.#due.clear()
     const frame = frames()
     for (const stream of due) stream.flush(frame)
-    const tookMs = performance.now() - start
+    const elapsedMs = performance.now() - start
     const resume = (): void => {
       this.#scheduled = false
       const [first] = this.#due
       if (first !== undefined) this.due(first)
     }
-    if (tookMs < 1) resume()
-    else setTimeout(resume, Math.min(tookMs * PAUSE_FACTOR, MAX_PAUSE_MS))
+    if (elapsedMs < 1) resume()
+    else setTimeout(resume, Math.min(elapsedMs * PAUSE_FACTOR, MAX_PAUSE_MS))
   }
 }
 
 /** Returns a function that joins lines and reuses the result for identical batches. */
 function frames(): (lines: readonly Buffer[]) => Frame {
-  const made = new Map<Buffer | undefined, Frame>()
+  const frameCache = new Map<Buffer | undefined, Frame>()
   return (lines) => {
-    const known = made.get(lines[0])
+    const known = frameCache.get(lines[0])
     if (known !== undefined && sameLines(known.lines, lines)) return known
     const frame = frameOf(lines)
-    made.set(lines[0], frame)
+    frameCache.set(lines[0], frame)
     return frame
   }
 }

@@ -158,8 +158,8 @@ export async function remove(call: Call): Promise<void> {
     author: authorOf(call),
   })
   recordWrite(call, { bytes, name: place.name })
-  const isForetold = options.dryRun && options.propagation !== 'Orphan'
-  const effects = isForetold
+  const predictsEffects = options.dryRun && options.propagation !== 'Orphan'
+  const effects = predictsEffects
     ? await call.foretell({ kind: target.kind, before: objectOf(entry), after: undefined })
     : []
   appendWarnings(call, [...warnings, ...effects])

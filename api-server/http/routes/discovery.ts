@@ -170,12 +170,12 @@ function discoveryList(
       resources: members.filter((kind) => kind.version === version).map(aggregatedResource),
     })),
   }))
-  const make = (version: string) =>
+  const build = (version: string) =>
     document(
       { kind: 'APIGroupDiscoveryList', apiVersion: `${AGGREGATED}/${version}`, metadata: {}, items },
       `application/json;g=${AGGREGATED};v=${version};as=APIGroupDiscoveryList`,
     )
-  const documents = { v2: make('v2'), v2beta1: make('v2beta1') }
+  const documents = { v2: build('v2'), v2beta1: build('v2beta1') }
   return (version) => documents[version]
 }
 

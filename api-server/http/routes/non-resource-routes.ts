@@ -96,8 +96,8 @@ export function healthOf(
 ): HealthAnswer | undefined {
   const [, endpoint, name] = PATH.exec(path) ?? []
   if (endpoint === undefined) return undefined
-  const asked = checks.filter(({ live }) => live || endpoint === 'readyz')
-  return name === undefined ? all(asked, endpoint, query) : one(asked, name)
+  const selected = checks.filter(({ live }) => live || endpoint === 'readyz')
+  return name === undefined ? all(selected, endpoint, query) : one(selected, name)
 }
 
 function one(checks: readonly HealthCheck[], name: string): HealthAnswer {

@@ -35,9 +35,9 @@ export function createOpenApi(kinds: ServedKinds): OpenApi {
     const known = documents.get(path)
     if (known && sameMembers(known.members, members)) return known
     const text = toJson(openApiV3(members))
-    const made = { members, text, hash: hash(text) }
-    documents.set(path, made)
-    return made
+    const built = { members, text, hash: hash(text) }
+    documents.set(path, built)
+    return built
   }
   return {
     index: kinds.derived(() => {
@@ -167,7 +167,7 @@ export function encodeOpenApiV2(document: Readonly<Record<string, unknown>>): Bu
 }
 
 function openApiV2Json(document: Readonly<Record<string, unknown>>): string {
-  return JSON.stringify({ ...document, definitions: eachOf(document.definitions, swaggerSchema) })
+  return JSON.stringify({ ...document, definitions: mapValues(document.definitions, swaggerSchema) })
 }
 
 /** Keeps only Swagger 2 keywords and extensions. */
@@ -177,14 +177,14 @@ function swaggerSchema(value: unknown): unknown {
 }
 
 const INNER_SCHEMAS: Readonly<Record<string, (content: unknown) => unknown>> = {
-  properties: (content) => eachOf(content, swaggerSchema),
+  properties: (content) => mapValues(content, swaggerSchema),
   items: swaggerSchema,
   additionalProperties: (content) => (typeof content === 'boolean' ? content : swaggerSchema(content)),
   allOf: (content) => (content as unknown[]).map(swaggerSchema),
 }
 
-function eachOf(map: unknown, turn: (value: unknown) => unknown): Record<string, unknown> {
-  return Object.fromEntries(entriesOf(map).map(([name, value]) => [name, turn(value)]))
+function mapValues(map: unknown, transform: (value: unknown) => unknown): Record<string, unknown> {
+  return Object.fromEntries(entriesOf(map).map(([name, value]) => [name, transform(value)]))
 }
 
 /** The `Any` message holds YAML text, and JSON is valid YAML. */

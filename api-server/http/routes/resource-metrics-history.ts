@@ -14,7 +14,7 @@ export async function getHistory(call: Call): Promise<void> {
     throw badRequest(`since=${since} is not an RFC 3339 time such as 2026-01-01T10:00:00Z`)
   await registry.fresh.ensure()
   const source = registry.get({ kind: kind.measures ?? kind, name, namespace })
-  const told = await load.history(kind, source, since)
+  const history = await load.history(kind, source, since)
   const head = { kind: HISTORY.kind, apiVersion: kind.apiVersion, metadata: { name, ...(namespace && { namespace }) } }
-  sendBytes(reply, 200, JSON.stringify({ ...head, ...told }))
+  sendBytes(reply, 200, JSON.stringify({ ...head, ...history }))
 }

@@ -37,7 +37,7 @@ export function createResourceMetrics(
   registry: Pick<Registry, 'feed' | 'find'>,
   proxy: Pick<AgentProxy, 'ask'>,
 ): ResourceMetrics {
-  const ask = cacheSummaries((machine) => proxy.ask(machine, STATS_SUMMARY, scaledTimeout(TIMEOUT_MS)))
+  const getSummary = cacheSummaries((machine) => proxy.ask(machine, STATS_SUMMARY, scaledTimeout(TIMEOUT_MS)))
   /** Uses the Machine's conditions to avoid waiting for an agent that is known to be down. */
   const answers = (machine: string): boolean => {
     const entry = registry.find({ kind: Machine, namespace: undefined, name: machine })
@@ -53,25 +53,29 @@ export function createResourceMetrics(
       if (!answers(machine))
         throw unavailable(`machine "${machine}" is not ready or not reachable; check its conditions`)
       const query = new URLSearchParams({ ...subjectOf(objectOf(source)), ...(since && { since }) })
-      const told = proxy.ask(machine, `${STATS_HISTORY}?${query}`, scaledTimeout(TIMEOUT_MS)).catch((error: Error) => {
-        throw unavailable(`failed to get metrics from machine "${machine}": ${error.message}`)
-      })
-      return (await told) as LoadSeries
+      const responses = proxy
+        .ask(machine, `${STATS_HISTORY}?${query}`, scaledTimeout(TIMEOUT_MS))
+        .catch((error: Error) => {
+          throw unavailable(`failed to get metrics from machine "${machine}": ${error.message}`)
+        })
+      return (await responses) as LoadSeries
     },
     measure: async (kind, sources) => {
       const { usageOf, machineOf } = measurementOf(kind)
       const machines = [...new Set(sources.map(machineOf))].filter(answers)
-      const told = new Map(await Promise.all(machines.map(async (name) => [name, await ask(name)] as const)))
-      const promised = kind.kind === NodeMetrics.kind ? await sumRequestsByMachine(registry) : undefined
+      const responses = new Map(
+        await Promise.all(machines.map(async (name) => [name, await getSummary(name)] as const)),
+      )
+      const requestsByMachine = kind.kind === NodeMetrics.kind ? await sumRequestsByMachine(registry) : undefined
       const measured: Rendered[] = []
       for (const [index, entry] of sources.entries()) {
         if (index % BATCH_SIZE === BATCH_SIZE - 1) await nextTurn()
-        const machine = told.get(machineOf(entry))
+        const machine = responses.get(machineOf(entry))
         const source = machine && objectOf(entry)
         const usage = source && usageOf(source, machine)
         if (!usage) continue
-        const room = promised && capacityAndRequests(source, promised.get(entry.name))
-        const object = { ...headOf(kind, source, machine), ...usage, ...room }
+        const capacityFields = requestsByMachine && capacityAndRequests(source, requestsByMachine.get(entry.name))
+        const object = { ...headOf(kind, source, machine), ...usage, ...capacityFields }
         measured.push({ version: entry.version, bytes: Buffer.from(toJson(object)) })
       }
       return measured
@@ -119,13 +123,13 @@ const FAILURE_TTL_MS = 10_000
 
 /** Caches the agents' responses. The result resolves to undefined on failure and never rejects. */
 function cacheSummaries(
-  ask: (machine: string) => Promise<unknown>,
+  getSummary: (machine: string) => Promise<unknown>,
 ): (machine: string) => Promise<MachineStats | undefined> {
   const answers = new Map<string, Promise<MachineStats | undefined>>()
   const forgetAfter = (machine: string, ms: number) => void setTimeout(() => answers.delete(machine), ms).unref()
-  const askAnew = async (machine: string): Promise<MachineStats | undefined> => {
+  const fetchStats = async (machine: string): Promise<MachineStats | undefined> => {
     try {
-      const load = indexSummary((await ask(machine)) as StatsSummary)
+      const load = indexSummary((await getSummary(machine)) as StatsSummary)
       forgetAfter(machine, SUMMARY_TTL_MS)
       return load
     } catch {
@@ -135,7 +139,7 @@ function cacheSummaries(
     }
   }
   return (machine) => {
-    const answer = answers.get(machine) ?? askAnew(machine)
+    const answer = answers.get(machine) ?? fetchStats(machine)
     answers.set(machine, answer)
     return answer
   }

@@ -121,7 +121,7 @@ function parseBody({ kind, group }: ReviewKind, value: unknown): z.output<typeof
 type ReviewStatus = Record<string, unknown>
 
 const REVIEW_HANDLERS: Readonly<
-  Record<ReviewKind['kind'], (question: ReviewRequest) => ReviewStatus | Promise<ReviewStatus>>
+  Record<ReviewKind['kind'], (reviewRequest: ReviewRequest) => ReviewStatus | Promise<ReviewStatus>>
 > = {
   SelfSubjectAccessReview: ({ access: { authorizer }, caller, spec }) =>
     decide(authorizer, caller.identity, attributesOf(spec, 'SelfSubjectAccessReview')),
@@ -143,10 +143,10 @@ const REVIEW_HANDLERS: Readonly<
     return rulesOf(authorizer, caller.identity, spec.namespace)
   },
   SelfSubjectReview: ({ caller: { identity } }) => ({ userInfo: userInfo(identity) }),
-  TokenReview: async ({ access, spec: { token, audiences: asked = [] } }) => {
+  TokenReview: async ({ access, spec: { token, audiences: requested = [] } }) => {
     if (!token) throw badRequest('token is required for TokenReview in authentication')
     try {
-      const { identity, audiences } = await access.ownerOfToken(token, asked.length > 0 ? asked : undefined)
+      const { identity, audiences } = await access.ownerOfToken(token, requested.length > 0 ? requested : undefined)
       return { authenticated: true, user: userInfo(identity), ...(audiences && { audiences }) }
     } catch (error) {
       if (!(error instanceof StatusError)) throw error

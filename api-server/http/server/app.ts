@@ -70,7 +70,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   const { registry, services, issuers, proxy, log, legacyApis = [] } = options
   const { kinds } = registry.feed
   const limits = { ...LIMITS, ...options.limits }
-  const endings = new RequestRecorder(services)
+  const recorder = new RequestRecorder(services)
   const inFlight = new InFlight()
   const access = createAccess(registry, services.authorizer, issuers)
   const backups = new Backups(registry)
@@ -85,12 +85,12 @@ export function createApp(options: AppOptions): FastifyInstance {
   }
   services.metrics.addStreams(streams)
 
-  const app = createTlsServer(options, limits, endings)
+  const app = createTlsServer(options, limits, recorder)
   closeOnCertificateExpiry(app.server as Server)
   // Handlers decode bodies, because decoding depends on the kind. The parser only collects the bytes.
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', ({ limits = DEFAULT_LIMITS }, body, done) => readBody(body, limits.bytes, done))
-  addHooks(app, { registry, access, priority: services.priority, inFlight, endings })
+  addHooks(app, { registry, access, priority: services.priority, inFlight, endings: recorder })
   app.setNotFoundHandler(handleNotFound)
   app.setErrorHandler((error, { record }, reply) => {
     record.refusal = sendFailure(reply, error, log).message
@@ -108,7 +108,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(reviewRoutes, { access })
   app.register(resourceRoutes, { resources, proxy, people: services.people })
   // Node.js emits upgrade requests on the server, so they never reach fastify's router.
-  const upgrades = { ...resources, endings, proxy, log }
+  const upgrades = { ...resources, endings: recorder, proxy, log }
   app.server.on('upgrade', (request, socket, head) => void serveUpgrade(upgrades, request, socket, head))
 
   app.addHook('preClose', async () => {
@@ -117,7 +117,7 @@ export function createApp(options: AppOptions): FastifyInstance {
     for (const legacy of legacyApis) legacy.letGo()
     await backups.end()
     await inFlight.settle(limits.closingMs)
-    endings.close()
+    recorder.close()
   })
   return app
 }

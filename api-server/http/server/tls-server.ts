@@ -62,7 +62,7 @@ const TCP_KEEP_ALIVE_MS = 30_000
 export function createTlsServer(
   { tls, log }: TlsServerOptions,
   limits: Limits,
-  endings: Pick<RequestRecorder, 'cutOff'>,
+  recorder: Pick<RequestRecorder, 'cutOff'>,
 ): FastifyInstance {
   const https: ServerOptions = {
     key: tls.key,
@@ -87,10 +87,10 @@ export function createTlsServer(
       const { code: name = '' } = error as NodeJS.ErrnoException
       if (!NO_REQUEST.test(name)) {
         const status = endWithFailure(socket, error, log)
-        if (status && name !== HUNG_UP) endings.cutOff(socket, { code: status.code, why: status.message ?? name })
+        if (status && name !== HUNG_UP) recorder.cutOff(socket, { code: status.code, why: status.message ?? name })
         return
       }
-      if (name !== 'ECONNRESET') endings.cutOff(socket, { code: undefined, why: `TLS handshake failed: ${name}` })
+      if (name !== 'ECONNRESET') recorder.cutOff(socket, { code: undefined, why: `TLS handshake failed: ${name}` })
       socket.destroy()
     },
     frameworkErrors: (error, _request, reply) => void sendFailure(reply as unknown as FastifyReply, error, log),

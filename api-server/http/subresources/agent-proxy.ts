@@ -115,8 +115,8 @@ export function createAgentProxy(registry: Registry, credentials: Credentials): 
       const { headers, ...reach } = routeOf(registry, target, query)
       if (methodOf(target) === UPGRADE) throw badRequest('Upgrade request required')
       if (method !== methodOf(target)) throw methodNotAllowed()
-      const whose = { ...headers, 'flotilla-user': encodeURIComponent(user) }
-      return forward(dial({ ...reach, method, headers: whose }, query), reply)
+      const headersWithUser = { ...headers, 'flotilla-user': encodeURIComponent(user) }
+      return forward(dial({ ...reach, method, headers: headersWithUser }, query), reply)
     },
     ask: (machine, path, timeoutMs) =>
       withDeadline(undefined, timeoutMs, (signal) =>

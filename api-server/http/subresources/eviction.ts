@@ -83,12 +83,12 @@ function reserveInBudget(registry: Registry, budget: ApiObject, pod: ApiObject):
 function loadBudgetContext(registry: Registry, budget: ApiObject): BudgetContext {
   const { namespace = '' } = budget.metadata
   const { find, list } = createRelatedLookup(registry, namespace)
-  const isMeant = ({ labels }: Pick<Entry, 'labels'>) =>
+  const isSelected = ({ labels }: Pick<Entry, 'labels'>) =>
     covers(budget, { metadata: { name: '', ...(labels && { labels }) } })
   return {
     find,
-    pods: list(POD, isMeant),
-    units: namespace === UNITS_NAMESPACE ? (list(UNIT, isMeant) as unknown as Unit[]) : [],
+    pods: list(POD, isSelected),
+    units: namespace === UNITS_NAMESPACE ? (list(UNIT, isSelected) as unknown as Unit[]) : [],
   }
 }
 

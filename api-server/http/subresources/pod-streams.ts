@@ -29,10 +29,13 @@ function idOf(pod: Readonly<Pod>, verb: string, query: URLSearchParams): string 
   throw new StatusError(404, 'NotFound', `container not found ("${name}")`)
 }
 
-function nameOf({ metadata, spec }: Readonly<Pod>, asked: string | null): string {
+function nameOf({ metadata, spec }: Readonly<Pod>, requested: string | null): string {
   const all = [...(spec.initContainers ?? []), ...spec.containers, ...(spec.ephemeralContainers ?? [])]
   const names = all.map(({ name }) => name)
-  if (asked) return names.includes(asked) ? asked : refuse(`container ${asked} is not valid for pod ${metadata.name}`)
+  if (requested)
+    return names.includes(requested)
+      ? requested
+      : refuse(`container ${requested} is not valid for pod ${metadata.name}`)
   const [first, ...others] = spec.containers
   if (first && others.length === 0) return first.name
   return refuse(`a container name must be specified for pod ${metadata.name}, choose one of: [${names.join(' ')}]`)
@@ -49,7 +52,8 @@ function loggedId({ state, lastState, containerID }: ContainerStatus, about: str
   if (previous) return last ?? refuse(`previous terminated ${about} not found`)
   const now = state?.running ? containerID : (state?.terminated?.containerID ?? last)
   return (
-    now ?? refuse(state?.terminated ? `${about} is terminated` : `${about} is waiting to start${whyWaiting(state)}`)
+    now ??
+    refuse(state?.terminated ? `${about} is terminated` : `${about} is waiting to start${describeWaiting(state)}`)
   )
 }
 
@@ -58,7 +62,7 @@ const WAITING: Readonly<Record<string, string>> = {
   ImagePullBackOff: 'trying and failing to pull image',
 }
 
-function whyWaiting(state: ContainerStatus['state']): string {
+function describeWaiting(state: ContainerStatus['state']): string {
   const { reason } = state?.waiting ?? {}
   return reason ? `: ${WAITING[reason] ?? reason}` : ' - no logs yet'
 }

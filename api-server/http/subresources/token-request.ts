@@ -80,13 +80,13 @@ interface Names {
 }
 
 /** Throws 422 with kube-apiserver's messages. */
-function checkRequest(account: Names, said: Names, seconds: number): void {
+function checkRequest(account: Names, submitted: Names, seconds: number): void {
   const refuse = (field: string, value: unknown, why: string) => {
     throw invalidPart(GROUP, KIND, [invalidValue(field, value, why)])
   }
   for (const field of ['name', 'namespace'] as const)
-    if (said[field] !== '' && said[field] !== account[field])
-      refuse(`metadata.${field}`, said[field], `must match the service account ${field} if specified`)
+    if (submitted[field] !== '' && submitted[field] !== account[field])
+      refuse(`metadata.${field}`, submitted[field], `must match the service account ${field} if specified`)
   if (seconds < SHORTEST_SECONDS)
     refuse('spec.expirationSeconds', seconds, 'may not specify a duration less than 10 minutes')
   if (seconds > LONGEST_SECONDS)

@@ -30,12 +30,12 @@ export function serveDiscovery(deps: KeysDeps, exchange: KeysExchange, target: T
   }
   const [, token, rest = ''] = TOKEN_PATH.exec(target.path) ?? []
   if (token === undefined) return false
-  const folder = `${REGISTRY}/${token}`
+  const directory = `${REGISTRY}/${token}`
   const { method } = exchange.request
   // Only `/new` may create a token.
-  if (method !== 'GET' && method !== 'HEAD' && !deps.replica.tree.get(`${folder}/_config/size`))
+  if (method !== 'GET' && method !== 'HEAD' && !deps.replica.tree.get(`${directory}/_config/size`))
     sendNotFound(exchange.response)
-  else serveKeys(deps, exchange, { path: `/v2/keys${folder}${rest}`, query: target.query })
+  else serveKeys(deps, exchange, { path: `/v2/keys${directory}${rest}`, query: target.query })
   return true
 }
 

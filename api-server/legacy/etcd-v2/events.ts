@@ -48,9 +48,9 @@ export function isRemoval({ action }: Pick<Entry, 'action'>): boolean {
 /**
  * Whether a component of `key` below the directory begins with an underscore, which hides it from recursive watchers.
  */
-function isHiddenBelow(folder: string, key: string): boolean {
-  if (folder.length > key.length) return false
-  return key.includes('/_', folder === '/' ? 0 : folder.length)
+function isHiddenBelow(directory: string, key: string): boolean {
+  if (directory.length > key.length) return false
+  return key.includes('/_', directory === '/' ? 0 : directory.length)
 }
 
 /**
@@ -109,13 +109,13 @@ export class Ring {
     const entry = this.#entries[this.#start]
     if (entry === undefined) return
     this.#bytes -= bytesOf(entry)
-    this.#entries[this.#start] = GONE
+    this.#entries[this.#start] = EVICTED
     this.#start += 1
   }
 }
 
 /** Replaces an evicted event, so that its memory is freed immediately. */
-const GONE: Entry = { index: 0, action: 'set', key: '', tookDir: false, refresh: true, told: '' }
+const EVICTED: Entry = { index: 0, action: 'set', key: '', tookDir: false, refresh: true, told: '' }
 
 function bytesOf({ told }: Entry): number {
   if (typeof told === 'string') return told.length
@@ -147,24 +147,24 @@ export class WatcherHub {
   }
 
   add(watcher: Watcher): void {
-    const there = this.#byKey.get(watcher.key)
-    if (there) there.add(watcher)
+    const existing = this.#byKey.get(watcher.key)
+    if (existing) existing.add(watcher)
     else this.#byKey.set(watcher.key, new Set([watcher]))
     this.#count += 1
   }
 
   remove(watcher: Watcher): void {
-    const there = this.#byKey.get(watcher.key)
-    if (!there?.delete(watcher)) return
+    const existing = this.#byKey.get(watcher.key)
+    if (!existing?.delete(watcher)) return
     this.#count -= 1
-    if (there.size === 0) this.#byKey.delete(watcher.key)
+    if (existing.size === 0) this.#byKey.delete(watcher.key)
   }
 
   /** Takes the keys that a deletion removed, with the deleted key itself last. */
-  notify(entry: Entry, gone: readonly string[]): void {
+  notify(entry: Entry, deletedKeys: readonly string[]): void {
     if (this.#count === 0 || entry.refresh) return
     this.#body = undefined
-    if (isRemoval(entry)) for (const key of gone) this.#tell(entry, key, true)
+    if (isRemoval(entry)) for (const key of deletedKeys) this.#tell(entry, key, true)
     for (let key = entry.key; ; key = parentOf(key)) {
       this.#tell(entry, key, false)
       if (key === '/') return
@@ -178,13 +178,13 @@ export class WatcherHub {
     for (const watcher of all) watcher.end()
   }
 
-  #tell(entry: Entry, key: string, isGone: boolean): void {
+  #tell(entry: Entry, key: string, isDeleted: boolean): void {
     const watchers = this.#byKey.get(key)
     if (watchers === undefined) return
     const isOwn = entry.key === key
     if (!isOwn && isHiddenBelow(key, entry.key)) return
     for (const watcher of [...watchers]) {
-      if (!(watcher.recursive || isOwn || isGone) || entry.index < watcher.since) continue
+      if (!(watcher.recursive || isOwn || isDeleted) || entry.index < watcher.since) continue
       if (!watcher.stream) this.remove(watcher)
       this.#body ??= bodyOf(entry)
       watcher.deliver(this.#body)

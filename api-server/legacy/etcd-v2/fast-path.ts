@@ -28,13 +28,13 @@ export type Answer = (status: number, headers: readonly string[], body: string) 
 
 const TAKE_TIMEOUT_MS = 60_000
 
-export function createFastPath(ask: FastPathHandler): PlainConnections {
-  return keepPlainConnections((socket, handOver) => serveConnection(socket, ask, handOver, TAKE_TIMEOUT_MS))
+export function createFastPath(handler: FastPathHandler): PlainConnections {
+  return keepPlainConnections((socket, handOver) => serveConnection(socket, handler, handOver, TAKE_TIMEOUT_MS))
 }
 
 export function serveConnection(
   socket: Socket,
-  ask: FastPathHandler,
+  handler: FastPathHandler,
   handOver: () => void,
   takeTimeoutMs: number,
 ): PlainConnection {
@@ -42,7 +42,9 @@ export function serveConnection(
     ask: (plain, finish) => {
       const request = keysRequest(plain)
       if (request === undefined) return false
-      return ask(request, (status, headers, body) => finish(renderAnswer(status, headers, body, connection.isClosing)))
+      return handler(request, (status, headers, body) =>
+        finish(renderAnswer(status, headers, body, connection.isClosing)),
+      )
     },
     handOver,
     takeTimeoutMs,

@@ -51,7 +51,7 @@ export function serveFleetLock(deps: FleetLockDeps, exchange: KeysExchange, path
   deps.bodies.read(request, (body) => {
     answer(deps, exchange, path, body.ok ? body.text : '').then(
       () => send(response, 200, [], ''),
-      (error: unknown) => refuse(response, refusalOf(error)),
+      (error: unknown) => refuse(response, toFleetLockError(error)),
     )
   })
 }
@@ -61,19 +61,19 @@ async function answer(deps: FleetLockDeps, exchange: KeysExchange, path: string,
   const { id, group } = readBody(exchange, text)
   const [key = ''] = semaphoresOf(group)
   if (!(await deps.access.mayUseKey(exchange, { key, write: true, recursive: false })))
-    throw new Refusal(
+    throw new FleetLockError(
       401,
       'invalid_client_identity',
       'etcd authentication is enabled, and this user may not write the semaphore',
     )
   const holder = ownHolder(deps.registry, exchange) ?? id
-  const isTaking = PATH.exec(path)?.[1] === 'pre-reboot'
+  const isAcquiring = PATH.exec(path)?.[1] === 'pre-reboot'
   const place = { kind: UpdatePolicy as Kind, namespace: undefined, name: group }
   await deps.registry.fresh.ensure()
   const change = (current: ApiObject): ApiObject => {
     const policy = current as unknown as Readonly<UpdatePolicy>
-    const turns = isTaking ? acquireLock(policy, holder, new Date()) : releaseLock(policy, holder)
-    return turns === undefined ? current : { ...current, status: { ...policy.status, ...turns } }
+    const locks = isAcquiring ? acquireLock(policy, holder, new Date()) : releaseLock(policy, holder)
+    return locks === undefined ? current : { ...current, status: { ...policy.status, ...locks } }
   }
   await deps.registry.update(place, change, 'status', {
     ownership: updatedBy({ manager: 'fleetlock', subresource: 'status' }),
@@ -82,12 +82,12 @@ async function answer(deps: FleetLockDeps, exchange: KeysExchange, path: string,
 
 function readBody({ request }: KeysExchange, text: string): z.infer<typeof Body>['client_params'] {
   if (request.headers['fleet-lock-protocol'] !== 'true')
-    throw new Refusal(400, 'invalid_client_identity', 'the header "fleet-lock-protocol: true" is missing')
+    throw new FleetLockError(400, 'invalid_client_identity', 'the header "fleet-lock-protocol: true" is missing')
   try {
     return Body.parse(JSON.parse(Buffer.from(text, 'latin1').toString('utf8'))).client_params
   } catch {
     const form = '{"client_params":{"id":"…","group":"…"}}'
-    throw new Refusal(
+    throw new FleetLockError(
       400,
       'invalid_client_identity',
       `the body must be ${form}; a group name consists of letters, digits, dots and hyphens`,
@@ -102,20 +102,21 @@ function ownHolder(registry: Registry, { caller }: KeysExchange): string | undef
   const name = caller.identity && machineOf(caller.identity)
   if (name === undefined) return undefined
   const entry = registry.find({ kind: Machine as Kind, namespace: undefined, name })
-  if (entry === undefined) throw new Refusal(400, 'invalid_client_identity', `Machine ${name} does not exist`)
+  if (entry === undefined) throw new FleetLockError(400, 'invalid_client_identity', `Machine ${name} does not exist`)
   return holderOf(objectOf(entry) as unknown as Machine)
 }
 
 /** Returns undefined if the holder already has a lock. */
 function acquireLock(policy: Readonly<UpdatePolicy>, holder: string, now: Date): RebootLocks | undefined {
-  const turns = acquireRebootLock(policy, { holder, grantedAt: now.toISOString() })
-  if (turns === 'held already') return undefined
+  const locks = acquireRebootLock(policy, { holder, grantedAt: now.toISOString() })
+  if (locks === 'held already') return undefined
   const { name } = policy.metadata
   const closed = explainLocksSuspended(policy, now)
-  if (closed) throw new Refusal(500, 'failed_lock', `UpdatePolicy ${name} is not granting reboot locks: ${closed}`)
-  if (turns !== 'none free') return turns
+  if (closed)
+    throw new FleetLockError(500, 'failed_lock', `UpdatePolicy ${name} is not granting reboot locks: ${closed}`)
+  if (locks !== 'none free') return locks
   const { holders } = rebootLocksOf(policy)
-  throw new Refusal(
+  throw new FleetLockError(
     500,
     'failed_lock_semaphore_full',
     `no reboot lock is free (limit ${maxRebootLocks(policy)}); holders: ${holders.join(', ')}`,
@@ -131,7 +132,7 @@ function releaseLock(policy: Readonly<UpdatePolicy>, holder: string): RebootLock
   return grant?.machine === undefined ? releaseRebootLock(policy, holder) : undefined
 }
 
-class Refusal extends Error {
+class FleetLockError extends Error {
   readonly status: number
   readonly kind: string
 
@@ -142,16 +143,16 @@ class Refusal extends Error {
   }
 }
 
-function refusalOf(error: unknown): Refusal {
-  if (error instanceof Refusal) return error
+function toFleetLockError(error: unknown): FleetLockError {
+  if (error instanceof FleetLockError) return error
   const why = error instanceof Error ? error.message : String(error)
   const isUnknown = error instanceof StatusError && error.status.code === 404
   return isUnknown
-    ? new Refusal(400, 'unknown_group', `${why}; create an UpdatePolicy with that name`)
-    : new Refusal(500, 'failed_lock', why)
+    ? new FleetLockError(400, 'unknown_group', `${why}; create an UpdatePolicy with that name`)
+    : new FleetLockError(500, 'failed_lock', why)
 }
 
-function refuse(response: KeysExchange['response'], { status, kind, message }: Refusal): void {
+function refuse(response: KeysExchange['response'], { status, kind, message }: FleetLockError): void {
   send(
     response,
     status,

@@ -74,11 +74,11 @@ export interface KeysExchange {
 export function serveKeys(deps: KeysDeps, { request, response, caller }: KeysExchange, target: Target): void {
   const { method = '' } = request
   if (!allow(request, response, METHODS)) return
-  const asked = target.path.slice(PREFIX.length)
+  const requestedKey = target.path.slice(PREFIX.length)
   const identity = caller.identity ?? LOCAL
   const answer: Answer = (status, headers, body) => send(response, status, headers, body)
   const key = keyOf(target.path)
-  const call: HttpCall = { deps, method, key, identity, answer, request, response, caller, asked }
+  const call: HttpCall = { deps, method, key, identity, answer, request, response, caller, asked: requestedKey }
   if (method !== 'PUT' && method !== 'POST') {
     proceed(call, target.query, undefined, undefined)
     return
@@ -122,8 +122,8 @@ function refuseBody(call: HttpCall, why: 'large' | 'busy'): void {
   )
 }
 
-function proceed(call: HttpCall, query: string, body: string | undefined, mediaFault: string | undefined): void {
-  const parameters = parametersOf(call.method, query, body, mediaFault)
+function proceed(call: HttpCall, query: string, body: string | undefined, mediaError: string | undefined): void {
+  const parameters = parametersOf(call.method, query, body, mediaError)
   if (isFailure(parameters)) refuse(call, parameters, 0)
   else if (!call.deps.access.enabled) serveOrWait(call, parameters)
   else serveIfAllowed(call, parameters)
@@ -133,17 +133,17 @@ function parametersOf(
   method: string,
   query: string,
   body: string | undefined,
-  mediaFault: string | undefined,
+  mediaError: string | undefined,
 ): Parameters | Failure {
-  const { form, fault } = parseForm(query, body, mediaFault)
+  const { form, fault } = parseForm(query, body, mediaError)
   return fault === undefined ? parseParameters(form, method) : failure(210, fault)
 }
 
 function serveIfAllowed(call: HttpCall, parameters: Parameters): void {
   const { deps, method, request, caller, asked: key } = call
   const write = !isRead(method)
-  const asking = { request, caller }
-  deps.access.mayUseKey(asking, { key, write, recursive: parameters.recursive }).then(
+  const authRequest = { request, caller }
+  deps.access.mayUseKey(authRequest, { key, write, recursive: parameters.recursive }).then(
     (isAllowed) => {
       if (isAllowed) serveOrWait(call, parameters)
       else refuse(call, failure(110, 'Insufficient credentials'), 0)

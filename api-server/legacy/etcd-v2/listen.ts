@@ -86,8 +86,8 @@ function createTlsListener(options: ServerOptions, serve: RequestListener) {
 }
 
 /** Passes requests that the guard blocks to node:http, which rejects them. */
-function guardFastPath(ask: FastPathHandler, guard: BrowserGuard): FastPathHandler {
-  return (request, answer) => guard(request) === undefined && ask(request, answer)
+function guardFastPath(handler: FastPathHandler, guard: BrowserGuard): FastPathHandler {
+  return (request, answer) => guard(request) === undefined && handler(request, answer)
 }
 
 function callerOf(socket: Socket): Caller {

@@ -72,8 +72,9 @@ function separateOrphans(found: Node[]): { nodes: Node[]; orphans: string[] } {
   const orphans: string[] = []
   for (const node of found.sort((a, b) => a.key.length - b.key.length)) {
     const parent = parentOf(node.key)
-    const folder = byKey.get(parent)
-    const isAlive = parent === '/' || (folder?.value === undefined && (folder?.created ?? Infinity) <= node.created)
+    const directory = byKey.get(parent)
+    const isAlive =
+      parent === '/' || (directory?.value === undefined && (directory?.created ?? Infinity) <= node.created)
     if (isAlive) byKey.set(node.key, node)
     else orphans.push(node.key)
   }

@@ -76,9 +76,10 @@ export function semaphoreText(policy: Readonly<UpdatePolicy>): string {
 
 /** Whether `value` is equivalent to the policy's locks, ignoring order. */
 export function matchesPolicyLocks(policy: Readonly<UpdatePolicy>, value: string | undefined): boolean {
-  const said = parse(value)
+  const parsed = parse(value)
   return (
-    said?.max === maxRebootLocks(policy) && isDeepStrictEqual(said.holders.toSorted(), rebootLocksOf(policy).holders)
+    parsed?.max === maxRebootLocks(policy) &&
+    isDeepStrictEqual(parsed.holders.toSorted(), rebootLocksOf(policy).holders)
   )
 }
 
@@ -97,10 +98,10 @@ export function policyAfter(
   value: string | undefined,
   now: Date,
 ): Readonly<UpdatePolicy> | undefined {
-  const said = parse(value)
-  if (said === undefined) return undefined
-  const next = withHolders(policy, said.holders, now)
-  return said.max === maxRebootLocks(policy) ? next : { ...next, spec: { ...next.spec, maxUnavailable: said.max } }
+  const parsed = parse(value)
+  if (parsed === undefined) return undefined
+  const next = withHolders(policy, parsed.holders, now)
+  return parsed.max === maxRebootLocks(policy) ? next : { ...next, spec: { ...next.spec, maxUnavailable: parsed.max } }
 }
 
 /** Whether the change adds a holder. */

@@ -38,7 +38,7 @@ export const LOG_BOUNDS: LogBounds = {
 }
 
 const SWEEP_EVERY_MS = 500
-const TIDY_EVERY_MS = 1_000
+const CLEANUP_INTERVAL_MS = 1_000
 const MAX_DUE = 2_000
 const MAX_PER_TRANSACTION = 100
 
@@ -54,23 +54,23 @@ export function startMaintenance(
   bounds: LogBounds,
 ): Maintenance {
   const expiring = setInterval(() => expireDue(replica, writer), SWEEP_EVERY_MS)
-  let tidying: Promise<void> | undefined
-  const tidy = async () => {
+  let runningCleanup: Promise<void> | undefined
+  const cleanUp = async () => {
     if (isBehind(replica, bounds)) await checkpoint(store, replica)
     await trimLog(store, replica, bounds)
   }
-  const tidyingUp = setInterval(() => {
-    tidying ??= tidy()
+  const cleanupTimer = setInterval(() => {
+    runningCleanup ??= cleanUp()
       .catch((error: unknown) => log.warn({ err: error }, 'failed to checkpoint the etcd v2 nodes'))
       .finally(() => {
-        tidying = undefined
+        runningCleanup = undefined
       })
-  }, TIDY_EVERY_MS)
+  }, CLEANUP_INTERVAL_MS)
   return {
     close: async () => {
       clearInterval(expiring)
-      clearInterval(tidyingUp)
-      await tidying
+      clearInterval(cleanupTimer)
+      await runningCleanup
     },
   }
 }
@@ -79,9 +79,9 @@ function expireDue({ expiries, tree }: Replica, writer: Writer): void {
   const dueBy = Date.now()
   for (const { atMs, key } of expiries.takeDue(dueBy, MAX_DUE)) {
     if (tree.get(key)?.expires !== atMs) continue
-    const again = () => expiries.push(atMs, key)
+    const requeue = () => expiries.push(atMs, key)
     writer.submit({ do: 'expire', key, dueBy }, (answer) => {
-      if (!answer.ok && answer.failure.code === 300) again()
+      if (!answer.ok && answer.failure.code === 300) requeue()
     })
   }
   if (expiries.size > 2 * tree.size + 1_000) expiries.sweep(({ atMs, key }) => tree.get(key)?.expires === atMs)

@@ -80,12 +80,12 @@ export function serveMembers(deps: MembersDeps, { request, response }: MembersEx
   } else if (method !== 'POST' && rest === '') sendText(response, 405, 'Method Not Allowed', cluster)
   else if (method === 'DELETE' || (method === 'PUT' && !ID.test(rest))) refuse(membershipChangeError(member, rest))
   else {
-    const badType = typeFault(request)
+    const badType = checkContentType(request)
     if (badType) refuse(badType)
     else
       bodies.read(request, (body) =>
         refuse(
-          bodyFault(body.ok ? body.text : '') ?? membershipChangeError(member, method === 'POST' ? member.id : rest),
+          checkBody(body.ok ? body.text : '') ?? membershipChangeError(member, method === 'POST' ? member.id : rest),
         ),
       )
   }
@@ -95,27 +95,27 @@ export function serveMembers(deps: MembersDeps, { request, response }: MembersEx
 type Refused = readonly [status: number, message: string]
 
 /** Reports the errors that etcd would report first, and otherwise that members cannot be changed. */
-function membershipChangeError({ id }: Member, asked: string): Refused {
-  return asked === id ? [403, MEMBERS_READ_ONLY] : [404, `No such member: ${asked}`]
+function membershipChangeError({ id }: Member, requested: string): Refused {
+  return requested === id ? [403, MEMBERS_READ_ONLY] : [404, `No such member: ${requested}`]
 }
 
-function typeFault({ headers }: IncomingMessage): Refused | undefined {
+function checkContentType({ headers }: IncomingMessage): Refused | undefined {
   const given = headers['content-type'] ?? ''
   const type = given.includes(';') ? given.replace(/;.*/s, '').trim().toLowerCase() : given
   return type === 'application/json' ? undefined : [415, `Bad Content-Type ${type}, accept application/json`]
 }
 
-function bodyFault(body: string): Refused | undefined {
+function checkBody(body: string): Refused | undefined {
   try {
     const sent: unknown = JSON.parse(Buffer.from(body, 'latin1').toString('utf8'))
-    const fault = urlsFault(stringsOf(fieldsOf(sent).peerurls) ?? [])
-    return fault === undefined ? undefined : [400, bytesOfText(fault)]
+    const problem = checkUrls(stringsOf(fieldsOf(sent).peerurls) ?? [])
+    return problem === undefined ? undefined : [400, bytesOfText(problem)]
   } catch (error) {
     return [400, bytesOfText((error as Error).message)]
   }
 }
 
-function urlsFault(urls: readonly string[]): string | undefined {
+function checkUrls(urls: readonly string[]): string | undefined {
   if (urls.length === 0) return 'no valid URLs given'
   for (const url of urls.map((each) => each.trim())) {
     const [, address, path] = /^(?:https?|unixs?):\/\/([^/?#]*)([^?#]*)/.exec(url) ?? []

@@ -179,12 +179,12 @@ function deleteNode(draft: Draft, action: Action, before: Node, nowMs: number): 
   return record(draft, action, before.key, { node: undefined, before, atMs: nowMs }, false)
 }
 
-function record(draft: Draft, action: Action, key: string, told: Change, refresh: boolean): Done {
-  const { before } = told
-  const tookDir = before !== undefined && isDir(before) && action !== 'update'
+function record(draft: Draft, action: Action, key: string, change: Change, refresh: boolean): Done {
+  const { before } = change
+  const deletedDir = before !== undefined && isDir(before) && action !== 'update'
   // Writes outside the client root (users and roles) advance the index, but do not notify watchers.
   const isSilent = refresh || !key.startsWith('/')
-  const entry: Entry = { index: draft.index + 1, action, key, tookDir, refresh: isSilent, told }
+  const entry: Entry = { index: draft.index + 1, action, key, tookDir: deletedDir, refresh: isSilent, told: change }
   draft.record(entry)
   return { entry, isNew: before === undefined }
 }

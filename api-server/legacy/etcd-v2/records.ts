@@ -11,7 +11,7 @@ import type { Node } from './tree.ts'
  * byte strings. `/v2/cluster` is the cluster ID.
  */
 
-export const EVERYTHING = prefixRange('/v2/')
+export const V2_RANGE = prefixRange('/v2/')
 export const NODES = prefixRange('/v2/n/')
 export const LOG = prefixRange('/v2/log/')
 export const INDEX_KEY = '/v2/index'
@@ -99,7 +99,7 @@ export type Recorded = Entry<Node | number>
  * data is the time, the node (unless the record contains it), and the previous node (or only its index, if a record
  * after the checkpoint contains it).
  */
-const TOOK_DIR = 1
+const DELETED_DIR = 1
 const REFRESH = 2
 
 /**
@@ -110,9 +110,9 @@ export function encodeLog({ offset, entries, puts }: LogRecord, checkpoint: numb
   let text = `${offset} ${entries.length}\n`
   for (const entry of entries) {
     const { index, action, key, tookDir, refresh } = entry
-    const flags = (tookDir ? TOOK_DIR : 0) | (refresh ? REFRESH : 0)
-    const told = checkpoint === undefined ? bodyOf(entry) : encodePayload(entry, files, checkpoint)
-    text += `${index} ${action} ${flags} ${key.length} ${told.length}\n${key}${told}`
+    const flags = (tookDir ? DELETED_DIR : 0) | (refresh ? REFRESH : 0)
+    const payload = checkpoint === undefined ? bodyOf(entry) : encodePayload(entry, files, checkpoint)
+    text += `${index} ${action} ${flags} ${key.length} ${payload.length}\n${key}${payload}`
   }
   for (const node of puts) text += nodeText(node)
   return encodeBytes(text)
@@ -125,9 +125,9 @@ export function filesOf(nodes: readonly Node[]): Map<number, Node> {
   return files
 }
 
-function encodePayload({ index, told }: Entry, files: ReadonlyMap<number, Node>, checkpoint: number): string {
-  if (typeof told === 'string') return told
-  const { node, before, atMs } = told
+function encodePayload({ index, told: payload }: Entry, files: ReadonlyMap<number, Node>, checkpoint: number): string {
+  if (typeof payload === 'string') return payload
+  const { node, before, atMs } = payload
   const now = node === undefined || files.has(index) ? '' : nodeText(node)
   if (before === undefined) return `${atMs}\n${now}`
   const isInLog = before.value !== undefined && before.modified > checkpoint
@@ -167,16 +167,16 @@ type Line = Entry & { readonly told: string }
 
 function readLine(bytes: string, at: number): { line: Line; end: number } {
   const begin = bytes.indexOf('\n', at) + 1
-  const [index, action, flags, keyLength, toldLength] = bytes.slice(at, begin - 1).split(' ')
-  const toldAt = begin + Number(keyLength)
-  const end = toldAt + Number(toldLength)
+  const [index, action, flags, keyLength, payloadLength] = bytes.slice(at, begin - 1).split(' ')
+  const payloadAt = begin + Number(keyLength)
+  const end = payloadAt + Number(payloadLength)
   const line: Line = {
     index: Number(index),
     action: action as Action,
-    key: bytes.slice(begin, toldAt),
-    tookDir: (Number(flags) & TOOK_DIR) !== 0,
+    key: bytes.slice(begin, payloadAt),
+    tookDir: (Number(flags) & DELETED_DIR) !== 0,
     refresh: (Number(flags) & REFRESH) !== 0,
-    told: bytes.slice(toldAt, end),
+    told: bytes.slice(payloadAt, end),
   }
   return { line, end }
 }

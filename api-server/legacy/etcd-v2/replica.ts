@@ -9,12 +9,12 @@ import {
   decodeCheckpoint,
   decodeHead,
   decodeLog,
-  EVERYTHING,
   FRESH,
   type Head,
   INDEX_KEY,
   LOG,
   type LogRecord,
+  V2_RANGE,
 } from './records.ts'
 import { ExpiryHeap, isBelow, type Node, Tree } from './tree.ts'
 
@@ -110,7 +110,7 @@ export class Replica {
   async follow(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       try {
-        for await (const events of this.#store.watch(EVERYTHING, { after: this.#applied, signal })) this.#hear(events)
+        for await (const events of this.#store.watch(V2_RANGE, { after: this.#applied, signal })) this.#hear(events)
       } catch (error) {
         if (signal.aborted) return
         if (error instanceof CompactedError) await this.load(signal)
@@ -156,15 +156,18 @@ export class Replica {
       this.hub.notify(entry, [])
       return
     }
-    const gone = this.#cut(entry)
-    const passing = fresh.filter((key) => isBelow(key, entry.key) && !gone.includes(key))
-    this.hub.notify(entry, passing.length > 0 || gone.length === 0 ? [...passing, ...gone, entry.key] : gone)
+    const deletedKeys = this.#cut(entry)
+    const passing = fresh.filter((key) => isBelow(key, entry.key) && !deletedKeys.includes(key))
+    this.hub.notify(
+      entry,
+      passing.length > 0 || deletedKeys.length === 0 ? [...passing, ...deletedKeys, entry.key] : deletedKeys,
+    )
   }
 
   #cut({ key, index }: Pick<Entry, 'key' | 'index'>): string[] {
-    const gone = this.#tree.cut(key)
-    for (const each of gone) this.dirty.set(each, index)
-    return gone
+    const deletedKeys = this.#tree.cut(key)
+    for (const each of deletedKeys) this.dirty.set(each, index)
+    return deletedKeys
   }
 
   /** Applies a record that is newer than the checkpoint. */
@@ -271,23 +274,23 @@ function createWaits(): Waits {
 const TIMEOUT_MS = 10_000
 
 export function createCatchUp(store: Store, replica: Replica): () => Promise<void> {
-  let asking: Promise<void> | undefined
+  let inFlight: Promise<void> | undefined
   let next: Promise<void> | undefined
-  const ask = async () => {
+  const query = async () => {
     const { kv } = await withStoreTimeout(store.get(INDEX_KEY), TIMEOUT_MS)
     if (kv !== undefined) await replica.caughtUpTo(kv.modified, TIMEOUT_MS)
   }
   const start = () => {
-    const mine = ask().finally(() => {
-      if (asking === mine) asking = undefined
+    const ownQuery = query().finally(() => {
+      if (inFlight === ownQuery) inFlight = undefined
     })
-    asking = mine
-    return mine
+    inFlight = ownQuery
+    return ownQuery
   }
   return () => {
-    if (asking === undefined) return start()
+    if (inFlight === undefined) return start()
     // The query in flight may have started before this reader arrived.
-    next ??= asking
+    next ??= inFlight
       .catch(() => undefined)
       .then(() => {
         next = undefined

@@ -77,26 +77,26 @@ const MAX_FORM_BYTES = 10 * 1024 * 1024
 const EMPTY: ParsedForm = { form: new Map(), fault: undefined }
 
 /** `body` is undefined unless the request has a form body. */
-export function parseForm(query: string, body: string | undefined, mediaFault: string | undefined): ParsedForm {
-  if (query === '' && !body && mediaFault === undefined) return EMPTY
+export function parseForm(query: string, body: string | undefined, mediaError: string | undefined): ParsedForm {
+  if (query === '' && !body && mediaError === undefined) return EMPTY
   const form = new Map<string, string>()
-  const bodyFault = body === undefined ? undefined : readPairs(body, form)
-  const queryFault = readPairs(query, form)
-  return { form, fault: mediaFault ?? bodyFault ?? queryFault }
+  const bodyError = body === undefined ? undefined : readPairs(body, form)
+  const queryError = readPairs(query, form)
+  return { form, fault: mediaError ?? bodyError ?? queryError }
 }
 
 function readPairs(text: string, into: Map<string, string>): string | undefined {
-  let fault: string | undefined
+  let problem: string | undefined
   for (const pair of text === '' ? [] : text.split('&')) {
     if (pair.includes(';')) {
-      fault = 'invalid semicolon separator in query'
+      problem = 'invalid semicolon separator in query'
       continue
     }
     if (pair === '') continue
     const bad = readPair(pair, into)
-    if (bad !== undefined) fault ??= escapeFault(bad)
+    if (bad !== undefined) problem ??= invalidEscapeMessage(bad)
   }
-  return fault
+  return problem
 }
 
 /** Returns the invalid escape, if any. */
@@ -110,7 +110,7 @@ function readPair(pair: string, into: Map<string, string>): string | undefined {
   return undefined
 }
 
-function escapeFault(bad: string): string {
+function invalidEscapeMessage(bad: string): string {
   return `invalid URL escape ${goQuote(bad)}`
 }
 
@@ -137,14 +137,14 @@ export function readMedia(contentType: string | undefined): Media {
   if (!contentType) return { isForm: false, fault: undefined }
   const end = contentType.indexOf(';')
   const type = (end < 0 ? contentType : contentType.slice(0, end)).trim().toLowerCase()
-  const fault = typeFault(type) ?? (end < 0 ? undefined : parameterFault(contentType.slice(end)))
-  const isUsable = fault === undefined || fault === INVALID_PARAMETER
-  return { isForm: isUsable && type === PLAIN_FORM, fault }
+  const problem = checkMediaType(type) ?? (end < 0 ? undefined : checkMediaParameters(contentType.slice(end)))
+  const isUsable = problem === undefined || problem === INVALID_PARAMETER
+  return { isForm: isUsable && type === PLAIN_FORM, fault: problem }
 }
 
 const INVALID_PARAMETER = 'mime: invalid media parameter'
 
-function typeFault(type: string): string | undefined {
+function checkMediaType(type: string): string | undefined {
   const [, main = '', rest = ''] = new RegExp(`^(${TOKEN}*)(.*)$`, 's').exec(type) ?? []
   if (main === '') return 'mime: no media type'
   if (rest === '') return undefined
@@ -154,7 +154,7 @@ function typeFault(type: string): string | undefined {
   return more === '' ? undefined : 'mime: unexpected content after media subtype'
 }
 
-function parameterFault(text: string): string | undefined {
+function checkMediaParameters(text: string): string | undefined {
   const seen = new Set<string>()
   for (let rest = text; rest.trim() !== '' && rest.trim() !== ';'; ) {
     const match = PARAMETER.exec(rest)
@@ -192,7 +192,7 @@ export function stringsOf(value: unknown): readonly string[] | null {
 
 /** Reads bodies up to the form size limit. Their total size is also bounded, to prevent memory exhaustion. */
 
-const MAX_TOGETHER_BYTES = 256 * 1024 * 1024
+const MAX_TOTAL_BYTES = 256 * 1024 * 1024
 
 type Body = { readonly ok: true; readonly text: string } | { readonly ok: false; readonly why: 'large' | 'busy' }
 
@@ -220,7 +220,7 @@ export function createBodyReader(): BodyReader {
         bytes += chunk.length
         held += chunk.length
         if (bytes > MAX_FORM_BYTES) end({ ok: false, why: 'large' })
-        else if (held > MAX_TOGETHER_BYTES) end({ ok: false, why: 'busy' })
+        else if (held > MAX_TOTAL_BYTES) end({ ok: false, why: 'busy' })
       }
       request.on('data', take)
       request.once('end', () => end({ ok: true, text: textOf(chunks) }))

@@ -139,17 +139,17 @@ export class Tree implements NodeLookup {
     const node = this.#nodes.get(key)
     if (node === undefined || key === '/') return []
     this.#nodes.get(parentOf(key))?.children?.delete(key)
-    const gone: string[] = []
-    this.#forget(node, gone)
-    return gone
+    const deletedKeys: string[] = []
+    this.#forget(node, deletedKeys)
+    return deletedKeys
   }
 
-  #forget(top: TreeNode, gone: string[]): void {
+  #forget(top: TreeNode, deletedKeys: string[]): void {
     const order: TreeNode[] = [top]
     for (const node of order) for (const child of node.children?.values() ?? []) order.push(child)
     for (const { key } of order.reverse()) {
       this.#nodes.delete(key)
-      gone.push(key)
+      deletedKeys.push(key)
     }
   }
 }
@@ -172,8 +172,8 @@ export function explainMissingKey(
   }
 }
 
-export function isBelow(key: string, folder: string): boolean {
-  return key.startsWith(below(folder))
+export function isBelow(key: string, directory: string): boolean {
+  return key.startsWith(below(directory))
 }
 
 /**

@@ -53,7 +53,7 @@ const MAX_BATCH_BYTES = 256 * 1024
 /** Bounds batches of many writes to few keys, which need few nodes. */
 const MAX_BATCH_WRITES = 500
 const MAX_WAITING = 50_000
-const NEWS_TIMEOUT_MS = 10_000
+const CATCH_UP_TIMEOUT_MS = 10_000
 const COMMIT_TIMEOUT_MS = 30_000
 
 interface Commits {
@@ -73,18 +73,18 @@ export function createWriter(store: Store, replica: Replica, log: Logger, projec
    * A single writer commits immediately. Under concurrent load, the queue waits to batch the requests that have
    * arrived.
    */
-  let isInCompany = false
+  let isConcurrent = false
   const run = async () => {
-    if (isInCompany) await turn()
-    let tell = NOTHING
-    while (queue.length > 0 || tell !== NOTHING) {
-      if (queue.length > 0) isInCompany = queue.length > 1
+    if (isConcurrent) await turn()
+    let settleBatch = NOTHING
+    while (queue.length > 0 || settleBatch !== NOTHING) {
+      if (queue.length > 0) isConcurrent = queue.length > 1
       const next = queue.length > 0 ? commitNext(commits, queue) : NOTHING
       // Sending a batch's responses takes about as long as a commit on a fast disk. To overlap the two, yield to the
       // event loop so that the next commit starts first.
-      if (next !== NOTHING && tell !== NOTHING) await turn()
-      tell()
-      tell = await next
+      if (next !== NOTHING && settleBatch !== NOTHING) await turn()
+      settleBatch()
+      settleBatch = await next
     }
     running = undefined
   }
@@ -119,7 +119,7 @@ interface Decided {
 }
 
 /** Decides as many writes as fit into one transaction: at least one, and only one if `singleWrite` is set. */
-function decideBatch({ replica, projector }: Commits, queue: readonly Queued[], alone: boolean): Decided {
+function decideBatch({ replica, projector }: Commits, queue: readonly Queued[], singleWrite: boolean): Decided {
   const draft = new Draft(replica.tree, replica.head.index)
   const batch = new ObjectBatch()
   const answers: (Answer | undefined)[] = []
@@ -128,7 +128,7 @@ function decideBatch({ replica, projector }: Commits, queue: readonly Queued[], 
   for (const { write, identity } of queue) {
     bytes += write.key.length + ('value' in write ? write.value.length : 0)
     if (answers.length >= MAX_BATCH_WRITES) break
-    if (answers.length > 0 && (alone || bytes > MAX_BATCH_BYTES)) break
+    if (answers.length > 0 && (singleWrite || bytes > MAX_BATCH_BYTES)) break
     const answer = answerTo(draft, write, { batch, nowMs, identity, projector })
     if (answer === 'later' && answers.length > 0) break
     answers.push(answer === 'later' ? refused(replica, 'the write is too large for one transaction') : answer)
@@ -146,10 +146,10 @@ interface BatchContext extends DecisionContext {
   readonly projector: Projector | undefined
 }
 
-function answerTo(draft: Draft, write: Task, turn: BatchContext): Answer | undefined | 'later' {
+function answerTo(draft: Draft, write: Task, context: BatchContext): Answer | undefined | 'later' {
   if (depthOf(write.key) > MAX_COMPONENTS)
     return { ok: false, failure: failure(209, 'the key has too many components'), index: draft.index }
-  const decision = verdictOn(draft, write, turn)
+  const decision = verdictOn(draft, write, context)
   if (decision === 'later') return decision
   if (decision === undefined || decision === 'nothing') return undefined
   return isFailure(decision)
@@ -157,24 +157,24 @@ function answerTo(draft: Draft, write: Task, turn: BatchContext): Answer | undef
     : { ok: true, done: decision, index: draft.index }
 }
 
-function verdictOn(draft: Draft, write: Task, turn: BatchContext): Verdict | undefined {
-  if (turn.projector?.decides(write)) return turn.projector.decide(draft, write, turn)
-  return write.do === 'align' ? 'nothing' : decide(draft, write, turn.nowMs)
+function verdictOn(draft: Draft, write: Task, context: BatchContext): Verdict | undefined {
+  if (context.projector?.decides(write)) return context.projector.decide(draft, write, context)
+  return write.do === 'align' ? 'nothing' : decide(draft, write, context.nowMs)
 }
 
 async function upToDate({ projector }: Commits): Promise<void> {
-  if (projector) await withStoreTimeout(projector.upToDate(), NEWS_TIMEOUT_MS)
+  if (projector) await withStoreTimeout(projector.upToDate(), CATCH_UP_TIMEOUT_MS)
 }
 
 /** Dequeues and commits one batch. If the commit fails, its writes are settled here and the result does nothing. */
 async function commitNext(commits: Commits, queue: Queued[]): Promise<SettleBatch> {
   const { replica, log, projector } = commits
-  let alone = false
+  let singleWrite = false
   for (;;) {
     let taken = queue.slice(0, 1)
     try {
       if (queue.slice(0, MAX_BATCH_WRITES).some(({ write }) => projector?.decides(write))) await upToDate(commits)
-      const decided = decideBatch(commits, queue, alone)
+      const decided = decideBatch(commits, queue, singleWrite)
       taken = [...decided.taken]
       if (!(await commit(commits, decided))) continue
       queue.splice(0, decided.taken.length)
@@ -182,8 +182,8 @@ async function commitNext(commits: Commits, queue: Queued[]): Promise<SettleBatc
       return () => settleAll(log, decided, index)
     } catch (error) {
       // Retry individually, so that one invalid write does not fail the whole batch.
-      if (error instanceof InvalidTransactionError && !alone && taken.length > 1) {
-        alone = true
+      if (error instanceof InvalidTransactionError && !singleWrite && taken.length > 1) {
+        singleWrite = true
         continue
       }
       log.warn({ err: error }, 'etcd v2 writes could not be committed')
@@ -224,11 +224,11 @@ async function commit(commits: Commits, { taken, draft, batch }: Decided): Promi
   if (record) operations.push({ do: 'put', key: INDEX_KEY, value: encodeHead(head) })
   const compare = [{ key: INDEX_KEY, modified: replica.indexRevision }, ...batch.compare]
   const apply = (revision: Revision) => record && replica.apply({ head, revision, entries, puts })
-  const news = await commitAs(store, replica, { compare, operations }, apply)
-  if (news !== undefined) await replica.caughtUpTo(news, NEWS_TIMEOUT_MS)
+  const conflictRevision = await commitAs(store, replica, { compare, operations }, apply)
+  if (conflictRevision !== undefined) await replica.caughtUpTo(conflictRevision, CATCH_UP_TIMEOUT_MS)
   // The commit succeeded, even if the watch cache is slow to catch up.
   else if (batch.operations.length > 0) await upToDate(commits).catch(() => undefined)
-  return news === undefined
+  return conflictRevision === undefined
 }
 
 /** Returns undefined once the commit is durable and applied, or the revision of the conflicting index write. */

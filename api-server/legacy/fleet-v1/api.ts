@@ -13,9 +13,9 @@ import {
   type Call,
   createBodyReader,
   createPermissionCheck,
-  Refusal,
-  refusalBody,
-  refusalOf,
+  errorBody,
+  FleetApiError,
+  toFleetApiError,
 } from './call.ts'
 import { DISCOVERY } from './discovery.ts'
 import { listMachines, patchMachines } from './machines.ts'
@@ -81,7 +81,7 @@ type Serve = (call: Call) => Answer | Promise<Answer>
 
 interface Resource {
   readonly verbs: Readonly<Record<string, Serve>>
-  readonly otherwise: Pick<Refusal, 'code' | 'message'>
+  readonly otherwise: Pick<FleetApiError, 'code' | 'message'>
 }
 
 const only = (verbs: string) => ({ code: 405, message: `only ${verbs} supported against this resource` })
@@ -108,14 +108,14 @@ export const BASES: readonly string[] = ['/fleet/v1', '/v1-alpha']
 
 function routeOf(path: string, method: string): Route {
   const base = BASES.find((each) => path === each || path.startsWith(`${each}/`))
-  if (path === '/' || path === base) throw new Refusal(405, '')
+  if (path === '/' || path === base) throw new FleetApiError(405, '')
   const [collection = '', encoded, ...more] = path.slice((base ?? path).length + 1).split('/')
   const table = encoded === undefined ? COLLECTIONS : ITEMS
   const resource = Object.hasOwn(table, collection) ? table[collection] : undefined
   const item = encoded === undefined ? undefined : decoded(encoded)
-  if (resource === undefined || more.length > 0 || item === '' || item?.includes('/')) throw new Refusal(404, '')
+  if (resource === undefined || more.length > 0 || item === '' || item?.includes('/')) throw new FleetApiError(404, '')
   const serve = Object.hasOwn(resource.verbs, method) ? resource.verbs[method] : undefined
-  if (serve === undefined) throw new Refusal(resource.otherwise.code, resource.otherwise.message)
+  if (serve === undefined) throw new FleetApiError(resource.otherwise.code, resource.otherwise.message)
   return { serve, item }
 }
 
@@ -130,22 +130,22 @@ function decoded(segment: string): string {
 
 function fail(request: IncomingMessage, response: ServerResponse, error: unknown, log: Logger): void {
   if (response.destroyed || request.errored) return // the client disconnected
-  const refusal = refusalOf(error)
+  const refusal = toFleetApiError(error)
   if (refusal === undefined)
     log.error({ err: error, method: request.method, url: withoutQuery(request.url) }, 'a fleet v1 request failed')
-  const told = refusal ?? { code: 500, message: '' }
-  send(response, told.code, refusalBody(told))
+  const reported = refusal ?? { code: 500, message: '' }
+  send(response, reported.code, errorBody(reported))
 }
 
 /** Closes the connection if the request body is unread, because it would be parsed as the next request. */
 function send(response: ServerResponse, status: number, body: string): void {
   if (response.destroyed) return
   const bytes = Buffer.from(body)
-  const isCut = !response.req.complete && response.req.method !== 'GET'
+  const hasUnreadBody = !response.req.complete && response.req.method !== 'GET'
   response.writeHead(status, {
     ...(status !== 204 && { 'Content-Length': bytes.length }),
     ...(bytes.length > 0 && { 'Content-Type': 'application/json' }),
-    ...(isCut && { Connection: 'close' }),
+    ...(hasUnreadBody && { Connection: 'close' }),
     Server: 'fleetd/1.0.0',
   })
   response.end(response.req.method === 'HEAD' ? undefined : bytes)

@@ -79,20 +79,20 @@ type RequirePermission = (wanted: Wanted) => void
 
 export function createPermissionCheck(authorizer: Authorizer, identity: Identity): RequirePermission {
   return ({ verb, kind, name, object, next }) => {
-    const asked = { verb, group: kind.group, resource: kind.plural, name }
-    const decision = authorizer.decide(identity, asked)
-    if (!decision.allowed) throw new Refusal(403, decision.reason)
+    const attributes = { verb, group: kind.group, resource: kind.plural, name }
+    const decision = authorizer.decide(identity, attributes)
+    if (!decision.allowed) throw new FleetApiError(403, decision.reason)
     if (decision.condition !== undefined && !meetsCondition(identity, decision.condition, object ?? {}))
-      throw new Refusal(403, forbiddenMessage(identity, asked))
+      throw new FleetApiError(403, forbiddenMessage(identity, attributes))
     const secret = next && checkSecretAccess(authorizer, identity, next, object)
-    if (secret !== undefined) throw new Refusal(403, secret)
+    if (secret !== undefined) throw new FleetApiError(403, secret)
   }
 }
 
 /** Errors in fleet's format. */
 
 /** Sent to the client unchanged. fleet uses an empty message for some statuses. */
-export class Refusal extends Error {
+export class FleetApiError extends Error {
   readonly code: number
   constructor(code: number, message: string) {
     super(message)
@@ -100,17 +100,17 @@ export class Refusal extends Error {
   }
 }
 
-export const refusalBody = ({ code, message }: Pick<Refusal, 'code' | 'message'>): string =>
+export const errorBody = ({ code, message }: Pick<FleetApiError, 'code' | 'message'>): string =>
   JSON.stringify({ error: { code, message } })
 
 /** Maps 422 to 400, because fleet does not use 422. Returns undefined for unexpected errors. */
-export function refusalOf(error: unknown): Refusal | undefined {
-  if (error instanceof Refusal) return error
+export function toFleetApiError(error: unknown): FleetApiError | undefined {
+  if (error instanceof FleetApiError) return error
   const refusal = error instanceof StatusError ? error : toStoreStatusError(error)
   if (refusal === undefined) return undefined
   const { code, message = '', details } = refusal.status
-  if (code !== 422) return new Refusal(code, message)
-  return new Refusal(400, details?.causes?.[0]?.message ?? message)
+  if (code !== 422) return new FleetApiError(code, message)
+  return new FleetApiError(400, details?.causes?.[0]?.message ?? message)
 }
 
 /** Reads JSON bodies, validating in fleet's order: content type, syntax, structure. */
@@ -118,7 +118,7 @@ export function refusalOf(error: unknown): Refusal | undefined {
 /** Large enough for a maximum-size unit file, encoded as JSON options. */
 const MAX_BODY_BYTES = 2 * 1024 * 1024
 /** The limit for all bodies being read concurrently. */
-const MAX_TOGETHER_BYTES = 64 * 1024 * 1024
+const MAX_TOTAL_BYTES = 64 * 1024 * 1024
 
 const text = z.string().nullish()
 
@@ -135,7 +135,7 @@ export const PatchBody = z
   .nullable()
 
 interface BodyReader {
-  /** Rejects with a `Refusal`, or if the client disconnects. */
+  /** Rejects with a `FleetApiError`, or if the client disconnects. */
   read<T>(request: IncomingMessage, shape: z.ZodType<T>): Promise<T>
 }
 
@@ -151,10 +151,10 @@ export function createBodyReader(): BodyReader {
 
 function checkType({ headersDistinct }: IncomingMessage): void {
   const types = headersDistinct['content-type'] ?? []
-  if (types.length !== 1) throw new Refusal(415, `expected 1 Content-Type, got ${types.length}`)
+  if (types.length !== 1) throw new FleetApiError(415, `expected 1 Content-Type, got ${types.length}`)
   const [type = ''] = (types[0] ?? '').split(';')
   if (type.trim().toLowerCase() !== 'application/json')
-    throw new Refusal(415, 'only acceptable Content-Type is application/json')
+    throw new FleetApiError(415, 'only acceptable Content-Type is application/json')
 }
 
 async function readText(request: IncomingMessage, held: { bytes: number }): Promise<string> {
@@ -167,8 +167,8 @@ async function readText(request: IncomingMessage, held: { bytes: number }): Prom
       chunks.push(chunk)
       bytes += chunk.length
       held.bytes += chunk.length
-      if (bytes > MAX_BODY_BYTES) throw new Refusal(413, `the body must not exceed ${MAX_BODY_BYTES} bytes`)
-      if (held.bytes > MAX_TOGETHER_BYTES) throw new Refusal(503, 'too many concurrent large requests; try again')
+      if (bytes > MAX_BODY_BYTES) throw new FleetApiError(413, `the body must not exceed ${MAX_BODY_BYTES} bytes`)
+      if (held.bytes > MAX_TOTAL_BYTES) throw new FleetApiError(503, 'too many concurrent large requests; try again')
     }
     return Buffer.concat(chunks).toString('utf8')
   } finally {
@@ -192,4 +192,4 @@ function parse(body: string): unknown {
   }
 }
 
-const undecodable = (why: string) => new Refusal(400, `unable to decode body: ${why}`)
+const undecodable = (why: string) => new FleetApiError(400, `unable to decode body: ${why}`)

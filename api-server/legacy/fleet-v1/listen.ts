@@ -5,7 +5,7 @@ import { LENIENT, manageConnections, serializeRequests } from '../../../lib/http
 import { createPlainServer } from '../../../lib/http/serve.ts'
 import type { Identity } from '../../auth/identity.ts'
 import { BASES, type FleetV1Api } from './api.ts'
-import { refusalBody } from './call.ts'
+import { errorBody } from './call.ts'
 
 /**
  * The API's dedicated listener: plain HTTP on an address that only trusted clients can reach, or the Unix socket that
@@ -46,7 +46,7 @@ export async function listenFleetV1(
 }
 
 function refuse(response: ServerResponse, message: string): void {
-  const body = refusalBody({ code: 403, message })
+  const body = errorBody({ code: 403, message })
   response.writeHead(403, { 'Content-Type': 'application/json', 'Content-Length': Buffer.byteLength(body) }).end(body)
 }
 
@@ -113,7 +113,7 @@ export function createFleetTlsHandler(api: FleetV1Api): FleetTlsHandler {
 }
 
 function rejectUnauthenticated(response: ServerResponse): void {
-  const body = refusalBody({ code: 401, message: 'the client certificate is not valid' })
+  const body = errorBody({ code: 401, message: 'the client certificate is not valid' })
   response.writeHead(401, { 'Content-Type': 'application/json', 'Content-Length': Buffer.byteLength(body) })
   response.end(body)
 }

@@ -2,7 +2,7 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
 import { checkLabelValue } from '../../registry/names.ts'
-import { type Answer, type Call, entriesOf, MACHINE, PatchBody, Refusal } from './call.ts'
+import { type Answer, type Call, entriesOf, FleetApiError, MACHINE, PatchBody } from './call.ts'
 import { toMachineView } from './fleet-objects.ts'
 import { byText, listBody, pageOf } from './page.ts'
 
@@ -31,7 +31,7 @@ export async function patchMachines(call: Call): Promise<Answer> {
     const name = names.get(operation.machineID)
     call.demand({ verb: 'patch', kind: MACHINE, ...(name !== undefined && { name, object: { metadata: { name } } }) })
     // fleet stores metadata for unknown machines, but here there is no object to store it in.
-    if (name === undefined) throw new Refusal(404, `machine "${operation.machineID}" does not exist`)
+    if (name === undefined) throw new FleetApiError(404, `machine "${operation.machineID}" does not exist`)
     byMachine.set(name, [...(byMachine.get(name) ?? []), operation])
   }
   for (const [name, changes] of byMachine) await relabel(call, name, changes)
@@ -49,14 +49,14 @@ type PatchOperation = NonNullable<ReturnType<typeof PatchBody.parse>>[number]
 
 function readOperation({ op, path, value }: PatchOperation): Operation {
   if (op !== 'add' && op !== 'remove' && op !== 'replace')
-    throw new Refusal(400, 'invalid op: expect add, remove, or replace')
+    throw new FleetApiError(400, 'invalid op: expect add, remove, or replace')
   const [, machineID, key] = METADATA_PATH.exec(path ?? '') ?? []
-  if (machineID === undefined || key === undefined) throw new Refusal(400, 'machine metadata path invalid')
+  if (machineID === undefined || key === undefined) throw new FleetApiError(400, 'machine metadata path invalid')
   if (op === 'remove') return { machineID, key, value: undefined }
   const text = value?.value
-  if (!text) throw new Refusal(400, 'invalid value: add and replace require a value')
-  const [wrong] = checkLabelValue(text)
-  if (wrong !== undefined) throw new Refusal(400, `invalid value: ${wrong}`)
+  if (!text) throw new FleetApiError(400, 'invalid value: add and replace require a value')
+  const [problem] = checkLabelValue(text)
+  if (problem !== undefined) throw new FleetApiError(400, `invalid value: ${problem}`)
   return { machineID, key, value: text }
 }
 

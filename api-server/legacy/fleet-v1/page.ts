@@ -1,4 +1,4 @@
-import { Refusal } from './call.ts'
+import { FleetApiError } from './call.ts'
 
 /**
  * Pagination with fleet's default `token_limit`. A token is two little-endian 16-bit numbers, limit and page, in
@@ -30,14 +30,14 @@ export function tokenOf(page: number, limit = PAGE_LIMIT): string {
 }
 
 function pageNumber(tokens: readonly string[]): number {
-  if (tokens.length > 1) throw new Refusal(400, 'too many values for page token')
+  if (tokens.length > 1) throw new FleetApiError(400, 'too many values for page token')
   const [token = ''] = tokens
   if (token === '') return 1
   const bytes = decodeToken(token)
-  if (bytes.length < TOKEN_BYTES) throw new Refusal(400, 'unexpected EOF')
-  if (bytes.readUInt16LE(0) !== PAGE_LIMIT) throw new Refusal(400, `token limit must be ${PAGE_LIMIT}`)
+  if (bytes.length < TOKEN_BYTES) throw new FleetApiError(400, 'unexpected EOF')
+  if (bytes.readUInt16LE(0) !== PAGE_LIMIT) throw new FleetApiError(400, `token limit must be ${PAGE_LIMIT}`)
   const page = bytes.readUInt16LE(2)
-  if (page === 0) throw new Refusal(400, 'token page must be greater than zero')
+  if (page === 0) throw new FleetApiError(400, 'token page must be greater than zero')
   return page
 }
 
@@ -48,7 +48,7 @@ function decodeToken(token: string): Buffer {
   const isWhole = token.length % 4 === 0
   if (stray >= 0 || !isWhole) {
     const at = stray >= 0 ? stray : token.length - (token.length % 4)
-    throw new Refusal(400, `illegal base64 data at input byte ${at}`)
+    throw new FleetApiError(400, `illegal base64 data at input byte ${at}`)
   }
   return Buffer.from(digits, 'base64url')
 }

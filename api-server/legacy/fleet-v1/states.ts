@@ -1,5 +1,5 @@
 /** Serves `/state` and `/state/NAME`: the systemd state of each unit on each machine. */
-import { type Answer, type Call, loadUnitViews, machineFinder, Refusal, UNIT } from './call.ts'
+import { type Answer, type Call, FleetApiError, loadUnitViews, machineFinder, UNIT } from './call.ts'
 import { type FleetUnitState, toFleetUnitState, toUnitView, type UnitView } from './fleet-objects.ts'
 import { byText, listBody, pageOf } from './page.ts'
 
@@ -24,7 +24,7 @@ export async function getState(call: Call): Promise<Answer> {
   // Only a Global unit takes its states from other objects.
   const among = own && !own.isGlobal ? [own] : await loadUnitViews(call)
   const state = statesOf(call, among).find((each) => each.name === name)
-  if (state === undefined) throw new Refusal(404, 'unit state does not exist')
+  if (state === undefined) throw new FleetApiError(404, 'unit state does not exist')
   return { status: 200, body: state }
 }
 

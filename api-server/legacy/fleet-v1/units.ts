@@ -5,7 +5,7 @@ import { checkUnitName, isTemplate } from '../../../crds/unit/unit-name.ts'
 import { checkPlacement } from '../../../crds/unit/unit-placement.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
 import type { ObjectLocation } from '../../registry/registry.ts'
-import { type Answer, type Call, loadUnitViews, machineFinder, Refusal, UNIT, UnitBody } from './call.ts'
+import { type Answer, type Call, FleetApiError, loadUnitViews, machineFinder, UNIT, UnitBody } from './call.ts'
 import { toFleetUnit, toUnitView, type UnitView } from './fleet-objects.ts'
 import { listBody, pageOf } from './page.ts'
 import { checkOptions, textOf, type UnitOption } from './unit-options.ts'
@@ -45,9 +45,10 @@ export async function putUnit(call: Call): Promise<Answer> {
   const item = call.item ?? ''
   const body = await call.bodies.read(call.request, UnitBody)
   const name = body.name || item
-  if (name !== item) throw new Refusal(400, `name in URL "${item}" differs from unit name in request body "${name}"`)
-  const wrongName = checkUnitName(name)
-  if (wrongName !== undefined) throw new Refusal(400, wrongName)
+  if (name !== item)
+    throw new FleetApiError(400, `name in URL "${item}" differs from unit name in request body "${name}"`)
+  const nameError = checkUnitName(name)
+  if (nameError !== undefined) throw new FleetApiError(400, nameError)
   const desired = body.desiredState || undefined
   const options = (body.options ?? []).map(({ section, name: key, value }) => ({
     section: section ?? '',
@@ -60,7 +61,7 @@ export async function putUnit(call: Call): Promise<Answer> {
   if (before === undefined) return createUnit(call, { name, desired, options })
   const isNewText = options.length > 0 && textOf(options) !== before.text
   if (isNewText) return changeUnit(call, { name, desired: desired ?? 'inactive', content: contentOf(options) }, 201)
-  if (desired === undefined) throw new Refusal(409, 'must provide DesiredState to update existing unit')
+  if (desired === undefined) throw new FleetApiError(409, 'must provide DesiredState to update existing unit')
   // A restart must produce a new process, but an agent that saw only the second write would keep the old one.
   if (call.stops.end(name) && desired === 'launched') await untilStopped(call, name)
   const answer = await changeUnit(call, { name, desired }, 204)
@@ -70,13 +71,13 @@ export async function putUnit(call: Call): Promise<Answer> {
 
 const isLaunched = ({ unit }: UnitView): boolean => unit.status?.currentState === 'launched'
 const STOP_SEEN_WITHIN_MS = 5_000
-const LOOK_MS = 25
+const POLL_INTERVAL_MS = 25
 
 /** Waits, with a timeout, until the agent reports that the unit has stopped. */
 async function untilStopped(call: Call, name: string): Promise<void> {
   const endMs = performance.now() + STOP_SEEN_WITHIN_MS
   for (let seen = lookUp(call, name); seen && isLaunched(seen) && performance.now() < endMs; seen = lookUp(call, name))
-    await delay(LOOK_MS)
+    await delay(POLL_INTERVAL_MS)
 }
 
 interface NewUnit {
@@ -89,7 +90,7 @@ async function createUnit(
   { registry, author }: Call,
   { name, desired = 'inactive', options }: NewUnit,
 ): Promise<Answer> {
-  if (options.length === 0) throw new Refusal(409, 'unit does not exist and options field empty')
+  if (options.length === 0) throw new FleetApiError(409, 'unit does not exist and options field empty')
   const content = contentOf(options)
   checkState(name, desired)
   const { apiVersion, kind } = { apiVersion: `${UNIT.group}/${UNIT.version}`, kind: UNIT.kind }
@@ -118,15 +119,15 @@ async function changeUnit(call: Call, { name, desired, content }: Change, status
 /** Rejects invalid states, which fleet stored for existing units and then could not read. */
 function checkState(name: string, desired: string): void {
   if (!STATES.has(desired))
-    throw new Refusal(400, `invalid DesiredState "${desired}": must be inactive, loaded or launched`)
-  if (isTemplate(name) && desired !== 'inactive') throw new Refusal(400, `cannot activate template "${name}"`)
+    throw new FleetApiError(400, `invalid DesiredState "${desired}": must be inactive, loaded or launched`)
+  if (isTemplate(name) && desired !== 'inactive') throw new FleetApiError(400, `cannot activate template "${name}"`)
 }
 
 /** Unlike fleet, validates replacement content like that of a new unit. */
 function contentOf(options: readonly UnitOption[]): string {
   const content = textOf(options)
-  const wrong = checkOptions(options) ?? checkPlacement(content)[0]?.message
-  if (wrong !== undefined) throw new Refusal(400, wrong)
+  const problem = checkOptions(options) ?? checkPlacement(content)[0]?.message
+  if (problem !== undefined) throw new FleetApiError(400, problem)
   return content
 }
 
@@ -143,7 +144,7 @@ function lookUp({ registry }: Call, name: string): UnitView | undefined {
 
 function found(call: Call, name: string): UnitView {
   const seen = lookUp(call, name)
-  if (seen === undefined) throw new Refusal(404, UNIT_NOT_FOUND)
+  if (seen === undefined) throw new FleetApiError(404, UNIT_NOT_FOUND)
   return seen
 }
 

@@ -87,8 +87,8 @@ export function applyTo(live: ApiObject | undefined, { kind, config, writer, for
     time,
     title: `${namespace}/${name}; ${kind.apiVersion}, Kind=${kind.kind}`,
   })
-  const made = object as unknown as ApiObject
-  const applied = isKubectl ? withLastApplied(made, config) : made
+  const appliedObject = object as unknown as ApiObject
+  const applied = isKubectl ? withLastApplied(appliedObject, config) : appliedObject
   const { resourceVersion: _version, ...metadata } = applied.metadata
   const expected = config.metadata.resourceVersion
   return {
@@ -247,25 +247,25 @@ export function mergedOrder(live: readonly string[], config: readonly string[]):
 }
 
 /** Does not modify `value`, and shares unchanged parts with it. An emptied map or list is kept. */
-export function removeFields(type: FieldType, value: unknown, gone: FieldSet): unknown {
-  if (isEmpty(gone)) return value
+export function removeFields(type: FieldType, value: unknown, toRemove: FieldSet): unknown {
+  if (isEmpty(toRemove)) return value
   const shape = shapeOf(type, value)
-  if (shape.is === 'map' && isMap(value)) return removeFromMap(shape, value, gone)
+  if (shape.is === 'map' && isMap(value)) return removeFromMap(shape, value, toRemove)
   if ((shape.is !== 'list' && shape.is !== 'set') || !Array.isArray(value)) return value
   return value.flatMap((item) => {
     const element = elementOf(shape, item)
     if (typeof element !== 'string') return [item]
-    return has(gone, element) ? [] : [removeFields(elementType(shape), item, below(gone, element))]
+    return has(toRemove, element) ? [] : [removeFields(elementType(shape), item, below(toRemove, element))]
   })
 }
 
-function removeFromMap(type: MapType, value: Readonly<Record<string, unknown>>, gone: FieldSet): unknown {
+function removeFromMap(type: MapType, value: Readonly<Record<string, unknown>>, toRemove: FieldSet): unknown {
   const result: Record<string, unknown> = {}
   for (const [key, inner] of Object.entries(value)) {
     const element = `f:${key}`
-    if (has(gone, element)) continue
+    if (has(toRemove, element)) continue
     const innerType = type.fields.get(key)?.type ?? type.elements ?? LEAF
-    define(result, key, removeFields(innerType, inner, below(gone, element)))
+    define(result, key, removeFields(innerType, inner, below(toRemove, element)))
   }
   return result
 }
@@ -384,8 +384,8 @@ function withLastApplied(object: ApiObject, config: ApiObject): ApiObject {
   const annotations = object.metadata.annotations ?? {} // null if the configuration leaves them empty
   if (!annotations[LAST_APPLIED]) return object
   const { [LAST_APPLIED]: _old, ...others } = config.metadata.annotations ?? {}
-  const said = { ...config, metadata: { ...config.metadata, annotations: others } }
-  const next: Record<string, string> = { ...annotations, [LAST_APPLIED]: `${canonicalJson(said)}\n` }
+  const appliedConfig = { ...config, metadata: { ...config.metadata, annotations: others } }
+  const next: Record<string, string> = { ...annotations, [LAST_APPLIED]: `${canonicalJson(appliedConfig)}\n` }
   if (bytesOf(next) > MAX_ANNOTATIONS_BYTES) delete next[LAST_APPLIED]
   return { ...object, metadata: { ...object.metadata, annotations: next } }
 }

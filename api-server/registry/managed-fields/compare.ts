@@ -101,8 +101,9 @@ function compareField(walk: Walk, type: MapType, key: string, before: unknown, a
 function compareLists(walk: Walk, type: GranularList, before: unknown, after: unknown): void {
   const [left, right] = [elementsOf(type, before).byElement, elementsOf(type, after).byElement]
   const inner = elementType(type)
-  for (const [element, mine] of left) compareElement(walk, element, inner, mine, right.get(element) ?? [])
-  for (const [element, theirs] of right) if (!left.has(element)) compareElement(walk, element, inner, [], theirs)
+  for (const [element, leftValues] of left) compareElement(walk, element, inner, leftValues, right.get(element) ?? [])
+  for (const [element, rightValues] of right)
+    if (!left.has(element)) compareElement(walk, element, inner, [], rightValues)
 }
 
 /** Duplicate elements are owned together, under the path that they share. */
@@ -221,10 +222,10 @@ function walkMap(walk: FieldsWalk, type: MapType, value: Readonly<Record<string,
 
 function walkList(walk: FieldsWalk, type: GranularList, value: unknown): void {
   const { byElement, problems } = elementsOf(type, value)
-  const here = formatFieldPath(walk.path)
-  for (const problem of problems) walk.problems.push(`${here}: ${problem}`)
+  const currentPath = formatFieldPath(walk.path)
+  for (const problem of problems) walk.problems.push(`${currentPath}: ${problem}`)
   for (const [element, items] of byElement) {
-    if (items.length > 1) walk.problems.push(`${here}: duplicate entries for key ${formatPathElement(element)}`)
+    if (items.length > 1) walk.problems.push(`${currentPath}: duplicate entries for key ${formatPathElement(element)}`)
     walk.path.push(element)
     if (items.length === 1) walkValue(walk, elementType(type), items[0])
     insert(walk.set, walk.path)

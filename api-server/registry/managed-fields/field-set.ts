@@ -50,10 +50,10 @@ export function insert(set: FieldSetBuilder, path: FieldPath): void {
     const isLast = at === path.length - 1
     const next = node[element]
     if (next === undefined) {
-      const made: FieldSetBuilder = {}
-      node[element] = made
+      const built: FieldSetBuilder = {}
+      node[element] = built
       nonEmptyNodes.add(node)
-      node = made
+      node = built
       continue
     }
     // A member that has children needs the "." marker.
@@ -75,10 +75,10 @@ function unionNodes(a: FieldSet, b: FieldSet): FieldSet {
   const isNewMember = isMember(b) && !isMember(a)
   let joined: FieldSetBuilder | undefined
   for (const element in b) {
-    const [mine, theirs] = [a[element], b[element]]
-    if (element === SELF || theirs === undefined) continue
-    const both = mine === undefined ? theirs : unionNodes(mine, theirs)
-    if (both === mine) continue
+    const [inA, inB] = [a[element], b[element]]
+    if (element === SELF || inB === undefined) continue
+    const both = inA === undefined ? inB : unionNodes(inA, inB)
+    if (both === inA) continue
     // A leaf that gains children needs the "." marker.
     joined ??= (isEmpty(a) ? { [SELF]: EMPTY } : { ...a }) as FieldSetBuilder
     joined[element] = both as FieldSetBuilder
@@ -99,10 +99,10 @@ function subtract(a: FieldSet, b: FieldSet): FieldSet | undefined {
   const children: FieldSetBuilder = {}
   let isSame = member === isMember(a)
   for (const element in a) {
-    const [mine, theirs] = [a[element], b[element]]
-    if (element === SELF || mine === undefined) continue
-    const left = theirs === undefined ? mine : subtract(mine, theirs)
-    if (left !== mine) isSame = false
+    const [inA, inB] = [a[element], b[element]]
+    if (element === SELF || inA === undefined) continue
+    const left = inB === undefined ? inA : subtract(inA, inB)
+    if (left !== inA) isSame = false
     if (left !== undefined) children[element] = left as FieldSetBuilder
   }
   return isSame ? a : nodeOf(member, children)
@@ -117,9 +117,9 @@ function intersectNodes(a: FieldSet, b: FieldSet): FieldSet | undefined {
   if (a === b) return a
   const children: FieldSetBuilder = {}
   for (const element in a) {
-    const [mine, theirs] = [a[element], b[element]]
-    if (element === SELF || mine === undefined || theirs === undefined) continue
-    const both = intersectNodes(mine, theirs)
+    const [inA, inB] = [a[element], b[element]]
+    if (element === SELF || inA === undefined || inB === undefined) continue
+    const both = intersectNodes(inA, inB)
     if (both !== undefined) children[element] = both as FieldSetBuilder
   }
   return nodeOf(isMember(a) && isMember(b), children)

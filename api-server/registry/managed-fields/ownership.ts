@@ -52,9 +52,9 @@ export function ownerOf(kind: Kind, operation: Owner['operation'], { manager, su
 export function updatedBy(writer: Writer): Ownership {
   return ({ kind, before, after, held, given, now }) => {
     const change = compare(objectType(kind), before, after)
-    const said = writer.subresource === undefined ? given : undefined
-    if (isEmptyComparison(change) && (said === undefined || said === null)) return undefined
-    const entries = resolveSubmittedEntries(said, storedEntries(held()))
+    const submitted = writer.subresource === undefined ? given : undefined
+    if (isEmptyComparison(change) && (submitted === undefined || submitted === null)) return undefined
+    const entries = resolveSubmittedEntries(submitted, storedEntries(held()))
     const owner = ownerOf(kind, 'Update', writer)
     return entriesAfterUpdate({ change, isNew: before === undefined, entries, owner, time: timestamp(now) })
   }
@@ -86,11 +86,11 @@ export function recordOwnership(ownership: Ownership = BY_SERVER, write: Write, 
   return false
 }
 
-function once<T>(make: () => T): () => T {
-  let made: { readonly value: T } | undefined
+function once<T>(compute: () => T): () => T {
+  let cached: { readonly value: T } | undefined
   return () => {
-    made ??= { value: make() }
-    return made.value
+    cached ??= { value: compute() }
+    return cached.value
   }
 }
 
@@ -255,8 +255,8 @@ export function entriesAfterUpdate({ change, isNew, entries, owner, time }: Upda
   const others = entries.filter((entry) => !isOwnedBy(entry, owner))
   const own = entries.find((entry) => isOwnedBy(entry, owner))
   const left = others.flatMap((entry) => withFields(entry, difference(fieldsWithout(entry, changed), removed)) ?? [])
-  const mine = updateWriterEntry(own, changed, removed, owner, time)
-  return capUpdateEntries(sortEntries(mine ? [...left, mine] : left))
+  const writerEntry = updateWriterEntry(own, changed, removed, owner, time)
+  return capUpdateEntries(sortEntries(writerEntry ? [...left, writerEntry] : left))
 }
 
 function fieldsWithout({ fieldsV1 }: Entry, changed: FieldSet): FieldSet {
@@ -283,16 +283,16 @@ function capUpdateEntries(entries: readonly Entry[]): readonly Entry[] {
   if (surplus <= 0) return entries
   // The entries are sorted oldest first.
   const ancient = new Map<string, Entry>()
-  const gone = new Set<Entry>()
+  const dropped = new Set<Entry>()
   for (const entry of updates) {
     if (surplus <= 0) break
     const bucket = ancient.get(entry.apiVersion)
-    gone.add(entry)
+    dropped.add(entry)
     if (bucket !== undefined) surplus--
     ancient.set(entry.apiVersion, mergeOldEntry(bucket, entry))
   }
   const buckets = [...ancient.values()]
-  return sortEntries([...entries.filter((entry) => !gone.has(entry)), ...buckets])
+  return sortEntries([...entries.filter((entry) => !dropped.has(entry)), ...buckets])
 }
 
 /** The oldest entry of a version keeps its manager until a second is merged into it. */

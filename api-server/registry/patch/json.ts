@@ -55,9 +55,9 @@ function parse(patch: unknown): readonly Operation[] {
 }
 
 const refused = (why: string) =>
-  invalidRequest(`the server rejected our request due to an error in our request: ${why.slice(0, MAX_WHY_LENGTH)}`)
+  invalidRequest(`the server rejected our request due to an error in our request: ${why.slice(0, MAX_REASON_LENGTH)}`)
 
-const MAX_WHY_LENGTH = 400
+const MAX_REASON_LENGTH = 400
 
 /** The package's typings omit the `mutate` argument. */
 const { JSONPatch } = jsonpatch as unknown as {

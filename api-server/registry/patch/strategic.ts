@@ -89,11 +89,11 @@ function applyListDirectives(result: Json, patch: Json, type: MergeType): void {
     const [, name, field = ''] = LIST_DIRECTIVE.exec(directive) ?? []
     const list = Object.hasOwn(result, field) ? result[field] : undefined
     if (name === undefined || !Array.isArray(list) || !Array.isArray(values)) continue
-    const gone = new Set<unknown>(values)
+    const toDelete = new Set<unknown>(values)
     result[field] =
       name === 'setElementOrder'
         ? applyElementOrder(list, values, fieldType(type, field).mergeKey)
-        : list.filter((value) => !gone.has(value))
+        : list.filter((value) => !toDelete.has(value))
   }
 }
 

@@ -89,11 +89,11 @@ function rejectMigratedStore(dataDir: string): void {
 
 /** Applies even if the old store still exists, because the operator meant to replace it. */
 function rejectUnfinishedRestore(dataDir: string): void {
-  const folder = restoringDirectory(dataDir)
-  if (!existsSync(folder)) return
+  const directory = restoringDirectory(dataDir)
+  if (!existsSync(directory)) return
   const otherwise = existsSync(storeDirectory(dataDir)) ? 'keep the store as it was' : 'start with an empty store'
   throw new Error(
-    `a restore into ${dataDir} is in progress or was interrupted: run it again, or remove ${folder} to ${otherwise}`,
+    `a restore into ${dataDir} is in progress or was interrupted: run it again, or remove ${directory} to ${otherwise}`,
   )
 }
 
@@ -102,14 +102,14 @@ function rejectUnfinishedRestore(dataDir: string): void {
  * wrote its files.
  */
 export async function openEmbeddedStore(options: EmbeddedOptions): Promise<EmbeddedStore> {
-  const folder = storeDirectory(options.dataDir)
+  const directory = storeDirectory(options.dataDir)
   rejectUnfinishedRestore(options.dataDir)
   rejectMigratedStore(options.dataDir)
-  mkdirSync(folder, { recursive: true, mode: 0o700 })
-  const release = acquireLock(join(folder, 'owner'))
+  mkdirSync(directory, { recursive: true, mode: 0o700 })
+  const release = acquireLock(join(directory, 'owner'))
   try {
-    const parts = await openParts(options, folder, release)
-    await syncDirectory(folder)
+    const parts = await openParts(options, directory, release)
+    await syncDirectory(directory)
     await syncDirectory(options.dataDir)
     return createStore(parts)
   } catch (error) {
@@ -123,19 +123,20 @@ export async function openEmbeddedStore(options: EmbeddedOptions): Promise<Embed
  * so it checks for an owner again once the snapshot is pinned. `warn` reports writes that the log has lost.
  */
 export async function readEmbeddedStore(dataDir: string, warn: (message: string) => void): Promise<SnapshotSource> {
-  const folder = storeDirectory(dataDir)
-  const lock = join(folder, 'owner')
+  const directory = storeDirectory(dataDir)
+  const lock = join(directory, 'owner')
   rejectUnfinishedRestore(dataDir)
   rejectIfLocked(lock)
-  if (!existsSync(join(folder, 'data.mdb'))) throw new Error(`there is no store in ${folder}: data.mdb is missing`)
-  const tables = openTables(folder, undefined, { readOnly: true })
+  if (!existsSync(join(directory, 'data.mdb')))
+    throw new Error(`there is no store in ${directory}: data.mdb is missing`)
+  const tables = openTables(directory, undefined, { readOnly: true })
   try {
     const pending = new Pending()
     const reader = new LmdbReader(tables, pending)
     checkReadable(reader)
     const loss = tables.meta.get('log') && (await replayLog({ tables, reader, pending }))
     if (loss) warn(loss.message)
-    const everything = async () => {
+    const readSnapshot = async () => {
       const content = reader.everything()
       try {
         rejectIfLocked(lock)
@@ -145,7 +146,7 @@ export async function readEmbeddedStore(dataDir: string, warn: (message: string)
       }
       return { ...content, store: nameOf(tables) }
     }
-    return { ...createReads(reader), everything, [Symbol.asyncDispose]: () => tables.root.close() }
+    return { ...createReads(reader), everything: readSnapshot, [Symbol.asyncDispose]: () => tables.root.close() }
   } catch (error) {
     await tables.root.close()
     throw error
@@ -167,8 +168,8 @@ function createReads(reader: LmdbReader): Reads {
   }
 }
 
-async function openParts(options: EmbeddedOptions, folder: string, release: () => void): Promise<Parts> {
-  const tables = openTables(folder, options.mapSizeBytes)
+async function openParts(options: EmbeddedOptions, directory: string, release: () => void): Promise<Parts> {
+  const tables = openTables(directory, options.mapSizeBytes)
   try {
     const { log, now = Date.now } = options
     const pending = new Pending()
@@ -176,7 +177,7 @@ async function openParts(options: EmbeddedOptions, folder: string, release: () =
     const lmdb = new LmdbWriter(tables, reader)
     await migrateFormat({ tables, reader, writer: lmdb, log })
     await recoverLog({ tables, reader, lmdb, pending, log })
-    const wal = new WriteAheadLog(await openLogFile(logPath(folder)), Buffer.from(tables.meta.get('log') ?? ''))
+    const wal = new WriteAheadLog(await openLogFile(logPath(directory)), Buffer.from(tables.meta.get('log') ?? ''))
     const checkpoint = new Checkpoint({ tables, lmdb, pending, wal, log })
     if (pending.first !== undefined) await checkpoint.runIfPossible()
     const hub = createWatchHub(options.watchBounds ?? DEFAULT_BOUNDS)

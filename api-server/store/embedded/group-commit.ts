@@ -99,7 +99,7 @@ export function createGroupCommit(commit: CommitBatch): GroupCommit {
   let isContended = false
   /** Set for the rest of an iteration that wrote. The write may have blocked, so later arrivals count as concurrent. */
   let hasWritten = false
-  const turnEnds = () => {
+  const onIterationEnd = () => {
     hasWritten = false
   }
 
@@ -111,7 +111,7 @@ export function createGroupCommit(commit: CommitBatch): GroupCommit {
       isContended = batch.length > 1
       await commitBatch(batch, commit, isAlone)
       hasWritten = true
-      setImmediate(turnEnds)
+      setImmediate(onIterationEnd)
     }
     running = undefined
   }

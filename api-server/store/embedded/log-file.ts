@@ -39,15 +39,15 @@ export class InlineWritePolicy {
 /** Creates the file if it does not exist. */
 export async function openLogFile(path: string): Promise<LogFile> {
   const file = await open(path, constants.O_RDWR | constants.O_CREAT | constants.O_DSYNC, 0o600)
-  const pace = new InlineWritePolicy()
+  const inlinePolicy = new InlineWritePolicy()
   const writeByThread = (bytes: Uint8Array, at: number): Promise<number> =>
     new Promise((resolve, reject) =>
       write(file.fd, bytes, 0, bytes.length, at, (error, written) => (error ? reject(error) : resolve(written))),
     )
   return {
     async write(bytes, at, { isAlone } = { isAlone: false }) {
-      const isInline = isAlone && pace.allowsOnTheSpot(bytes.length)
-      const begun = performance.now()
+      const isInline = isAlone && inlinePolicy.allowsOnTheSpot(bytes.length)
+      const startedMs = performance.now()
       try {
         // A nearly full disk accepts part of a write, and reports the error on the next call.
         for (let done = 0; done < bytes.length; ) {
@@ -55,7 +55,7 @@ export async function openLogFile(path: string): Promise<LogFile> {
           done += isInline ? writeSync(file.fd, rest, 0, rest.length, at + done) : await writeByThread(rest, at + done)
         }
       } finally {
-        pace.took(performance.now() - begun, isInline)
+        inlinePolicy.took(performance.now() - startedMs, isInline)
       }
     },
     async truncate(bytes) {

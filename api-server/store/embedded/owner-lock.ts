@@ -51,14 +51,14 @@ function create(path: string, content: string): boolean {
 
 /** Removes a dead owner's lock. If another process has replaced it meanwhile, that lock is restored. */
 function removeStale(path: string, owner: string): void {
-  const aside = `${path}.${randomUUID()}`
+  const temporaryPath = `${path}.${randomUUID()}`
   try {
-    renameSync(path, aside)
+    renameSync(path, temporaryPath)
   } catch {
     return // another process removed it first
   }
-  if (readOwner(aside) !== owner) create(path, readFileSync(aside, 'utf8'))
-  rmSync(aside)
+  if (readOwner(temporaryPath) !== owner) create(path, readFileSync(temporaryPath, 'utf8'))
+  rmSync(temporaryPath)
 }
 
 /** Locks that this process holds. Any other lock file with this pid is left over from a failed release. */

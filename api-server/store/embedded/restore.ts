@@ -118,14 +118,14 @@ async function withStoreLock<T>(
   { force = false }: RestoreOptions,
   work: (earlier: Revision | undefined) => Promise<T>,
 ): Promise<T> {
-  const folder = storeDirectory(dataDir)
-  if (!existsSync(folder)) return work(undefined)
+  const directory = storeDirectory(dataDir)
+  if (!existsSync(directory)) return work(undefined)
   if (!force)
     throw new Error(`${dataDir} already holds a store: restore into another --data-dir, or use --force to replace it`)
-  const release = acquireLock(join(folder, 'owner'))
+  const release = acquireLock(join(directory, 'owner'))
   try {
     // On success the lock file is removed with the old store.
-    return await work((await readNewestRevision(folder)) + LOG_REVISIONS)
+    return await work((await readNewestRevision(directory)) + LOG_REVISIONS)
   } catch (error) {
     release()
     throw error
@@ -133,8 +133,8 @@ async function withStoreLock<T>(
 }
 
 /** The newest revision in lmdb. */
-async function readNewestRevision(folder: string): Promise<Revision> {
-  const tables = openTables(folder)
+async function readNewestRevision(directory: string): Promise<Revision> {
+  const tables = openTables(directory)
   try {
     return new LmdbReader(tables, new Pending()).revision
   } finally {
@@ -154,33 +154,33 @@ async function replace(
   { keys, storedFiles }: VerifiedSnapshot,
   isReplacing: boolean,
 ): Promise<void> {
-  const folder = storeDirectory(dataDir)
-  const aside = restoringDirectory(dataDir)
-  const replaced = `${folder}.replaced`
-  await rm(aside, { recursive: true, force: true })
+  const directory = storeDirectory(dataDir)
+  const stagingDirectory = restoringDirectory(dataDir)
+  const replaced = `${directory}.replaced`
+  await rm(stagingDirectory, { recursive: true, force: true })
   await rm(replaced, { recursive: true, force: true })
   try {
-    await build(aside, plan, keys)
+    await build(stagingDirectory, plan, keys)
     await plan.options.onFiles?.(storedFiles)
-    if (isReplacing) renameSync(folder, replaced)
-    else if (existsSync(folder)) throw new Error(`another process created a store in ${dataDir} during the restore`)
+    if (isReplacing) renameSync(directory, replaced)
+    else if (existsSync(directory)) throw new Error(`another process created a store in ${dataDir} during the restore`)
   } catch (error) {
-    await rm(aside, { recursive: true, force: true })
+    await rm(stagingDirectory, { recursive: true, force: true })
     throw error
   }
-  renameSync(aside, folder)
+  renameSync(stagingDirectory, directory)
   await syncDirectory(dataDir)
   await rm(replaced, { recursive: true, force: true })
 }
 
-async function build(folder: string, plan: Plan, keys: number): Promise<void> {
-  const tables = openTables(folder)
+async function build(directory: string, plan: Plan, keys: number): Promise<void> {
+  const tables = openTables(directory)
   try {
     await fill(tables, plan, keys)
   } finally {
     await tables.root.close()
   }
-  if ((await readNewestRevision(folder)) !== plan.revision)
-    throw new Error(`${folder} failed verification after the restore: check the disk`)
-  await syncDirectory(folder)
+  if ((await readNewestRevision(directory)) !== plan.revision)
+    throw new Error(`${directory} failed verification after the restore: check the disk`)
+  await syncDirectory(directory)
 }

@@ -82,11 +82,11 @@ const utf8Keys = {
 }
 
 /** Creates missing files unless `readOnly` is set. */
-export function openTables(folder: string, mapSizeBytes = DEFAULT_MAP_BYTES, { readOnly = false } = {}): Tables {
-  if (!readOnly) mkdirSync(folder, { recursive: true, mode: 0o700 })
-  let opened = openFiles(folder, mapSizeBytes, readOnly)
+export function openTables(directory: string, mapSizeBytes = DEFAULT_MAP_BYTES, { readOnly = false } = {}): Tables {
+  if (!readOnly) mkdirSync(directory, { recursive: true, mode: 0o700 })
+  let opened = openFiles(directory, mapSizeBytes, readOnly)
   return {
-    folder,
+    folder: directory,
     get root() {
       return opened.root
     },
@@ -104,9 +104,9 @@ export function openTables(folder: string, mapSizeBytes = DEFAULT_MAP_BYTES, { r
     },
     async reopen() {
       await opened.root.close()
-      opened = openFiles(folder, mapSizeBytes, readOnly)
+      opened = openFiles(directory, mapSizeBytes, readOnly)
     },
-    cutUncommitted: () => truncateUncommitted(join(folder, 'data.mdb'), opened.root),
+    cutUncommitted: () => truncateUncommitted(join(directory, 'data.mdb'), opened.root),
   }
 }
 
@@ -126,8 +126,8 @@ async function truncateUncommitted(path: string, root: RootDatabase<Buffer, Uint
  * With `overlappingSync: false`, a commit is visible and acknowledged only after its sync, so a failed sync preserves
  * the previous state.
  */
-function openFiles(folder: string, mapSize: number, readOnly: boolean): Opened {
-  const root = open<Buffer, Uint8Array>(folder, {
+function openFiles(directory: string, mapSize: number, readOnly: boolean): Opened {
+  const root = open<Buffer, Uint8Array>(directory, {
     encoding: 'binary',
     keyEncoding: 'binary',
     mapSize,

@@ -15,8 +15,8 @@ export const LOG_BYTES = 16 * 1024 * 1024
 export const LOG_REVISIONS: Revision = BigInt(LOG_BYTES)
 const STEP_BYTES = 256 * 1024
 
-export function logPath(folder: string): string {
-  return join(folder, 'log')
+export function logPath(directory: string): string {
+  return join(directory, 'log')
 }
 
 export class AppendError extends Error {

@@ -4,10 +4,10 @@ import { UnavailableError, UnknownOutcomeError } from '../store.ts'
 
 const FULL_DISK_BYTES = 1024 * 1024
 
-async function isFull(cause: Error, folder: string): Promise<boolean> {
+async function isFull(cause: Error, directory: string): Promise<boolean> {
   if ('code' in cause && cause.code === 'ENOSPC') return true
   try {
-    const { bavail, bsize } = await statfs(folder)
+    const { bavail, bsize } = await statfs(directory)
     return bavail * bsize < FULL_DISK_BYTES
   } catch {
     return false // statfs failed too, so report the write's own error.
@@ -15,8 +15,8 @@ async function isFull(cause: Error, folder: string): Promise<boolean> {
 }
 
 /** `isUndone`: it is certain that nothing was written. */
-export async function toWriteError(cause: Error, folder: string, isUndone = true): Promise<UnavailableError> {
-  const reason = (await isFull(cause, folder))
+export async function toWriteError(cause: Error, directory: string, isUndone = true): Promise<UnavailableError> {
+  const reason = (await isFull(cause, directory))
     ? 'the disk of the store is full'
     : `the store cannot write to its disk (${cause.message})`
   return isUndone

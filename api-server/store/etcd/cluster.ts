@@ -73,11 +73,11 @@ export function createClusterClient(urls: readonly string[], tls: EtcdTls): Etcd
     state: (url, timeoutMs, signal) => readMemberState(url, tls, timeoutMs, signal),
     compact: async (url, revision, timeoutMs, signal) => {
       const request = { revision, physical: true }
-      const unlessGone = (error: unknown) => {
+      const ignoreCompacted = (error: unknown) => {
         if (!isCompacted(error)) throw error
       }
       await callMember(url, tls, (endpoint) =>
-        endpoint.call('KV.Compact', request, { timeoutMs, signal }).catch(unlessGone),
+        endpoint.call('KV.Compact', request, { timeoutMs, signal }).catch(ignoreCompacted),
       )
     },
     defragment: async (url, timeoutMs, signal) => {
@@ -99,8 +99,10 @@ async function listMembers(
     return (await endpoints.call<MemberResponse>(list, {}, { repeatable: true, signal })).members
   } catch (error) {
     const limits = { timeoutMs: TIMEOUTS.attemptMs, signal, leaderless: true }
-    const told = urls.map((url) => callMember(url, tls, (endpoint) => endpoint.call<MemberResponse>(list, {}, limits)))
-    const { members } = await Promise.any(told).catch(() => {
+    const responses = urls.map((url) =>
+      callMember(url, tls, (endpoint) => endpoint.call<MemberResponse>(list, {}, limits)),
+    )
+    const { members } = await Promise.any(responses).catch(() => {
       throw error
     })
     return members

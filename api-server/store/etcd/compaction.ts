@@ -79,9 +79,9 @@ export class Compaction {
 
   async compactByPolicy(): Promise<void> {
     const { policy, log, now, revision } = this.#deps
-    const usual = compactionTarget(policy, this.#samples, { revision: revision(), nowMs: now() })
+    const policyTarget = compactionTarget(policy, this.#samples, { revision: revision(), nowMs: now() })
     const urgent = (await this.#isHalfFull()) ? revisionBefore(this.#samples, now() - SHORT_OF_SPACE_AGE_MS) : 0n
-    const target = urgent > usual ? urgent : usual
+    const target = urgent > policyTarget ? urgent : policyTarget
     const before = this.#compacted
     if (target <= before) return
     await this.compact(target)

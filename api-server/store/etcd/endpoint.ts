@@ -102,9 +102,9 @@ function createCertificateProvider(
   const ends = new Map<object, () => void>()
   const pem = (part: Uint8Array = new Uint8Array()) => Buffer.from(part)
   const add = <T>(listener: (update: T) => void, latest: () => T): void => {
-    const tell = () => listener(latest())
-    ends.set(listener, follow(tell))
-    tell()
+    const notify = () => listener(latest())
+    ends.set(listener, follow(notify))
+    notify()
   }
   const remove = (listener: object): void => {
     ends.get(listener)?.()

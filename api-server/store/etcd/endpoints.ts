@@ -79,10 +79,10 @@ export class Endpoints {
     if (this.#closed || urls.length === 0) return
     const { current } = this
     const known = new Map(this.#all.map((each) => [each.url, each]))
-    const gone = this.#all.filter(({ url }) => !urls.includes(url))
+    const removed = this.#all.filter(({ url }) => !urls.includes(url))
     this.#all = urls.map((url) => known.get(url) ?? createEndpoint(url, this.#tls))
     this.#at = Math.max(0, this.#all.indexOf(current))
-    for (const endpoint of gone) {
+    for (const endpoint of removed) {
       this.#faults.delete(endpoint)
       setTimeout(() => endpoint.close(), this.timeouts.callMs).unref()
     }
@@ -167,12 +167,12 @@ export class Endpoints {
     if (error instanceof UnavailableError) throw asUnknownOutcome(error, sent && writes)
     const failure = error as ServiceError
     if (failure.code === undefined) throw error
-    const fate = (failure as { fate?: ErrorOutcome }).fate ?? classifyError(failure)
-    if (fate === 'refused' || fate === 'decided') throw asUnknownOutcome(toStoreError(failure), sent && writes)
+    const outcome = (failure as { fate?: ErrorOutcome }).fate ?? classifyError(failure)
+    if (outcome === 'refused' || outcome === 'decided') throw asUnknownOutcome(toStoreError(failure), sent && writes)
     this.leave(endpoint, failure.details)
-    if (fate === 'unknown' && !repeatable)
+    if (outcome === 'unknown' && !repeatable)
       throw asUnknownOutcome(new UnavailableError(`${endpoint.url} is not responding: ${failure.details}`), writes)
-    return fate
+    return outcome
   }
 
   /** Connects with a shared probe first, so that a connection failure is known to precede the real request. */
@@ -190,16 +190,16 @@ export class Endpoints {
   }
 
   #unreachableMessage(): string {
-    const faults = this.#all.map(
+    const failures = this.#all.map(
       (each) => `${each.url} (${extractConnectError(this.#faults.get(each) ?? 'no answer')})`,
     )
-    return `no etcd endpoint is reachable: ${faults.join(', ')}`
+    return `no etcd endpoint is reachable: ${failures.join(', ')}`
   }
 }
 
 /** Converts `error` to an unknown outcome if an earlier attempt may have been committed. */
-function asUnknownOutcome(error: Error, doubt: boolean | undefined): Error {
-  return doubt ? new UnknownOutcomeError(error.message) : error
+function asUnknownOutcome(error: Error, mayBeCommitted: boolean | undefined): Error {
+  return mayBeCommitted ? new UnknownOutcomeError(error.message) : error
 }
 
 /** Extracts the cause from grpc-js' "No connection established. Last error: … Resolution note: ". */

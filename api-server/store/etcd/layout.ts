@@ -43,14 +43,14 @@ export interface Layout {
 }
 
 /** `prefix` begins with a slash and does not end in one. Throws otherwise. */
-export function createLayout(prefix: string, isAlone = false): Layout {
+export function createLayout(prefix: string, isDedicated = false): Layout {
   if (!/^(\/[\x21-\x2e\x30-\x7e]+)+$/.test(prefix))
     throw new Error(`"${prefix}" is not a valid prefix: use a path such as /flotilla`)
   const at = (rest: string) => Buffer.from(`${prefix}${rest}`)
   const data = at('/d')
   const physical = (key: string) => Buffer.concat([data, Buffer.from(key)])
   return {
-    isAlone,
+    isAlone: isDedicated,
     head: at('/head'),
     format: at('/meta/format'),
     offset: at('/meta/offset'),

@@ -46,14 +46,14 @@ export async function openMeta(endpoints: Endpoints, layout: Layout, nowMs: numb
   const reads = [format, offset, cluster, head, restoring].map(getOp)
   // Idempotent, because a repeated request finds the format key.
   const options = { repeatable: true }
-  const look = () => endpoints.call<TxnResponse>('KV.Txn', { compare: [], success: reads, failure: [] }, options)
+  const readKeys = () => endpoints.call<TxnResponse>('KV.Txn', { compare: [], success: reads, failure: [] }, options)
   // Read first: a full etcd rejects any transaction that could write, but an existing store must stay readable.
-  const found = await look()
+  const found = await readKeys()
   if (found.responses.some((each) => firstOf(each) !== undefined)) return read(layout, found)
   const compare = [absent(format), absent(restoring)]
   const begin = { compare, success: initialMetadataOps(layout, 0n, first), failure: [] }
   await endpoints.call<TxnResponse>('KV.Txn', begin, options)
-  const answer = await look()
+  const answer = await readKeys()
   return read(layout, answer)
 }
 

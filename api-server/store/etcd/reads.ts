@@ -70,10 +70,10 @@ export class EtcdReads {
   async list(range: Range, options: At & { readonly limit?: number } = {}): Promise<ListResult> {
     const { limit = Number.POSITIVE_INFINITY, signal } = options
     signal?.throwIfAborted()
-    const asked = compareKeys(range.start, range.end) < 0 ? range : { start: '', end: '' }
+    const requested = compareKeys(range.start, range.end) < 0 ? range : { start: '', end: '' }
     const items: KeyValue[] = []
     let result: ListResult | undefined
-    for await (const { kvs, more, first } of this.#pages(asked, options, () => limit - items.length)) {
+    for await (const { kvs, more, first } of this.#pages(requested, options, () => limit - items.length)) {
       for (const kv of kvs) items.push(this.#plain(kv))
       result = { revision: first.revision, items, more }
       if (items.length >= limit) break
@@ -182,16 +182,16 @@ function nextSize(size: number, kvs: readonly EtcdKeyValue[]): number {
  * Coalesces concurrent reads, like Raft's ReadIndex. A caller that arrives while a request is in flight waits for the
  * next one, because the running request could return a stale result.
  */
-export function coalesceReads<T>(ask: () => Promise<T>): () => Promise<T> {
+export function coalesceReads<T>(query: () => Promise<T>): () => Promise<T> {
   let running: Promise<unknown> | undefined
   let next: Promise<T> | undefined
 
   async function afterRunning(): Promise<T> {
     await running?.catch(() => undefined)
     next = undefined
-    const asked = ask()
-    running = asked
-    return asked
+    const requested = query()
+    running = requested
+    return requested
   }
   return () => {
     next ??= afterRunning()

@@ -48,13 +48,13 @@ export async function restoreIntoEtcd(
   try {
     const earlier = await checkExistingStore(endpoints, layout, options)
     await checkSizes(endpoints, layout, verified.large, options.signal)
-    const began = await beginRestore(endpoints, layout, options)
-    await fill(file, { endpoints, layout, began, verified, options })
+    const startRevision = await beginRestore(endpoints, layout, options)
+    await fill(file, { endpoints, layout, began: startRevision, verified, options })
     await options.onFiles?.(verified.storedFiles)
     const floor = restoreRevisionFloor(verified, options.nowMs ?? Date.now())
     const least = floor > earlier ? floor : earlier
-    const offset = least > began ? least - began : 0n
-    const revision = (await finish(endpoints, restoreGuard(layout, began), offset, options.signal)) + offset
+    const offset = least > startRevision ? least - startRevision : 0n
+    const revision = (await finish(endpoints, restoreGuard(layout, startRevision), offset, options.signal)) + offset
     return { revision, keys: verified.keys }
   } finally {
     endpoints.close()
@@ -69,9 +69,12 @@ interface FillContext {
   readonly options: RestoreOptions
 }
 
-async function fill(file: string, { endpoints, layout, began, verified, options }: FillContext): Promise<void> {
+async function fill(
+  file: string,
+  { endpoints, layout, began: startRevision, verified, options }: FillContext,
+): Promise<void> {
   let written = 0
-  const writer = batchWriter(endpoints, restoreGuard(layout, began), options.signal, (count) => {
+  const writer = batchWriter(endpoints, restoreGuard(layout, startRevision), options.signal, (count) => {
     written += count
     options.onProgress?.({ written, keys: verified.keys })
   })
@@ -150,10 +153,10 @@ async function beginRestore(
 ): Promise<bigint> {
   const compare = force ? [] : [absent(layout.format)]
   // The format key is deleted first, which signals the replacement to running servers.
-  const gone = [layout.format, layout.offset, layout.cluster, layout.head].map((key) => ({ key }))
+  const metadataKeys = [layout.format, layout.offset, layout.cluster, layout.head].map((key) => ({ key }))
   const success: RequestOp[] = [
     putOp(layout.restoring, Buffer.from(String(Date.now()))),
-    ...[...gone, layout.data].map((range) => ({ request_delete_range: range })),
+    ...[...metadataKeys, layout.data].map((range) => ({ request_delete_range: range })),
   ]
   const answer = await commit(endpoints, { compare, success }, signal)
   if (!answer.succeeded) throw new Error('another process created a store under that prefix during the restore')
@@ -166,8 +169,8 @@ interface Guard {
 }
 
 /** A compare that fails if another restore to the same prefix has started. */
-function restoreGuard(layout: Layout, began: bigint): Guard {
-  return { layout, compare: { result: 0, target: 2, key: layout.restoring, mod_revision: String(began) } }
+function restoreGuard(layout: Layout, startRevision: bigint): Guard {
+  return { layout, compare: { result: 0, target: 2, key: layout.restoring, mod_revision: String(startRevision) } }
 }
 
 function concurrentRestoreError(): UnavailableError {
@@ -208,8 +211,8 @@ async function finish(
   offset: bigint,
   signal: AbortSignal | undefined,
 ): Promise<bigint> {
-  const made = initialMetadataOps(layout, offset, { timeMs: Date.now(), id: 'restored' })
-  const success = [...made, { request_delete_range: { key: layout.restoring } }]
+  const metadataOps = initialMetadataOps(layout, offset, { timeMs: Date.now(), id: 'restored' })
+  const success = [...metadataOps, { request_delete_range: { key: layout.restoring } }]
   const answer = await commit(endpoints, { compare: [compare], success }, signal)
   // If the response was lost, the retry fails its compare although the restore has finished.
   const found = await findMeta(endpoints, layout, signal)

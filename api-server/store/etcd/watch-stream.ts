@@ -80,8 +80,8 @@ async function positionAfterCompaction(
 /** etcd omits `prev_kv` once it is compacted, which is treated like a lost event. */
 function checkPrevious(events: readonly EtcdEvent[], seen: bigint): void {
   for (const { type, kv, prev_kv } of events) {
-    const had = type === 1 || kv.create_revision !== kv.mod_revision
-    if (had && prev_kv === null) throw new HistoryCompactedError(seen)
+    const existed = type === 1 || kv.create_revision !== kv.mod_revision
+    if (existed && prev_kv === null) throw new HistoryCompactedError(seen)
   }
 }
 
@@ -130,11 +130,11 @@ async function* readStream(
 
 async function* joinFragments(
   stream: ClientDuplexStream<object, WatchResponse>,
-  began: (answer: WatchResponse) => void,
+  onCreated: (answer: WatchResponse) => void,
 ): AsyncGenerator<readonly EtcdEvent[], void, undefined> {
   let events: readonly EtcdEvent[] = []
   for await (const answer of stream as AsyncIterable<WatchResponse>) {
-    began(answer)
+    onCreated(answer)
     if (answer.canceled) throw watchCanceledError(answer)
     events = events.length === 0 ? answer.events : [...events, ...answer.events]
     if (answer.fragment) continue

@@ -38,8 +38,8 @@ interface SecretOptions {
 function headerOf(content: SnapshotContent, salt?: Buffer): Header {
   const { revision, keys, files = [], takenAtMs = Date.now(), store, hasSecretKeys } = content
   const counts = { revision: String(revision), keys, files: files.length, takenAtMs }
-  const told = { ...(store !== undefined && { store }), ...(hasSecretKeys && { secretKeys: true }) }
-  return { ...counts, ...told, ...(salt && { salt: salt.toString('hex') }) }
+  const optionalFields = { ...(store !== undefined && { store }), ...(hasSecretKeys && { secretKeys: true }) }
+  return { ...counts, ...optionalFields, ...(salt && { salt: salt.toString('hex') }) }
 }
 
 function infoOf({ revision, keys, files, takenAtMs, store, salt, secretKeys }: Header): SnapshotInfo {

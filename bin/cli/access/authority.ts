@@ -84,8 +84,8 @@ export async function authorityStatus(session: Session): Promise<void> {
     ...machines.map((machine) => [`machine/${machine.metadata.name}`, shown(isRenewed(machine, replacement))]),
   ]
   // Machines and system components renew their own certificates.
-  const people = Object.entries(clients).filter(([name]) => !name.includes(':'))
-  for (const [name, at] of people) rows.push([`user/${name}`, `old, ${humanDuration(Date.now() - Date.parse(at))} ago`])
+  const users = Object.entries(clients).filter(([name]) => !name.includes(':'))
+  for (const [name, at] of users) rows.push([`user/${name}`, `old, ${humanDuration(Date.now() - Date.parse(at))} ago`])
   const columns = ['who', 'authority'].map((name) => ({ name }))
   await out.write(tablePrinter(columns, { paint: out.paint }).print(rows.map((cells) => ({ cells }))))
   out.note(NEXT[stage])
@@ -127,7 +127,7 @@ async function waitForStage(
   isThere: (now: CaRotation | undefined) => boolean,
 ): Promise<CaRotation | undefined> {
   const begunMs = performance.now()
-  let [tellAtMs, answeredMs] = [begunMs + REPORT_AFTER_MS, begunMs]
+  let [reportAtMs, answeredMs] = [begunMs + REPORT_AFTER_MS, begunMs]
   for (;;) {
     const answer = await secretOf(session).then(
       (secret) => ({ now: secret && readCaRotation(secret) }),
@@ -140,8 +140,8 @@ async function waitForStage(
     if (answer !== undefined) answeredMs = performance.now()
     if (answer !== undefined && isThere(answer.now)) return answer.now
     const now = answer?.now
-    if (now && performance.now() > tellAtMs) {
-      tellAtMs = Number.POSITIVE_INFINITY
+    if (now && performance.now() > reportAtMs) {
+      reportAtMs = Number.POSITIVE_INFINITY
       session.out.note(
         `waiting for ${laggingServers(now).join(', ') || 'the servers'}; the rotation continues after Ctrl-C`,
       )

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { tablePrinter } from '../terminal/table.ts'
 
-export interface CertificateFolders {
+export interface CertificateDirectories {
   readonly dataDir: string
   readonly configDir: string
 }
@@ -15,10 +15,10 @@ const COLUMNS = ['certificate', 'for', 'left', 'ends'].map((name) => ({ name }))
 
 /** Throws if there are no certificates. */
 export async function certificateTable(
-  { dataDir, configDir }: CertificateFolders,
+  { dataDir, configDir }: CertificateDirectories,
   nowMs = Date.now(),
 ): Promise<string> {
-  const found = await Promise.all([dataDir, configDir].map((folder) => certificatesIn(join(folder, 'pki'))))
+  const found = await Promise.all([dataDir, configDir].map((directory) => certificatesIn(join(directory, 'pki'))))
   const rows = found.flat().map(({ path, certificate }) => ({ cells: cellsOf(path, certificate, nowMs) }))
   if (rows.length === 0)
     throw new Error(`there are no certificates in ${dataDir} and ${configDir}: run this as root on a server or machine`)
@@ -30,15 +30,15 @@ interface Found {
   readonly certificate: X509Certificate
 }
 
-async function certificatesIn(folder: string): Promise<Found[]> {
-  const names = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
+async function certificatesIn(directory: string): Promise<Found[]> {
+  const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return []
     throw error
   })
   const paths = names.filter((name) => name.endsWith(EXTENSION)).toSorted()
   return Promise.all(
     paths.map(async (name) => {
-      const path = join(folder, name)
+      const path = join(directory, name)
       return { path, certificate: new X509Certificate(await readFile(path)) }
     }),
   )

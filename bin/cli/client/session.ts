@@ -84,7 +84,7 @@ export interface CommandContext {
 }
 
 /** Never rejects: errors go to stderr and the exit code. */
-export async function runLocalCommand(io: Io, work: (surroundings: CommandContext) => Promise<void>): Promise<void> {
+export async function runLocalCommand(io: Io, work: (context: CommandContext) => Promise<void>): Promise<void> {
   const { signal, release } = io.interruption()
   const out = createOutput(io, () => undefined)
   try {

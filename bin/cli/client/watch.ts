@@ -33,10 +33,10 @@ export async function* followChanges(api: Api, type: ResourceType, options: Foll
   const { signal, onConnection, relist } = options
   const backoff = createBackoff({ firstMs: 100, maxMs: 3_000 })
   let version = options.resourceVersion
-  let isAway = false
+  let isUnavailable = false
   const onOpen = (): void => {
-    if (isAway) onConnection(true)
-    isAway = false
+    if (isUnavailable) onConnection(true)
+    isUnavailable = false
   }
   while (!signal.aborted) {
     try {
@@ -48,16 +48,16 @@ export async function* followChanges(api: Api, type: ResourceType, options: Foll
     } catch (error) {
       if (signal.aborted) return
       if (isApiError(error, 410)) version = await relist()
-      else isAway = handleDisconnect(error, isAway, onConnection)
+      else isUnavailable = handleDisconnect(error, isUnavailable, onConnection)
     }
     await sleep(systemClock, backoff.nextMs(), signal)
   }
 }
 
 /** Reports a transient failure once; rethrows any other error. */
-function handleDisconnect(error: unknown, wasAway: boolean, tell: (isUp: boolean) => void): true {
+function handleDisconnect(error: unknown, wasUnavailable: boolean, onConnectionChange: (isUp: boolean) => void): true {
   if (!isTransientError(error)) throw error
-  if (!wasAway) tell(false)
+  if (!wasUnavailable) onConnectionChange(false)
   return true
 }
 

@@ -40,7 +40,7 @@ function addBackup(program: Command, io: Io): void {
       import('../client/session.ts'),
       import('./backup/backup.ts'),
     ])
-    await runLocalCommand(io, (surroundings) => backup(file, flags, surroundings))
+    await runLocalCommand(io, (context) => backup(file, flags, context))
   })
   withExamples(command, [
     'flotilla backup fleet.backup',
@@ -74,7 +74,7 @@ function addRestore(program: Command, io: Io): void {
       import('../client/session.ts'),
       import('./backup/restore.ts'),
     ])
-    await runLocalCommand(io, (surroundings) => restore(file, flags, surroundings))
+    await runLocalCommand(io, (context) => restore(file, flags, context))
   })
   withExamples(command, [
     'flotilla restore fleet.backup --data-dir /var/lib/flotilla',

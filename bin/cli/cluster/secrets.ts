@@ -45,10 +45,10 @@ export async function rotateSecrets(session: Session): Promise<void> {
   let pauseMs = POLL_INTERVAL_MS
   await out.line(`new key ${report.keys[0]?.name}: re-encrypting all Secrets`)
   while (report.isRotating && (await sleep(systemClock, pauseMs, signal))) {
-    const askedMs = performance.now()
+    const requestedMs = performance.now()
     report = await requestKeyReport(session, 'GET')
     // Back off so that polling does not slow down the rotation.
-    pauseMs = Math.max(POLL_INTERVAL_MS, 4 * (performance.now() - askedMs))
+    pauseMs = Math.max(POLL_INTERVAL_MS, 4 * (performance.now() - requestedMs))
     if (out.isTerminal) await out.write(`\r${report.keys[0]?.secrets} of ${countOf(report)} `)
   }
   signal.throwIfAborted()

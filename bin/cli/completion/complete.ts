@@ -59,7 +59,7 @@ interface RequestContext {
 }
 
 async function candidatesOf(
-  asking: RequestContext,
+  requestContext: RequestContext,
   command: string,
   before: readonly string[],
   current: string,
@@ -67,9 +67,9 @@ async function candidatesOf(
   switch (command) {
     case 'get':
     case 'delete':
-      return await kindsAndNames(asking, before, current)
+      return await kindsAndNames(requestContext, before, current)
     case 'watch':
-      return before.length > 1 ? [] : await kindsAndNames(asking, before, current)
+      return before.length > 1 ? [] : await kindsAndNames(requestContext, before, current)
     case 'status':
     case 'cat':
     case 'reload':
@@ -79,65 +79,70 @@ async function candidatesOf(
     case 'stop':
     case 'load':
     case 'unload':
-      return await namesOf(asking, UNITS)
+      return await namesOf(requestContext, UNITS)
     case 'journal':
-      return await pairs(asking, current, ['machine'], UNITS)
+      return await pairs(requestContext, current, ['machine'], UNITS)
     case 'drain':
-      return before.length > 0 ? [] : await namesOf(asking, MACHINES)
+      return before.length > 0 ? [] : await namesOf(requestContext, MACHINES)
     case 'cordon':
     case 'uncordon':
     case 'reboot':
-      return await namesOf(asking, MACHINES)
+      return await namesOf(requestContext, MACHINES)
     case 'update':
-      return await namesOf(asking, UPDATE_POLICIES)
+      return await namesOf(requestContext, UPDATE_POLICIES)
     case 'why':
-      return before.length > 0 ? [] : await completeWhy(asking, current)
+      return before.length > 0 ? [] : await completeWhy(requestContext, current)
     case 'top':
       return before.length > 0 ? [] : ['machines', 'pods', 'units']
     case 'exec':
-      return before.length > 0 ? [] : await pairs(asking, current, ['unit'], MACHINES)
+      return before.length > 0 ? [] : await pairs(requestContext, current, ['unit'], MACHINES)
     default:
       return []
   }
 }
 
-async function kindsAndNames(asking: RequestContext, [kind]: readonly string[], current: string): Promise<string[]> {
-  const types = await discover(asking.api, { signal: asking.signal })
+async function kindsAndNames(
+  requestContext: RequestContext,
+  [kind]: readonly string[],
+  current: string,
+): Promise<string[]> {
+  const types = await discover(requestContext.api, { signal: requestContext.signal })
   const at = current.indexOf('/')
-  if (at > 0) return await prefixedNames(asking, only(types, current.slice(0, at)), current.slice(0, at))
+  if (at > 0) return await prefixedNames(requestContext, only(types, current.slice(0, at)), current.slice(0, at))
   if (kind === undefined || kind.includes('/')) return [...new Set(types.map(({ plural }) => plural))]
-  return await namesOf(asking, only(types, kind))
+  return await namesOf(requestContext, only(types, kind))
 }
 
 /** Bare names of one kind, or `kind/name` of the others. */
 async function pairs(
-  asking: RequestContext,
+  requestContext: RequestContext,
   current: string,
   kinds: readonly string[],
   bare: ResourceType,
 ): Promise<string[]> {
   const at = current.indexOf('/')
-  if (at < 0) return [...(await namesOf(asking, bare)), ...kinds.map((kind) => `${kind}/`)]
+  if (at < 0) return [...(await namesOf(requestContext, bare)), ...kinds.map((kind) => `${kind}/`)]
   const kind = current.slice(0, at)
   const type = [UNITS, MACHINES].find(({ singular, plural }) => kind === singular || kind === plural)
-  return type ? await prefixedNames(asking, type, kind) : []
+  return type ? await prefixedNames(requestContext, type, kind) : []
 }
 
 const DEFAULT_NAMESPACE = 'default'
 const EXPLAINED = [UNITS, MACHINES, PODS, SERVICES]
 
 /** Arguments of `why`: a unit name, `kind/name`, or `kind/namespace/name`. */
-async function completeWhy(asking: RequestContext, current: string): Promise<string[]> {
+async function completeWhy(requestContext: RequestContext, current: string): Promise<string[]> {
   const [kind = '', ...rest] = current.split('/')
-  if (rest.length === 0) return [...(await namesOf(asking, UNITS)), ...EXPLAINED.map(({ singular }) => `${singular}/`)]
+  if (rest.length === 0)
+    return [...(await namesOf(requestContext, UNITS)), ...EXPLAINED.map(({ singular }) => `${singular}/`)]
   const type = only(EXPLAINED, kind)
-  if (!type.namespaced) return await prefixedNames(asking, type, kind)
+  if (!type.namespaced) return await prefixedNames(requestContext, type, kind)
   const [namespace] = rest
-  if (rest.length > 1) return await prefixedNames(asking, type, `${kind}/${namespace}`, namespace)
+  if (rest.length > 1) return await prefixedNames(requestContext, type, `${kind}/${namespace}`, namespace)
   const [names, namespaces] = await Promise.all([
-    prefixedNames(asking, type, kind, DEFAULT_NAMESPACE),
+    prefixedNames(requestContext, type, kind, DEFAULT_NAMESPACE),
     // Users who may not list namespaces still get the names.
-    namesOf(asking, NAMESPACES).catch(() => []),
+    namesOf(requestContext, NAMESPACES).catch(() => []),
   ])
   return [...names, ...namespaces.filter((each) => each !== DEFAULT_NAMESPACE).map((each) => `${kind}/${each}/`)]
 }
@@ -148,12 +153,12 @@ function only(types: readonly ResourceType[], word: string): ResourceType {
 }
 
 async function prefixedNames(
-  asking: RequestContext,
+  requestContext: RequestContext,
   type: ResourceType,
   prefix: string,
   namespace?: string,
 ): Promise<string[]> {
-  return (await namesOf(asking, type, namespace)).map((name) => `${prefix}/${name}`)
+  return (await namesOf(requestContext, type, namespace)).map((name) => `${prefix}/${name}`)
 }
 
 async function namesOf(

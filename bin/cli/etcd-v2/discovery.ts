@@ -22,20 +22,20 @@ const MAX_SIZE = 1_000
 export async function newDiscoveryUrl({ size, endpoints }: DiscoveryRequest): Promise<string> {
   if (!/^[1-9]\d{0,3}$/.test(size) || Number(size) > MAX_SIZE)
     throw new Error(`--size ${size}: expected a whole number from 1 to ${MAX_SIZE}`)
-  const folder = `${REGISTRY}/${randomBytes(16).toString('hex')}`
+  const directory = `${REGISTRY}/${randomBytes(16).toString('hex')}`
   const { signal } = new AbortController()
-  let trouble: unknown
+  let lastError: unknown
   for (const endpoint of parseEndpoints(endpoints)) {
     const keys = createKeysClient([endpoint])
     try {
-      await keys.create(`${folder}/_config/size`, size, { signal, timeoutMs: scaledTimeout(TIMEOUT_MS) })
-      return `${endpoint.url}${pathOf(folder)}`
+      await keys.create(`${directory}/_config/size`, size, { signal, timeoutMs: scaledTimeout(TIMEOUT_MS) })
+      return `${endpoint.url}${pathOf(directory)}`
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error
-      trouble = error
+      lastError = error
     } finally {
       await keys.close()
     }
   }
-  throw trouble ?? new Error('--endpoint is empty: expected a URL such as http://10.0.0.1:4001')
+  throw lastError ?? new Error('--endpoint is empty: expected a URL such as http://10.0.0.1:4001')
 }

@@ -57,16 +57,16 @@ export async function* followLogs(api: Api, request: FollowRequest): AsyncGenera
   if (request.signal.aborted) onStop()
   const rest = { readers: new Map(), waiting: new Map(), cursors: new Map(), hasWarned: false }
   const following: Following = { api, request, merge: createLiveMerge(), ...rest, done }
-  let trouble: unknown
+  let lastError: unknown
   const fail = (error: unknown): void => {
-    if (!done.signal.aborted) trouble = error
+    if (!done.signal.aborted) lastError = error
     done.abort()
   }
   for (const source of request.sources) open(following, source)
   const watches = watchAll(following).map((watch) => watch.catch(fail))
   try {
     yield* following.merge.take(done.signal)
-    if (trouble !== undefined) throw trouble
+    if (lastError !== undefined) throw lastError
   } finally {
     request.signal.removeEventListener('abort', onStop)
     done.abort()

@@ -88,7 +88,7 @@ const FLOOD_LINES = 100
 export function createLiveMerge(): LiveMerge {
   let waiting: { readonly batch: Batch; readonly onTaken: () => void }[] = []
   let wake = (): void => {}
-  const someCome = (signal: AbortSignal): Promise<void> =>
+  const waitForLines = (signal: AbortSignal): Promise<void> =>
     new Promise((resolve) => {
       if (waiting.length > 0 || signal.aborted) return resolve()
       const done = (): void => {
@@ -107,7 +107,7 @@ export function createLiveMerge(): LiveMerge {
       }),
     async *take(signal) {
       while (!signal.aborted) {
-        await someCome(signal)
+        await waitForLines(signal)
         const count = waiting.reduce((sum, { batch }) => sum + batch.length, 0)
         if (count < FLOOD_LINES) await sleep(systemClock, WINDOW_MS, signal)
         const taken = waiting

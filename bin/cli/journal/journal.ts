@@ -96,39 +96,39 @@ async function printStoredLines(reading: Reading, print: Print): Promise<boolean
     throw new Error(
       `${sources.length} logs selected; pass -n or select fewer (at most ${MAX_OPEN} can be read in full)`,
     )
-  const trouble = { count: 0 }
-  const logs = sources.map((source) => readOrWarn(reading, source, trouble))
+  const failures = { count: 0 }
+  const logs = sources.map((source) => readOrWarn(reading, source, failures))
   for await (const batch of mergeByTime(logs)) await print(batch)
-  return trouble.count === 0
+  return failures.count === 0
 }
 
 /** Keeps only the newest lines in memory, however many logs there are. */
 async function readTails(reading: Reading, lines: number, print: Print): Promise<boolean> {
-  const trouble = { count: 0 }
+  const failures = { count: 0 }
   const newest = newestLines(lines)
   const tail = async (source: Source): Promise<readonly JournalLine[]> => {
     const found: JournalLine[] = []
-    for await (const batch of readOrWarn(reading, source, trouble)) found.push(...batch)
+    for await (const batch of readOrWarn(reading, source, failures)) found.push(...batch)
     return found
   }
   await mapConcurrentlyInOrder(reading.sources, TAILS_AT_ONCE, tail, async (found) => newest.add(found))
   await print(newest.lines())
-  return trouble.count === 0
+  return failures.count === 0
 }
 
 async function* readOrWarn(
   { api, lines, signal, onNotice, isStrict }: Reading,
   source: Source,
-  trouble: { count: number },
+  failures: { count: number },
 ): AsyncGenerator<readonly JournalLine[]> {
   // At least one line is needed to obtain a cursor for following.
-  const asked = lines === undefined ? undefined : Math.max(1, lines)
+  const requestedLines = lines === undefined ? undefined : Math.max(1, lines)
   try {
-    for await (const batch of readSource(api, source, { follow: false, lines: asked, signal, onNotice }))
+    for await (const batch of readSource(api, source, { follow: false, lines: requestedLines, signal, onNotice }))
       if (lines !== 0) yield batch
   } catch (error) {
     if (isStrict || signal.aborted) throw error
-    trouble.count++
+    failures.count++
     onNotice(`the log of ${sourceName(source)} cannot be read: ${describeFailure(error)}`)
   }
 }

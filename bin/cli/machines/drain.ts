@@ -189,7 +189,7 @@ interface DrainResult {
 
 interface DrainProgress {
   /** Lists the units before starting the drain, because they may leave before the first poll. */
-  begin(setWish: () => Promise<unknown>): Promise<void>
+  begin(requestDrain: () => Promise<unknown>): Promise<void>
   /** Polls once and prints changes. Returns true when the machine is drained. */
   look(): Promise<boolean>
   /** The result of the last poll. */
@@ -200,47 +200,47 @@ interface DrainProgress {
 const NO_CONTROLLER_AFTER_MS = 5_000
 const NO_CONTROLLER = 'no controller has started the drain: check that "flotilla controllers" is running'
 
-function createDrainProgress(session: Session, name: string, talks: boolean): DrainProgress {
+function createDrainProgress(session: Session, name: string, isVerbose: boolean): DrainProgress {
   const { out } = session
   const begunMs = performance.now()
   const moved = new Map<string, string>()
   let here = new Set<string>()
   let isDone = false
   let message = NO_CONTROLLER
-  let told = ''
-  const say = async (text: string): Promise<void> => {
-    if (talks) await out.line(printable(text))
+  let lastMessage = ''
+  const print = async (text: string): Promise<void> => {
+    if (isVerbose) await out.line(printable(text))
   }
   /** Suppresses repeats of the same message. */
-  const sayOnce = async (text: string): Promise<void> => {
-    if (text !== told) await say(text)
-    told = text
+  const printOnce = async (text: string): Promise<void> => {
+    if (text !== lastMessage) await print(text)
+    lastMessage = text
   }
-  const tellLeft = async (unit: string): Promise<void> => {
+  const reportMoved = async (unit: string): Promise<void> => {
     const found = await readUnitMachine(session, unit)
     moved.set(unit, found ?? '')
     const where = found === undefined ? ': it is gone' : found === '' ? ' and is not scheduled yet' : ` for ${found}`
-    await say(`unit/${unit} left ${name}${where}`)
+    await print(`unit/${unit} left ${name}${where}`)
   }
   return {
-    begin: async (setWish) => {
+    begin: async (requestDrain) => {
       here = await unitsOn(session, name)
-      await setWish()
-      await say(`machine/${name} cordoned, ${here.size} units on it`)
+      await requestDrain()
+      await print(`machine/${name} cordoned, ${here.size} units on it`)
     },
     look: async () => {
       // Read the machine first, so that its condition is no newer than the unit list.
       const machine = await readMachine(session, name)
       const before = here
       here = await unitsOn(session, name)
-      for (const unit of [...before].filter((each) => !here.has(each)).toSorted()) await tellLeft(unit)
-      const said = currentDrainCondition(machine)
-      if (said) message = said.message
-      isDone = said?.status === 'True'
-      if (isDone) await say(`machine/${name} drained: ${message}`)
-      else if (said?.reason === 'Held') await sayOnce(`waiting: ${message}`)
+      for (const unit of [...before].filter((each) => !here.has(each)).toSorted()) await reportMoved(unit)
+      const condition = currentDrainCondition(machine)
+      if (condition) message = condition.message
+      isDone = condition?.status === 'True'
+      if (isDone) await print(`machine/${name} drained: ${message}`)
+      else if (condition?.reason === 'Held') await printOnce(`waiting: ${message}`)
       else if (message === NO_CONTROLLER && performance.now() - begunMs > NO_CONTROLLER_AFTER_MS)
-        await sayOnce(NO_CONTROLLER)
+        await printOnce(NO_CONTROLLER)
       return isDone
     },
     result: () => ({
@@ -259,8 +259,8 @@ async function readMachine({ api, signal }: Session, name: string): Promise<Read
 
 /** The Drained condition, unless it is left over from an earlier drain. */
 function currentDrainCondition({ metadata, status }: Readonly<Machine>): Condition | undefined {
-  const said = findCondition(status?.conditions, DRAINED)
-  return said?.observedGeneration === metadata.generation ? said : undefined
+  const condition = findCondition(status?.conditions, DRAINED)
+  return condition?.observedGeneration === metadata.generation ? condition : undefined
 }
 
 /** Units scheduled to the machine or still running on it. */

@@ -50,14 +50,14 @@ export async function deleteObjects(
   const targets = await selectTargets(session, words, options)
   if (targets.length === 0) out.note('No resources found')
   let failures = 0
-  const going: { readonly target: DeleteTarget; readonly uid?: string | undefined }[] = []
+  const deleting: { readonly target: DeleteTarget; readonly uid?: string | undefined }[] = []
   await mapConcurrentlyInOrder(
     targets,
     CONCURRENCY,
     (each) => deleteOne(session, each),
     async (outcome) => {
       if ('target' in outcome) {
-        going.push(outcome)
+        deleting.push(outcome)
         await out.line(`${qualifiedName(outcome.target.type, '').slice(0, -1)} "${outcome.target.name}" deleted`)
       } else if (!(options.ignoreNotFound && isApiError(outcome.failure, 404))) {
         signal.throwIfAborted()
@@ -66,7 +66,7 @@ export async function deleteObjects(
       }
     },
   )
-  if (options.wait !== false && options.wait !== 'false') failures += await waitForAll(session, going, timeoutMs)
+  if (options.wait !== false && options.wait !== 'false') failures += await waitForAll(session, deleting, timeoutMs)
   return failures > 0 ? 1 : 0
 }
 
@@ -130,14 +130,14 @@ async function deleteOne({ api, signal }: Session, target: DeleteTarget): Promis
 /** Returns the number of objects left at the timeout, and prints the finalizers of each. */
 async function waitForAll(
   session: Session,
-  going: readonly { readonly target: DeleteTarget; readonly uid?: string | undefined }[],
+  deleting: readonly { readonly target: DeleteTarget; readonly uid?: string | undefined }[],
   timeoutMs: number,
 ): Promise<number> {
   // As in kubectl, 0 means no limit.
   const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
   let remaining = 0
   await mapConcurrentlyInOrder(
-    going,
+    deleting,
     CONCURRENCY,
     async ({ target, uid }): Promise<string | undefined> => {
       try {

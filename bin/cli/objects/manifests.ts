@@ -28,14 +28,14 @@ export async function readManifests(
     try {
       for (const file of await filesAt(path, recursive === true)) found.push(...(await readOne(file, stdin)))
     } catch (error) {
-      found.push(mistake(path, error))
+      found.push(toManifestError(path, error))
     }
   }
   return found
 }
 
 /** Adds the next step to a file system error. */
-function mistake(source: string, cause: unknown): ManifestError {
+function toManifestError(source: string, cause: unknown): ManifestError {
   const error = cause as NodeJS.ErrnoException
   if (error.syscall === undefined) return { source, error }
   const next = /^https?:\/\//.test(source)
@@ -66,20 +66,20 @@ async function readOne(path: string, stdin: Readable): Promise<(Manifest | Manif
     if (isUnitFile(text)) return [{ source, object: unitOfFile(path, text, await readDropIns(path)), repeated: [] }]
     return parseManifests(text, source)
   } catch (error) {
-    return [mistake(source, error)]
+    return [toManifestError(source, error)]
   }
 }
 
 /** Reads `web.service.d/*.conf` for `web.service`, as systemd does. */
 async function readDropIns(path: string): Promise<DropIn[]> {
-  const folder = `${path}.d`
-  const names = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
+  const directory = `${path}.d`
+  const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT' || error.code === 'ENOTDIR') return []
     throw error
   })
   const files = names.filter((name) => name.endsWith('.conf')).toSorted()
   return await Promise.all(
-    files.map(async (name) => ({ name, content: decodeText(await readBytes(join(folder, name))) })),
+    files.map(async (name) => ({ name, content: decodeText(await readBytes(join(directory, name))) })),
   )
 }
 

@@ -24,7 +24,7 @@ export interface StatusOptions {
   readonly all?: boolean
 }
 
-const SHOWN_TROUBLE = 20
+const MAX_SHOWN_PROBLEMS = 20
 
 /** The exit code of `systemctl status` for an inactive unit. */
 const NOT_ACTIVE = 3
@@ -70,7 +70,7 @@ function renderSummary(
     `Machines  ${machines.total}${counts({ ready: machines.ready, 'not ready': notReady, cordoned: machines.cordoned })}`,
     `Units     ${units.total}${counts(units.byState)}`,
   ]
-  const shown = trouble.slice(0, SHOWN_TROUBLE)
+  const shown = trouble.slice(0, MAX_SHOWN_PROBLEMS)
   for (const { object, text, look } of shown) lines.push('', paint('bad', `${object}: ${printable(text)}`), `  ${look}`)
   if (trouble.length > shown.length) lines.push('', `and ${trouble.length - shown.length} more: flotilla get units`)
   for (const { object, text, activate } of inactive) lines.push('', `${object}: ${text}`, `  ${activate}`)
@@ -90,19 +90,20 @@ async function unitsStatus(
   { output, lines, all = false }: StatusOptions,
 ): Promise<number> {
   const { api, out, signal } = session
-  const asked: object[] = []
+  const requested: object[] = []
   let isAllActive = true
   for (const [at, name] of names.entries()) {
     const unit = asUnit(await readObject(api, UNITS, name, { signal }))
     const isSet = isParent(unit)
     isAllActive &&= isSet ? isSetHealthy(unit) : isActive(unit)
     if (at > 0 && output === undefined) await out.line('')
-    const tell = isSet
+    const printing = isSet
       ? printSetStatus(session, unit, all, output)
       : printUnitStatus(session, unit, Number(lines), output)
-    asked.push(await tell)
+    requested.push(await printing)
   }
-  if (output === 'json') await out.write(`${JSON.stringify(asked.length === 1 ? asked[0] : asked, null, 2)}\n`)
+  if (output === 'json')
+    await out.write(`${JSON.stringify(requested.length === 1 ? requested[0] : requested, null, 2)}\n`)
   return isAllActive ? 0 : NOT_ACTIVE
 }
 
@@ -189,7 +190,11 @@ export function summarize(
       cordoned: machines.filter(({ spec }) => spec?.unschedulable).length,
     },
     units: { total: units.length, byState },
-    trouble: [...machines.flatMap(machineTrouble), ...policies.flatMap(updateTrouble), ...units.flatMap(unitTrouble)],
+    trouble: [
+      ...machines.flatMap(findMachineProblems),
+      ...policies.flatMap(findUpdateProblems),
+      ...units.flatMap(findUnitProblems),
+    ],
   }
 }
 
@@ -205,7 +210,7 @@ function stateOf(unit: Readonly<Unit>): string {
   return status?.systemd?.activeState ?? 'not started'
 }
 
-function machineTrouble(machine: Readonly<Machine>): StatusProblem[] {
+function findMachineProblems(machine: Readonly<Machine>): StatusProblem[] {
   const ready = readyOf(machine)
   const object = `machine/${machine.metadata.name}`
   if (ready?.status === 'True')
@@ -216,13 +221,13 @@ function machineTrouble(machine: Readonly<Machine>): StatusProblem[] {
   return [{ object, text, look: `flotilla why ${object}` }]
 }
 
-function updateTrouble({ metadata, status }: Policy): StatusProblem[] {
+function findUpdateProblems({ metadata, status }: Policy): StatusProblem[] {
   const text = status?.haltedReason ?? status?.awaiting?.message
   if (text === undefined) return []
   return [{ object: `updatepolicy/${metadata.name}`, text, look: `flotilla update status ${metadata.name}` }]
 }
 
-function unitTrouble(unit: Readonly<Unit>): StatusProblem[] {
+function findUnitProblems(unit: Readonly<Unit>): StatusProblem[] {
   const text = unitProblem(unit)
   const object = `unit/${unit.metadata.name}`
   return text === undefined ? [] : [{ object, text, look: `flotilla why ${object}` }]

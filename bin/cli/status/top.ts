@@ -46,13 +46,13 @@ export async function top(session: Session, word: string, options: TopOptions): 
     throw new Error(`unknown output format "${options.output}"; use json`)
   const { out, api } = session
   const namespace = options.allNamespaces ? undefined : (options.namespace ?? api.namespace)
-  const look = async (signal: AbortSignal) =>
+  const renderFrame = async (signal: AbortSignal) =>
     (await subject.read(session, { labelSelector: options.selector, namespace, signal })).toSorted(compare)
-  if (options.output === 'json') await out.write(`${JSON.stringify(await look(session.signal), null, 2)}\n`)
+  if (options.output === 'json') await out.write(`${JSON.stringify(await renderFrame(session.signal), null, 2)}\n`)
   else if (out.isTerminal && !options.once)
-    await runLiveView(session, async (signal) => table(session, subject, await look(signal)))
+    await runLiveView(session, async (signal) => table(session, subject, await renderFrame(signal)))
   else {
-    const used = await look(session.signal)
+    const used = await renderFrame(session.signal)
     if (used.length > 0) await out.write(table(session, subject, used))
     else out.note('No resources found')
   }

@@ -14,23 +14,23 @@ const CUT_LINES = '\u001b[?7l'
 const FOLD_LINES = '\u001b[?7h'
 
 /** Rejects if the first frame fails. Later transient errors are displayed and retried. */
-export async function runLiveView(session: Session, picture: (signal: AbortSignal) => Promise<string>): Promise<void> {
+export async function runLiveView(session: Session, frame: (signal: AbortSignal) => Promise<string>): Promise<void> {
   const { out } = session
   const { signal, release } = listenForEnd(session)
   let shown: string | undefined
   try {
     do {
-      let trouble = ''
+      let errorText = ''
       try {
         const isFirst = shown === undefined
-        shown = await picture(signal)
+        shown = await frame(signal)
         if (isFirst) await out.write(CUT_LINES + CLEAR)
       } catch (error) {
         if (signal.aborted) return
         if (shown === undefined || !isTransientError(error)) throw error
-        trouble = describeFailure(error)
+        errorText = describeFailure(error)
       }
-      await draw(session, shown, trouble)
+      await draw(session, shown, errorText)
     } while (await sleep(systemClock, REFRESH_MS, signal))
   } finally {
     if (shown !== undefined) await out.write(FOLD_LINES)
@@ -38,10 +38,10 @@ export async function runLiveView(session: Session, picture: (signal: AbortSigna
   }
 }
 
-async function draw({ io, out }: Session, picture: string, trouble: string): Promise<void> {
+async function draw({ io, out }: Session, frame: string, errorText: string): Promise<void> {
   const [time] = new Date().toTimeString().split(' ')
-  const head = trouble ? out.paint('bad', trouble) : out.paint('dim', `${time}   q: quit`)
-  const lines = [head, ...picture.trimEnd().split('\n')]
+  const head = errorText ? out.paint('bad', errorText) : out.paint('dim', `${time}   q: quit`)
+  const lines = [head, ...frame.trimEnd().split('\n')]
   // The cursor needs the last line.
   const room = (io.stdout.rows ?? 24) - 1
   const cut = lines.length > room ? [...lines.slice(0, room - 1), `and ${lines.length - room + 1} more`] : lines

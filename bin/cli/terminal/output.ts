@@ -101,13 +101,13 @@ export async function mapConcurrentlyInOrder<T, R>(
   items: readonly T[],
   limit: number,
   work: (item: T) => Promise<R>,
-  tell: (result: R) => Promise<void>,
+  onResult: (result: R) => Promise<void>,
 ): Promise<void> {
   const running: Promise<R>[] = []
   let next = 0
-  for (let told = 0; told < items.length; told++) {
+  for (let delivered = 0; delivered < items.length; delivered++) {
     // Limiting the lookahead also bounds the buffered results.
-    for (; next < items.length && next < told + limit; next++) running.push(work(items[next] as T))
-    await tell(await (running.shift() as Promise<R>))
+    for (; next < items.length && next < delivered + limit; next++) running.push(work(items[next] as T))
+    await onResult(await (running.shift() as Promise<R>))
   }
 }

@@ -59,10 +59,10 @@ export function tablePrinter(
       const lines = rows.map((row) => textOf(row, first))
       for (const line of lines)
         for (const [at, cell] of line.entries()) widths[at] = Math.max(widths[at] ?? 0, cell.length)
-      const body = lines.map((line) => layOut(line, widths, (cell, at) => paint(toneIn(headers[at], cell), cell)))
+      const body = lines.map((line) => formatLines(line, widths, (cell, at) => paint(toneIn(headers[at], cell), cell)))
       if (!isHeaderDue) return body.join('')
       isHeaderDue = false
-      return layOut(headers, widths, (cell) => paint('bold', cell)) + body.join('')
+      return formatLines(headers, widths, (cell) => paint('bold', cell)) + body.join('')
     },
   }
 }
@@ -71,7 +71,7 @@ function toneIn(header: string | undefined, cell: string): Tone | undefined {
   return STATE_COLUMNS.has(header ?? '') ? toneOf(cell) : undefined
 }
 
-function layOut(
+function formatLines(
   cells: readonly string[],
   widths: readonly number[],
   show: (cell: string, at: number) => string,

@@ -60,10 +60,10 @@ async function restartAll(
   verb: Verb,
 ): Promise<boolean> {
   const work = async (unit: Readonly<Unit>) => ({ unit, answer: await restartOne(api, unit, verb, signal) })
-  let told = 0
+  let reportedCount = 0
   try {
     await mapConcurrentlyInOrder(units, atOnce, work, async ({ unit, answer }) => {
-      told++
+      reportedCount++
       if (answer.refused === undefined) return await out.line(upText(unit, answer, verb))
       out.note(downText(unit, answer.refused, verb))
       throw new NotUpError()
@@ -72,7 +72,8 @@ async function restartAll(
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof NotUpError)) throw error
-    if (told < units.length) out.note(`aborted: ${units.length - told} of ${units.length} were not ${verb}ed`)
+    if (reportedCount < units.length)
+      out.note(`aborted: ${units.length - reportedCount} of ${units.length} were not ${verb}ed`)
     return false
   }
 }

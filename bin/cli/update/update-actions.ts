@@ -18,10 +18,10 @@ export async function runRolloutAction(session: Session, step: Step, words: read
     throw new Error(`specify a policy: ${policies.map(({ metadata }) => metadata.name).join(', ')}`)
   for (const { metadata } of policies) {
     const { name } = metadata
-    const said = await change(session, UPDATE_POLICIES, name, (object) =>
+    const result = await change(session, UPDATE_POLICIES, name, (object) =>
       ROLLOUT_ACTIONS[step](object as unknown as Policy),
     )
-    await session.out.line(`updatepolicy/${name} ${said}`)
+    await session.out.line(`updatepolicy/${name} ${result}`)
     if (step !== 'pause' && step !== 'resume') await warnIfPaused(session, name)
   }
 }
@@ -34,10 +34,10 @@ async function warnIfPaused({ api, signal, out }: Session, name: string): Promis
 export async function reboot(session: Session, words: readonly string[]): Promise<void> {
   const policies = await allPolicies(session)
   for (const name of words.map(machineNameOf)) {
-    const said = await change(session, MACHINES, name, (object) =>
+    const result = await change(session, MACHINES, name, (object) =>
       createRebootPatch(object as unknown as Machine, policies),
     )
-    await session.out.line(`machine/${name} ${said}`)
+    await session.out.line(`machine/${name} ${result}`)
   }
 }
 
@@ -50,8 +50,10 @@ function createRebootPatch(machine: Readonly<Machine>, policies: readonly Policy
     )
   const { bootID } = machine.status ?? {}
   if (bootID === undefined) throw new Error(`the agent on ${name} has not reported its boot ID yet`)
-  const said = `will reboot when updatepolicy/${policy.metadata.name} grants it a slot; for details: flotilla why machine/${name}`
-  return wantsReboot(machine) ? { said } : { patch: { metadata: { annotations: { [REBOOT_REQUEST]: bootID } } }, said }
+  const result = `will reboot when updatepolicy/${policy.metadata.name} grants it a slot; for details: flotilla why machine/${name}`
+  return wantsReboot(machine)
+    ? { said: result }
+    : { patch: { metadata: { annotations: { [REBOOT_REQUEST]: bootID } } }, said: result }
 }
 
 const TRIES = 5
@@ -61,17 +63,17 @@ async function change(
   { api, signal }: Session,
   type: ResourceType,
   name: string,
-  wishFor: (object: ApiObject) => PlannedPatch,
+  buildPatch: (object: ApiObject) => PlannedPatch,
 ): Promise<string> {
   for (let left = TRIES; ; left--) {
     const object = await readObject(api, type, name, { signal })
-    const { patch, said } = wishFor(object)
-    if (patch === undefined) return said
+    const { patch, said: result } = buildPatch(object)
+    if (patch === undefined) return result
     const { metadata } = patch as Partial<ApiObject>
     const body = { ...patch, metadata: { ...metadata, resourceVersion: object.metadata.resourceVersion } }
     try {
       await api.request('PATCH', objectPath(type, name), { body, contentType: 'application/merge-patch+json', signal })
-      return said
+      return result
     } catch (error) {
       if (left <= 1 || !isApiError(error, 409)) throw error
     }

@@ -6,19 +6,19 @@ import { UPDATE_POLICIES } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
 
 export type Policy = Readonly<UpdatePolicy>
-type Asking = Pick<Session, 'api' | 'signal'>
+type RequestContext = Pick<Session, 'api' | 'signal'>
 
 export const NO_POLICY = `there is no UpdatePolicy, so machines are not updated. To create one that reboots them one at a time:
   echo '{apiVersion: flotilla.dev/v1, kind: UpdatePolicy, metadata: {name: default}, spec: {}}' | flotilla apply -f -`
 
-export async function allPolicies({ api, signal }: Asking): Promise<Policy[]> {
+export async function allPolicies({ api, signal }: RequestContext): Promise<Policy[]> {
   return (await listObjects(api, UPDATE_POLICIES, { signal })).items as unknown as Policy[]
 }
 
 /** Empty if the user may not list policies or the server lacks the kind. */
-export async function visiblePolicies(asking: Asking): Promise<Policy[]> {
+export async function visiblePolicies(requestContext: RequestContext): Promise<Policy[]> {
   try {
-    return await allPolicies(asking)
+    return await allPolicies(requestContext)
   } catch (error) {
     if (isApiError(error, 403, 404)) return []
     throw error
@@ -26,10 +26,10 @@ export async function visiblePolicies(asking: Asking): Promise<Policy[]> {
 }
 
 /** Returns all policies if none is named. */
-export async function namedPolicies(asking: Asking, words: readonly string[]): Promise<Policy[]> {
+export async function namedPolicies(requestContext: RequestContext, words: readonly string[]): Promise<Policy[]> {
   const names = words.map((word) => word.replace(/^(?:updatepolic(?:y|ies)|up)(?:\.flotilla\.dev)?\//i, ''))
-  if (names.length === 0) return allPolicies(asking)
-  const { api, signal } = asking
+  if (names.length === 0) return allPolicies(requestContext)
+  const { api, signal } = requestContext
   return (await Promise.all(
     names.map((name) => readObject(api, UPDATE_POLICIES, name, { signal })),
   )) as unknown as Policy[]

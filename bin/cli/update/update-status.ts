@@ -53,18 +53,18 @@ export async function updateStatus(
   const statuses = shown.map((policy) => statusOf(policy, shares.get(policy.metadata.name)?.machines ?? [], now))
   if (output === 'json') await out.line(JSON.stringify(statuses, null, 4))
   else if (statuses.length === 0) out.note(NO_POLICY)
-  else await out.write(statuses.map((status) => layOut(status, out)).join('\n'))
+  else await out.write(statuses.map((status) => formatLines(status, out)).join('\n'))
 }
 
 function statusOf(policy: Policy, own: readonly Readonly<Machine>[], now: Date): PolicyStatus {
   const { metadata, spec, status } = policy
   const { phase = 'Unknown', total = own.length, updated = 0, failed = 0, holders = [], awaiting } = status ?? {}
-  const said = findCondition(status?.conditions, 'Progressing')?.message
+  const progressMessage = findCondition(status?.conditions, 'Progressing')?.message
   const next = spec.paused ? 'resume' : awaiting && 'approve'
   return {
     name: metadata.name,
     phase: spec.paused ? 'Paused' : phase,
-    message: said ?? 'no status yet: check that "flotilla controllers" is running',
+    message: progressMessage ?? 'no status yet: check that "flotilla controllers" is running',
     total,
     updated,
     failed,
@@ -82,7 +82,7 @@ function statusOf(policy: Policy, own: readonly Readonly<Machine>[], now: Date):
 const TONES: Readonly<Record<string, Tone>> = { Complete: 'good', Halted: 'bad', Invalid: 'bad', Incomplete: 'warn' }
 const COLUMNS = ['machine', 'phase', 'version', 'message'].map((name) => ({ name }))
 
-function layOut({ name, phase, message, next, machines }: PolicyStatus, { paint }: Output): string {
+function formatLines({ name, phase, message, next, machines }: PolicyStatus, { paint }: Output): string {
   const rows = machines.map((machine) => ({
     cells: [machine.name, machine.phase, machine.version, printable(machine.message)],
   }))

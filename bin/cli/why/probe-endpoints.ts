@@ -43,10 +43,10 @@ async function probeFromMachine(
   // A unit that listens only on loopback is reachable from other machines, but not from its own.
   const tried = endpoints.filter((each) => !each.target.startsWith('unit/') || each.machine !== machine)
   if (tried.length === 0) return []
-  const ways = tried.slice(0, MAX_ENDPOINTS).flatMap(({ address, port }) => [address, String(port)])
+  const targets = tried.slice(0, MAX_ENDPOINTS).flatMap(({ address, port }) => [address, String(port)])
   try {
     const text = await withDeadline(session.signal, TIMEOUT_MS, (signal) =>
-      captureOutput({ ...session, signal }, machine, ['bash', '-c', SCRIPT, 'reach', ...ways]),
+      captureOutput({ ...session, signal }, machine, ['bash', '-c', SCRIPT, 'reach', ...targets]),
     )
     return text.split('\n').flatMap((line) => attemptOf(machine, line))
   } catch (error) {

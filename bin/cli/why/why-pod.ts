@@ -19,15 +19,15 @@ export function explainPod({ pod, machine, diagnosis }: PodSnapshot): Explanatio
   const where = { name: metadata.name, namespace: metadata.namespace ?? 'default' }
   const describe = `kubectl describe pod ${where.name} -n ${where.namespace}`
   const ready = findCondition(machine?.status?.conditions, 'Ready')
-  const isWell = ready?.status === 'True'
+  const isHealthy = ready?.status === 'True'
   if (metadata.deletionTimestamp) {
     const holders = (metadata.finalizers ?? []).map((finalizer) => `held by the finalizer ${finalizer}`)
     const because = [...holders, ...(spec.nodeName ? [`${spec.nodeName} is terminating it`] : [])]
-    const next = spec.nodeName && !isWell ? forceDeleteHints(pod) : []
+    const next = spec.nodeName && !isHealthy ? forceDeleteHints(pod) : []
     return { verdict: `is being deleted since ${metadata.deletionTimestamp}`, tone: 'warn', because, next }
   }
   if (!spec.nodeName) return notPlaced(pod, diagnosis, describe)
-  if (!isWell) {
+  if (!isHealthy) {
     const isMember = controllerKind(pod) === 'StatefulSet'
     return {
       verdict: `is in an unknown state: its machine ${spec.nodeName} is ${machine ? 'not ready' : 'gone'}`,
@@ -60,13 +60,13 @@ function forceDeleteHints({ metadata, spec }: Readonly<Pod>): string[] {
 function onMachine(pod: Readonly<Pod>, next: readonly string[]): Explanation {
   const { phase = '', message, conditions = [] } = pod.status ?? {}
   const isReady = conditions.some(({ type, status }) => type === 'Ready' && status === 'True')
-  const isWell = isReady || phase === 'Succeeded'
+  const isHealthy = isReady || phase === 'Succeeded'
   const verdict = `${VERDICTS[phase] ?? 'is being started'} on ${pod.spec.nodeName}`
   return {
-    verdict: isWell || phase === 'Failed' ? verdict : `${verdict}, and is not ready`,
-    tone: isWell ? 'good' : phase === 'Failed' ? 'bad' : 'warn',
+    verdict: isHealthy || phase === 'Failed' ? verdict : `${verdict}, and is not ready`,
+    tone: isHealthy ? 'good' : phase === 'Failed' ? 'bad' : 'warn',
     because: [...(message ? [message] : []), ...describeContainers(pod)],
-    next: isWell ? [] : next,
+    next: isHealthy ? [] : next,
   }
 }
 
@@ -97,10 +97,13 @@ function notPlaced({ spec }: Readonly<Pod>, diagnosis: Diagnosis | undefined, de
   const gates = (spec.schedulingGates ?? []).map(({ name }) => `waits for its scheduling gate ${name}`)
   if (gates.length > 0)
     return { verdict, tone: 'warn', because: gates, next: ['remove the gate, or wait for the controller that set it'] }
-  const said = diagnosis && summarizeDiagnosis(diagnosis)
-  if (said) {
-    const because = [...said.because, ...(lacksRoom(diagnosis) && (spec.priority ?? 0) > 0 ? [NO_PREEMPTION] : [])]
-    return { verdict, tone: said.isRefused ? 'bad' : 'warn', because, next: said.next }
+  const summary = diagnosis && summarizeDiagnosis(diagnosis)
+  if (summary) {
+    const because = [
+      ...summary.because,
+      ...(lacksCapacity(diagnosis) && (spec.priority ?? 0) > 0 ? [NO_PREEMPTION] : []),
+    ]
+    return { verdict, tone: summary.isRefused ? 'bad' : 'warn', because, next: summary.next }
   }
   if (diagnosis)
     return { verdict, tone: 'bad', because: ['there are no machines'], next: ['start an agent: "flotilla up"'] }
@@ -109,7 +112,7 @@ function notPlaced({ spec }: Readonly<Pod>, diagnosis: Diagnosis | undefined, de
 
 const NO_PREEMPTION = 'its priority puts it ahead of other pending pods, but running workloads are not preempted'
 
-function lacksRoom({ machines }: Diagnosis): boolean {
+function lacksCapacity({ machines }: Diagnosis): boolean {
   return machines.some(({ refusals }) => refusals.some(({ rule }) => rule === 'resources'))
 }
 

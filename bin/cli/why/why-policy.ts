@@ -24,9 +24,9 @@ interface TargetPort {
 }
 
 /** Whether the policies deny all traffic to the port. */
-export function deniesAllIngress(policies: readonly Readonly<Policy>[], door: TargetPort): boolean {
+export function deniesAllIngress(policies: readonly Readonly<Policy>[], targetPort: TargetPort): boolean {
   const rules = policies.flatMap(({ spec }) => spec?.ingress ?? [])
-  return policies.length > 0 && !rules.some(({ ports = [] }) => ports.length === 0 || ports.some(opens(door)))
+  return policies.length > 0 && !rules.some(({ ports = [] }) => ports.length === 0 || ports.some(opens(targetPort)))
 }
 
 type PolicyPort = NonNullable<NonNullable<NonNullable<Policy['spec']>['ingress']>[number]['ports']>[number]

@@ -41,7 +41,7 @@ interface Member {
   readonly labels: Readonly<Record<string, string>>
   readonly isUnit: boolean
   /** Why it receives no traffic, regardless of ports. */
-  readonly trouble: Trouble | undefined
+  readonly trouble: MemberProblem | undefined
   readonly ports: readonly NamedPort[]
   /** Names of the Service ports that resolve to it. */
   readonly reached: readonly string[]
@@ -52,15 +52,15 @@ interface NamedPort {
   readonly port: number
 }
 
-interface Trouble {
+interface MemberProblem {
   readonly fact: string
   readonly next: string
 }
 
 const MAX_SHOWN = 8
 
-export function explainService(sight: ServiceSnapshot): Explanation {
-  const { metadata, spec } = sight.service
+export function explainService(snapshot: ServiceSnapshot): Explanation {
+  const { metadata, spec } = snapshot.service
   if (metadata.deletionTimestamp)
     return { verdict: `is being deleted since ${metadata.deletionTimestamp}`, tone: 'warn', because: [], next: [] }
   if (spec.type === 'ExternalName')
@@ -72,9 +72,9 @@ export function explainService(sight: ServiceSnapshot): Explanation {
     }
   if (!spec.ports?.length && spec.clusterIP !== 'None')
     return { ...NO_ENDPOINTS, because: ['it has no ports'], next: ['set spec.ports'] }
-  if (Object.keys(spec.selector ?? {}).length === 0) return explainManualEndpoints(sight)
-  const members = membersOf(sight)
-  return members.length === 0 ? explainNoMatches(sight) : explainBackends(sight, members)
+  if (Object.keys(spec.selector ?? {}).length === 0) return explainManualEndpoints(snapshot)
+  const members = membersOf(snapshot)
+  return members.length === 0 ? explainNoMatches(snapshot) : explainBackends(snapshot, members)
 }
 
 const NO_ENDPOINTS = { verdict: 'has no working endpoints', tone: 'bad' } as const
@@ -163,7 +163,7 @@ function membersOf({ service, pods, units, machines }: ServiceSnapshot): Member[
       .map((pod) => ({
         ...podMember(pod),
         isUnit: false,
-        trouble: service.spec.publishNotReadyAddresses ? undefined : podTrouble(pod, machines),
+        trouble: service.spec.publishNotReadyAddresses ? undefined : findPodProblem(pod, machines),
         ports: pod.spec.containers.flatMap(({ ports = [] }) =>
           ports.map(({ name, containerPort }) => ({ name, port: containerPort })),
         ),
@@ -172,7 +172,7 @@ function membersOf({ service, pods, units, machines }: ServiceSnapshot): Member[
     ...withoutSets(units.filter(isBehind)).map((unit) => ({
       ...unitMember(unit),
       isUnit: true,
-      trouble: unitTrouble(unit),
+      trouble: findUnitProblem(unit),
       ports: unit.spec.ports ?? [],
       // Which address it has does not matter here.
       reached: named(backendOfUnit(service, unit, '0.0.0.0')?.ports ?? []),
@@ -186,7 +186,7 @@ function withoutSets(units: readonly Readonly<Unit>[]): readonly Readonly<Unit>[
   return units.filter((unit) => !isParent(unit) || !sets.has(unit.metadata.name))
 }
 
-function podTrouble(pod: Readonly<Pod>, machines: readonly Readonly<Machine>[]): Trouble | undefined {
+function findPodProblem(pod: Readonly<Pod>, machines: readonly Readonly<Machine>[]): MemberProblem | undefined {
   const { name, namespace = 'default' } = pod.metadata
   if (isReady(pod) && !pod.metadata.deletionTimestamp) return undefined
   const machine = machines.find(({ metadata }) => metadata.name === pod.spec.nodeName)
@@ -195,7 +195,7 @@ function podTrouble(pod: Readonly<Pod>, machines: readonly Readonly<Machine>[]):
   return { fact: [verdict, reason].filter(Boolean).join(': '), next: `flotilla why pod/${namespace}/${name}` }
 }
 
-function unitTrouble(unit: Readonly<Unit>): Trouble | undefined {
+function findUnitProblem(unit: Readonly<Unit>): MemberProblem | undefined {
   const { metadata, spec, status } = unit
   const next = `flotilla why unit/${metadata.name}`
   if (isParent(unit))
@@ -215,18 +215,21 @@ function unitTrouble(unit: Readonly<Unit>): Trouble | undefined {
   return undefined
 }
 
-function explainBackends(sight: ServiceSnapshot, members: readonly Member[]): Explanation {
-  const troubles = members.flatMap((member) => {
-    const trouble =
-      member.trouble ?? findMissingPort(sight, member) ?? policyTrouble(sight, member) ?? findRefusedPort(sight, member)
-    return trouble ? [{ ...trouble, fact: `${member.name} ${trouble.fact}` }] : []
+function explainBackends(snapshot: ServiceSnapshot, members: readonly Member[]): Explanation {
+  const problems = members.flatMap((member) => {
+    const problem =
+      member.trouble ??
+      findMissingPort(snapshot, member) ??
+      findPolicyProblem(snapshot, member) ??
+      findRefusedPort(snapshot, member)
+    return problem ? [{ ...problem, fact: `${member.name} ${problem.fact}` }] : []
   })
-  const through = members.length - troubles.length
-  const ways = through > 0 ? [...findNetworkProblems(sight.machines), ...missingRoutes(sight)] : []
-  const unwritten = through > 0 && endpointsIn(sight.slices).length === 0 ? [NOT_WRITTEN] : []
-  const found = [...troubles, ...unwritten, ...ways]
+  const through = members.length - problems.length
+  const pathProblems = through > 0 ? [...findNetworkProblems(snapshot.machines), ...missingRoutes(snapshot)] : []
+  const unwritten = through > 0 && endpointsIn(snapshot.slices).length === 0 ? [NOT_WRITTEN] : []
+  const found = [...problems, ...unwritten, ...pathProblems]
   const isLost = through === 0 || unwritten.length > 0
-  const verdict = troubles.length === 0 ? countOf(through, 'endpoint') : `${through} of ${members.length} endpoints`
+  const verdict = problems.length === 0 ? countOf(through, 'endpoint') : `${through} of ${members.length} endpoints`
   const rest = found.length - MAX_SHOWN
   return {
     verdict: isLost ? NO_ENDPOINTS.verdict : `routes to ${verdict}`,
@@ -234,20 +237,23 @@ function explainBackends(sight: ServiceSnapshot, members: readonly Member[]): Ex
     because: [
       ...found.slice(0, MAX_SHOWN).map(({ fact }) => fact),
       ...(rest > 0 ? [`and ${rest} more`] : []),
-      ...(found.length === 0 && sight.attempts === undefined ? [NOT_TRIED] : []),
+      ...(found.length === 0 && snapshot.attempts === undefined ? [NOT_TRIED] : []),
     ],
     next: [...new Set(found.slice(0, MAX_SHOWN).map(({ next }) => next))],
   }
 }
 
 const NOT_TRIED = 'connectivity was not tested, because that requires permission to exec on machines'
-const NOT_WRITTEN: Trouble = {
+const NOT_WRITTEN: MemberProblem = {
   fact: 'its endpoints have not been created yet',
   next: 'check that "flotilla up" or "flotilla controllers" is running and that a network exists: flotilla get subnets',
 }
 
 /** The Service targets a port name that the member lacks, or a port number that a unit does not declare. */
-function findMissingPort({ service }: ServiceSnapshot, { name, ports, reached, isUnit }: Member): Trouble | undefined {
+function findMissingPort(
+  { service }: ServiceSnapshot,
+  { name, ports, reached, isUnit }: Member,
+): MemberProblem | undefined {
   const lost = (service.spec.ports ?? []).find((port) => !reached.includes(port.name ?? ''))
   if (lost === undefined) return undefined
   const own = ports.map((port) => (port.name ? `${port.name} (${port.port})` : String(port.port)))
@@ -263,14 +269,14 @@ function findMissingPort({ service }: ServiceSnapshot, { name, ports, reached, i
   }
 }
 
-function policyTrouble(sight: ServiceSnapshot, member: Member): Trouble | undefined {
+function findPolicyProblem(snapshot: ServiceSnapshot, member: Member): MemberProblem | undefined {
   if (member.isUnit) return undefined
-  const ports = endpointsIn(sight.slices).filter(({ target }) => target === member.name)
-  const about = policiesOn(sight.policies, member.labels)
+  const ports = endpointsIn(snapshot.slices).filter(({ target }) => target === member.name)
+  const about = policiesOn(snapshot.policies, member.labels)
   const shut = ports.find((port) => deniesAllIngress(about, { ...port, names: member.ports }))
   if (shut === undefined) return undefined
   const names = about.map(({ metadata }) => metadata.name)
-  const namespace = sight.service.metadata.namespace ?? 'default'
+  const namespace = snapshot.service.metadata.namespace ?? 'default'
   return {
     fact: `denies all traffic to port ${shut.port} because of NetworkPolicy ${names.join(', ')}`,
     next: `allow it in spec.ingress: kubectl edit networkpolicy ${names[0]} -n ${namespace}`,
@@ -281,7 +287,7 @@ function policyTrouble(sight: ServiceSnapshot, member: Member): Trouble | undefi
 function findRefusedPort(
   { slices, attempts = [] }: ServiceSnapshot,
   { name, isUnit, ports }: Member,
-): Trouble | undefined {
+): MemberProblem | undefined {
   for (const { target, address, port } of endpointsIn(slices)) {
     const tried = attempts.filter((attempt) => attempt.address === address && attempt.port === port)
     if (target !== name || tried.length === 0 || tried.some(({ answer }) => answer !== 'refused')) continue
@@ -294,7 +300,7 @@ function findRefusedPort(
   return undefined
 }
 
-function findNetworkProblems(machines: readonly Readonly<Machine>[]): Trouble[] {
+function findNetworkProblems(machines: readonly Readonly<Machine>[]): MemberProblem[] {
   return machines.flatMap(({ metadata, status }) => {
     const network = findCondition(status?.conditions, 'NetworkReady')
     if (network?.status !== 'False') return []
@@ -305,7 +311,7 @@ function findNetworkProblems(machines: readonly Readonly<Machine>[]): Trouble[] 
 const whyMachine = (name: string) => `flotilla why machine/${name}`
 
 /** One finding for each machine whose connection attempts timed out. */
-function missingRoutes({ slices, attempts = [] }: ServiceSnapshot): Trouble[] {
+function missingRoutes({ slices, attempts = [] }: ServiceSnapshot): MemberProblem[] {
   const silent = attempts.filter(({ answer }) => answer === 'silent')
   return [...new Set(silent.map(({ machine }) => machine))].map((machine) => {
     const lost = endpointsIn(slices).filter(({ address, port }) =>

@@ -20,19 +20,19 @@ export interface UnitSnapshot {
   readonly now: Date
 }
 
-type Step = (sight: UnitSnapshot) => Explanation | undefined
+type Step = (snapshot: UnitSnapshot) => Explanation | undefined
 
 /** The checks, in lifecycle order. */
 const STEPS: readonly Step[] = [deleted, notWanted, parent, notPlaced, machineGone, machineNotReady, notTaken, state]
 /** How long the scheduler may take before its silence is reported. */
-const PATIENCE_MS = 10_000
+const SCHEDULER_GRACE_MS = 10_000
 
-export function explainUnit(sight: UnitSnapshot): Explanation {
+export function explainUnit(snapshot: UnitSnapshot): Explanation {
   for (const step of STEPS) {
-    const found = step(sight)
-    if (found) return withSupport(found, sight.unit)
+    const found = step(snapshot)
+    if (found) return withSupport(found, snapshot.unit)
   }
-  return { verdict: 'its agent has not reported yet', tone: 'warn', because: [], next: [again(sight)] }
+  return { verdict: 'its agent has not reported yet', tone: 'warn', because: [], next: [again(snapshot)] }
 }
 
 function deleted({ unit }: UnitSnapshot): Explanation | undefined {
@@ -65,12 +65,12 @@ function parent({ unit }: UnitSnapshot): Explanation | undefined {
   if (!isParent(unit) || desiredReplicas === undefined) return undefined
   const progressing = findCondition(unit.status?.conditions, 'Progressing')
   const isStuck = progressing?.status === 'False'
-  const isWell = readyReplicas >= desiredReplicas && !isStuck
+  const isHealthy = readyReplicas >= desiredReplicas && !isStuck
   return {
     verdict: `${readyReplicas} of ${desiredReplicas} instances run`,
-    tone: isWell ? 'good' : 'warn',
-    because: ['each instance is a separate unit', ...(progressing && !isWell ? [progressing.message] : [])],
-    next: isWell ? [] : ['flotilla get units', 'flotilla why unit/INSTANCE'],
+    tone: isHealthy ? 'good' : 'warn',
+    because: ['each instance is a separate unit', ...(progressing && !isHealthy ? [progressing.message] : [])],
+    next: isHealthy ? [] : ['flotilla get units', 'flotilla why unit/INSTANCE'],
   }
 }
 
@@ -78,23 +78,24 @@ function scheduledOf(unit: Readonly<Unit>): Condition | undefined {
   return findCondition(unit.status?.conditions, 'Scheduled')
 }
 
-function notPlaced(sight: UnitSnapshot): Explanation | undefined {
-  const { unit, now } = sight
+function notPlaced(snapshot: UnitSnapshot): Explanation | undefined {
+  const { unit, now } = snapshot
   if (unit.spec.machineName) return undefined
   const scheduled = scheduledOf(unit)
   const verdict = 'does not run: it is not scheduled'
-  const asked = sight.diagnosis && summarizeDiagnosis(sight.diagnosis)
-  if (asked && (scheduled || asked.isRefused)) return { verdict, tone: 'bad', because: asked.because, next: asked.next }
+  const summary = snapshot.diagnosis && summarizeDiagnosis(snapshot.diagnosis)
+  if (summary && (scheduled || summary.isRefused))
+    return { verdict, tone: 'bad', because: summary.because, next: summary.next }
   if (scheduled?.status === 'False')
     return { verdict, tone: 'bad', because: splitReasons(scheduled.message), next: nextForPlacement(scheduled) }
-  if (olderThan(unit.metadata.creationTimestamp, now, PATIENCE_MS))
+  if (olderThan(unit.metadata.creationTimestamp, now, SCHEDULER_GRACE_MS))
     return {
       verdict,
       tone: 'bad',
       because: ['the scheduler has reported no status for it'],
       next: ['check that "flotilla up" or "flotilla controllers" is running'],
     }
-  return { verdict, tone: 'warn', because: ['the scheduler has not processed it yet'], next: [again(sight)] }
+  return { verdict, tone: 'warn', because: ['the scheduler has not processed it yet'], next: [again(snapshot)] }
 }
 
 function nextForPlacement({ reason, message }: Condition): string[] {
@@ -139,25 +140,29 @@ const FAILOVER: Readonly<Record<Unit['spec']['failover'], string>> = {
   none: 'it stays with its machine',
 }
 
-function notTaken(sight: UnitSnapshot): Explanation | undefined {
-  const { unit } = sight
+function notTaken(snapshot: UnitSnapshot): Explanation | undefined {
+  const { unit } = snapshot
   const { machineName: wanted } = unit.spec
   const holder = unit.status?.machineName
   if (holder === wanted) return undefined
   const because = holder
     ? [`${holder} still holds it and has to stop it first`]
     : [`it is scheduled to ${wanted}, whose agent has not claimed it yet`]
-  return { verdict: `does not run yet: it is moving to ${wanted}`, tone: 'warn', because, next: [again(sight)] }
+  return { verdict: `does not run yet: it is moving to ${wanted}`, tone: 'warn', because, next: [again(snapshot)] }
 }
 
-function state(sight: UnitSnapshot): Explanation | undefined {
-  const { unit } = sight
+function state(snapshot: UnitSnapshot): Explanation | undefined {
+  const { unit } = snapshot
   const active = findCondition(unit.status?.conditions, 'Active')
   if (!active) return undefined
   const where = unit.status?.machineName ?? unit.spec.machineName
-  const because = [`${active.reason}: ${active.message}`, ...describeSystemdState(unit), ...changesOf(unit, sight.now)]
+  const because = [
+    `${active.reason}: ${active.message}`,
+    ...describeSystemdState(unit),
+    ...changesOf(unit, snapshot.now),
+  ]
   const kind = VERDICTS[active.reason] ?? { tone: active.status === 'True' ? 'good' : 'bad', text: 'does not run' }
-  return { verdict: `${kind.text} on ${where}`, tone: kind.tone, because, next: nextFor(active.reason, sight) }
+  return { verdict: `${kind.text} on ${where}`, tone: kind.tone, because, next: nextFor(active.reason, snapshot) }
 }
 
 const VERDICTS: Readonly<Record<string, { readonly tone: Explanation['tone']; readonly text: string }>> = {
@@ -236,9 +241,9 @@ function withSupport(explanation: Explanation, unit: Readonly<Unit>): Explanatio
 
 /** Prefers the machine's own report if it covers the current generation. */
 function ignoredIn({ metadata, spec, status }: Readonly<Unit>): readonly string[] {
-  const said = findCondition(status?.conditions, 'ContentUnderstood')
-  if (said?.observedGeneration === metadata.generation && said !== undefined)
-    return said.status === 'False' ? said.message.split('; ') : []
+  const contentCondition = findCondition(status?.conditions, 'ContentUnderstood')
+  if (contentCondition?.observedGeneration === metadata.generation && contentCondition !== undefined)
+    return contentCondition.status === 'False' ? contentCondition.message.split('; ') : []
   return ignoredSettings(spec.unitName ?? metadata.name, spec.content)
 }
 

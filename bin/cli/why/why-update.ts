@@ -29,23 +29,23 @@ export function explainUpdate(
   now: Date,
 ): string[] {
   const { phase = 'Idle', staged, message } = machine.status?.update ?? {}
-  const isAsked = wantsReboot(machine)
+  const isRequested = wantsReboot(machine)
   const isAtRest = AT_REST.has(phase)
   // A machine that cannot update is not a problem unless a policy selects it.
   const isBeside = isAtRest || (phase === 'Unable' && policy === undefined)
-  if (isBeside && !isAsked) return []
+  if (isBeside && !isRequested) return []
   const what = staged ? `${phase} ${staged.version}` : phase
   const own = isAtRest ? 'a reboot was requested' : `update: ${what}${message ? `: ${message}` : ''}`
-  if (!isAsked && !WAITING.has(phase)) return [own]
+  if (!isRequested && !WAITING.has(phase)) return [own]
   // A halted or unapproved release does not block a requested reboot.
-  return [own, waitsFor(machine, policy && isAsked ? withoutHalts(policy) : policy, now)]
+  return [own, waitsFor(machine, policy && isRequested ? withoutHalts(policy) : policy, now)]
 }
 
 /** A one-line version. A machine that holds a reboot slot reports its own reason. */
 export function summarizeUpdate(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy>, now: Date): string {
-  const hasTurn = rebootLocksOf(policy).holders.includes(holderOf(machine))
-  const said = hasTurn ? machine.status?.update?.message : undefined
-  return said ?? explainUpdate(machine, policy, now).at(-1) ?? ''
+  const hasRebootSlot = rebootLocksOf(policy).holders.includes(holderOf(machine))
+  const updateMessage = hasRebootSlot ? machine.status?.update?.message : undefined
+  return updateMessage ?? explainUpdate(machine, policy, now).at(-1) ?? ''
 }
 
 function withoutHalts({ status, ...policy }: Readonly<UpdatePolicy>): Readonly<UpdatePolicy> {

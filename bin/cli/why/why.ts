@@ -50,7 +50,7 @@ export async function why(session: Session, word: string): Promise<number> {
   const machineName = /^(?:machines?|ma)(?:\.flotilla\.dev)?\/(.+)$/i.exec(word)?.[1]
   const { object, explanation } = await answer(session, word, machineName)
   const events = await eventsOf(api, object, signal)
-  await out.write(layOut(object, explanation, events, out))
+  await out.write(formatLines(object, explanation, events, out))
   return 0
 }
 
@@ -138,13 +138,13 @@ async function aboutMachine({ api, signal }: Session, name: string): Promise<Ans
   const object = await readObject(api, MACHINES, name, { signal })
   const { items } = await listObjects(api, UNITS, { fieldSelector: fieldEquals('spec.machineName', name), signal })
   const pods = await listPods(api, signal, { fieldSelector: fieldEquals('spec.nodeName', name) })
-  const sight = {
+  const snapshot = {
     pods,
     policy: policyOf(object as unknown as Readonly<Machine>, await visiblePolicies({ api, signal })),
     machine: object as unknown as Readonly<Machine>,
     units: items as unknown as readonly Readonly<Unit>[],
   }
-  return { object, explanation: explainMachine(sight) }
+  return { object, explanation: explainMachine(snapshot) }
 }
 
 async function aboutService(session: Session, namespace: string, name: string): Promise<Answer> {
@@ -161,7 +161,7 @@ async function aboutService(session: Session, namespace: string, name: string): 
     list<Policy>(NETWORK_POLICIES, { namespace }),
     list<Subnet>(SUBNETS),
   ])
-  const sight = { service: object as unknown as Readonly<Service>, pods, units, machines, slices, policies }
+  const snapshot = { service: object as unknown as Readonly<Service>, pods, units, machines, slices, policies }
   // EndpointSlices can contain arbitrary addresses, so probe only those inside the fleet's network.
   const { network } = readSubnets(subnets)
   const isInside = ({ address }: ReadyEndpoint) => {
@@ -170,11 +170,11 @@ async function aboutService(session: Session, namespace: string, name: string): 
   }
   const ready = machines.filter(({ status }) => findCondition(status?.conditions, 'Ready')?.status === 'True')
   const names = ready.map(({ metadata }) => metadata.name)
-  const attempts = await probeEndpoints(session, names, endpointsToTry(sight).filter(isInside))
-  return { object, explanation: explainService({ ...sight, attempts }) }
+  const attempts = await probeEndpoints(session, names, endpointsToTry(snapshot).filter(isInside))
+  return { object, explanation: explainService({ ...snapshot, attempts }) }
 }
 
-function layOut(
+function formatLines(
   { kind, metadata }: ApiObject,
   { verdict, tone, because, next }: Explanation,
   events: readonly Readonly<Event>[],
@@ -194,9 +194,9 @@ function layOut(
 }
 
 function newest(events: readonly Readonly<Event>[]): readonly Readonly<Event>[] {
-  const isDeed = ({ source }: Readonly<Event>) => source?.component === USER_ACTION_SOURCE
-  const others = events.filter((event) => !isDeed(event)).slice(-SHOWN_EVENTS)
-  const shown = new Set([...others, ...events.filter(isDeed).slice(-SHOWN_USER_EVENTS)])
+  const isUserAction = ({ source }: Readonly<Event>) => source?.component === USER_ACTION_SOURCE
+  const others = events.filter((event) => !isUserAction(event)).slice(-SHOWN_EVENTS)
+  const shown = new Set([...others, ...events.filter(isUserAction).slice(-SHOWN_USER_EVENTS)])
   return events.filter((event) => shown.has(event))
 }
 

@@ -37,23 +37,23 @@ const COMPRESSORS: Readonly<Record<ContentEncoding, (bytes: Buffer) => Promise<B
 export const PAGE_DIR = join(import.meta.dirname, 'console')
 
 /** `directory` contains index.html, terminal.html and assets/. */
-export function addAssetRoutes(app: FastifyInstance, folder: string): void {
+export function addAssetRoutes(app: FastifyInstance, directory: string): void {
   /** Keyed by encoding and name. Only existing files are cached, which bounds the size. */
   const packed = new Map<string, Promise<Buffer>>()
   const assetIn = async (name: string, coding: ContentEncoding): Promise<Buffer> => {
     const key = `${coding} ${name}`
     const known = packed.get(key)
     if (known !== undefined) return known
-    const files = await readdir(join(folder, 'assets'), { withFileTypes: true }).catch((): Dirent[] => [])
+    const files = await readdir(join(directory, 'assets'), { withFileTypes: true }).catch((): Dirent[] => [])
     if (!files.some((file) => file.isFile() && file.name === name))
       throw new HttpError(404, 'File not found. Reload the page.')
-    const packing = readFile(join(folder, 'assets', name)).then(COMPRESSORS[coding])
+    const packing = readFile(join(directory, 'assets', name)).then(COMPRESSORS[coding])
     packed.set(key, packing)
     packing.catch(() => packed.delete(key))
     return packing
   }
   const documentIn = (name: string): Promise<Buffer> =>
-    readFile(join(folder, name)).catch(() => {
+    readFile(join(directory, name)).catch(() => {
       throw new HttpError(503, 'This build of flotilla does not include the console page. Run "npm run build".')
     })
   app.get<{ Params: { name: string } }>('/assets/:name', async (request, reply) => {

@@ -137,8 +137,8 @@ function handshakeOf(headers: IncomingHttpHeaders): Record<string, string | stri
 
 function formatResponseHead({ statusCode, statusMessage, headers }: IncomingMessage): string {
   const isOpen = statusCode === 101
-  const told = isOpen ? /^(?:connection|upgrade|sec-websocket-.*)$/ : /^content-type$/
-  const lines = Object.entries(filterHeaders((name) => told.test(name), headers)).map(
+  const forwardedHeaders = isOpen ? /^(?:connection|upgrade|sec-websocket-.*)$/ : /^content-type$/
+  const lines = Object.entries(filterHeaders((name) => forwardedHeaders.test(name), headers)).map(
     ([name, value]) => `${name}: ${value}\r\n`,
   )
   return `HTTP/1.1 ${statusCode} ${statusMessage}\r\n${lines.join('')}${isOpen ? '' : 'connection: close\r\n'}\r\n`

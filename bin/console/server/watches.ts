@@ -64,22 +64,22 @@ function serve(upstream: Upstream, visitor: UserSession, socket: WebSocket): voi
     for (const stop of watches.values()) stop.abort()
   })
   socket.on('message', (data) => {
-    const wish = parseWatchRequest(String(data))
-    if (wish === undefined) return socket.close(1008, 'expected {"id":1,"path":"/api…"} or {"id":1}')
-    const { id, path, accept } = wish
+    const watchRequest = parseWatchRequest(String(data))
+    if (watchRequest === undefined) return socket.close(1008, 'expected {"id":1,"path":"/api…"} or {"id":1}')
+    const { id, path, accept } = watchRequest
     watches.get(id)?.abort()
     watches.delete(id)
     if (path === undefined) return
     const stop = new AbortController()
-    const tell = (text: string): Promise<void> =>
+    const sendText = (text: string): Promise<void> =>
       stop.signal.aborted ? Promise.resolve() : new Promise((resolve) => socket.send(text, () => resolve()))
     const isFull = watches.size >= MAX_WATCHES
     if (!isFull) watches.set(id, stop)
     const watching = isFull
       ? Promise.resolve(TOO_MANY)
-      : watch(upstream, visitor, { id, path, accept }, stop.signal, tell)
+      : watch(upstream, visitor, { id, path, accept }, stop.signal, sendText)
     void watching.then(async (end) => {
-      await tell(JSON.stringify({ id, end }))
+      await sendText(JSON.stringify({ id, end }))
       if (watches.get(id) === stop) watches.delete(id)
     })
   })
@@ -123,7 +123,7 @@ async function watch(
   visitor: UserSession,
   { id, path = '', accept = 'application/json' }: WatchRequest,
   signal: AbortSignal,
-  tell: (text: string) => Promise<void>,
+  sendText: (text: string) => Promise<void>,
 ): Promise<WatchEnd> {
   try {
     const target = watchPath(path)
@@ -135,13 +135,13 @@ async function watch(
     })
     if (answer.statusCode === 401) visitor.refused()
     if (answer.statusCode !== 200) return parseWatchEnd(answer.statusCode, await textOf(answer.body))
-    await tell(JSON.stringify({ id, begun: true }))
+    await sendText(JSON.stringify({ id, begun: true }))
     let tooLong = false
     for await (const lines of lineBatches(answer.body, MAX_EVENT_BYTES, () => (tooLong = true))) {
       const last = lines.at(-1) ?? ''
       const isError = !IS_LOG.test(target) && last.startsWith('{"type":"ERROR"')
       const events = isError ? lines.slice(0, -1) : lines
-      if (events.length > 0) await tell([JSON.stringify({ id }), ...events].join('\n'))
+      if (events.length > 0) await sendText([JSON.stringify({ id }), ...events].join('\n'))
       if (isError) return parseWatchEnd(500, JSON.stringify((JSON.parse(last) as { object: unknown }).object))
       if (tooLong) return { code: 500, message: `an event exceeds ${MAX_EVENT_BYTES} bytes` }
     }
@@ -158,8 +158,8 @@ function watchPath(text: string): string {
   const isLog = pathname.endsWith('/log') && isTrue(searchParams.get('follow'))
   if (origin === 'http://api' && /^\/apis?\//.test(pathname) && (isLog || isTrue(searchParams.get('watch'))))
     return pathname + search
-  const asked = JSON.stringify(text.slice(0, 200))
-  throw new HttpError(400, `only watches (/api…?watch=1) and logs (/api…/log?follow=1) can be streamed, not ${asked}`)
+  const quoted = JSON.stringify(text.slice(0, 200))
+  throw new HttpError(400, `only watches (/api…?watch=1) and logs (/api…/log?follow=1) can be streamed, not ${quoted}`)
 }
 
 /** `text` is normally a Status object, but a proxy may return anything. */

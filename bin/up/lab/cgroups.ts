@@ -108,25 +108,25 @@ export function machineCgroupPath(hierarchy: Hierarchy, names: LabNames, machine
 }
 
 export async function createCgroups(all: readonly Hierarchy[], names: LabNames, machine: string): Promise<void> {
-  const made = all.map(async (hierarchy) => {
+  const creations = all.map(async (hierarchy) => {
     const lab = join(hierarchy.base, names.prefix)
     if (hierarchy.name === '.') await enableControllers(hierarchy.base)
-    for (const folder of [lab, join(lab, machine)]) {
-      await mkdir(folder, { recursive: true })
-      if (hierarchy.mountOptions.split(',').includes('cpuset')) await inheritCpuset(folder)
-      if (hierarchy.name === '.' && folder === lab) await enableControllers(lab)
+    for (const directory of [lab, join(lab, machine)]) {
+      await mkdir(directory, { recursive: true })
+      if (hierarchy.mountOptions.split(',').includes('cpuset')) await inheritCpuset(directory)
+      if (hierarchy.name === '.' && directory === lab) await enableControllers(lab)
     }
   })
-  await Promise.all(made)
+  await Promise.all(creations)
 }
 
 /** Freezes or thaws a machine, and waits for the kernel to confirm. */
 export async function setFrozen(all: readonly Hierarchy[], names: LabNames, machine: string, frozen: boolean) {
   const { hierarchy, file, value, done } = freezer(all, frozen)
-  const folder = machineCgroupPath(hierarchy, names, machine)
-  await writeFile(join(folder, file), value)
-  const look = async () => ((await readFile(join(folder, done.file), 'utf8')).includes(done.text) ? true : undefined)
-  await waitFor(look, {
+  const directory = machineCgroupPath(hierarchy, names, machine)
+  await writeFile(join(directory, file), value)
+  const poll = async () => ((await readFile(join(directory, done.file), 'utf8')).includes(done.text) ? true : undefined)
+  await waitFor(poll, {
     timeoutMs: scaledTimeout(FREEZE_TIMEOUT_MS),
     what: `${machine} ${frozen ? 'frozen' : 'thawed'}`,
     everyMs: 2,
@@ -150,11 +150,11 @@ export async function findLabCgroups(hierarchy: Hierarchy, names: LabNames): Pro
   return search(hierarchy.mountPoint, names.prefix, MAX_DEPTH)
 }
 
-async function search(folder: string, wanted: string, depth: number): Promise<string[]> {
-  const children = await subdirectories(folder)
-  if (children.includes(wanted)) return [join(folder, wanted)]
+async function search(directory: string, wanted: string, depth: number): Promise<string[]> {
+  const children = await subdirectories(directory)
+  if (children.includes(wanted)) return [join(directory, wanted)]
   if (depth === 0) return []
-  return (await Promise.all(children.map((child) => search(join(folder, child), wanted, depth - 1)))).flat()
+  return (await Promise.all(children.map((child) => search(join(directory, child), wanted, depth - 1)))).flat()
 }
 
 /** Prefers v2, where frozen processes can still be killed. */
@@ -171,36 +171,36 @@ function freezer(all: readonly Hierarchy[], frozen: boolean) {
 /**
  * Enables each separately, so that an unavailable controller (bound to v1, or not delegated) does not block the others.
  */
-async function enableControllers(folder: string): Promise<void> {
+async function enableControllers(directory: string): Promise<void> {
   for (const controller of V2_CONTROLLERS)
-    await writeFile(join(folder, 'cgroup.subtree_control'), `+${controller}`).catch(() => {})
+    await writeFile(join(directory, 'cgroup.subtree_control'), `+${controller}`).catch(() => {})
 }
 
 /** A new v1 cpuset cannot be joined until it has CPUs and memory nodes. */
-async function inheritCpuset(folder: string): Promise<void> {
+async function inheritCpuset(directory: string): Promise<void> {
   for (const file of ['cpuset.cpus', 'cpuset.mems']) {
-    if ((await readFile(join(folder, file), 'utf8')).trim() !== '') continue
-    await writeFile(join(folder, file), await readFile(join(folder, '..', file), 'utf8'))
+    if ((await readFile(join(directory, file), 'utf8')).trim() !== '') continue
+    await writeFile(join(directory, file), await readFile(join(directory, '..', file), 'utf8'))
   }
 }
 
-async function emptyAndRemove(folder: string): Promise<void> {
-  const look = async () => {
-    await killAll(folder)
-    return (await removeTree(folder)) ? true : undefined
+async function emptyAndRemove(directory: string): Promise<void> {
+  const poll = async () => {
+    await killAll(directory)
+    return (await removeTree(directory)) ? true : undefined
   }
-  await waitFor(look, { timeoutMs: scaledTimeout(GONE_TIMEOUT_MS), what: `${folder} removed` })
+  await waitFor(poll, { timeoutMs: scaledTimeout(GONE_TIMEOUT_MS), what: `${directory} removed` })
 }
 
 /** Kills all processes in a cgroup tree. Thaws it first, because frozen v1 processes cannot die. */
-async function killAll(folder: string): Promise<void> {
-  const processes = await readFile(join(folder, 'cgroup.procs'), 'utf8').catch(() => '')
-  if (existsSync(join(folder, 'freezer.state')))
-    await writeFile(join(folder, 'freezer.state'), 'THAWED').catch(() => {})
+async function killAll(directory: string): Promise<void> {
+  const processes = await readFile(join(directory, 'cgroup.procs'), 'utf8').catch(() => '')
+  if (existsSync(join(directory, 'freezer.state')))
+    await writeFile(join(directory, 'freezer.state'), 'THAWED').catch(() => {})
   for (const pid of processes.split('\n').map(Number)) {
     if (pid > 0) kill(pid)
   }
-  for (const child of await subdirectories(folder)) await killAll(join(folder, child))
+  for (const child of await subdirectories(directory)) await killAll(join(directory, child))
 }
 
 function kill(pid: number): void {
@@ -212,12 +212,12 @@ function kill(pid: number): void {
 }
 
 /** Returns false while an exiting process still keeps the tree busy. */
-async function removeTree(folder: string): Promise<boolean> {
-  for (const child of await subdirectories(folder)) {
-    if (!(await removeTree(join(folder, child)))) return false
+async function removeTree(directory: string): Promise<boolean> {
+  for (const child of await subdirectories(directory)) {
+    if (!(await removeTree(join(directory, child)))) return false
   }
   try {
-    await rmdir(folder)
+    await rmdir(directory)
     return true
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException
@@ -227,7 +227,7 @@ async function removeTree(folder: string): Promise<boolean> {
   }
 }
 
-async function subdirectories(folder: string): Promise<string[]> {
-  const entries = await readdir(folder, { withFileTypes: true }).catch(() => []) // already removed
+async function subdirectories(directory: string): Promise<string[]> {
+  const entries = await readdir(directory, { withFileTypes: true }).catch(() => []) // already removed
   return entries.filter((entry) => entry.isDirectory()).map((entry) => entry.name)
 }

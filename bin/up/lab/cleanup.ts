@@ -35,12 +35,12 @@ export async function sweep(names: LabNames): Promise<void> {
 /** Lists the lab's existing cgroups, namespaces, interfaces and run directory. */
 export async function listLeftovers(names: LabNames): Promise<string[]> {
   const all = await findHierarchies()
-  const [folders, network] = await Promise.all([
+  const [directories, network] = await Promise.all([
     Promise.all(all.map((hierarchy) => findLabCgroups(hierarchy, names))),
     networkResidue(names),
   ])
   return [
-    ...folders.flat().map((folder) => `cgroup ${folder}`),
+    ...directories.flat().map((directory) => `cgroup ${directory}`),
     ...network.namespaces.map((netns) => `network namespace ${netns}`),
     ...network.links.map((link) => `interface ${link}`),
     ...(existsSync(names.runDir) ? [`folder ${names.runDir}`] : []),
@@ -62,10 +62,10 @@ export async function removeRunDir(runDir: string): Promise<void> {
   await rm(runDir, { recursive: true, force: true })
 }
 
-async function mountsBelow(folder: string): Promise<string[]> {
+async function mountsBelow(directory: string): Promise<string[]> {
   const mountinfo = await readFile('/proc/self/mountinfo', 'utf8')
   return mountinfo
     .split('\n')
     .map((line) => line.split(' ')[4] ?? '')
-    .filter((path) => path.startsWith(`${folder}/`))
+    .filter((path) => path.startsWith(`${directory}/`))
 }

@@ -184,10 +184,10 @@ async function prepareDisk(
   options: CreateOptions,
 ): Promise<string> {
   const disk = diskOf(lab, machine.name)
-  const folder = options.system === undefined ? disk : join(disk, 'disk')
+  const directory = options.system === undefined ? disk : join(disk, 'disk')
   const build = options.system === undefined ? buildDisk : buildLayer
-  const machineId = await machineIdOf(folder)
-  await build(folder, { ...machine, machineId, hostAddress: address(lab.network, 1) }, options)
+  const machineId = await machineIdOf(directory)
+  await build(directory, { ...machine, machineId, hostAddress: address(lab.network, 1) }, options)
   if (options.slots) await prepareSlots(disk)
   return machineId
 }

@@ -102,7 +102,7 @@ async function buildEtc(dir: string, identity: Identity): Promise<void> {
   await Promise.all(
     Object.entries(texts).map(([file, text]) => writeFileAtomic(join(dir, 'etc', file), text, modeOf(file))),
   )
-  for (const [folder, names] of await masks()) await mask(join(dir, 'etc/systemd', folder), names)
+  for (const [directory, names] of await masks()) await mask(join(dir, 'etc/systemd', directory), names)
   await unmask(join(dir, 'etc/systemd/system'), STARTED_ON_DEMAND)
 }
 
@@ -155,17 +155,17 @@ function modeOf(file: string): number {
 }
 
 /** Masks units with links to /dev/null, leaving existing files alone. */
-async function mask(folder: string, names: readonly string[]): Promise<void> {
-  await mkdir(folder, { recursive: true })
-  const missing = names.filter((name) => !existsSync(join(folder, name)))
-  await Promise.all(missing.map((name) => replaceLink('/dev/null', join(folder, name))))
+async function mask(directory: string, names: readonly string[]): Promise<void> {
+  await mkdir(directory, { recursive: true })
+  const missing = names.filter((name) => !existsSync(join(directory, name)))
+  await Promise.all(missing.map((name) => replaceLink('/dev/null', join(directory, name))))
 }
 
 /** Needed for disks created by earlier versions, which masked these units. */
-async function unmask(folder: string, names: readonly string[]): Promise<void> {
+async function unmask(directory: string, names: readonly string[]): Promise<void> {
   for (const name of names) {
-    const target = await readlink(join(folder, name)).catch(() => undefined)
-    if (target === '/dev/null') await rm(join(folder, name))
+    const target = await readlink(join(directory, name)).catch(() => undefined)
+    if (target === '/dev/null') await rm(join(directory, name))
   }
 }
 
@@ -252,13 +252,13 @@ export async function masks(): Promise<ReadonlyMap<string, readonly string[]>> {
 }
 
 async function wantedUnits(): Promise<string[]> {
-  const folders = (await list(UNITS)).filter((name) => /\.target\.(wants|requires)$/.test(name))
-  return (await Promise.all(folders.map((folder) => list(join(UNITS, folder))))).flat()
+  const directories = (await list(UNITS)).filter((name) => /\.target\.(wants|requires)$/.test(name))
+  return (await Promise.all(directories.map((directory) => list(join(UNITS, directory))))).flat()
 }
 
 /** Returns an empty list if the directory is missing. */
-async function list(folder: string): Promise<string[]> {
-  return readdir(folder).catch(() => [])
+async function list(directory: string): Promise<string[]> {
+  return readdir(directory).catch(() => [])
 }
 
 /** A machine's accounts: the host's system accounts, which own files in /usr, without regular users or passwords. */
@@ -317,7 +317,7 @@ export interface DiskContent {
 /** Creates or refreshes the disk. The caller's files and units override the lab's. */
 export async function buildDisk(dir: string, identity: Identity, content: DiskContent): Promise<void> {
   await mkdir(join(dir, 'root'), { recursive: true, mode: 0o700 })
-  for (const folder of VAR_DIRECTORIES) await mkdir(join(dir, 'var', folder), { recursive: true })
+  for (const directory of VAR_DIRECTORIES) await mkdir(join(dir, 'var', directory), { recursive: true })
   await chmod(join(dir, 'var/tmp'), 0o1777)
   await replaceLink('/run', join(dir, 'var/run'))
   await replaceLink('/run/lock', join(dir, 'var/lock'))

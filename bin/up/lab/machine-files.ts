@@ -25,7 +25,7 @@ export interface Bind {
   readonly target: string
 }
 
-const UNIT_FOLDER = '/etc/systemd/system'
+const UNIT_DIRECTORY = '/etc/systemd/system'
 
 /** Writes the files below `dir`. Validates all paths before the first write. */
 export async function putFiles(dir: string, files: readonly MachineFile[]): Promise<void> {
@@ -41,10 +41,10 @@ export async function putFiles(dir: string, files: readonly MachineFile[]): Prom
 export async function putUnits(dir: string, units: readonly MachineUnit[]): Promise<void> {
   await putFiles(
     dir,
-    units.map(({ name, content }) => ({ path: `${UNIT_FOLDER}/${checkUnitName(name)}`, content })),
+    units.map(({ name, content }) => ({ path: `${UNIT_DIRECTORY}/${checkUnitName(name)}`, content })),
   )
   for (const unit of units.filter(({ enable }) => enable)) {
-    for (const folder of installFolders(unit.content)) await link(dir, unit.name, folder)
+    for (const directory of installDirectories(unit.content)) await link(dir, unit.name, directory)
   }
 }
 
@@ -83,15 +83,15 @@ export async function writeFileAtomic(path: string, content: string | Uint8Array
 }
 
 /** `web.target.wants` and the like, from the WantedBy= and RequiredBy= lines of [Install]. */
-export function installFolders(content: string): string[] {
+export function installDirectories(content: string): string[] {
   const install = /^\[Install\]\s*$([\s\S]*?)(?=^\[|(?![\s\S]))/m.exec(content)?.[1] ?? ''
-  const folders = [...install.matchAll(/^(Wanted|Required)By=(.*)$/gm)].flatMap(([, verb, targets = '']) =>
+  const directories = [...install.matchAll(/^(Wanted|Required)By=(.*)$/gm)].flatMap(([, verb, targets = '']) =>
     targets
       .split(/\s+/)
       .filter(Boolean)
       .map((target) => `${target}.${verb === 'Wanted' ? 'wants' : 'requires'}`),
   )
-  return folders.length > 0 ? folders : ['multi-user.target.wants']
+  return directories.length > 0 ? directories : ['multi-user.target.wants']
 }
 
 function checkPersistentPath(path: string): string {
@@ -106,8 +106,9 @@ function checkPersistentPath(path: string): string {
  * The machine may have created a symbolic link, such as `/var/run`, that resolves outside its directory on the host.
  */
 async function checkInside(dir: string, place: string): Promise<void> {
-  const [folder, root] = await Promise.all([realpath(dirname(place)), realpath(dir)])
-  if (!`${folder}/`.startsWith(`${root}/`)) throw new Error(`'${place}' resolves outside the machine, to ${folder}`)
+  const [directory, root] = await Promise.all([realpath(dirname(place)), realpath(dir)])
+  if (!`${directory}/`.startsWith(`${root}/`))
+    throw new Error(`'${place}' resolves outside the machine, to ${directory}`)
 }
 
 function checkUnitName(name: string): string {
@@ -115,9 +116,9 @@ function checkUnitName(name: string): string {
   return name
 }
 
-async function link(dir: string, unit: string, folder: string): Promise<void> {
-  const path = join(dir, UNIT_FOLDER, checkUnitName(folder), unit)
+async function link(dir: string, unit: string, directory: string): Promise<void> {
+  const path = join(dir, UNIT_DIRECTORY, checkUnitName(directory), unit)
   await mkdir(dirname(path), { recursive: true })
   await rm(path, { force: true })
-  await symlink(`${UNIT_FOLDER}/${unit}`, path)
+  await symlink(`${UNIT_DIRECTORY}/${unit}`, path)
 }

@@ -114,8 +114,8 @@ async function shutDown(parts: MachineParts, how: 'reboot' | 'poweroff'): Promis
   const what = `${how} of ${spec.machine}`
   // Early in the boot, systemd rejects the request. The shutdown may also cut off the reply, so the exit counts as
   // acceptance.
-  const ask = async () => ending ?? (await accepted(parts, how))
-  await waitFor(ask, { timeoutMs: scaledTimeout(REQUEST_TIMEOUT_MS), what: `${what} accepted` })
+  const requestShutdown = async () => ending ?? (await accepted(parts, how))
+  await waitFor(requestShutdown, { timeoutMs: scaledTimeout(REQUEST_TIMEOUT_MS), what: `${what} accepted` })
   const seen = await waitFor(() => ending, { timeoutMs: scaledTimeout(SHUTDOWN_TIMEOUT_MS), what, everyMs: 5 })
   if (seen !== how) throw new Error(`${what} ended as ${seen}`)
   await settled()
@@ -128,20 +128,20 @@ async function accepted(parts: MachineParts, how: string): Promise<true | undefi
 
 async function waitRunning(parts: MachineParts, timeoutMs: number, signal?: AbortSignal): Promise<BootState> {
   const { spec, power, settled } = parts
-  const asking = {
+  const bootProbe = {
     pid: () => power.boot()?.pid(),
     exec: (argv: readonly string[], o: ExecOptions) => execOn(parts, argv, o),
   }
   const deadline = performance.now() + timeoutMs
-  const look = async (): Promise<BootState | undefined> => {
+  const poll = async (): Promise<BootState | undefined> => {
     if (power.state() === 'off') {
       await settled() // a reboot may be in progress
       if (power.state() === 'off') throw new Error(`machine ${spec.machine} is off: ${await consoleTail(spec.runDir)}`)
     }
     const leftMs = Math.max(1, deadline - performance.now())
-    return queryBootState(asking, leftMs, signal)
+    return queryBootState(bootProbe, leftMs, signal)
   }
-  return waitFor(look, { timeoutMs, what: `machine ${spec.machine} running`, signal })
+  return waitFor(poll, { timeoutMs, what: `machine ${spec.machine} running`, signal })
 }
 
 export type ExecOptions = Pick<CommandOptions, 'timeoutMs' | 'input' | 'maxOutputBytes' | 'signal'>
@@ -162,18 +162,22 @@ const SHOWN_CHARACTERS = 80
 const JOIN = 'while [ "$1" != -- ]; do echo 0 >"$1/cgroup.procs" || exit 1; shift; done; shift; exec nsenter "$@"'
 
 export function execIn(target: ExecTarget, argv: readonly string[], options: ExecOptions): Promise<CommandResult> {
-  const folders = target.hierarchies.map((hierarchy) =>
+  const directories = target.hierarchies.map((hierarchy) =>
     joinable(machineCgroupPath(hierarchy, target.names, target.machine)),
   )
   const namespaces = ['-t', String(target.pid), '-m', '-p', '-u', '-i', '-n', '-C', '--']
   const what = `${target.machine}: ${argv.join(' ').slice(0, SHOWN_CHARACTERS)}`
-  return run('/bin/sh', ['-c', JOIN, 'sh', ...folders, '--', ...namespaces, ...argv], { ...options, env: ENV, what })
+  return run('/bin/sh', ['-c', JOIN, 'sh', ...directories, '--', ...namespaces, ...argv], {
+    ...options,
+    env: ENV,
+    what,
+  })
 }
 
 /** In v2, a process cannot join a cgroup whose children have controllers, so this uses init.scope like PID 1. */
-function joinable(folder: string): string {
-  const init = join(folder, 'init.scope')
-  return existsSync(init) ? init : folder
+function joinable(directory: string): string {
+  const init = join(directory, 'init.scope')
+  return existsSync(init) ? init : directory
 }
 
 /** `degraded` means booted with failed units. */

@@ -84,9 +84,9 @@ async function probeNamespaces(): Promise<string | undefined> {
 
 /** Returns the commands that are not on the system PATH. */
 export async function findMissingCommands(names: readonly string[]): Promise<string[]> {
-  const folders = (toolEnv.PATH ?? '').split(':')
+  const directories = (toolEnv.PATH ?? '').split(':')
   const found = names.map(async (name) => {
-    const hits = await Promise.all(folders.map((folder) => isExecutable(join(folder, name))))
+    const hits = await Promise.all(directories.map((directory) => isExecutable(join(directory, name))))
     return hits.some(Boolean) ? [] : [name]
   })
   return (await Promise.all(found)).flat()

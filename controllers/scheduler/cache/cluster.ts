@@ -15,16 +15,16 @@ export interface ClusterCache extends Cluster {
   /** Returns the names of the units that were placed on the machine. */
   dropMachine(name: string): readonly string[]
   /** Must be called before the unit is placed or evaluated. */
-  addAsk(ask: PlacementRequest): void
-  dropAsk(ask: PlacementRequest): void
+  addAsk(request: PlacementRequest): void
+  dropAsk(request: PlacementRequest): void
   hostNamed(name: string): Host | undefined
-  hostOf(ask: PlacementRequest): Host | undefined
-  place(ask: PlacementRequest, host: Host): void
-  remove(ask: PlacementRequest): void
+  hostOf(request: PlacementRequest): Host | undefined
+  place(request: PlacementRequest, host: Host): void
+  remove(request: PlacementRequest): void
   /** Runs `work`, which must undo its own placements, without recording changes. */
   trial<T>(work: () => T): T
   /** The machines that pass the filters that depend only on the machine. */
-  eligible(ask: PlacementRequest): Eligible
+  eligible(request: PlacementRequest): Eligible
   /** Returns true if the elapsed time changed the result for some machine. */
   setTime(nowMs: number, wallMs: number): boolean
   /** The next time at which a result changes without an event. */
@@ -60,13 +60,13 @@ interface Parts {
 /** `isSnapshot`: the cluster serves a simulation and has not observed when objects changed. */
 export function createCluster({ isSnapshot = false } = {}): ClusterCache {
   const parts = createParts(isSnapshot)
-  const { machines, asks, placed, journals, suspects, indexes } = parts
+  const { machines, asks: requests, placed, journals, suspects, indexes } = parts
   const { index } = indexes
   const { place, remove, trial } = createPlacements(parts)
   const cluster: ClusterCache = {
     hosts: machines.hosts,
     hostNamed: machines.named,
-    askNamed: asks.named,
+    askNamed: requests.named,
     index,
     journals,
     suspects,
@@ -75,23 +75,23 @@ export function createCluster({ isSnapshot = false } = {}): ClusterCache {
     trial,
     ...machineChanges(parts, remove),
     hostOf: ({ name }) => placed.get(name),
-    addAsk: (ask) => {
-      asks.add(ask)
-      for (const add of indexes.add) add(ask)
+    addAsk: (request) => {
+      requests.add(request)
+      for (const add of indexes.add) add(request)
     },
-    dropAsk: (ask) => {
-      remove(ask)
-      asks.remove(ask)
-      for (const drop of indexes.remove) drop(ask)
+    dropAsk: (request) => {
+      remove(request)
+      requests.remove(request)
+      for (const drop of indexes.remove) drop(request)
     },
-    eligible: (ask) => eligible(ask),
-    domains: (ask, topologyKey) => eligible(ask).domains(topologyKey),
+    eligible: (request) => eligible(request),
+    domains: (request, topologyKey) => eligible(request).domains(topologyKey),
     setTime: (nowMs, wallMs) => setTime(parts, nowMs, wallMs),
     get dueAtMs() {
       return dueAtMs(parts)
     },
     get unitChanges() {
-      return asks.changes
+      return requests.changes
     },
     get machineChanges() {
       return journals.facts.head
@@ -104,53 +104,53 @@ export function createCluster({ isSnapshot = false } = {}): ClusterCache {
 
 function createParts(isSnapshot: boolean): Parts {
   const machines = createHostStore()
-  const asks = createRequestStore()
+  const requests = createRequestStore()
   const placed = new Map<string, MutableHost>()
   const journals = { facts: createJournal<Host>(), lighter: createJournal<Host>(), touched: createJournal<Host>() }
   const suspects = new Set<string>()
   const changed = (host: Host): void => {
     for (const journal of Object.values(journals)) journal.add(host)
-    for (const ask of host.asks) suspects.add(ask.name)
+    for (const request of host.asks) suspects.add(request.name)
   }
   const time = { nowMs: 0, wallMs: 0 }
   const indexes = createIndexes({
     time,
     isSnapshot,
-    all: asks.all,
-    knownAs: asks.knownAs,
-    calledOnMachine: asks.calledOnMachine,
+    all: requests.all,
+    knownAs: requests.knownAs,
+    calledOnMachine: requests.calledOnMachine,
     changed,
     hostOf: ({ name }) => placed.get(name),
     suspect: (name) => void suspects.add(name),
   })
-  return { machines, asks, placed, journals, suspects, time, indexes, changed }
+  return { machines, asks: requests, placed, journals, suspects, time, indexes, changed }
 }
 
 function createPlacements(parts: Parts): Pick<ClusterCache, 'place' | 'remove' | 'trial'> {
   const { machines, placed, journals, suspects, indexes } = parts
   let trials = 0
-  const tell = (ask: PlacementRequest, host: Host, by: 1 | -1): void => {
-    for (const move of indexes.move) move(ask, host, by, trials > 0)
+  const notifyIndexes = (request: PlacementRequest, host: Host, by: 1 | -1): void => {
+    for (const move of indexes.move) move(request, host, by, trials > 0)
     if (trials > 0) return
     journals.touched.add(host)
-    if (by > 0) suspects.add(ask.name)
+    if (by > 0) suspects.add(request.name)
     else journals.lighter.add(host)
   }
   return {
-    place: (ask, { name }) => {
+    place: (request, { name }) => {
       const host = machines.named(name)
-      if (!host || placed.has(ask.name))
-        throw new Error(`${ask.name} is already placed, or its machine is not in the cluster`)
-      placed.set(ask.name, host)
-      host.asks.add(ask)
-      tell(ask, host, 1)
+      if (!host || placed.has(request.name))
+        throw new Error(`${request.name} is already placed, or its machine is not in the cluster`)
+      placed.set(request.name, host)
+      host.asks.add(request)
+      notifyIndexes(request, host, 1)
     },
-    remove: (ask) => {
-      const host = placed.get(ask.name)
+    remove: (request) => {
+      const host = placed.get(request.name)
       if (!host) return
-      placed.delete(ask.name)
-      host.asks.delete(ask)
-      tell(ask, host, -1)
+      placed.delete(request.name)
+      host.asks.delete(request)
+      notifyIndexes(request, host, -1)
     },
     trial: (work) => {
       trials++
@@ -165,7 +165,7 @@ function createPlacements(parts: Parts): Pick<ClusterCache, 'place' | 'remove' |
 
 function machineChanges(
   { machines, indexes, changed }: Parts,
-  remove: (ask: PlacementRequest) => void,
+  remove: (request: PlacementRequest) => void,
 ): Pick<ClusterCache, 'setMachine' | 'dropMachine'> {
   return {
     setMachine: (machine) => {
@@ -186,11 +186,11 @@ function machineChanges(
       const host = machines.named(name)
       if (!host) return []
       const there = [...host.asks]
-      for (const ask of there) remove(ask)
+      for (const request of there) remove(request)
       machines.remove(host)
       for (const each of indexes.all) each.drop?.(host)
       changed(host)
-      return there.map((ask) => ask.name)
+      return there.map((request) => request.name)
     },
   }
 }
@@ -304,17 +304,17 @@ function createRequestStore() {
       return own?.alias === alias ? [own, ...same] : same
     },
     all: (): Iterable<PlacementRequest> => byName.values(),
-    add: (ask: PlacementRequest): void => {
+    add: (request: PlacementRequest): void => {
       changes++
-      byName.set(ask.name, ask)
-      if (ask.alias !== ask.name) others.set(ask.alias, [...(others.get(ask.alias) ?? NONE), ask])
+      byName.set(request.name, request)
+      if (request.alias !== request.name) others.set(request.alias, [...(others.get(request.alias) ?? NONE), request])
     },
-    remove: (ask: PlacementRequest): void => {
+    remove: (request: PlacementRequest): void => {
       changes++
-      byName.delete(ask.name)
-      const rest = (others.get(ask.alias) ?? NONE).filter((each) => each !== ask)
-      if (rest.length > 0) others.set(ask.alias, rest)
-      else others.delete(ask.alias)
+      byName.delete(request.name)
+      const rest = (others.get(request.alias) ?? NONE).filter((each) => each !== request)
+      if (rest.length > 0) others.set(request.alias, rest)
+      else others.delete(request.alias)
     },
     get changes() {
       return changes

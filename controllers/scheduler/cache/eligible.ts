@@ -14,7 +14,7 @@ export interface Eligible {
   /** Scores by rule name and host index. Rules that score every machine zero are omitted. */
   readonly scores: ReadonlyMap<string, Float64Array>
   /** The machines ordered by fixed scores, then load. One heap is cached per set of resource requests. */
-  byLoad(ask: PlacementRequest): LoadHeap
+  byLoad(request: PlacementRequest): LoadHeap
   /** The values of a label on these machines. Returns the same array until a machine changes. */
   domains(topologyKey: string): readonly string[]
   /** Applies pending changes. Returns false if the entry must be rebuilt. */
@@ -38,30 +38,30 @@ const MAX_CACHED_HOSTS = 300_000
 /** Limit on heaps per constraint set. */
 const MAX_HEAPS = 8
 
-export function createEligibility(cluster: Cluster, journals: Journals): (ask: PlacementRequest) => Eligible {
+export function createEligibility(cluster: Cluster, journals: Journals): (request: PlacementRequest) => Eligible {
   const known = new Map<string, Eligible>()
-  const find = (ask: PlacementRequest): Eligible => {
-    const found = findEligible(ask, cluster, journals)
-    known.delete(ask.signature)
-    known.set(ask.signature, found)
+  const find = (request: PlacementRequest): Eligible => {
+    const found = findEligible(request, cluster, journals)
+    known.delete(request.signature)
+    known.set(request.signature, found)
     const [oldest] = known.keys()
     const most = Math.min(MAX_SIGNATURES, Math.max(MAX_HEAPS, MAX_CACHED_HOSTS / (cluster.hosts.length + 1)))
     if (known.size > most && oldest !== undefined) known.delete(oldest)
     return found
   }
-  return (ask) => {
-    const found = known.get(ask.signature)
-    return found?.catchUp() ? found : find(ask)
+  return (request) => {
+    const found = known.get(request.signature)
+    return found?.catchUp() ? found : find(request)
   }
 }
 
-function findEligible(ask: PlacementRequest, cluster: Cluster, journals: Journals): Eligible {
-  const filters = FIXED.flatMap((rule) => rule.filter?.(rule.of(ask), ask, cluster) ?? [])
+function findEligible(request: PlacementRequest, cluster: Cluster, journals: Journals): Eligible {
+  const filters = FIXED.flatMap((rule) => rule.filter?.(rule.of(request), request, cluster) ?? [])
   const takes = (host: Host): boolean =>
     cluster.hosts[host.index] === host && !filters.some(({ refuses }) => refuses(host))
   const members = new Set(cluster.hosts.filter(takes))
   const scoring = FIXED_SCORES.flatMap((rule) => {
-    const score = rule.score?.(rule.of(ask), ask, cluster)
+    const score = rule.score?.(rule.of(request), request, cluster)
     return score ? { name: rule.name, score } : []
   })
   const scores = scoresOf(cluster.hosts, scoring)
@@ -123,20 +123,20 @@ interface HeapsOptions {
 
 function createHeaps({ cluster, members, rankOf, lighter }: HeapsOptions) {
   const heaps = new Map<string, { readonly heap: LoadHeap; readTo: number }>()
-  const make = (ask: PlacementRequest, requests: string) => {
-    const loadOf = resources.score?.(resources.of(ask), ask, cluster) ?? (() => 0)
-    const made = { heap: createLoadHeap({ hosts: [...members], rankOf, loadOf }), readTo: lighter.head }
+  const make = (request: PlacementRequest, requests: string) => {
+    const loadOf = resources.score?.(resources.of(request), request, cluster) ?? (() => 0)
+    const created = { heap: createLoadHeap({ hosts: [...members], rankOf, loadOf }), readTo: lighter.head }
     const [oldest] = heaps.keys()
     if (heaps.size === MAX_HEAPS && oldest !== undefined) heaps.delete(oldest)
-    heaps.set(requests, made)
-    return made
+    heaps.set(requests, created)
+    return created
   }
   return {
-    of: (ask: PlacementRequest): LoadHeap => {
-      const requests = resources.of(ask)?.join() ?? ''
+    of: (request: PlacementRequest): LoadHeap => {
+      const requests = resources.of(request)?.join() ?? ''
       const known = heaps.get(requests)
       const changed = known && lighter.since(known.readTo)
-      if (!known || !changed || changed.size > members.size / 2) return make(ask, requests).heap
+      if (!known || !changed || changed.size > members.size / 2) return make(request, requests).heap
       for (const host of changed)
         if (members.has(host)) known.heap.renew(host)
         else known.heap.drop(host)

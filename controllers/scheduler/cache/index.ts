@@ -23,7 +23,7 @@ export interface Cache {
   dropUnit(name: string): void
   setTime(nowMs: number, wallMs: number): void
   /** Assumes that the unit is on this machine ('' for none). `newConditions`: the conditions being written. */
-  assume(name: string, machine: string, said?: readonly NewCondition[]): void
+  assume(name: string, machine: string, newConditions?: readonly NewCondition[]): void
   /** Drops the assumption after a failed write. */
   forget(name: string): void
   readonly cluster: ClusterCache
@@ -36,8 +36,8 @@ export interface Cache {
   readonly isDue: boolean
   /** When elapsed time may alter a decision, or Infinity. */
   readonly dueAtMs: number
-  /** `isMoreToSay`: the round's decisions change the messages of other pending units. */
-  endRound(isMoreToSay: boolean): void
+  /** `hasPendingConditions`: the round's decisions change the messages of other pending units. */
+  endRound(hasPendingConditions: boolean): void
   /** Describes the first difference from a cache built from these objects, if any. */
   drift(machines: readonly Readonly<Machine>[], units: readonly Readonly<Unit>[]): string | undefined
 }
@@ -97,7 +97,7 @@ export function createCache(): Cache {
     },
     putUnit: (unit) => putUnit(state, unit),
     dropUnit: (name) => dropUnit(state, name),
-    assume: (name, machine, said) => assume(state, name, machine, said),
+    assume: (name, machine, newConditions) => assume(state, name, machine, newConditions),
     forget: (name) => forget(state, name),
     setTime: (nowMs, wallMs) => {
       if (cluster.setTime(nowMs, wallMs)) markDue(state)
@@ -108,10 +108,10 @@ export function createCache(): Cache {
     get dueAtMs() {
       return cluster.dueAtMs
     },
-    endRound: (isMoreToSay) => {
+    endRound: (hasPendingConditions) => {
       // A new placement may force the eviction of another unit.
       state.isDue = [...cluster.suspects].some(heldUnit)
-      if (isMoreToSay) markDue(state)
+      if (hasPendingConditions) markDue(state)
     },
     drift: (machines, units) => findInconsistency(state, machines, units),
   }
@@ -140,16 +140,18 @@ function putUnit(state: State, unit: Readonly<Unit>): void {
   else if (before && needOf(unit) === 'pending' && !hasSameScheduledCondition(unit, before)) markDue(state)
   if (isBoundByScheduler(unit) && !(before && isBoundByScheduler(before))) state.cluster.suspects.add(name)
   if (needOf(unit) !== (before && needOf(before))) markDue(state)
-  const ask = before ? reusePlacementRequest(unit, before) : getPlacementRequest(unit)
-  setRequest(state, entry, isWanted(unit) ? ask : undefined)
+  const request = before ? reusePlacementRequest(unit, before) : getPlacementRequest(unit)
+  setRequest(state, entry, isWanted(unit) ? request : undefined)
   place(state, name, entry)
   updateWorkLists(state, name, entry)
 }
 
 /** Detects that another client changed or removed the Scheduled condition. */
 function hasSameScheduledCondition({ status }: Readonly<Unit>, { status: before }: Readonly<Unit>): boolean {
-  const told = findCondition(before?.conditions, SCHEDULED)
-  return told ? hasSameCondition(status?.conditions, told) : findCondition(status?.conditions, SCHEDULED) === undefined
+  const previousCondition = findCondition(before?.conditions, SCHEDULED)
+  return previousCondition
+    ? hasSameCondition(status?.conditions, previousCondition)
+    : findCondition(status?.conditions, SCHEDULED) === undefined
 }
 
 function dropUnit(state: State, name: string): void {
@@ -162,25 +164,25 @@ function dropUnit(state: State, name: string): void {
   markDue(state)
 }
 
-function assume(state: State, name: string, machine: string, said?: readonly NewCondition[]): void {
+function assume(state: State, name: string, machine: string, newConditions?: readonly NewCondition[]): void {
   const entry = state.entries.get(name)
   if (!entry) return
-  entry.assumed = { machine, said, version: entry.unit.metadata.resourceVersion, changes: state.changes }
+  entry.assumed = { machine, said: newConditions, version: entry.unit.metadata.resourceVersion, changes: state.changes }
   place(state, name, entry)
   updateWorkLists(state, name, entry)
 }
 
 /** Rechecks the unit, which was skipped while its decision was assumed. */
 function endAssumption(state: State, name: string, entry: Entry): void {
-  const { ask, unit, assumed } = entry
-  const host = ask && state.cluster.hostOf(ask)
-  if (host && findEvictionReason(ask, state.cluster, host)) {
+  const { ask: request, unit, assumed } = entry
+  const host = request && state.cluster.hostOf(request)
+  if (host && findEvictionReason(request, state.cluster, host)) {
     state.cluster.suspects.add(name)
     markDue(state)
   }
   // No new round is needed if the conditions were written and nothing has changed since.
-  const isTold = assumed?.said?.every((each) => hasSameCondition(unit.status?.conditions, each)) ?? false
-  if (needOf(unit) !== undefined && !(isTold && assumed?.changes === state.changes)) markDue(state)
+  const isStored = assumed?.said?.every((each) => hasSameCondition(unit.status?.conditions, each)) ?? false
+  if (needOf(unit) !== undefined && !(isStored && assumed?.changes === state.changes)) markDue(state)
   entry.assumed = undefined
 }
 

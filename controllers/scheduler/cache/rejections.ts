@@ -34,12 +34,12 @@ const MAX_CACHED_REASONS = 5_000_000
 
 export function createRejectionCache(cluster: ClusterCache): RejectionCache {
   let kept = new Map<string | PlacementRequest, RejectionEntry>()
-  let asked = new Map<string | PlacementRequest, RejectionEntry>()
+  let usedEntries = new Map<string | PlacementRequest, RejectionEntry>()
   const find = (key: string | PlacementRequest): RejectionEntry | undefined => {
-    const now = asked.get(key)
+    const now = usedEntries.get(key)
     if (now) return now
     const answers = kept.get(key)
-    if (answers) asked.set(key, answers)
+    if (answers) usedEntries.set(key, answers)
     return answers
   }
   return {
@@ -49,37 +49,38 @@ export function createRejectionCache(cluster: ClusterCache): RejectionCache {
       if (!answers) return undefined
       const condition = answers.renew(refused)
       if (condition) return condition
-      asked.delete(key)
+      usedEntries.delete(key)
       kept.delete(key)
       return undefined
     },
     learn: (refused) => {
       const answers = createRejectionEntry(cluster)
-      if (asked.size * cluster.hosts.length < MAX_CACHED_REASONS) asked.set(keyOf(refused, cluster), answers)
+      if (usedEntries.size * cluster.hosts.length < MAX_CACHED_REASONS)
+        usedEntries.set(keyOf(refused, cluster), answers)
       return answers.ask(refused)
     },
     tidy: () => {
-      kept = asked
-      asked = new Map()
+      kept = usedEntries
+      usedEntries = new Map()
     },
   }
 }
 
 /** Returns the same key for units that every machine rejects with the same message. */
-function keyOf({ ask, group }: PendingRequest, cluster: ClusterCache): string | PlacementRequest {
-  if (isOwn({ ask, group }, cluster)) return ask
-  const known = keys.get(ask.wants)
+function keyOf({ ask: request, group }: PendingRequest, cluster: ClusterCache): string | PlacementRequest {
+  if (isOwn({ ask: request, group }, cluster)) return request
+  const known = keys.get(request.wants)
   if (known !== undefined) return known
-  const key = JSON.stringify(FILTERS.map((rule) => rule.of(ask)))
-  keys.set(ask.wants, key)
+  const key = JSON.stringify(FILTERS.map((rule) => rule.of(request)))
+  keys.set(request.wants, key)
   return key
 }
 
 const keys = new WeakMap<PlacementRequest['wants'], string>()
 
 /** Whether the reasons depend on the unit's identity: it is part of a group, or another unit refers to it by name. */
-function isOwn({ ask, group }: Pick<PendingRequest, 'ask' | 'group'>, cluster: ClusterCache): boolean {
-  return group.length > 1 || OWNING.some((rule) => rule.isOwn?.(ask, cluster))
+function isOwn({ ask: request, group }: Pick<PendingRequest, 'ask' | 'group'>, cluster: ClusterCache): boolean {
+  return group.length > 1 || OWNING.some((rule) => rule.isOwn?.(request, cluster))
 }
 
 interface RejectionEntry {
@@ -93,7 +94,7 @@ function createRejectionEntry(cluster: ClusterCache): RejectionEntry {
   const tally = createTally()
   let [readTo, stamp] = [0, 0]
   let condition: NewCondition | undefined
-  const say = (): NewCondition => {
+  const buildCondition = (): NewCondition => {
     condition ??= buildUnschedulableCondition(cluster.hosts.length, tally.told(), () =>
       cluster.hosts.map((host) => ({ host: host.name, reason: tally.of(host) })),
     )
@@ -116,13 +117,13 @@ function createRejectionEntry(cluster: ClusterCache): RejectionEntry {
       readTo = touched.head
       stamp = sumVersions(refused, cluster)
       judgeAll(cluster.hosts, refused)
-      return say()
+      return buildCondition()
     },
     renew: (refused) => {
       const changed = touched.since(readTo)
       if (!changed || stamp !== sumVersions(refused, cluster)) return undefined
       readTo = touched.head
-      return changed.size === 0 || judgeAll(changed, refused) ? say() : undefined
+      return changed.size === 0 || judgeAll(changed, refused) ? buildCondition() : undefined
     },
   }
 }
@@ -133,21 +134,21 @@ interface Counted extends ReasonCount {
 
 /** Stores each machine's reason, with identical texts shared and counted. */
 function createTally() {
-  const told = new Map<string, Counted>()
+  const reasonCounts = new Map<string, Counted>()
   const bySlot: (Counted | undefined)[] = []
   return {
-    told: (): Iterable<ReasonCount> => told.values(),
+    told: (): Iterable<ReasonCount> => reasonCounts.values(),
     of: ({ slot }: Host): string => bySlot[slot]?.text ?? '',
     /** Returns false if the reason is unchanged. */
     set: ({ slot }: Host, text: string | undefined): boolean => {
       const before = bySlot[slot]
       if (before?.text === text) return false
-      if (before && --before.count === 0) told.delete(before.text)
+      if (before && --before.count === 0) reasonCounts.delete(before.text)
       bySlot[slot] = undefined
       if (text === undefined) return true
-      const same = told.get(text) ?? { text, count: 0 }
+      const same = reasonCounts.get(text) ?? { text, count: 0 }
       same.count++
-      told.set(text, same)
+      reasonCounts.set(text, same)
       bySlot[slot] = same
       return true
     },
@@ -157,7 +158,7 @@ function createTally() {
 /** Versions only increase, so the sum is unchanged only if all of them are. */
 function sumVersions(refused: PendingRequest, cluster: ClusterCache): number {
   let stamp = isOwn(refused, cluster) ? cluster.unitChanges : 0
-  for (const ask of refused.group)
-    for (const rule of VERSIONED) stamp += rule.version?.(rule.of(ask), ask, cluster) ?? 0
+  for (const request of refused.group)
+    for (const rule of VERSIONED) stamp += rule.version?.(rule.of(request), request, cluster) ?? 0
   return stamp
 }

@@ -15,16 +15,16 @@ export const claims: Rule<readonly ClaimConstraint[]> = createRule({
   keeps: false,
   wanted: ({ placement }) => placement.pod?.claims,
   index: createHolders,
-  version: (wishes, _, cluster) => (wishes ? cluster.index(createHolders).version : 0),
-  filter: (wishes, ask, cluster) => {
-    if (!wishes) return undefined
+  version: (constraints, _, cluster) => (constraints ? cluster.index(createHolders).version : 0),
+  filter: (constraints, request, cluster) => {
+    if (!constraints) return undefined
     const holders = cluster.index(createHolders)
     const refusalOn = (host: Host): Refusal | undefined => {
-      for (const wish of wishes) {
-        const refusal = refusalOf(wish, ask, host, holders)
+      for (const constraint of constraints) {
+        const refusal = refusalOf(constraint, request, host, holders)
         if (refusal) return refusal
       }
-      return lackOfVolumes(wishes, host, holders)
+      return lackOfVolumes(constraints, host, holders)
     }
     return {
       refuses: (host) => refusalOn(host) !== undefined,
@@ -32,10 +32,10 @@ export const claims: Rule<readonly ClaimConstraint[]> = createRule({
     }
   },
   // An existing volume may hold data, so it is preferred to a new directory.
-  score: (wishes) => {
-    const optional = wishes?.filter(({ candidates, needsCandidate }) => candidates && !needsCandidate) ?? []
+  score: (constraints) => {
+    const optional = constraints?.filter(({ candidates, needsCandidate }) => candidates && !needsCandidate) ?? []
     if (optional.length === 0) return undefined
-    return (host) => optional.filter((wish) => usableOn(wish, host).length === 0).length
+    return (host) => optional.filter((constraint) => usableOn(constraint, host).length === 0).length
   },
 })
 
@@ -46,12 +46,17 @@ function usableOn({ candidates = [] }: ClaimConstraint, host: Host): string[] {
   return candidates.filter((volume) => allows(volume, host)).map(({ name }) => name)
 }
 
-function refusalOf(wish: ClaimConstraint, ask: PlacementRequest, host: Host, holders: Holders): Refusal | undefined {
-  const { name, trouble, volume, isExclusive } = wish
+function refusalOf(
+  constraint: ClaimConstraint,
+  request: PlacementRequest,
+  host: Host,
+  holders: Holders,
+): Refusal | undefined {
+  const { name, trouble, volume, isExclusive } = constraint
   const claim = `PersistentVolumeClaim ${name}`
   if (trouble) return { reason: `${claim} ${trouble}`, fix: 'inspect the claim: kubectl describe pvc' }
   const placed = holders.of(name)
-  const other = isExclusive && [...placed.keys()].find((each) => each.name !== ask.name)
+  const other = isExclusive && [...placed.keys()].find((each) => each.name !== request.name)
   if (other)
     return {
       reason: `${claim} is ReadWriteOncePod and in use by ${other.name}`,
@@ -65,11 +70,11 @@ function refusalOf(wish: ClaimConstraint, ask: PlacementRequest, host: Host, hol
   }
 }
 
-function lackOfVolumes(wishes: readonly ClaimConstraint[], host: Host, holders: Holders): Refusal | undefined {
-  const own = wishes.filter(({ needsCandidate }) => needsCandidate)
+function lackOfVolumes(constraints: readonly ClaimConstraint[], host: Host, holders: Holders): Refusal | undefined {
+  const own = constraints.filter(({ needsCandidate }) => needsCandidate)
   if (own.length === 0) return undefined
   const wanted = new Map(holders.unbound())
-  for (const wish of own) wanted.set(wish.name, usableOn(wish, host))
+  for (const constraint of own) wanted.set(constraint.name, usableOn(constraint, host))
   const assigned = assignVolumes(wanted)
   const unserved = own.find(({ name }) => !assigned.has(name))
   return (
@@ -89,35 +94,35 @@ interface Holders extends Index {
   readonly version: number
 }
 
-const NOBODY: ReadonlyMap<PlacementRequest, Host> = new Map()
+const NO_HOLDERS: ReadonlyMap<PlacementRequest, Host> = new Map()
 
 function createHolders(): Holders {
-  const asks = new Map<string, Map<PlacementRequest, Host>>()
+  const holdersByClaim = new Map<string, Map<PlacementRequest, Host>>()
   const unbound = new Map<PlacementRequest, (readonly [string, readonly string[]])[]>()
   let version = 0
   return {
     get version() {
       return version
     },
-    of: (claim) => asks.get(claim) ?? NOBODY,
+    of: (claim) => holdersByClaim.get(claim) ?? NO_HOLDERS,
     unbound: () => [...unbound.values()].flat(),
-    move: (ask, host, by, isTrial) => {
-      const wishes = claims.of(ask)
-      if (!wishes) return
-      for (const { name } of wishes) {
-        const here = asks.get(name) ?? new Map<PlacementRequest, Host>()
-        if (by > 0) here.set(ask, host)
-        else here.delete(ask)
-        if (here.size > 0) asks.set(name, here)
-        else asks.delete(name)
+    move: (request, host, by, isTrial) => {
+      const constraints = claims.of(request)
+      if (!constraints) return
+      for (const { name } of constraints) {
+        const here = holdersByClaim.get(name) ?? new Map<PlacementRequest, Host>()
+        if (by > 0) here.set(request, host)
+        else here.delete(request)
+        if (here.size > 0) holdersByClaim.set(name, here)
+        else holdersByClaim.delete(name)
       }
-      const waiting = by > 0 ? wishes.filter(({ needsCandidate }) => needsCandidate) : []
+      const waiting = by > 0 ? constraints.filter(({ needsCandidate }) => needsCandidate) : []
       if (waiting.length > 0)
         unbound.set(
-          ask,
-          waiting.map((wish) => [wish.name, usableOn(wish, host)]),
+          request,
+          waiting.map((constraint) => [constraint.name, usableOn(constraint, host)]),
         )
-      else unbound.delete(ask)
+      else unbound.delete(request)
       if (!isTrial) version++
     },
   }

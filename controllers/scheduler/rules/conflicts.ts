@@ -16,19 +16,19 @@ export const conflicts = createRule<readonly string[]>({
   index: createConflicts,
   // Another unit's glob matches this one.
   isOwn: ({ alias }, cluster) => cluster.index(createConflicts).against(alias).length > 0,
-  filter: (own = NONE, ask, cluster) => {
+  filter: (own = NONE, request, cluster) => {
     const patterns = cluster.index(createConflicts)
-    const against = patterns.against(ask.alias)
+    const against = patterns.against(request.alias)
     if (own.length === 0 && against.length === 0) return undefined
-    const ownOn = (host: Host) => firstOther(ask, own, (pattern) => patterns.matching(pattern, host))
-    const othersOn = (host: Host) => firstOther(ask, against, (pattern) => patterns.having(pattern, host))
-    return filterOf(ask, ownOn, othersOn, (name) => cluster.askNamed(name)?.alias ?? name)
+    const ownOn = (host: Host) => firstOther(request, own, (pattern) => patterns.matching(pattern, host))
+    const othersOn = (host: Host) => firstOther(request, against, (pattern) => patterns.having(pattern, host))
+    return filterOf(request, ownOn, othersOn, (name) => cluster.askNamed(name)?.alias ?? name)
   },
 })
 
 type Find = (host: Host) => string | undefined
 
-function filterOf(ask: PlacementRequest, ownOn: Find, othersOn: Find, aliasOf: (name: string) => string): Filter {
+function filterOf(request: PlacementRequest, ownOn: Find, othersOn: Find, aliasOf: (name: string) => string): Filter {
   return {
     refuses: (host) => ownOn(host) !== undefined || othersOn(host) !== undefined,
     tell: (host) => {
@@ -36,7 +36,7 @@ function filterOf(ask: PlacementRequest, ownOn: Find, othersOn: Find, aliasOf: (
       const other = own ?? othersOn(host) ?? ''
       const alias = aliasOf(other)
       const rule =
-        own === undefined ? `${ask.alias} from the Conflicts of ${other}` : `${alias} from this unit's Conflicts`
+        own === undefined ? `${request.alias} from the Conflicts of ${other}` : `${alias} from this unit's Conflicts`
       return { reason: `conflicts with ${alias}`, fix: `move ${other} off ${host.name}, or remove ${rule}` }
     },
   }
@@ -44,24 +44,25 @@ function filterOf(ask: PlacementRequest, ownOn: Find, othersOn: Find, aliasOf: (
 
 /** Returns the first by name, so that the message is deterministic. */
 function firstOther(
-  ask: PlacementRequest,
+  request: PlacementRequest,
   patterns: readonly string[],
   namesOf: (pattern: string) => Iterable<string>,
 ): string | undefined {
   let first: string | undefined
   for (const pattern of patterns)
-    for (const name of namesOf(pattern)) if (name !== ask.name && (first === undefined || name < first)) first = name
+    for (const name of namesOf(pattern))
+      if (name !== request.name && (first === undefined || name < first)) first = name
   return first
 }
 
 function createConflicts(units: IndexContext): Patterns {
-  const patterns = createPatterns(units, (ask) => conflicts.of(ask) ?? NONE)
+  const patterns = createPatterns(units, (request) => conflicts.of(request) ?? NONE)
   return {
     ...patterns,
-    move: (ask, host, by, isTrial) => {
-      patterns.move?.(ask, host, by, isTrial)
+    move: (request, host, by, isTrial) => {
+      patterns.move?.(request, host, by, isTrial)
       if (by < 0 || isTrial) return
-      for (const pattern of patterns.against(ask.alias))
+      for (const pattern of patterns.against(request.alias))
         for (const name of patterns.having(pattern, host)) units.suspect(name)
     },
   }

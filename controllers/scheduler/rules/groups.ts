@@ -29,8 +29,8 @@ const ALONE = 'self '
 
 export interface Groups extends Index {
   /** Starts counting the unit's group per machine and per value of these labels. */
-  begin(ask: PlacementRequest, topologyKeys: readonly string[]): void
-  end(ask: PlacementRequest, topologyKeys: readonly string[]): void
+  begin(request: PlacementRequest, topologyKeys: readonly string[]): void
+  end(request: PlacementRequest, topologyKeys: readonly string[]): void
   on(group: string, host: Host): number
   within(group: string, topologyKey: string, value: string): number
   /** The minimum count among these values. */
@@ -43,17 +43,17 @@ export interface Groups extends Index {
  * Creates the index of a rule that uses groups. `keysOf` returns the topology keys, or undefined if the unit does not
  * use the rule.
  */
-export function countsFor(keysOf: (ask: PlacementRequest) => readonly string[] | undefined): IndexFactory<Index> {
+export function countsFor(keysOf: (request: PlacementRequest) => readonly string[] | undefined): IndexFactory<Index> {
   return (units) => {
     const groups = units.index(createGroups)
     return {
-      add: (ask) => {
-        const keys = keysOf(ask)
-        if (keys) groups.begin(ask, keys)
+      add: (request) => {
+        const keys = keysOf(request)
+        if (keys) groups.begin(request, keys)
       },
-      remove: (ask) => {
-        const keys = keysOf(ask)
-        if (keys) groups.end(ask, keys)
+      remove: (request) => {
+        const keys = keysOf(request)
+        if (keys) groups.end(request, keys)
       },
     }
   }
@@ -77,86 +77,89 @@ interface GroupCounts {
 const NONE: readonly string[] = []
 
 export function createGroups({ all, hostOf }: IndexContext): Groups {
-  const books = createGroupCounts()
-  const labels = createCountedLabels(all, books)
-  const groupsOf = (ask: PlacementRequest): readonly string[] => {
-    const own = ask.group.startsWith(ALONE) ? NONE : [ask.group]
-    return labels.groupsOf(ask, own)
+  const countsByGroup = createGroupCounts()
+  const labels = createCountedLabels(all, countsByGroup)
+  const groupsOf = (request: PlacementRequest): readonly string[] => {
+    const own = request.group.startsWith(ALONE) ? NONE : [request.group]
+    return labels.groupsOf(request, own)
   }
-  const topology = (group: string, key: string) => books.known(group)?.topologies.get(key)
+  const topology = (group: string, key: string) => countsByGroup.known(group)?.topologies.get(key)
   const changeAll = (host: Host, by: 1 | -1): void => {
-    for (const ask of host.asks) for (const group of groupsOf(ask)) books.change(group, host, by, false)
+    for (const request of host.asks) for (const group of groupsOf(request)) countsByGroup.change(group, host, by, false)
   }
   return {
-    add: (ask) => {
-      for (const group of groupsOf(ask)) books.open(group).members.add(ask)
+    add: (request) => {
+      for (const group of groupsOf(request)) countsByGroup.open(group).members.add(request)
     },
-    remove: (ask) => {
-      for (const group of groupsOf(ask)) books.leave(group, ask)
+    remove: (request) => {
+      for (const group of groupsOf(request)) countsByGroup.leave(group, request)
     },
-    move: (ask, host, by, isTrial) => {
-      for (const group of groupsOf(ask)) books.change(group, host, by, isTrial)
+    move: (request, host, by, isTrial) => {
+      for (const group of groupsOf(request)) countsByGroup.change(group, host, by, isTrial)
     },
     // The machine's labels may change.
     beforeChange: (host) => changeAll(host, -1),
     afterChange: (host) => changeAll(host, 1),
-    begin: (ask, topologyKeys) => {
-      labels.use(ask.countBy)
-      open(books.open(ask.group), topologyKeys, hostOf)
+    begin: (request, topologyKeys) => {
+      labels.use(request.countBy)
+      open(countsByGroup.open(request.group), topologyKeys, hostOf)
     },
-    end: (ask, topologyKeys) => {
-      close(books.open(ask.group), topologyKeys)
-      books.leave(ask.group, ask)
-      labels.release(ask.countBy)
+    end: (request, topologyKeys) => {
+      close(countsByGroup.open(request.group), topologyKeys)
+      countsByGroup.leave(request.group, request)
+      labels.release(request.countBy)
     },
-    on: (group, host) => books.known(group)?.on.get(host) ?? 0,
+    on: (group, host) => countsByGroup.known(group)?.on.get(host) ?? 0,
     within: (group, topologyKey, value) => topology(group, topologyKey)?.counts.get(value) ?? 0,
     least: (group, topologyKey, values) =>
       topology(group, topologyKey)?.least.of(values) ?? (values.length === 0 ? Number.POSITIVE_INFINITY : 0),
-    version: (group) => books.known(group)?.version ?? 0,
+    version: (group) => countsByGroup.known(group)?.version ?? 0,
   }
 }
 
 function createGroupCounts() {
-  const books = new Map<string, GroupCounts>()
+  const countsByGroup = new Map<string, GroupCounts>()
   let changes = 0
   return {
-    known: (group: string): GroupCounts | undefined => books.get(group),
+    known: (group: string): GroupCounts | undefined => countsByGroup.get(group),
     open: (group: string): GroupCounts => {
-      const known = books.get(group)
+      const known = countsByGroup.get(group)
       if (known) return known
       // A recreated entry must not reuse an earlier version.
-      const book = {
+      const groupCounts = {
         members: new Set<PlacementRequest>(),
         uses: 0,
         on: new Map(),
         topologies: new Map(),
         version: ++changes,
       }
-      books.set(group, book)
-      return book
+      countsByGroup.set(group, groupCounts)
+      return groupCounts
     },
-    leave: (group: string, ask: PlacementRequest): void => {
-      const book = books.get(group)
-      book?.members.delete(ask)
-      if (book && book.members.size === 0 && book.uses === 0) books.delete(group)
+    leave: (group: string, request: PlacementRequest): void => {
+      const groupCounts = countsByGroup.get(group)
+      groupCounts?.members.delete(request)
+      if (groupCounts && groupCounts.members.size === 0 && groupCounts.uses === 0) countsByGroup.delete(group)
     },
     change: (group: string, host: Host, by: 1 | -1, isTrial: boolean): void => {
-      const book = books.get(group)
-      if (!book || book.uses === 0) return
-      if (!isTrial) book.version = ++changes
-      updateCounts(book, host, by)
+      const groupCounts = countsByGroup.get(group)
+      if (!groupCounts || groupCounts.uses === 0) return
+      if (!isTrial) groupCounts.version = ++changes
+      updateCounts(groupCounts, host, by)
     },
   }
 }
 
 /** Tracks the `countBy` labels in use. While a label is in use, every unit that has it belongs to one of its groups. */
-function createCountedLabels(all: () => Iterable<PlacementRequest>, books: ReturnType<typeof createGroupCounts>) {
+function createCountedLabels(
+  all: () => Iterable<PlacementRequest>,
+  countsByGroup: ReturnType<typeof createGroupCounts>,
+) {
   const labels = new Map<string, number>()
-  const each = (key: string, work: (group: string, ask: PlacementRequest) => void): void => {
-    for (const ask of all()) {
-      const group = labelGroup(key, ask.labels)
-      if (group !== undefined) work(group, ask)
+  const each = (key: string, work: (group: string, request: PlacementRequest) => void): void => {
+    for (const request of all()) {
+      const group = labelGroup(key, request.labels)
+      if (group !== undefined) work(group, request)
     }
   }
   return {
@@ -164,13 +167,13 @@ function createCountedLabels(all: () => Iterable<PlacementRequest>, books: Retur
       if (key === undefined) return
       const uses = labels.get(key) ?? 0
       labels.set(key, uses + 1)
-      if (uses === 0) each(key, (group, ask) => books.open(group).members.add(ask))
+      if (uses === 0) each(key, (group, request) => countsByGroup.open(group).members.add(request))
     },
     release: (key: string | undefined): void => {
       if (key === undefined) return
       const uses = labels.get(key) ?? 0
       if (uses > 1) labels.set(key, uses - 1)
-      else if (labels.delete(key)) each(key, books.leave)
+      else if (labels.delete(key)) each(key, countsByGroup.leave)
     },
     groupsOf: ({ labels: own }: PlacementRequest, others: readonly string[]): readonly string[] => {
       if (labels.size === 0) return others
@@ -181,32 +184,32 @@ function createCountedLabels(all: () => Iterable<PlacementRequest>, books: Retur
 }
 
 /** Existing placements are counted on first use. */
-function open(book: GroupCounts, topologyKeys: readonly string[], hostOf: IndexContext['hostOf']): void {
-  const here = [...book.members].flatMap((ask) => hostOf(ask) ?? [])
-  if (book.uses++ === 0) for (const host of here) count(book.on, host, 1)
+function open(groupCounts: GroupCounts, topologyKeys: readonly string[], hostOf: IndexContext['hostOf']): void {
+  const here = [...groupCounts.members].flatMap((request) => hostOf(request) ?? [])
+  if (groupCounts.uses++ === 0) for (const host of here) count(groupCounts.on, host, 1)
   for (const topologyKey of topologyKeys) {
-    const known = book.topologies.get(topologyKey)
+    const known = groupCounts.topologies.get(topologyKey)
     if (known) {
       known.uses++
       continue
     }
     const counts = new Map<string, number>()
     for (const { labels } of here) count(counts, labels[topologyKey] ?? '', 1)
-    book.topologies.set(topologyKey, { uses: 1, counts, least: createMinimumTracker(counts) })
+    groupCounts.topologies.set(topologyKey, { uses: 1, counts, least: createMinimumTracker(counts) })
   }
 }
 
-function close(book: GroupCounts, topologyKeys: readonly string[]): void {
+function close(groupCounts: GroupCounts, topologyKeys: readonly string[]): void {
   for (const topologyKey of topologyKeys) {
-    const known = book.topologies.get(topologyKey)
-    if (known && --known.uses === 0) book.topologies.delete(topologyKey)
+    const known = groupCounts.topologies.get(topologyKey)
+    if (known && --known.uses === 0) groupCounts.topologies.delete(topologyKey)
   }
-  if (--book.uses === 0) book.on.clear()
+  if (--groupCounts.uses === 0) groupCounts.on.clear()
 }
 
-function updateCounts(book: GroupCounts, host: Host, by: 1 | -1): void {
-  count(book.on, host, by)
-  for (const [key, { counts, least }] of book.topologies) {
+function updateCounts(groupCounts: GroupCounts, host: Host, by: 1 | -1): void {
+  count(groupCounts.on, host, by)
+  for (const [key, { counts, least }] of groupCounts.topologies) {
     count(counts, host.labels[key] ?? '', by)
     if (by < 0) least.shrunk()
   }

@@ -10,10 +10,10 @@ export const hostPorts: Rule<readonly HostPort[]> = createRule({
   filter: (ports) => {
     if (!ports) return undefined
     const takenOn = (host: Host) => {
-      for (const ask of host.asks)
-        for (const taken of hostPorts.of(ask) ?? []) {
+      for (const request of host.asks)
+        for (const taken of hostPorts.of(request) ?? []) {
           const port = ports.find((each) => overlaps(each, taken))
-          if (port) return { port, by: ask.name }
+          if (port) return { port, by: request.name }
         }
       return undefined
     }

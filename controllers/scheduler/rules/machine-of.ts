@@ -25,13 +25,13 @@ export const machineOf = createRule<readonly string[]>({
   index: createPeers,
   version: (peers = [], _, cluster) => peers.reduce((sum, peer) => sum + cluster.index(createPeers).version(peer), 0),
   among: ([peer] = [], cluster) => (peer === undefined ? undefined : cluster.index(createPeers).hostsOf(peer)),
-  filter: (peers, ask, cluster) => {
+  filter: (peers, request, cluster) => {
     const placed = cluster.index(createPeers)
     return (
       peers && {
         refuses: (host) => !peers.every((peer) => placed.hostsOf(peer).has(host)),
         tell: (host) =>
-          explainMissingPeer(peers, host, placed, cluster, isPod(ask) ? 'flotilla.dev/machine-of: ' : 'MachineOf='),
+          explainMissingPeer(peers, host, placed, cluster, isPod(request) ? 'flotilla.dev/machine-of: ' : 'MachineOf='),
       }
     )
   },
@@ -43,24 +43,24 @@ function explainMissingPeer(
   host: Host,
   placed: Peers,
   cluster: Cluster,
-  asked: string,
+  optionName: string,
 ): ReturnType<Filter['tell']> {
   const peer = peers.find((each) => !placed.hostsOf(each).has(host)) ?? ''
   const [first, ...more] = [...placed.hostsOf(peer)].map(({ name }) => name).toSorted()
   if (first === undefined && /[*?[]/.test(peer))
     return {
       reason: `${peer} is not a unit name`,
-      fix: `name one unit in ${asked.trim()} instead of ${peer}: patterns are not supported`,
+      fix: `name one unit in ${optionName.trim()} instead of ${peer}: patterns are not supported`,
     }
   if (first === undefined) {
     const isThere = cluster.askNamed(peer) !== undefined
     const fix = isThere
       ? `get ${peer} scheduled: flotilla why ${isPod({ name: peer }) ? peer : `unit/${peer}`}`
-      : `apply ${peer}, or remove ${asked}${peer}`
+      : `apply ${peer}, or remove ${optionName}${peer}`
     return { reason: `${peer} is not placed`, fix }
   }
   const where = more.length > 0 ? `${first} and ${more.length} more` : first
-  return { reason: `${peer} is on ${where}`, fix: `remove ${asked}${peer}` }
+  return { reason: `${peer} is on ${where}`, fix: `remove ${optionName}${peer}` }
 }
 
 /** The machines of the units named in MachineOf. Several objects can share one name on their machines. */
@@ -80,54 +80,54 @@ interface PeerEntry {
 const NOWHERE: ReadonlySet<Host> = new Set()
 
 function createPeers({ knownAs, hostOf, suspect }: IndexContext): Peers {
-  const books = new Map<string, PeerEntry>()
+  const entries = new Map<string, PeerEntry>()
   let changes = 0
   const move = (name: string, host: Host, by: 1 | -1, isTrial: boolean): void => {
-    const book = books.get(name)
-    if (!book) return
-    updatePeerEntry(book, host, by)
+    const entry = entries.get(name)
+    if (!entry) return
+    updatePeerEntry(entry, host, by)
     if (isTrial) return
-    book.version = ++changes
-    if (by < 0) for (const follower of book.followers) suspect(follower.name)
+    entry.version = ++changes
+    if (by < 0) for (const follower of entry.followers) suspect(follower.name)
   }
   const open = (name: string): PeerEntry => {
     // A recreated entry must not reuse an earlier version.
-    const book: PeerEntry = { followers: new Set(), counts: new Map(), hosts: new Set(), version: ++changes }
-    for (const ask of knownAs(name)) {
-      const host = hostOf(ask)
-      if (host) updatePeerEntry(book, host, 1)
+    const entry: PeerEntry = { followers: new Set(), counts: new Map(), hosts: new Set(), version: ++changes }
+    for (const request of knownAs(name)) {
+      const host = hostOf(request)
+      if (host) updatePeerEntry(entry, host, 1)
     }
-    books.set(name, book)
-    return book
+    entries.set(name, entry)
+    return entry
   }
   return {
     add: (follower) => {
-      for (const name of machineOf.of(follower) ?? []) (books.get(name) ?? open(name)).followers.add(follower)
+      for (const name of machineOf.of(follower) ?? []) (entries.get(name) ?? open(name)).followers.add(follower)
     },
     remove: (follower) => {
       for (const name of machineOf.of(follower) ?? []) {
-        const book = books.get(name)
-        book?.followers.delete(follower)
-        if (book?.followers.size === 0) books.delete(name)
+        const entry = entries.get(name)
+        entry?.followers.delete(follower)
+        if (entry?.followers.size === 0) entries.delete(name)
       }
     },
     move: ({ name, alias }, host, by, isTrial) => {
-      if (books.size === 0) return
+      if (entries.size === 0) return
       move(name, host, by, isTrial)
       if (alias !== name) move(alias, host, by, isTrial)
     },
-    hostsOf: (name) => books.get(name)?.hosts ?? NOWHERE,
-    version: (name) => books.get(name)?.version ?? 0,
+    hostsOf: (name) => entries.get(name)?.hosts ?? NOWHERE,
+    version: (name) => entries.get(name)?.version ?? 0,
   }
 }
 
-function updatePeerEntry(book: PeerEntry, host: Host, by: 1 | -1): void {
-  const count = (book.counts.get(host) ?? 0) + by
+function updatePeerEntry(entry: PeerEntry, host: Host, by: 1 | -1): void {
+  const count = (entry.counts.get(host) ?? 0) + by
   if (count > 0) {
-    book.counts.set(host, count)
-    book.hosts.add(host)
+    entry.counts.set(host, count)
+    entry.hosts.add(host)
   } else {
-    book.counts.delete(host)
-    book.hosts.delete(host)
+    entry.counts.delete(host)
+    entry.hosts.delete(host)
   }
 }

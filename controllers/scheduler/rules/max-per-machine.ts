@@ -13,7 +13,7 @@ export const maxPerMachine: Rule<Wanted> = createRule({
   keeps: false,
   distributes: true,
   wanted: ({ placement: { maxPerMachine: most }, group }) => (most === undefined ? undefined : { most, group }),
-  index: countsFor((ask) => (maxPerMachine.of(ask) ? [] : undefined)),
+  index: countsFor((request) => (maxPerMachine.of(request) ? [] : undefined)),
   filter: (wanted, _, cluster) => {
     if (!wanted) return undefined
     const { most, group } = wanted

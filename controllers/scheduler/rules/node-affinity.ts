@@ -9,8 +9,8 @@ export const nodeAffinity = createRule<NodeAffinityConstraints>({
   fixed: true,
   keeps: false,
   wanted: ({ placement }) => placement.pod?.machines,
-  filter: (wishes) => {
-    const { labels, anyOf } = wishes ?? {}
+  filter: (constraints) => {
+    const { labels, anyOf } = constraints ?? {}
     if (!labels && !anyOf) return undefined
     const selector = { matchLabels: labels }
     return {
@@ -22,8 +22,8 @@ export const nodeAffinity = createRule<NodeAffinityConstraints>({
           : explainMissingLabel(selector, host, 'nodeSelector'),
     }
   },
-  score: (wishes) => {
-    const { preferred } = wishes ?? {}
+  score: (constraints) => {
+    const { preferred } = constraints ?? {}
     return (
       preferred &&
       ((host) => preferred.reduce((score, { weight, term }) => score - (matchesTerm(term, host) ? weight : 0), 0))

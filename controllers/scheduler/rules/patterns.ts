@@ -20,14 +20,14 @@ const NONE: readonly string[] = []
  */
 export function createPatterns(
   units: IndexContext,
-  patternsOf: (ask: PlacementRequest) => readonly string[],
+  patternsOf: (request: PlacementRequest) => readonly string[],
 ): Patterns {
   const { calledOnMachine, hostOf } = units
   const [matching, having] = [createPlaced(), createPlaced()]
   const matches = createMatches(units.index(createNames), (alias, pattern, by) => {
-    for (const ask of calledOnMachine(alias)) {
-      const host = hostOf(ask)
-      if (host) matching.move(pattern, host, ask.name, by)
+    for (const request of calledOnMachine(alias)) {
+      const host = hostOf(request)
+      if (host) matching.move(pattern, host, request.name, by)
     }
   })
   return {
@@ -35,20 +35,20 @@ export function createPatterns(
     matched: matches.matched,
     matching: matching.on,
     having: having.on,
-    add: (ask) => {
+    add: (request) => {
       // A second unit with the same name adds no matches.
-      if (calledOnMachine(ask.alias).length === 1) matches.addName(ask.alias)
-      for (const pattern of patternsOf(ask)) matches.use(pattern)
+      if (calledOnMachine(request.alias).length === 1) matches.addName(request.alias)
+      for (const pattern of patternsOf(request)) matches.use(pattern)
     },
-    remove: (ask) => {
-      for (const pattern of patternsOf(ask)) matches.release(pattern)
-      if (calledOnMachine(ask.alias).length === 0) matches.removeName(ask.alias)
+    remove: (request) => {
+      for (const pattern of patternsOf(request)) matches.release(pattern)
+      if (calledOnMachine(request.alias).length === 0) matches.removeName(request.alias)
     },
-    move: (ask, host, by, isTrial) => {
-      for (const pattern of matches.against(ask.alias)) matching.move(pattern, host, ask.name, by)
-      for (const pattern of patternsOf(ask)) having.move(pattern, host, ask.name, by)
+    move: (request, host, by, isTrial) => {
+      for (const pattern of matches.against(request.alias)) matching.move(pattern, host, request.name, by)
+      for (const pattern of patternsOf(request)) having.move(pattern, host, request.name, by)
       if (by < 0 || isTrial) return
-      for (const pattern of patternsOf(ask)) for (const name of matching.on(pattern, host)) units.suspect(name)
+      for (const pattern of patternsOf(request)) for (const name of matching.on(pattern, host)) units.suspect(name)
     },
   }
 }

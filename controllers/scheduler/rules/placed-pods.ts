@@ -5,7 +5,7 @@ import type { Host, Index, IndexContext, PlacementRequest } from './rule.ts'
 
 export interface PlacedPods extends Index {
   /** Counts the matching pods per value of the topology label. */
-  count(meant: PodSelector, topologyKey: string): ReadonlyMap<string, number>
+  count(podSelector: PodSelector, topologyKey: string): ReadonlyMap<string, number>
   /** Increases when a pod is placed or removed. */
   readonly version: number
 }
@@ -19,17 +19,18 @@ export function placedPods(_: IndexContext): PlacedPods {
     get version() {
       return version
     },
-    move: (ask, host, by, isTrial) => {
-      if (!ask.name.startsWith(PREFIX)) return
-      if (by > 0) pods.set(ask, host)
-      else pods.delete(ask)
+    move: (request, host, by, isTrial) => {
+      if (!request.name.startsWith(PREFIX)) return
+      if (by > 0) pods.set(request, host)
+      else pods.delete(request)
       if (!isTrial) version++
     },
-    count: (meant, topologyKey) => {
+    count: (podSelector, topologyKey) => {
       const counts = new Map<string, number>()
-      for (const [ask, { labels }] of pods) {
+      for (const [request, { labels }] of pods) {
         const value = labels[topologyKey]
-        if (value !== undefined && matchesPodSelector(meant, ask)) counts.set(value, (counts.get(value) ?? 0) + 1)
+        if (value !== undefined && matchesPodSelector(podSelector, request))
+          counts.set(value, (counts.get(value) ?? 0) + 1)
       }
       return counts
     },

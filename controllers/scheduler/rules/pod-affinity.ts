@@ -12,11 +12,11 @@ export const podAffinity = createRule<InterPodConstraints>({
   keeps: false,
   wanted: ({ placement }) => placement.pod?.neighbours,
   index: createAvoiders,
-  isOwn: (ask, cluster) => avoidersOf(ask, cluster).length > 0,
-  version: (wishes, _, cluster) => (wishes ? cluster.index(placedPods).version + cluster.machineChanges : 0),
-  filter: (wishes, ask, cluster) => {
-    const closed = avoidersOf(ask, cluster)
-    const { near = [], apart = [] } = wishes ?? {}
+  isOwn: (request, cluster) => avoidersOf(request, cluster).length > 0,
+  version: (constraints, _, cluster) => (constraints ? cluster.index(placedPods).version + cluster.machineChanges : 0),
+  filter: (constraints, request, cluster) => {
+    const closed = avoidersOf(request, cluster)
+    const { near = [], apart = [] } = constraints ?? {}
     if (near.length + apart.length + closed.length === 0) return undefined
     const pods = cluster.index(placedPods)
     const wanted = near.map((term) => ({ term, counts: pods.count(term, term.topologyKey) }))
@@ -39,8 +39,8 @@ export const podAffinity = createRule<InterPodConstraints>({
       tell: (host) => ({ reason: whyNot(host) ?? '', fix: 'change the podAffinity or podAntiAffinity' }),
     }
   },
-  score: (wishes, _, cluster) => {
-    const { preferred } = wishes ?? {}
+  score: (constraints, _, cluster) => {
+    const { preferred } = constraints ?? {}
     if (!preferred) return undefined
     const pods = cluster.index(placedPods)
     const terms = preferred.map(({ weight, term }) => ({ weight, term, counts: pods.count(term, term.topologyKey) }))
@@ -62,10 +62,10 @@ function createAvoiders(units: IndexContext): Avoiders {
   const hosts = new Map<PlacementRequest, Host>()
   return {
     hosts,
-    move: (ask, host, by) => {
-      if (apartOf(ask).length === 0) return
-      if (by > 0) hosts.set(ask, host)
-      else hosts.delete(ask)
+    move: (request, host, by) => {
+      if (apartOf(request).length === 0) return
+      if (by > 0) hosts.set(request, host)
+      else hosts.delete(request)
     },
   }
 }
@@ -76,16 +76,17 @@ interface Avoider {
   readonly value: string
 }
 
-function avoidersOf(ask: PlacementRequest, cluster: Cluster): readonly Avoider[] {
+function avoidersOf(request: PlacementRequest, cluster: Cluster): readonly Avoider[] {
   const found: Avoider[] = []
   for (const [other, { labels }] of cluster.index(createAvoiders).hosts)
-    for (const { topologyKey, ...meant } of other === ask ? [] : apartOf(other)) {
+    for (const { topologyKey, ...meant } of other === request ? [] : apartOf(other)) {
       const value = labels[topologyKey]
-      if (value !== undefined && matchesPodSelector(meant, ask)) found.push({ name: other.name, topologyKey, value })
+      if (value !== undefined && matchesPodSelector(meant, request))
+        found.push({ name: other.name, topologyKey, value })
     }
   return found
 }
 
-function apartOf(ask: PlacementRequest): readonly InterPodTerm[] {
-  return podAffinity.of(ask)?.apart ?? []
+function apartOf(request: PlacementRequest): readonly InterPodTerm[] {
+  return podAffinity.of(request)?.apart ?? []
 }

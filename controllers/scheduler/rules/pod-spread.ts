@@ -12,8 +12,8 @@ export const podSpread = createRule<readonly SpreadTerm[]>({
   wanted: ({ placement }) => placement.pod?.spread,
   index: placedPods,
   version: (terms, _, cluster) => (terms ? cluster.index(placedPods).version + cluster.machineChanges : 0),
-  filter: (terms, ask, cluster) => {
-    const limits = (terms ?? []).filter(({ isHard }) => isHard).map((term) => limitOf(term, ask, cluster))
+  filter: (terms, request, cluster) => {
+    const limits = (terms ?? []).filter(({ isHard }) => isHard).map((term) => limitOf(term, request, cluster))
     if (limits.length === 0) return undefined
     const exceeded = ({ labels }: Host) =>
       limits.find(({ term, counts, most }) => {
@@ -39,9 +39,9 @@ export const podSpread = createRule<readonly SpreadTerm[]>({
 })
 
 /** Only the domains of eligible machines are considered. */
-function limitOf(term: SpreadTerm, ask: PlacementRequest, cluster: Cluster) {
+function limitOf(term: SpreadTerm, request: PlacementRequest, cluster: Cluster) {
   const counts = cluster.index(placedPods).count(term, term.topologyKey)
-  const values = cluster.domains(ask, term.topologyKey)
+  const values = cluster.domains(request, term.topologyKey)
   const fewest =
     values.length < term.minDomains
       ? 0

@@ -18,15 +18,16 @@ export const replaces = createRule<readonly string[]>({
   index: createReplacers,
   // Another unit's glob matches this one.
   isOwn: ({ alias }, cluster) => cluster.index(createReplacers).against(alias).length > 0,
-  filter: (_, ask, cluster) => {
+  filter: (_, request, cluster) => {
     const patterns = cluster.index(createReplacers)
-    const against = patterns.against(ask.alias)
+    const against = patterns.against(request.alias)
     if (against.length === 0) return undefined
     const replacerOn = (host: Host): string | undefined => {
       let first: string | undefined
       for (const pattern of against)
         for (const name of patterns.having(pattern, host))
-          if (name !== ask.name && (first === undefined || name < first) && !mayShare(ask, name, cluster)) first = name
+          if (name !== request.name && (first === undefined || name < first) && !mayShare(request, name, cluster))
+            first = name
       return first
     }
     return {
@@ -39,37 +40,37 @@ export const replaces = createRule<readonly string[]>({
   },
 })
 
-function mayShare(ask: PlacementRequest, replacer: string, cluster: Cluster): boolean {
+function mayShare(request: PlacementRequest, replacer: string, cluster: Cluster): boolean {
   const other = cluster.askNamed(replacer)
   if (!other) return false
-  return patternsOf(ask).some((pattern) => compileGlob(pattern)(other.alias)) || follows(other, ask, cluster)
+  return patternsOf(request).some((pattern) => compileGlob(pattern)(other.alias)) || follows(other, request, cluster)
 }
 
 function follows(follower: PlacementRequest, leader: PlacementRequest, cluster: Cluster): boolean {
   const seen = new Set<PlacementRequest>()
   const open = [follower]
-  for (let ask = open.pop(); ask; ask = open.pop()) {
-    if (seen.has(ask)) continue
-    seen.add(ask)
-    const peers = machineOf.of(ask) ?? NONE
+  for (let request = open.pop(); request; request = open.pop()) {
+    if (seen.has(request)) continue
+    seen.add(request)
+    const peers = machineOf.of(request) ?? NONE
     if (peers.some((peer) => peer === leader.name || peer === leader.alias)) return true
     open.push(...peers.flatMap((peer) => cluster.askNamed(peer) ?? []))
   }
   return false
 }
 
-function patternsOf(ask: PlacementRequest): readonly string[] {
-  return replaces.of(ask) ?? NONE
+function patternsOf(request: PlacementRequest): readonly string[] {
+  return replaces.of(request) ?? NONE
 }
 
 function createReplacers(units: IndexContext): Patterns {
   const patterns = createPatterns(units, patternsOf)
   return {
     ...patterns,
-    remove: (ask) => {
-      patterns.remove?.(ask)
+    remove: (request) => {
+      patterns.remove?.(request)
       // This unit may have been a link in a MachineOf chain that let two units share a machine.
-      if (machineOf.of(ask))
+      if (machineOf.of(request))
         for (const alias of patterns.matched()) for (const { name } of units.calledOnMachine(alias)) units.suspect(name)
     },
   }

@@ -80,12 +80,12 @@ export const fewestUnits = createRule({
   keeps: false,
   score:
     () =>
-    ({ asks }) =>
-      asks.size,
+    ({ asks: placementRequests }) =>
+      placementRequests.size,
 })
 
-function isFull({ asks }: Host, { allocatable }: Capacity): boolean {
-  return asks.size + 1 > (allocatable.get(UNITS) ?? Number.POSITIVE_INFINITY)
+function isFull({ asks: placementRequests }: Host, { allocatable }: Capacity): boolean {
+  return placementRequests.size + 1 > (allocatable.get(UNITS) ?? Number.POSITIVE_INFINITY)
 }
 
 /** A resource that the machine does not report is treated as unlimited. */
@@ -119,8 +119,8 @@ function createCapacityIndex(_: IndexContext): CapacityIndex {
       rooms.set(host, { allocatable, used: rooms.get(host)?.used ?? new Map() })
     },
     drop: (host) => void rooms.delete(host),
-    move: (ask, host, by) => {
-      const requests = resources.of(ask)
+    move: (request, host, by) => {
+      const requests = resources.of(request)
       if (requests) count(requests, by, rooms.get(host)?.used)
     },
     drift: (hosts) => {
@@ -134,9 +134,9 @@ function createCapacityIndex(_: IndexContext): CapacityIndex {
   }
 }
 
-function usedBy(asks: Iterable<PlacementRequest>): Quantities {
+function usedBy(placementRequests: Iterable<PlacementRequest>): Quantities {
   const used = new Map<string, number>()
-  for (const ask of asks) count(resources.of(ask) ?? NONE, 1, used)
+  for (const request of placementRequests) count(resources.of(request) ?? NONE, 1, used)
   return used
 }
 

@@ -71,20 +71,20 @@ interface Definition<Wanted> {
    */
   reads?(machine: Readonly<Machine>): unknown
   /** Returns undefined if the rule cannot reject any machine for this unit. */
-  filter?(wanted: Wanted | undefined, ask: PlacementRequest, cluster: Cluster): Filter | undefined
+  filter?(wanted: Wanted | undefined, request: PlacementRequest, cluster: Cluster): Filter | undefined
   /** The lowest score wins. Returns undefined if the unit has no preference. */
-  score?(wanted: Wanted | undefined, ask: PlacementRequest, cluster: Cluster): Score | undefined
+  score?(wanted: Wanted | undefined, request: PlacementRequest, cluster: Cluster): Score | undefined
   /** Lower bound of the score. */
-  leastScore?(wanted: Wanted | undefined, ask: PlacementRequest, cluster: Cluster): number
+  leastScore?(wanted: Wanted | undefined, request: PlacementRequest, cluster: Cluster): number
   /** Narrows the search to a small set of candidate machines. */
   among?(wanted: Wanted | undefined, cluster: Cluster): ReadonlySet<Host> | undefined
   /**
    * Whether another unit refers to this one by name. Its results are then not shared, and any unit change invalidates
    * them.
    */
-  isOwn?(ask: PlacementRequest, cluster: Cluster): boolean
+  isOwn?(request: PlacementRequest, cluster: Cluster): boolean
   /** Must increase with every change that invalidates a result, other than changes on the machine itself. */
-  version?(wanted: Wanted | undefined, ask: PlacementRequest, cluster: Cluster): number
+  version?(wanted: Wanted | undefined, request: PlacementRequest, cluster: Cluster): number
   /** State that the rule maintains as units, machines and time change. */
   readonly index?: IndexFactory<Index>
   /** The fields of the spec that the rule ignores. */
@@ -94,7 +94,7 @@ interface Definition<Wanted> {
 export interface Rule<Wanted = unknown> extends Definition<Wanted> {
   /** The rule's index in `wants`. */
   readonly at: number
-  of(ask: PlacementRequest): Wanted | undefined
+  of(request: PlacementRequest): Wanted | undefined
 }
 
 let rules = 0
@@ -143,7 +143,7 @@ export interface Cluster {
   readonly hosts: readonly Host[]
   askNamed(name: string): PlacementRequest | undefined
   /** The values of a label on the unit's eligible machines. Returns the same array until a machine changes. */
-  domains(ask: PlacementRequest, topologyKey: string): readonly string[]
+  domains(request: PlacementRequest, topologyKey: string): readonly string[]
   index<Kept extends Index>(make: IndexFactory<Kept>): Kept
   /** Increases when a unit is added or removed or its constraints change. */
   readonly unitChanges: number
@@ -154,11 +154,11 @@ export interface Cluster {
 /** Receives every change, so that filters need not scan the cluster. Rules share one instance per cluster. */
 export interface Index {
   /** Called before the unit is placed or evaluated. */
-  add?(ask: PlacementRequest): void
+  add?(request: PlacementRequest): void
   /** Called after the unit has left its machine. */
-  remove?(ask: PlacementRequest): void
+  remove?(request: PlacementRequest): void
   /** The unit was placed (1) or removed (-1). `isTrial`: the move will be undone and must not invalidate anything. */
-  move?(ask: PlacementRequest, host: Host, by: 1 | -1, isTrial: boolean): void
+  move?(request: PlacementRequest, host: Host, by: 1 | -1, isTrial: boolean): void
   /** Called before a machine's fields change. */
   beforeChange?(host: Host): void
   /** Called after a machine was added or changed. */
@@ -189,7 +189,7 @@ export interface IndexContext extends Pick<Cluster, 'index'> {
   /** Looks up by object name or by name on the machine. */
   knownAs(name: string): readonly PlacementRequest[]
   calledOnMachine(alias: string): readonly PlacementRequest[]
-  hostOf(ask: PlacementRequest): Host | undefined
+  hostOf(request: PlacementRequest): Host | undefined
   /** Marks the unit to be rechecked for eviction. */
   suspect(name: string): void
   /** Invalidates the cached results for this machine. */

@@ -22,18 +22,18 @@ export const spread: Rule<Spread> = createRule({
     const terms = mergeUnique(placement.spread)
     return terms && { hard: terms.filter(isHard), soft: terms.filter((each) => !isHard(each)), group }
   },
-  index: countsFor((ask) => {
-    const wanted = spread.of(ask)
+  index: countsFor((request) => {
+    const wanted = spread.of(request)
     return wanted && [...wanted.hard, ...wanted.soft].map(({ topologyKey }) => topologyKey)
   }),
   version: (wanted, _, cluster) =>
     wanted ? cluster.index(createGroups).version(wanted.group) + cluster.machineChanges : 0,
-  filter: (wanted, ask, cluster) => {
+  filter: (wanted, request, cluster) => {
     if (!wanted || wanted.hard.length === 0) return undefined
     const { hard, group } = wanted
     const groups = cluster.index(createGroups)
     const limits = hard.map(({ topologyKey, maxSkew }) => {
-      const fewest = groups.least(group, topologyKey, cluster.domains(ask, topologyKey))
+      const fewest = groups.least(group, topologyKey, cluster.domains(request, topologyKey))
       return { topologyKey, maxSkew, most: fewest + maxSkew }
     })
     const exceeded = (host: Host) =>
@@ -58,10 +58,12 @@ export const spread: Rule<Spread> = createRule({
     }
   },
   // With several topology keys, no machine may reach this bound.
-  leastScore: (wanted, ask, cluster) => {
+  leastScore: (wanted, request, cluster) => {
     let sum = 0
     for (const { topologyKey } of wanted?.soft ?? []) {
-      const fewest = cluster.index(createGroups).least(ask.group, topologyKey, cluster.domains(ask, topologyKey))
+      const fewest = cluster
+        .index(createGroups)
+        .least(request.group, topologyKey, cluster.domains(request, topologyKey))
       sum += Math.min(fewest + 1, MISSING_LABEL_SCORE)
     }
     return sum

@@ -28,7 +28,7 @@ export const noSchedule = createRule<Tolerations>({
   keeps: false,
   wanted: tolerationsOf,
   reads: ({ spec }) => spec?.taints,
-  filter: (tolerations = NONE, ask) => filterOf('NoSchedule', ask, tolerations),
+  filter: (tolerations = NONE, request) => filterOf('NoSchedule', request, tolerations),
 })
 
 /**
@@ -41,7 +41,8 @@ export const noExecute = createRule<Tolerations>({
   keeps: true,
   wanted: noExecuteTolerations,
   index: createTaintTimes,
-  filter: (tolerations = NONE, ask, cluster) => filterOf('NoExecute', ask, tolerations, elapsed(tolerations, cluster)),
+  filter: (tolerations = NONE, request, cluster) =>
+    filterOf('NoExecute', request, tolerations, elapsed(tolerations, cluster)),
   // Global units are placed by the unit-set controller, which reconciles on changes and has no timer for this.
   notActedOn: (spec) =>
     isGlobal(spec) && limitsOf(spec.placement?.tolerations).length > 0
@@ -94,23 +95,23 @@ type IsOver = (host: Host, taint: Taint) => boolean
 /** `isOver` reports whether `tolerationSeconds` have elapsed. */
 function filterOf(
   effect: Taint['effect'],
-  ask: PlacementRequest,
+  request: PlacementRequest,
   tolerations: Tolerations,
   isOver: IsOver = () => false,
 ): Filter {
-  const unbearable = (host: Host): Taint | undefined => {
+  const findUntolerated = (host: Host): Taint | undefined => {
     const taints = taintsOf(host, effect)
     return taints.find((taint) => !isTolerated(taint, tolerations)) ?? taints.find((taint) => isOver(host, taint))
   }
   return {
-    refuses: (host) => host.machine.spec?.taints !== undefined && unbearable(host) !== undefined,
+    refuses: (host) => host.machine.spec?.taints !== undefined && findUntolerated(host) !== undefined,
     tell: (host) => {
-      const taint = unbearable(host)
+      const taint = findUntolerated(host)
       const text = taint ? textOf(taint) : effect
       if (!taint || !isTolerated(taint, tolerations))
         return {
           reason: `tainted ${text}`,
-          fix: `tolerate ${text} in ${isPod(ask) ? 'spec' : 'spec.placement'}.tolerations`,
+          fix: `tolerate ${text} in ${isPod(request) ? 'spec' : 'spec.placement'}.tolerations`,
         }
       const reason = `tainted ${text} for longer than the ${limitOf(tolerations, taint)} s that it tolerates`
       return { reason, fix: `raise tolerationSeconds, or remove ${text} from ${host.name}` }
@@ -158,16 +159,16 @@ function createTaintTimes({ time, isSnapshot, changed }: IndexContext): TaintTim
   const limits = new Map<number, number>()
   return {
     forMs: (host, taint) => time.nowMs - (tainted.get(host)?.get(keyOf(taint)) ?? time.nowMs),
-    add: (ask) => {
-      for (const limit of limitsOf(noExecute.of(ask))) {
+    add: (request) => {
+      for (const limit of limitsOf(noExecute.of(request))) {
         const uses = limits.get(limit) ?? 0
         limits.set(limit, uses + 1)
         // The expiry of this limit was not tracked before.
         if (uses === 0) for (const host of tainted.keys()) changed(host)
       }
     },
-    remove: (ask) => {
-      for (const limit of limitsOf(noExecute.of(ask))) {
+    remove: (request) => {
+      for (const limit of limitsOf(noExecute.of(request))) {
         const uses = (limits.get(limit) ?? 0) - 1
         if (uses > 0) limits.set(limit, uses)
         else limits.delete(limit)

@@ -10,7 +10,7 @@ import { isRecord, recordsAt } from '../shared/built-in.ts'
 type Json = Record<string, unknown>
 
 const VOLUME = 'kube-api-access-'
-const FOLDER = '/var/run/secrets/kubernetes.io/serviceaccount'
+const TOKEN_MOUNT_PATH = '/var/run/secrets/kubernetes.io/serviceaccount'
 const LISTS = ['containers', 'initContainers']
 /** Kubernetes recognizes its own token volume by this value. */
 const TOKEN_SECONDS = 3607
@@ -38,10 +38,11 @@ export function admitServiceAccount(
 
 function addToken(pod: Json, name: string): void {
   const without = LISTS.flatMap((list) => recordsAt(pod, list)).filter(
-    (container) => !recordsAt(container, 'volumeMounts').some(({ mountPath }) => mountPath === FOLDER),
+    (container) => !recordsAt(container, 'volumeMounts').some(({ mountPath }) => mountPath === TOKEN_MOUNT_PATH),
   )
   if (without.length === 0) return
-  for (const container of without) addTo(container, 'volumeMounts', { name, readOnly: true, mountPath: FOLDER })
+  for (const container of without)
+    addTo(container, 'volumeMounts', { name, readOnly: true, mountPath: TOKEN_MOUNT_PATH })
   const sources = [
     { serviceAccountToken: { expirationSeconds: TOKEN_SECONDS, path: 'token' } },
     { configMap: { name: 'kube-root-ca.crt', items: [{ key: 'ca.crt', path: 'ca.crt' }] } },
@@ -63,8 +64,8 @@ export function keepAccount(pod: Json, previous: Json): void {
     for (const container of recordsAt(pod, list)) {
       const before = recordsAt(previous, list).find(({ name }) => name === container.name)
       const mount = recordsAt(before, 'volumeMounts').find(({ name }) => name === volume.name)
-      const isThere = recordsAt(container, 'volumeMounts').some(({ name }) => name === volume.name)
-      if (mount && !isThere) addTo(container, 'volumeMounts', { ...mount })
+      const isMounted = recordsAt(container, 'volumeMounts').some(({ name }) => name === volume.name)
+      if (mount && !isMounted) addTo(container, 'volumeMounts', { ...mount })
     }
 }
 

@@ -209,11 +209,13 @@ function checkEnvironment(container: Json, path: Path): Violation[] {
     const from = recordAt(variable, 'valueFrom')
     if (from === undefined) return violations
     const sources = Object.keys(from).length
-    const say = (message: string): Violation => ({ path: field('valueFrom'), value: '', message })
-    if (variable.value) violations.push(say('may not be specified when `value` is not empty'))
+    const valueFromViolation = (message: string): Violation => ({ path: field('valueFrom'), value: '', message })
+    if (variable.value) violations.push(valueFromViolation('may not be specified when `value` is not empty'))
     if (sources === 0)
-      violations.push(say('must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`'))
-    if (sources > 1) violations.push(say('may not have more than one field specified at a time'))
+      violations.push(
+        valueFromViolation('must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`'),
+      )
+    if (sources > 1) violations.push(valueFromViolation('may not have more than one field specified at a time'))
     return violations
   })
 }

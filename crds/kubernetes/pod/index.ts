@@ -58,19 +58,19 @@ export const Pod = defineBuiltIn({
     agentSubresource('portforward', 'PodPortForwardOptions', ['create', 'get']),
   ],
   mirror: UNIT_PODS,
-  graceSeconds: (pod, asked) => {
+  graceSeconds: (pod, requested) => {
     const { spec = {}, status = {} } = pod as {
       spec?: { nodeName?: string; terminationGracePeriodSeconds?: number }
       status?: { phase?: string }
     }
     // An unbound or terminated pod has nothing to stop, so it needs no grace period.
     if (!spec.nodeName || status.phase === 'Succeeded' || status.phase === 'Failed') return 0
-    return asked ?? spec.terminationGracePeriodSeconds ?? GRACE_SECONDS
+    return requested ?? spec.terminationGracePeriodSeconds ?? GRACE_SECONDS
   },
   fields: { spec: PodSpec, status: PodStatus.optional() },
   columns: POD_COLUMNS,
   complete: completePod,
-  join: (pod, beside) => admitPriority(pod, beside) ?? admitServiceAccount(pod, beside),
+  join: (pod, related) => admitPriority(pod, related) ?? admitServiceAccount(pod, related),
   check: checkPod,
   ratcheted: checkPodFields,
   warn: warnAboutPod,

@@ -17,12 +17,12 @@ const SYSTEM: Readonly<Record<string, number>> = {
 const FIELDS = ['priorityClassName', 'priority', 'preemptionPolicy'] as const
 
 /** Returns why the pod must be rejected, if it must. */
-export function admitPriority({ spec }: ApiObject, beside: RelatedObjects): string | undefined {
+export function admitPriority({ spec }: ApiObject, related: RelatedObjects): string | undefined {
   if (!isRecord(spec)) return undefined
   const given = spec.priorityClassName
   // Unlike in Kubernetes, a pod may specify its own priority.
   if (!given && spec.priority !== undefined) return undefined
-  const found = given ? classNamed(String(given), beside) : defaultClass(beside)
+  const found = given ? classNamed(String(given), related) : defaultClass(related)
   if (given && found === undefined) return `no PriorityClass with name ${given} was found`
   const { name, value = 0, preemptionPolicy = POLICY } = found ?? {}
   for (const [what, own, computed] of [

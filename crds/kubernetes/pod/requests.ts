@@ -10,9 +10,9 @@ export function requestsOf({ containers, initContainers = [], overhead = {} }: P
   const amount = (container: (typeof containers)[number], name: string) =>
     quantityNumber(container.resources?.requests?.[name] ?? 0)
   const requests = [...names].map((name) => {
-    const together = containers.reduce((sum, container) => sum + amount(container, name), 0)
+    const total = containers.reduce((sum, container) => sum + amount(container, name), 0)
     const largest = Math.max(0, ...initContainers.map((container) => amount(container, name)))
-    return [name, String(Math.max(together, largest) + quantityNumber(overhead[name] ?? 0))]
+    return [name, String(Math.max(total, largest) + quantityNumber(overhead[name] ?? 0))]
   })
   return { ...Object.fromEntries(requests), pods: '1' }
 }

@@ -190,10 +190,10 @@ export function qosClass(spec: Json): string {
     .map((one) => recordAt(one, 'resources'))
   const amounts = (resources: Json | undefined, what: string) =>
     COUNTED.map((name) => quantityNumber(recordAt(resources, what)?.[name] ?? 0))
-  const asksNothing = all.every((one) =>
+  const isBestEffort = all.every((one) =>
     [...amounts(one, 'requests'), ...amounts(one, 'limits')].every((amount) => amount === 0),
   )
-  if (asksNothing) return 'BestEffort'
+  if (isBestEffort) return 'BestEffort'
   const isFixed = all.every((one) => {
     const requests = amounts(one, 'requests')
     return amounts(one, 'limits').every((limit, at) => limit > 0 && limit === requests[at])

@@ -30,9 +30,9 @@ export function completeTemplate(owner: unknown): void {
 
 /** A selector that does not match its template would make the controller create pods forever. */
 export function checkSelector(kind: string, spec: Json, template: Json | undefined): Violation[] {
-  const asked = recordAt(spec, 'selector') ?? {}
-  const isPlain = !('matchLabels' in asked || 'matchExpressions' in asked)
-  const selector: Selector = isPlain ? { matchLabels: asked as Record<string, string> } : asked
+  const declaredSelector = recordAt(spec, 'selector') ?? {}
+  const isPlain = !('matchLabels' in declaredSelector || 'matchExpressions' in declaredSelector)
+  const selector: Selector = isPlain ? { matchLabels: declaredSelector as Record<string, string> } : declaredSelector
   if (Object.keys(selector.matchLabels ?? {}).length + (selector.matchExpressions ?? []).length === 0)
     return [{ path: ['spec', 'selector'], message: `empty selector is invalid for ${kind.toLowerCase()}` }]
   const labels = (recordAt(recordAt(template, 'metadata'), 'labels') ?? {}) as Record<string, string>

@@ -50,7 +50,7 @@ export function manageConnections(server: Server | TlsServer, options: Connectio
   server.removeAllListeners(event)
   const idle = new IdleConnections()
   const open = new Set<Socket>()
-  const makeRoom = () => idle.end(idleMs)
+  const evictIdle = () => idle.end(idleMs)
   server.maxConnections = max
   // The size is bounded instead; Node would drop all headers after the first 2,000.
   server.maxHeadersCount = 0
@@ -62,13 +62,13 @@ export function manageConnections(server: Server | TlsServer, options: Connectio
       open.delete(socket)
       idle.forget(socket)
     })
-    if (open.size >= max) makeRoom()
+    if (open.size >= max) evictIdle()
     begin(socket, () => {
       for (const listener of ordinary) listener.call(server, socket)
       readLeniently(socket)
     })
   })
-  server.on('drop', makeRoom)
+  server.on('drop', evictIdle)
   server.on('request', ({ socket }, response) => {
     idle.works(socket)
     response.once('close', () => idle.hasWorked(socket))

@@ -10,14 +10,14 @@ const MAX_HEAD_BYTES = 1024 * 1024 + 4096
 /** Heads up to this size are always accepted; larger ones share a global memory limit. */
 const SMALL_BYTES = 64 * 1024
 const MAX_SIZE_LINE_BYTES = 4096
-const MAX_TOGETHER_BYTES = 128 * 1024 * 1024
-let heldTogether = 0
+const MAX_TOTAL_BYTES = 128 * 1024 * 1024
+let totalBuffered = 0
 
 const NONE = Buffer.alloc(0)
 /** Percent-encoding triples each non-ASCII byte. */
 export const MAX_REWRITTEN_BYTES = 3 * MAX_HEAD_BYTES
 /** Inputs that make node:http respond with 400 and 431 and close the connection. */
-const WRONG = Buffer.from('\0')
+const MALFORMED = Buffer.from('\0')
 const tooLong = () => Buffer.concat([Buffer.from('GET /'), Buffer.alloc(MAX_REWRITTEN_BYTES, 'x')])
 
 type Next = 'head' | 'size' | 'end of chunk' | 'trailers' | 'nothing'
@@ -56,7 +56,7 @@ export class RequestReader {
 
   /** Releases the buffer. It is never reused, because emitted slices still reference it. */
   close(): void {
-    heldTogether -= Math.max(0, this.#room.length - SMALL_BYTES)
+    totalBuffered -= Math.max(0, this.#room.length - SMALL_BYTES)
     this.#room = NONE
     this.#held = 0
   }
@@ -66,7 +66,7 @@ export class RequestReader {
     if (held > this.#room.length) {
       const room = Buffer.allocUnsafeSlow(Math.max(512, held * 2))
       this.#room.copy(room, 0, 0, this.#held)
-      heldTogether += Math.max(0, room.length - SMALL_BYTES) - Math.max(0, this.#room.length - SMALL_BYTES)
+      totalBuffered += Math.max(0, room.length - SMALL_BYTES) - Math.max(0, this.#room.length - SMALL_BYTES)
       this.#room = room
     }
     chunk.copy(this.#room, this.#held)
@@ -86,8 +86,8 @@ export class RequestReader {
     if (this.#next === 'end of chunk') return this.#endOfChunk(bytes, out)
     const end = endOfBlock(bytes, searched)
     const length = end < 0 ? bytes.length : end
-    const isCrowded = end < 0 && length > SMALL_BYTES && heldTogether > MAX_TOGETHER_BYTES
-    if (length > MAX_HEAD_BYTES || isCrowded) return this.#refuse(tooLong(), out)
+    const isOverMemoryLimit = end < 0 && length > SMALL_BYTES && totalBuffered > MAX_TOTAL_BYTES
+    if (length > MAX_HEAD_BYTES || isOverMemoryLimit) return this.#refuse(tooLong(), out)
     if (end < 0) return 0
     return this.#next === 'head' ? this.#head(bytes, end, out) : this.#trailers(bytes, end, out)
   }
@@ -96,7 +96,7 @@ export class RequestReader {
     // Some clients send an empty line after a body.
     if (end <= 2) return end
     const head = readHead(bytes.toString('latin1', 0, end))
-    if (head === undefined) return this.#refuse(WRONG, out)
+    if (head === undefined) return this.#refuse(MALFORMED, out)
     out.push(Buffer.from(head.text, 'latin1'))
     if (head.body === 'chunks') this.#next = 'size'
     else this.#passing = head.body
@@ -107,7 +107,7 @@ export class RequestReader {
     const end = bytes.indexOf(LF) + 1
     if (end === 0 && bytes.length <= MAX_SIZE_LINE_BYTES) return 0
     const [, digits] = /^([\da-f]{1,8})[\t ]*(?:;[^\r\n]*)?\r\n$/i.exec(bytes.toString('latin1', 0, end)) ?? []
-    if (digits === undefined) return this.#refuse(WRONG, out)
+    if (digits === undefined) return this.#refuse(MALFORMED, out)
     out.push(Buffer.from(`${digits}\r\n`))
     this.#passing = Number.parseInt(digits, 16)
     this.#next = this.#passing === 0 ? 'trailers' : 'end of chunk'
@@ -116,7 +116,7 @@ export class RequestReader {
 
   #endOfChunk(bytes: Buffer, out: Buffer[]): number {
     if (bytes.length < 2) return 0
-    if (bytes[0] !== CR || bytes[1] !== LF) return this.#refuse(WRONG, out)
+    if (bytes[0] !== CR || bytes[1] !== LF) return this.#refuse(MALFORMED, out)
     out.push(bytes.subarray(0, 2))
     this.#next = 'size'
     return 2
@@ -125,7 +125,7 @@ export class RequestReader {
   /** Trailers are validated and discarded. */
   #trailers(bytes: Buffer, end: number, out: Buffer[]): number {
     const text = bytes.toString('latin1', 0, end)
-    if (text !== '\r\n' && !(text.endsWith('\r\n') && linesOf(text))) return this.#refuse(WRONG, out)
+    if (text !== '\r\n' && !(text.endsWith('\r\n') && linesOf(text))) return this.#refuse(MALFORMED, out)
     out.push(Buffer.from('\r\n'))
     this.#next = 'head'
     return end

@@ -11,7 +11,7 @@ import { createReader, type PlainRequest } from './reader.ts'
  * Returns false, without side effects, if the request is not for the fast path. Otherwise calls `finish` once, with the
  * unwritten remainder of the response as a byte string.
  */
-export type Ask = (request: PlainRequest, finish: (rest: string) => void) => boolean
+export type PlainHandler = (request: PlainRequest, finish: (rest: string) => void) => boolean
 
 export interface PlainConnection {
   /** Whether the current response closes the connection. */
@@ -21,7 +21,7 @@ export interface PlainConnection {
 }
 
 interface ConnectionOptions {
-  readonly ask: Ask
+  readonly ask: PlainHandler
   /** Must synchronously hand the connection to node:http. */
   readonly handOver: () => void
   /** How long a client may take to read a response. */
@@ -29,15 +29,15 @@ interface ConnectionOptions {
 }
 
 /** A split request usually completes quickly; slow senders are handed to node:http. */
-const AWAITED_MS = 200
+const PARTIAL_REQUEST_TIMEOUT_MS = 200
 /** Responses are coalesced up to this size. */
-const MAX_TOGETHER_CHARS = 64 * 1024
+const MAX_COALESCED_CHARS = 64 * 1024
 
 export function serveConnection(socket: Socket, options: ConnectionOptions): PlainConnection {
   return new Connection(socket, options)
 }
 
-interface Cut {
+interface PartialRequest {
   readonly chunks: Buffer[]
   bytes: number
   readonly least: number
@@ -50,7 +50,7 @@ class Connection implements PlainConnection {
   /** Data received while a response is pending. At most one chunk, because reading then pauses. */
   #held: Buffer[] = []
   /** An incomplete request and its minimum length. */
-  #cut: Cut | undefined
+  #cut: PartialRequest | undefined
   /** Runs from the request's first byte, regardless of later data. */
   #late: NodeJS.Timeout | undefined
   #awaitsAnswer = false
@@ -124,14 +124,14 @@ class Connection implements PlainConnection {
 
   #awaitRest(bytes: Buffer, least: number): void {
     this.#cut = { chunks: [bytes], bytes: bytes.length, least }
-    this.#late ??= setTimeout(() => this.#give(this.#pieces()), AWAITED_MS)
+    this.#late ??= setTimeout(() => this.#give(this.#pieces()), PARTIAL_REQUEST_TIMEOUT_MS)
     if (this.#hasEnded) this.#give(this.#pieces())
   }
 
-  #goOnWith(cut: Cut, chunk: Buffer): void {
-    cut.chunks.push(chunk)
-    cut.bytes += chunk.length
-    if (cut.bytes >= cut.least) this.#take(this.#pieces())
+  #goOnWith(partial: PartialRequest, chunk: Buffer): void {
+    partial.chunks.push(chunk)
+    partial.bytes += chunk.length
+    if (partial.bytes >= partial.least) this.#take(this.#pieces())
   }
 
   #take(bytes: Buffer): void {
@@ -143,7 +143,7 @@ class Connection implements PlainConnection {
       if (typeof request === 'number') least = request
       if (typeof request !== 'object' || !this.#askOne(request)) break
       at = request.end
-      if (this.#out.length > MAX_TOGETHER_CHARS) this.#flush()
+      if (this.#out.length > MAX_COALESCED_CHARS) this.#flush()
     }
     this.#flush()
     if (at > 0) this.#endWait()

@@ -37,7 +37,7 @@ export function createReader(): ReadRequest {
   return (bytes, text, at) => {
     LINE.lastIndex = at
     const line = LINE.exec(text)
-    if (line === null) return isBegun(text, at) ? text.length - at + 1 : undefined
+    if (line === null) return isPartialRequestLine(text, at) ? text.length - at + 1 : undefined
     const begin = LINE.lastIndex
     if (text.startsWith('\r\n', begin)) return undefined
     const end = text.indexOf('\r\n\r\n', begin)
@@ -52,7 +52,7 @@ export function createReader(): ReadRequest {
 }
 
 /** An unterminated request line with a supported method. */
-function isBegun(text: string, at: number): boolean {
+function isPartialRequestLine(text: string, at: number): boolean {
   return (
     text.length - at < MAX_HEAD_BYTES && /^[A-Z]{1,7}(?: |$)/.test(text.slice(at, at + 8)) && !text.includes('\n', at)
   )

@@ -30,7 +30,7 @@ export function startContainerProbes(options: ContainerProbesOptions): Container
   const { target, onChange } = options
   const { container } = target
   const { started: wasStarted = false, ready: wasReady = false } = previousStatus(options) ?? {}
-  const asked = new Map<Kind, Probe>()
+  const probesByKind = new Map<Kind, Probe>()
   const begin = (kind: Kind): void => {
     const settings = container[PROBES[kind]]
     if (settings === undefined) return
@@ -45,7 +45,7 @@ export function startContainerProbes(options: ContainerProbesOptions): Container
         onChange()
       },
     })
-    asked.set(kind, begun)
+    probesByKind.set(kind, begun)
   }
   const beginOthers = (): void => {
     begin('liveness')
@@ -54,9 +54,9 @@ export function startContainerProbes(options: ContainerProbesOptions): Container
   if (container.startupProbe && !wasStarted) begin('startup')
   else beginOthers()
   return {
-    health: () => combineResults(asked, container, wasReady),
+    health: () => combineResults(probesByKind, container, wasReady),
     stop: () => {
-      for (const probe of asked.values()) probe.stop()
+      for (const probe of probesByKind.values()) probe.stop()
     },
   }
 }
@@ -78,11 +78,15 @@ function firstInMs(
   return dueInMs < 0 && wasReady ? Math.random() * periodSeconds * 1_000 : Math.max(0, dueInMs || 0)
 }
 
-function combineResults(asked: ReadonlyMap<Kind, Probe>, container: Target['container'], wasReady: boolean): Health {
-  const startup = asked.get('startup')
-  const readiness = asked.get('readiness')
+function combineResults(
+  probesByKind: ReadonlyMap<Kind, Probe>,
+  container: Target['container'],
+  wasReady: boolean,
+): Health {
+  const startup = probesByKind.get('startup')
+  const readiness = probesByKind.get('readiness')
   const isStarted = startup === undefined || startup.result === true
-  const failed = (['startup', 'liveness'] as const).find((kind) => asked.get(kind)?.result === false)
+  const failed = (['startup', 'liveness'] as const).find((kind) => probesByKind.get(kind)?.result === false)
   return {
     isStarted,
     isReady: isStarted && (readiness === undefined || (readiness.result ?? wasReady)),

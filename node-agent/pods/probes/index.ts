@@ -64,8 +64,8 @@ export function createProbes(options: ProbesOptions): Probes {
 function probedContainers({ spec }: Readonly<Pod>, { containers }: ObservedPod): [PodContainer, EngineContainer][] {
   return [...(spec.initContainers ?? []), ...spec.containers].flatMap((container) => {
     const [newest] = containers.get(container.name) ?? []
-    const isAsked = Object.values(PROBES).some((field) => container[field] !== undefined)
-    return isAsked && newest !== undefined && isRunning(newest) ? [[container, newest]] : []
+    const hasProbes = Object.values(PROBES).some((field) => container[field] !== undefined)
+    return hasProbes && newest !== undefined && isRunning(newest) ? [[container, newest]] : []
   })
 }
 

@@ -33,25 +33,25 @@ export function startProbe(options: ProbeOptions): Probe {
   const { periodSeconds = 10, successThreshold = 1, failureThreshold = 3 } = options
   let result: boolean | undefined
   let last: boolean | undefined
-  let inARow = 0
+  let consecutive = 0
   let isStopped = false
   const take = ({ isGood, message }: Outcome): void => {
-    inARow = isGood === last ? inARow + 1 : 1
+    consecutive = isGood === last ? consecutive + 1 : 1
     last = isGood
     if (!isGood) onFailure(message)
-    if (inARow < (isGood ? successThreshold : failureThreshold) || result === isGood) return
+    if (consecutive < (isGood ? successThreshold : failureThreshold) || result === isGood) return
     result = isGood
     isStopped = isLast(isGood)
     onResult(isGood)
   }
-  const look = async (): Promise<void> => {
+  const probeOnce = async (): Promise<void> => {
     const begunMs = performance.now()
     const outcome = await ask()
     if (isStopped) return
     if (outcome) take(outcome)
-    if (!isStopped) timer = setTimeout(look, Math.max(0, periodSeconds * 1_000 - (performance.now() - begunMs)))
+    if (!isStopped) timer = setTimeout(probeOnce, Math.max(0, periodSeconds * 1_000 - (performance.now() - begunMs)))
   }
-  let timer = setTimeout(look, firstInMs)
+  let timer = setTimeout(probeOnce, firstInMs)
   return {
     get result() {
       return result

@@ -82,14 +82,14 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
       unsubscribe()
     },
   }
-  const inTurn = createSerializer()
+  const serialize = createSerializer()
   return {
     ...group('volume directories', [checks, sweeps, following]),
     exist: () => existsSync(root),
     pathOf: async (volume, isNew) => {
       const { name } = volume.metadata
       const path = join(root, name)
-      if (isNew) await inTurn(() => create(root, name))
+      if (isNew) await serialize(() => create(root, name))
       if (await statIfExists(path)) {
         // An existing directory is usable while the server is unreachable; `checkVolume` records it later.
         if (isNew) await record(volume, 'Created', options)

@@ -32,7 +32,7 @@ const isFinished = ({ status }: Readonly<Pod>) => status?.phase === 'Succeeded' 
 
 export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedVolumes): Volumes {
   const host = { engine, dataDir, claimed }
-  const inTurn = createPodQueues()
+  const serialize = createPodQueues()
   const released = new Set<string>()
   let current: readonly Readonly<Pod>[] = []
   // A subPathExpr may depend on labels and annotations, so a change of them is worth a retry.
@@ -49,26 +49,26 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
         released.add(uid)
         claimed.release(uid)
         // The next call retries, and `forget` reports an error that persists.
-        inTurn(uid, () => unstageSubPaths(uid)).catch(() => released.delete(uid))
+        serialize(uid, () => unstageSubPaths(uid)).catch(() => released.delete(uid))
       }
     },
     mounts: async (request) => {
       const { pod } = request.sources.facts
       try {
-        return await inTurn(uidOf(pod), () => prepareMounts(request, host))
+        return await serialize(uidOf(pod), () => prepareMounts(request, host))
       } catch (error) {
         if (!(error instanceof ContainerError)) throw error
         throw new ContainerError(error.reason, error.message, () => error.hasChanged?.() === true || isRelabeled(pod))
       }
     },
     refresh: (sources) =>
-      inTurn(uidOf(sources.facts.pod), async () => {
+      serialize(uidOf(sources.facts.pod), async () => {
         const { pod } = sources.facts
         for (const volume of pod.spec.volumes ?? [])
           await findVolumeType(volume).refresh?.({ ...host, pod, volume, sources })
       }),
     forget: (uid) =>
-      inTurn(uid, async () => {
+      serialize(uid, async () => {
         claimed.release(uid)
         released.delete(uid)
         await unstageSubPaths(uid)
@@ -79,16 +79,16 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
 }
 
 function createPodQueues() {
-  const turns = new Map<string, { readonly take: Serializer; waiting: number }>()
+  const queues = new Map<string, { readonly take: Serializer; waiting: number }>()
   return async <T>(uid: string, work: () => Promise<T>): Promise<T> => {
-    const turn = turns.get(uid) ?? { take: createSerializer(), waiting: 0 }
-    turns.set(uid, turn)
-    turn.waiting += 1
+    const queue = queues.get(uid) ?? { take: createSerializer(), waiting: 0 }
+    queues.set(uid, queue)
+    queue.waiting += 1
     try {
-      return await turn.take(work)
+      return await queue.take(work)
     } finally {
-      turn.waiting -= 1
-      if (turn.waiting === 0) turns.delete(uid)
+      queue.waiting -= 1
+      if (queue.waiting === 0) queues.delete(uid)
     }
   }
 }

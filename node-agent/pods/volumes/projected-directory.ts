@@ -42,17 +42,16 @@ const GROUP_READABLE = 0o440
 
 /** Writes no new version if the current one has these files. */
 export async function syncProjectedDirectory(
-  folder: string,
+  dir: string,
   files: ProjectedFiles,
   options: DirectoryOptions = {},
 ): Promise<void> {
   const { group, mountPoints = [] } = options
   const wanted = normalized(files, group)
-  await mkdir(folder, { recursive: true, mode: 0o755 })
-  const current = await readlink(join(folder, DATA)).catch(() => undefined)
-  if (current === undefined || !(await hasExactFiles(join(folder, current), wanted)))
-    await replace(folder, wanted, group)
-  await syncLinks({ folder, files: wanted, group, mountPoints }, '')
+  await mkdir(dir, { recursive: true, mode: 0o755 })
+  const current = await readlink(join(dir, DATA)).catch(() => undefined)
+  if (current === undefined || !(await hasExactFiles(join(dir, current), wanted))) await replace(dir, wanted, group)
+  await syncLinks({ folder: dir, files: wanted, group, mountPoints }, '')
 }
 
 /**
@@ -60,24 +59,24 @@ export async function syncProjectedDirectory(
  * of `subPath` in it: an empty directory if the volume has no such file.
  */
 export async function copySubPath(
-  folder: string,
+  dir: string,
   files: ProjectedFiles,
   subPath: string,
   group?: number,
 ): Promise<string> {
-  await rm(folder, { recursive: true, force: true })
+  await rm(dir, { recursive: true, force: true })
   const inside = [...normalized(files, group)].filter(([path]) => isWithin(path, subPath))
-  if (inside.length === 0) await mkdir(join(folder, subPath), { recursive: true, mode: 0o755 })
-  for (const [path, file] of inside) await write(join(folder, path), file, group)
-  return join(folder, subPath)
+  if (inside.length === 0) await mkdir(join(dir, subPath), { recursive: true, mode: 0o755 })
+  for (const [path, file] of inside) await write(join(dir, path), file, group)
+  return join(dir, subPath)
 }
 
 /** Docker cannot create a mount point inside a read-only mount. Call `syncProjectedDirectory` afterward to restore the links around it. */
-export async function createMountPoint(folder: string, path: string, isDirectory: boolean): Promise<void> {
+export async function createMountPoint(dir: string, path: string, isDirectory: boolean): Promise<void> {
   if (path.startsWith('..')) throw new Error(`${JSON.stringify(path)} is reserved`)
   const parts = path.split('/')
   for (let depth = 1; depth <= parts.length; depth++) {
-    const entry = join(folder, ...parts.slice(0, depth))
+    const entry = join(dir, ...parts.slice(0, depth))
     const needsDirectory = isDirectory || depth < parts.length
     const found = await lstat(entry).catch(() => undefined)
     if (needsDirectory ? found?.isDirectory() : found?.isFile()) continue
@@ -109,15 +108,15 @@ async function write(path: string, { content, mode, user }: ProjectedFile, group
   await chmod(path, mode)
 }
 
-async function replace(folder: string, files: ProjectedFiles, group: number | undefined): Promise<void> {
+async function replace(dir: string, files: ProjectedFiles, group: number | undefined): Promise<void> {
   const time = new Date().toISOString().replace(/[-T:]/g, '_').slice(0, 19)
-  const fresh = await mkdtemp(join(folder, `..${time}.`))
+  const fresh = await mkdtemp(join(dir, `..${time}.`))
   await chmod(fresh, 0o755)
   for (const [path, file] of files) await write(join(fresh, path), file, group)
-  const link = join(folder, `${DATA}_tmp`)
+  const link = join(dir, `${DATA}_tmp`)
   await rm(link, { force: true })
-  await symlink(fresh.slice(folder.length + 1), link)
-  await rename(link, join(folder, DATA))
+  await symlink(fresh.slice(dir.length + 1), link)
+  await rename(link, join(dir, DATA))
 }
 
 interface Layout {
@@ -129,11 +128,11 @@ interface Layout {
 
 /** Links the files below the relative path `directory`, and removes stale links and whatever a crash left behind. */
 async function syncLinks(layout: Layout, directory: string): Promise<void> {
-  const { folder, files, group, mountPoints } = layout
-  const here = join(folder, directory)
+  const { folder: dir, files, group, mountPoints } = layout
+  const here = join(dir, directory)
   const below = [...files.keys()].filter((path) => path !== directory && isWithin(path, directory))
   const unlinked = new Set(below.map((path) => relative(`/${directory}`, `/${path}`).split('/')[0] ?? ''))
-  const versions = directory === '' ? [DATA, await readlink(join(folder, DATA))] : []
+  const versions = directory === '' ? [DATA, await readlink(join(dir, DATA))] : []
   for (const entry of await readdir(here, { withFileTypes: true })) {
     if (versions.includes(entry.name)) continue
     const path = join(directory, entry.name)
@@ -143,22 +142,22 @@ async function syncLinks(layout: Layout, directory: string): Promise<void> {
       const hidden = files.get(path)
       if (entry.isDirectory()) await syncLinks(layout, path)
       // Containers without the nested mount read the mount point itself.
-      else if (hidden && !(await hasFile(join(folder, path), hidden))) await write(join(folder, path), hidden, group)
+      else if (hidden && !(await hasFile(join(dir, path), hidden))) await write(join(dir, path), hidden, group)
       continue
     }
-    await rm(join(folder, path), { recursive: true, force: true })
+    await rm(join(dir, path), { recursive: true, force: true })
     if (isWanted) unlinked.add(entry.name)
   }
-  for (const name of unlinked) await symlink(relative(here, join(folder, DATA, directory, name)), join(here, name))
+  for (const name of unlinked) await symlink(relative(here, join(dir, DATA, directory, name)), join(here, name))
 }
 
-async function hasExactFiles(folder: string, files: ProjectedFiles): Promise<boolean> {
-  const there = await readdir(folder, { recursive: true }).catch(() => [])
-  const isFile = async (path: string) => !(await lstat(join(folder, path))).isDirectory()
+async function hasExactFiles(dir: string, files: ProjectedFiles): Promise<boolean> {
+  const there = await readdir(dir, { recursive: true }).catch(() => [])
+  const isFile = async (path: string) => !(await lstat(join(dir, path))).isDirectory()
   let count = 0
   for (const path of there) if (await isFile(path)) count += 1
   if (count !== files.size) return false
-  for (const [path, file] of files) if (!(await hasFile(join(folder, path), file))) return false
+  for (const [path, file] of files) if (!(await hasFile(join(dir, path), file))) return false
   return true
 }
 

@@ -78,14 +78,14 @@ export function switchToSpdy({ headers }: IncomingMessage, socket: Duplex, head:
 /** Remembers the latest size, which may arrive before the listener is registered. */
 function trackTerminalSize() {
   let last: WindowSize | undefined
-  let tell = (_size: WindowSize): void => {}
+  let resizeListener = (_size: WindowSize): void => {}
   return {
     take: (message: Buffer): void => {
       last = parseSize(message) ?? last
-      if (last) tell(last)
+      if (last) resizeListener(last)
     },
     onResize: (listener: (size: WindowSize) => void): void => {
-      tell = listener
+      resizeListener = listener
       if (last) listener(last)
     },
   }

@@ -68,15 +68,15 @@ function startConnector(pid: number): Connector {
     env: { PATH: process.env.PATH },
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
   })
-  const asked = new Map<number, ResultHandler>()
+  const pending = new Map<number, ResultHandler>()
   let last = 0
   child.on('message', ({ id, ...answer }: ConnectResult, socket?: unknown) => {
-    const take = asked.get(id)
+    const take = pending.get(id)
     if (take) take(answer, socket as Socket | undefined)
     else (socket as Socket | undefined)?.destroy()
   })
   const giveUp = () => {
-    for (const take of asked.values()) take({ reason: 'failed to enter the network namespace of the pod' })
+    for (const take of pending.values()) take({ reason: 'failed to enter the network namespace of the pod' })
   }
   child.on('error', giveUp).on('exit', giveUp)
   return {
@@ -87,15 +87,15 @@ function startConnector(pid: number): Connector {
     ask: async (port) => {
       last += 1
       const id = last
-      const late = setTimeout(() => asked.get(id)?.({ reason: 'connection timed out' }), CONNECT_MS)
+      const late = setTimeout(() => pending.get(id)?.({ reason: 'connection timed out' }), CONNECT_MS)
       try {
         return await new Promise<Socket>((resolve, reject) => {
-          asked.set(id, ({ reason }, socket) => (socket ? resolve(socket) : reject(new Error(reason))))
+          pending.set(id, ({ reason }, socket) => (socket ? resolve(socket) : reject(new Error(reason))))
           child.send({ id, port })
         })
       } finally {
         clearTimeout(late)
-        asked.delete(id)
+        pending.delete(id)
       }
     },
   }

@@ -61,7 +61,7 @@ export function captureLogs(logDir: string, units: readonly string[], maxBytes =
     return known
   }
   for (const unit of units) logOf(unit)
-  const looking = setInterval(() => {
+  const pollTimer = setInterval(() => {
     for (const log of logs.values()) log.look()
   }, MARK_INTERVAL_MS)
   return {
@@ -72,7 +72,7 @@ export function captureLogs(logDir: string, units: readonly string[], maxBytes =
       logOf(unit).remove()
       logs.delete(unit)
     },
-    close: () => clearInterval(looking),
+    close: () => clearInterval(pollTimer),
   }
 }
 
@@ -89,7 +89,7 @@ function unitLog(path: string, maxBytes: number) {
     marks = marks.filter(({ end }) => end > base - size)
     saveMarks('w', [{ base }, ...marks])
   }
-  const look = () => {
+  const poll = () => {
     const file = statSync(path, { throwIfNoEntry: false })
     if (!file || base + file.size <= (marks.at(-1)?.end ?? 0)) return
     const mark = { end: base + file.size, atUs: Math.round(file.mtimeMs * 1000) }
@@ -102,7 +102,7 @@ function unitLog(path: string, maxBytes: number) {
   }
   return {
     path,
-    look,
+    look: poll,
     segments: (): Segments => ({
       base,
       end: base + (statSync(path, { throwIfNoEntry: false })?.size ?? 0),

@@ -90,7 +90,7 @@ function spawnChild(request: LaunchRequest, output: number, signal: AbortSignal)
 }
 
 function executable(path: string): string {
-  const candidates = path.startsWith('/') ? [path] : SEARCH_PATH.map((folder) => join(folder, path))
+  const candidates = path.startsWith('/') ? [path] : SEARCH_PATH.map((directory) => join(directory, path))
   let failure: unknown
   for (const candidate of candidates) {
     try {
@@ -138,14 +138,14 @@ function reason(error: unknown): string {
 /** Polls, because there is no SIGCHLD for a process that is not our child. */
 function watch(pid: number, startTicks: number, signal: AbortSignal): Promise<Exit> {
   return new Promise((resolve) => {
-    const look = () => {
+    const poll = () => {
       if (!signal.aborted && readProcess(pid)?.startTicks === startTicks) return
       clearInterval(timer)
       signal.removeEventListener('abort', stop)
       if (!signal.aborted) resolve({ code: null, signal: null, isUnknown: true })
     }
     const stop = () => clearInterval(timer)
-    const timer = setInterval(look, POLL_MS)
+    const timer = setInterval(poll, POLL_MS)
     signal.addEventListener('abort', stop)
   })
 }
@@ -194,14 +194,14 @@ interface ProcessTable {
  */
 function processTable(): ProcessTable {
   let next: Promise<readonly ScannedProcess[]> | undefined
-  const look = async (): Promise<readonly ScannedProcess[]> => {
+  const poll = async (): Promise<readonly ScannedProcess[]> => {
     await delay(SCAN_BATCH_MS)
     next = undefined
     return scan()
   }
   return {
     async membersOf(invocation, leaderPid) {
-      next ??= look()
+      next ??= poll()
       const belongs = (found: ScannedProcess) =>
         found.invocation === invocation || (leaderPid > 0 && found.session === leaderPid)
       return (await next).filter(belongs).map(({ pid }) => pid)

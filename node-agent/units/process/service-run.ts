@@ -102,25 +102,25 @@ async function shutDown(
   run: RunContext,
   main: RunningProcess | undefined,
   ended: RunOutcome,
-  wasWell: boolean,
+  wasSuccessful: boolean,
 ): Promise<RunOutcome> {
   const { spec, environment } = run
   const withMain = new Map(environment).set('MAINPID', main ? String(main.pid) : '')
-  const patient = { ...run, halt: new AbortController().signal }
+  const uninterruptible = { ...run, halt: new AbortController().signal }
   let ending = ended
-  if (wasWell) {
-    const told = await runInSequence(
-      { ...patient, environment: withMain },
+  if (wasSuccessful) {
+    const signaled = await runInSequence(
+      { ...uninterruptible, environment: withMain },
       spec.stop,
       { activeState: 'deactivating', subState: 'stop' },
       { isStop: true },
     )
-    ending = firstFailure(ending, told)
+    ending = firstFailure(ending, signaled)
   }
-  ending = firstFailure(ending, await stopProcesses(patient, main))
+  ending = firstFailure(ending, await stopProcesses(uninterruptible, main))
   const about = new Map(environment).set('SERVICE_RESULT', ending.result).set('EXIT_STATUS', String(ending.exitStatus))
   const after = await runInSequence(
-    { ...patient, environment: about },
+    { ...uninterruptible, environment: about },
     spec.stopPost,
     { activeState: 'deactivating', subState: 'stop-post' },
     { isStop: true },
@@ -296,13 +296,13 @@ async function signalUntilGone(
   withinMs: number,
 ): Promise<boolean> {
   const untilMs = performance.now() + withinMs
-  const told = new Set<number>()
+  const signaled = new Set<number>()
   let racers = main === undefined ? [] : [main.exited.then(() => 'exit')]
   for (let left = await remaining(); left.length > 0; left = await remaining()) {
     if (performance.now() >= untilMs) return false
     for (const pid of left) {
-      if (!told.has(pid)) launcher.signal(pid, signal)
-      told.add(pid)
+      if (!signaled.has(pid)) launcher.signal(pid, signal)
+      signaled.add(pid)
     }
     if ((await Promise.race([delay(POLL_MS), ...racers])) === 'exit') racers = []
   }

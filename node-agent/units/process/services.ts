@@ -91,7 +91,7 @@ type Supervisors = ReturnType<typeof createSupervisors>
 function createSupervisors(
   backend: ServiceBackend,
   contents: ReadonlyMap<string, UnitFile>,
-  tell: (name: string) => void,
+  notify: (name: string) => void,
 ) {
   const { host, launcher, log, logs, records } = backend
   const supervisors = new Map<string, Supervisor>()
@@ -108,7 +108,7 @@ function createSupervisors(
         note: (message) => logs.note(unit, message),
         save(state) {
           records.save(unit, state)
-          tell(unit)
+          notify(unit)
         },
       },
       earlier,
@@ -134,7 +134,7 @@ async function installServices(
   { files: store, host }: ServiceBackend,
   contents: Map<string, UnitFile>,
   files: readonly UnitFile[],
-  tell: (name: string) => void,
+  notify: (name: string) => void,
 ): Promise<readonly Outcome[]> {
   const outcomes = files.map((file): Outcome => {
     const refused = isUnitName(file.name)
@@ -146,7 +146,7 @@ async function installServices(
   await store.write(accepted)
   for (const file of accepted) {
     contents.set(file.name, withSortedDropIns(file))
-    tell(file.name)
+    notify(file.name)
   }
   return outcomes
 }
@@ -195,7 +195,7 @@ async function removeServices(
   contents: Map<string, UnitFile>,
   supervisors: Supervisors,
   names: readonly string[],
-  tell: (name: string) => void,
+  notify: (name: string) => void,
 ): Promise<readonly Outcome[]> {
   const ours = names.filter((name) => contents.has(name))
   await Promise.all(ours.map((name) => stopCompletely(backend, supervisors.existing(name))))
@@ -205,7 +205,7 @@ async function removeServices(
     supervisors.forget(name)
     backend.records.remove(name)
     backend.logs.remove(name)
-    tell(name)
+    notify(name)
   }
   return names.map((name) => ({ name }))
 }

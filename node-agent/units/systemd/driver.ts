@@ -219,8 +219,8 @@ export async function availableControllers(
   if (listed.trim() !== '') return new Set(listed.trim().split(/\s+/))
   if (kind === 'user') return new Set()
   // cgroup v1 has one directory per hierarchy, named after its controllers.
-  const folders = await readdir(root).catch(() => [])
-  return new Set(folders.flatMap((folder) => folder.split(',')))
+  const directories = await readdir(root).catch(() => [])
+  return new Set(directories.flatMap((directory) => directory.split(',')))
 }
 
 /** Returns a message if a limit requires an unavailable controller. */

@@ -32,17 +32,20 @@ export async function installFiles(
     const why = validateNames(file, known.outranking)
     if (why !== undefined) refused.set(file.name, why)
   }
-  const isFine = ({ name }: UnitFile) => !refused.has(name)
-  const before = await dir.read(files.filter(isFine).map(({ name }) => name))
+  const isAccepted = ({ name }: UnitFile) => !refused.has(name)
+  const before = await dir.read(files.filter(isAccepted).map(({ name }) => name))
   const replaces = (file: UnitFile) => {
     const earlier = before.get(file.name)
     return earlier !== undefined && !isSameFile(earlier, file)
   }
-  for (const [name, why] of await verify(files.filter((file) => isFine(file) && replaces(file)))) refused.set(name, why)
-  const valid = files.filter(isFine)
+  for (const [name, why] of await verify(files.filter((file) => isAccepted(file) && replaces(file))))
+    refused.set(name, why)
+  const valid = files.filter(isAccepted)
   const here = { bus, dir, folders: known, before }
   const changed = await writeAndLink(valid, refused, here)
-  const broken = valid.filter((file) => !isFine(file) && replaces(file)).flatMap(({ name }) => before.get(name) ?? [])
+  const broken = valid
+    .filter((file) => !isAccepted(file) && replaces(file))
+    .flatMap(({ name }) => before.get(name) ?? [])
   await writeAndLink(broken, new Map(), here)
   if ((await listLoaded(bus, [...changed])).length > 0) await reload(bus)
   return files.map(({ name }) => outcome(name, refused))
@@ -51,8 +54,8 @@ export async function installFiles(
 function validateNames(file: UnitFile, outranking: UnitSearchPath['outranking']): string | undefined {
   const { name } = file
   if (!isUnitName(name)) return `'${name}' is not a unit name`
-  const folder = outranking.get(name)
-  const outranked = folder && `${name} is already defined in ${folder}, which outranks any link to a fleet unit`
+  const directory = outranking.get(name)
+  const outranked = directory && `${name} is already defined in ${directory}, which outranks any link to a fleet unit`
   return validateDropIns(file) ?? outranked
 }
 
@@ -71,17 +74,17 @@ interface InstallContext {
 async function writeAndLink(
   files: readonly UnitFile[],
   refused: Map<string, string>,
-  { bus, dir, folders, before }: InstallContext,
+  { bus, dir, folders: directories, before }: InstallContext,
 ): Promise<ReadonlySet<string>> {
   if (files.length === 0) return new Set()
-  const { runtimeFolder } = folders
+  const { runtimeFolder: runtimeDir } = directories
   const written = await dir.write(files)
   const names = files.map(({ name }) => name)
-  const packages = await takeOver(names, { bus, dir, folders })
+  const packages = await takeOver(names, { bus, dir, folders: directories })
   for (const [name, why] of packages) if (why !== undefined) refused.set(name, why)
   const free = files.filter(({ name }) => !refused.has(name))
-  const owners = await aliasOwners(runtimeFolder, names)
-  await linkDropIns(runtimeFolder, dir, free)
+  const owners = await aliasOwners(runtimeDir, names)
+  await linkDropIns(runtimeDir, dir, free)
   await batchOrIndividually(
     free.map(({ name }) => name),
     refused,
@@ -89,8 +92,8 @@ async function writeAndLink(
   )
   const toEnable = free.filter((file) => !refused.has(file.name) && hasInstallSection(file)).map(({ name }) => name)
   const wereEnabled = free.filter(({ name }) => hasInstallSection(before.get(name))).map(({ name }) => name)
-  await removeLinks(runtimeFolder, dir, [...new Set([...wereEnabled, ...toEnable])], { except: 'unit' })
-  await enable(toEnable, refused, { bus, dir, folders })
+  await removeLinks(runtimeDir, dir, [...new Set([...wereEnabled, ...toEnable])], { except: 'unit' })
+  await enable(toEnable, refused, { bus, dir, folders: directories })
   return new Set([...names.filter((name) => written.get(name) !== 'same' || packages.has(name)), ...owners])
 }
 
@@ -98,13 +101,13 @@ async function writeAndLink(
 async function enable(
   names: readonly string[],
   refused: Map<string, string>,
-  { bus, dir, folders: { runtimeFolder } }: Omit<InstallContext, 'before'>,
+  { bus, dir, folders: { runtimeFolder: runtimeDir } }: Omit<InstallContext, 'before'>,
 ): Promise<void> {
   const failed = new Map<string, string>()
   await batchOrIndividually(names, failed, (some) => bus.manager('EnableUnitFiles', 'asbb', [some, RUNTIME, false]))
-  await removeLinks(runtimeFolder, dir, [...failed.keys()], { except: 'unit' })
+  await removeLinks(runtimeDir, dir, [...failed.keys()], { except: 'unit' })
   for (const [name, why] of failed) refused.set(name, `Failed to enable unit: ${why}`)
-  await retargetAliases(runtimeFolder, dir, names)
+  await retargetAliases(runtimeDir, dir, names)
 }
 
 /**
@@ -114,9 +117,9 @@ async function enable(
 export async function removeFiles(bus: SystemdBus, dir: UnitDirectory, names: readonly string[]): Promise<void> {
   await Promise.all(names.map((name) => ignoringRefusal(bus.manager('ResetFailedUnit', 's', [name]))))
   if (names.length === 0) return
-  const { runtimeFolder } = await readUnitSearchPath(bus)
-  await removeLinks(runtimeFolder, dir, names)
-  await unlinkDropIns(runtimeFolder, dir, names)
+  const { runtimeFolder: runtimeDir } = await readUnitSearchPath(bus)
+  await removeLinks(runtimeDir, dir, names)
+  await unlinkDropIns(runtimeDir, dir, names)
   if ((await listLoaded(bus, names)).length > 0) await reload(bus)
   await restorePackageUnits(names, { bus, dir })
   await dir.remove(names)
@@ -182,26 +185,26 @@ const DEPENDENCY_DIR = /\.(?:wants|requires|upholds)$/
  * after, whatever its target.
  */
 async function removeLinks(
-  runtimeFolder: string,
+  runtimeDir: string,
   dir: Pick<UnitDirectory, 'pathOf'>,
   names: readonly string[],
   { except }: { readonly except?: 'unit' } = {},
 ): Promise<void> {
   if (names.length === 0) return
-  const targets = new Set(names.flatMap((name) => [dir.pathOf(name), join(runtimeFolder, name)]))
-  const entries = await entriesOf(runtimeFolder)
-  const folders = entries.filter((entry) => entry.isDirectory() && DEPENDENCY_DIR.test(entry.name))
+  const targets = new Set(names.flatMap((name) => [dir.pathOf(name), join(runtimeDir, name)]))
+  const entries = await entriesOf(runtimeDir)
+  const directories = entries.filter((entry) => entry.isDirectory() && DEPENDENCY_DIR.test(entry.name))
   const own = except === 'unit' ? new Set(names) : new Set<string>()
   await removeIn(
-    runtimeFolder,
+    runtimeDir,
     entries.filter(({ name }) => !own.has(name)),
     targets,
   )
   await Promise.all(
-    folders.map(async ({ name }) => {
-      const folder = join(runtimeFolder, name)
-      const removed = await removeIn(folder, await entriesOf(folder), targets, own)
-      if (removed > 0) await removeIfEmpty(folder)
+    directories.map(async ({ name }) => {
+      const directory = join(runtimeDir, name)
+      const removed = await removeIn(directory, await entriesOf(directory), targets, own)
+      if (removed > 0) await removeIfEmpty(directory)
     }),
   )
 }
@@ -211,41 +214,41 @@ async function removeLinks(
  * treat each link to it as a separate unit.
  */
 async function retargetAliases(
-  runtimeFolder: string,
+  runtimeDir: string,
   dir: Pick<UnitDirectory, 'pathOf'>,
   names: readonly string[],
 ): Promise<void> {
   if (names.length === 0) return
   const owners = new Map(names.map((name) => [dir.pathOf(name), name]))
-  const links = (await entriesOf(runtimeFolder)).filter((entry) => entry.isSymbolicLink())
+  const links = (await entriesOf(runtimeDir)).filter((entry) => entry.isSymbolicLink())
   await Promise.all(
     links.map(async ({ name }) => {
-      const owner = owners.get((await targetOf(join(runtimeFolder, name))) ?? '')
+      const owner = owners.get((await targetOf(join(runtimeDir, name))) ?? '')
       if (owner === undefined || owner === name) return
-      const beside = join(runtimeFolder, `.${name}`)
+      const beside = join(runtimeDir, `.${name}`)
       await rm(beside, { force: true })
-      await symlink(join(runtimeFolder, owner), beside)
-      await rename(beside, join(runtimeFolder, name))
+      await symlink(join(runtimeDir, owner), beside)
+      await rename(beside, join(runtimeDir, name))
     }),
   )
 }
 
 /** The units that have one of these names as an alias. */
-async function aliasOwners(runtimeFolder: string, names: readonly string[]): Promise<readonly string[]> {
+async function aliasOwners(runtimeDir: string, names: readonly string[]): Promise<readonly string[]> {
   const wanted = new Set(names)
-  const links = (await entriesOf(runtimeFolder)).filter((entry) => entry.isSymbolicLink() && wanted.has(entry.name))
-  const targets = await Promise.all(links.map(async ({ name }) => (await targetOf(join(runtimeFolder, name))) ?? ''))
-  return targets.filter((target) => dirname(target) === runtimeFolder).map((target) => basename(target))
+  const links = (await entriesOf(runtimeDir)).filter((entry) => entry.isSymbolicLink() && wanted.has(entry.name))
+  const targets = await Promise.all(links.map(async ({ name }) => (await targetOf(join(runtimeDir, name))) ?? ''))
+  return targets.filter((target) => dirname(target) === runtimeDir).map((target) => basename(target))
 }
 
 /** Removes links that point into `targets` or are named in `own`, and returns their number. */
 async function removeIn(
-  folder: string,
+  directory: string,
   entries: readonly Dirent[],
   targets: ReadonlySet<string>,
   own: ReadonlySet<string> = new Set(),
 ): Promise<number> {
-  const links = entries.filter((entry) => entry.isSymbolicLink()).map(({ name }) => join(folder, name))
+  const links = entries.filter((entry) => entry.isSymbolicLink()).map(({ name }) => join(directory, name))
   const removed = await Promise.all(
     links.map(async (link) => {
       if (!own.has(basename(link)) && !targets.has((await targetOf(link)) ?? '')) return false
@@ -256,9 +259,9 @@ async function removeIn(
   return removed.filter(Boolean).length
 }
 
-async function entriesOf(folder: string): Promise<readonly Dirent[]> {
+async function entriesOf(directory: string): Promise<readonly Dirent[]> {
   try {
-    return await readdir(folder, { withFileTypes: true })
+    return await readdir(directory, { withFileTypes: true })
   } catch (error) {
     if (codeOf(error) === 'ENOENT') return []
     throw error
@@ -270,45 +273,45 @@ async function entriesOf(folder: string): Promise<readonly Dirent[]> {
  * is linked separately, because the user may have drop-ins there too (`systemctl edit --runtime`).
  */
 async function linkDropIns(
-  runtimeFolder: string,
+  runtimeDir: string,
   dir: Pick<UnitDirectory, 'dropInsOf'>,
   files: readonly UnitFile[],
 ): Promise<void> {
-  const there = new Set(await namesIn(runtimeFolder))
+  const there = new Set(await namesIn(runtimeDir))
   await Promise.all(
     files.map(({ name, dropIns = [] }) => {
-      const folder = `${name}.d`
-      if (dropIns.length === 0 && !there.has(folder)) return undefined
+      const directory = `${name}.d`
+      if (dropIns.length === 0 && !there.has(directory)) return undefined
       const wanted = dropIns.map((dropIn) => dropIn.name)
-      return syncLinks(join(runtimeFolder, folder), dir.dropInsOf(name), wanted)
+      return syncLinks(join(runtimeDir, directory), dir.dropInsOf(name), wanted)
     }),
   )
 }
 
 /** Removes every link into our drop-ins of these units. */
 async function unlinkDropIns(
-  runtimeFolder: string,
+  runtimeDir: string,
   dir: Pick<UnitDirectory, 'dropInsOf'>,
   names: readonly string[],
 ): Promise<void> {
   const files = names.map((name) => ({ name, content: '' }))
-  await linkDropIns(runtimeFolder, dir, files)
+  await linkDropIns(runtimeDir, dir, files)
 }
 
-async function syncLinks(folder: string, target: string, wanted: readonly string[]): Promise<void> {
-  if (wanted.length > 0) await mkdir(folder, { recursive: true, mode: 0o755 })
-  const linked = await linksInto(folder, target)
+async function syncLinks(directory: string, target: string, wanted: readonly string[]): Promise<void> {
+  if (wanted.length > 0) await mkdir(directory, { recursive: true, mode: 0o755 })
+  const linked = await linksInto(directory, target)
   const strays = [...linked].filter((name) => !wanted.includes(name))
-  await Promise.all(strays.map((name) => rm(join(folder, name), { force: true })))
+  await Promise.all(strays.map((name) => rm(join(directory, name), { force: true })))
   await Promise.all(
-    wanted.filter((name) => !linked.has(name)).map((name) => link(join(target, name), join(folder, name))),
+    wanted.filter((name) => !linked.has(name)).map((name) => link(join(target, name), join(directory, name))),
   )
-  if (wanted.length === 0) await removeIfEmpty(folder)
+  if (wanted.length === 0) await removeIfEmpty(directory)
 }
 
-async function linksInto(folder: string, target: string): Promise<ReadonlySet<string>> {
-  const names = await namesIn(folder)
-  const targets = await Promise.all(names.map((name) => targetOf(join(folder, name))))
+async function linksInto(directory: string, target: string): Promise<ReadonlySet<string>> {
+  const names = await namesIn(directory)
+  const targets = await Promise.all(names.map((name) => targetOf(join(directory, name))))
   return new Set(names.filter((name, index) => targets[index] === join(target, name)))
 }
 
@@ -327,17 +330,17 @@ async function link(target: string, path: string): Promise<void> {
   await symlink(target, path)
 }
 
-async function removeIfEmpty(folder: string): Promise<void> {
+async function removeIfEmpty(directory: string): Promise<void> {
   try {
-    await rmdir(folder)
+    await rmdir(directory)
   } catch (error) {
     if (!['ENOTEMPTY', 'ENOENT', 'EEXIST'].includes(codeOf(error))) throw error
   }
 }
 
-async function namesIn(folder: string): Promise<readonly string[]> {
+async function namesIn(directory: string): Promise<readonly string[]> {
   try {
-    return await readdir(folder)
+    return await readdir(directory)
   } catch (error) {
     if (codeOf(error) === 'ENOENT') return []
     throw error

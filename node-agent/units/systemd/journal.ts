@@ -77,7 +77,7 @@ function gapNotice(cursor: string, { timestampUs }: JournalEntry): Buffer {
 async function* runJournalctl(args: readonly string[], signal: AbortSignal): AsyncGenerator<Buffer> {
   if (signal.aborted) return
   const child = spawn('journalctl', args, { stdio: ['ignore', 'pipe', 'pipe'] })
-  const complaint = collect(child)
+  const stderrText = collect(child)
   const stop = () => child.kill('SIGKILL')
   signal.addEventListener('abort', stop)
   try {
@@ -91,7 +91,7 @@ async function* runJournalctl(args: readonly string[], signal: AbortSignal): Asy
     await ended.catch((cause: unknown) => {
       throw new DriverUnavailableError('journalctl could not be run', { cause })
     })
-    if (child.exitCode !== 0 && !signal.aborted) throw new DriverUnavailableError(`journalctl: ${complaint()}`)
+    if (child.exitCode !== 0 && !signal.aborted) throw new DriverUnavailableError(`journalctl: ${stderrText()}`)
   } finally {
     signal.removeEventListener('abort', stop)
     stop()

@@ -57,14 +57,14 @@ export function createUnitObserver(bus: SystemdBus): UnitObserver {
     if (name === '') forget([...atRest.keys()])
     else if (isAfterJob) forget([name])
   })
-  const asleep = async (name: string) => {
+  const cachedIfUnloaded = async (name: string) => {
     const unit = atRest.get(name)
     return unit !== undefined && !(await isLoaded(bus, name)) ? [[name, unit] as const] : []
   }
   return {
     forget,
     observe: async (names) => {
-      const resting = new Map((await Promise.all(names.map(asleep))).flat())
+      const resting = new Map((await Promise.all(names.map(cachedIfUnloaded))).flat())
       const before = forgotten
       const seen = await observeUnits(
         bus,
@@ -85,8 +85,8 @@ async function isLoaded(bus: SystemdBus, name: string): Promise<boolean> {
 
 async function observeUnits(bus: SystemdBus, names: readonly string[]): Promise<ReadonlyMap<string, ObservedUnit>> {
   // systemd rejects the whole list if one name is invalid or a template, so those are reported as not found.
-  const asked = [...new Set(names)].filter(isConcreteUnitName)
-  const listed = asked.length > 0 ? await list(bus, asked) : []
+  const requested = [...new Set(names)].filter(isConcreteUnitName)
+  const listed = requested.length > 0 ? await list(bus, requested) : []
   const observed = await Promise.all(listed.map((unit) => observeUnit(bus, unit)))
   const found = new Map(observed.map((unit) => [unit.name, unit]))
   return new Map(names.map((name) => [name, found.get(name) ?? notFound(name)]))
@@ -180,8 +180,8 @@ function describeUnmetConditions(lastFirst: readonly Condition[]): string {
   const conditions = lastFirst.toReversed()
   const failed = conditions.filter(([, , , , state]) => state < 0)
   const [needed] = failed.filter(([, isTrigger]) => !isTrigger)
-  const told = needed ? [needed] : failed.length > 0 ? failed : conditions
-  return told
+  const relevant = needed ? [needed] : failed.length > 0 ? failed : conditions
+  return relevant
     .map(
       ([name, isTrigger, isNegated, parameter]) => `${name}=${isTrigger ? '|' : ''}${isNegated ? '!' : ''}${parameter}`,
     )
@@ -245,8 +245,8 @@ async function failureLines(
     lines = await readJournalMessages([...match, ...since])
     if (lines.some((line) => FAILURE_SUMMARY.test(line))) break
   }
-  const said = output ? await readJournalMessages([...output, ...since]) : []
-  return [...lines.filter((line) => !FAILURE_SUMMARY.test(line)), ...said.map((line) => line.trim())]
+  const journalMessages = output ? await readJournalMessages([...output, ...since]) : []
+  return [...lines.filter((line) => !FAILURE_SUMMARY.test(line)), ...journalMessages.map((line) => line.trim())]
 }
 
 async function readJournalMessages(match: readonly string[]): Promise<readonly string[]> {

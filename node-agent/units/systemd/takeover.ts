@@ -26,20 +26,20 @@ export interface UnitSearchPath {
 
 export async function readUnitSearchPath(bus: SystemdBus): Promise<UnitSearchPath> {
   const path = (await bus.managerProperty('UnitPath')) as readonly string[]
-  const at = path.findIndex((folder) => RUNTIME_DIR_PATTERN.test(folder))
+  const at = path.findIndex((directory) => RUNTIME_DIR_PATTERN.test(directory))
   const listed = await Promise.all(
-    path.slice(0, at).map(async (folder) => (await namesIn(folder)).map((name) => [name, folder] as const)),
+    path.slice(0, at).map(async (directory) => (await namesIn(directory)).map((name) => [name, directory] as const)),
   )
-  const runtimeFolder = path[at]
-  if (runtimeFolder === undefined)
+  const runtimeDir = path[at]
+  if (runtimeDir === undefined)
     throw new Error(`systemd's unit search path has no runtime directory: ${path.join(' ')}`)
   const outranked = await Promise.all(path.slice(at + 1).map(namesIn))
-  return { runtimeFolder, outranking: new Map(listed.flat()), outranked: new Set(outranked.flat()) }
+  return { runtimeFolder: runtimeDir, outranking: new Map(listed.flat()), outranked: new Set(outranked.flat()) }
 }
 
-async function namesIn(folder: string): Promise<readonly string[]> {
+async function namesIn(directory: string): Promise<readonly string[]> {
   try {
-    return (await readdir(folder)).filter(isUnitName)
+    return (await readdir(directory)).filter(isUnitName)
   } catch (error) {
     if (['ENOENT', 'EACCES'].includes(String((error as NodeJS.ErrnoException).code))) return []
     throw error
@@ -120,9 +120,9 @@ function hasPackageFile(name: string, { outranked }: UnitSearchPath): boolean {
   return outranked.has(name) || (instance !== '' && outranked.has(`${prefix}@.${type}`))
 }
 
-async function recordReplacedUnit(folder: string, name: string, id: string): Promise<void> {
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  await replaceSynced(join(folder, name), id)
+async function recordReplacedUnit(directory: string, name: string, id: string): Promise<void> {
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  await replaceSynced(join(directory, name), id)
 }
 
 function orElse<T>(value: T, ...codes: readonly string[]): (error: NodeJS.ErrnoException) => T {

@@ -68,42 +68,42 @@ export async function findIgnoredSettings(
 const IGNORED = /^([^/:\s]+\.[a-z]+?)(?:\.d\/([^/:]+))?:(\d+): (.+)$/
 
 /** Exported for tests. */
-export function ignoredLines(said: string): ReadonlyMap<string, readonly string[]> {
+export function ignoredLines(output: string): ReadonlyMap<string, readonly string[]> {
   const found = new Map<string, string[]>()
-  for (const line of said.split('\n')) {
+  for (const line of output.split('\n')) {
     const [, name = '', dropIn, at, words] = IGNORED.exec(line) ?? []
     if (words === undefined) continue
-    const told = `${dropIn === undefined ? '' : `drop-in ${dropIn} `}line ${at}: ${words}`
-    found.set(name, [...(found.get(name) ?? []), told])
+    const warning = `${dropIn === undefined ? '' : `drop-in ${dropIn} `}line ${at}: ${words}`
+    found.set(name, [...(found.get(name) ?? []), warning])
   }
   return found
 }
 
 /** Returns the output of verify with the directory stripped from file names. */
 async function runVerify(files: readonly UnitFile[], { kind, scratchDir }: VerifyOptions): Promise<string> {
-  const folder = await mkdtemp(join(scratchDir, PREFIX))
+  const directory = await mkdtemp(join(scratchDir, PREFIX))
   try {
-    await Promise.all(files.map((file) => putFile(folder, file)))
+    await Promise.all(files.map((file) => putFile(directory, file)))
     const scope = kind === 'user' ? ['--user'] : []
-    const paths = files.map(({ name }) => join(folder, name))
-    const said = await runSystemdAnalyze([...scope, 'verify', '--man=no', '--generators=no', ...paths])
-    return said.replaceAll(`${folder}/`, '')
+    const paths = files.map(({ name }) => join(directory, name))
+    const output = await runSystemdAnalyze([...scope, 'verify', '--man=no', '--generators=no', ...paths])
+    return output.replaceAll(`${directory}/`, '')
   } finally {
-    await rm(folder, { recursive: true, force: true })
+    await rm(directory, { recursive: true, force: true })
   }
 }
 
 /** The unit's directory comes first in verify's search path, so these files override installed ones. */
-async function putFile(folder: string, { name, content, dropIns = [] }: UnitFile): Promise<void> {
-  await writeFile(join(folder, name), content)
+async function putFile(directory: string, { name, content, dropIns = [] }: UnitFile): Promise<void> {
+  await writeFile(join(directory, name), content)
   if (dropIns.length === 0) return
-  await mkdir(join(folder, `${name}.d`))
-  await Promise.all(dropIns.map((dropIn) => writeFile(join(folder, `${name}.d`, dropIn.name), dropIn.content)))
+  await mkdir(join(directory, `${name}.d`))
+  await Promise.all(dropIns.map((dropIn) => writeFile(join(directory, `${name}.d`, dropIn.name), dropIn.content)))
 }
 
 /** Extracts the output about units that fail to load. Exported for tests. */
-export function parseLoadErrors(said: string, names: readonly string[]): ReadonlyMap<string, string> {
-  const lines = said.split('\n').filter((line) => line !== '')
+export function parseLoadErrors(output: string, names: readonly string[]): ReadonlyMap<string, string> {
+  const lines = output.split('\n').filter((line) => line !== '')
   const verdicts = names.map((name) => [name, findLoadError(lines, name)] as const)
   return new Map(verdicts.filter((verdict): verdict is readonly [string, string] => verdict[1] !== undefined))
 }

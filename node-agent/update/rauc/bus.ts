@@ -43,8 +43,13 @@ export interface RaucBus {
 }
 
 export async function openRaucBus(socketPath: string, signal: AbortSignal): Promise<RaucBus> {
-  const ear = createInstallListener()
-  const bus = await connectBus({ socketPath, isBus: true, timeoutMs: CALL_TIMEOUT_MS, onSignal: ear.onSignal })
+  const installListener = createInstallListener()
+  const bus = await connectBus({
+    socketPath,
+    isBus: true,
+    timeoutMs: CALL_TIMEOUT_MS,
+    onSignal: installListener.onSignal,
+  })
   const property = async (name: string) => {
     const body = [RAUC.interface, name]
     const call = { ...RAUC, interface: `${BUS}.Properties`, member: 'Get', signature: 'ss', body }
@@ -57,7 +62,10 @@ export async function openRaucBus(socketPath: string, signal: AbortSignal): Prom
     property,
     install: async (path, onPercent) => {
       for (const match of MATCHES) await bus.addMatch(match)
-      const completed = Promise.race([ear.completed(onPercent), bus.closed.then((error) => Promise.reject(error))])
+      const completed = Promise.race([
+        installListener.completed(onPercent),
+        bus.closed.then((error) => Promise.reject(error)),
+      ])
       completed.catch(() => {}) // returned below, unless the call itself fails
       const call = (await hasInstallBundle(bus))
         ? { member: 'InstallBundle', signature: 'sa{sv}', body: [path, {}] }

@@ -107,7 +107,7 @@ async function readEngineFacts(work: RaucContext): Promise<EngineFacts> {
   const next = variables ? nextSlot(variables) : primary
   const isGood = (slot: RaucSlot) =>
     variables ? variables[`${slot.bootname}_OK`] === '1' : slot['boot-status'] === 'good'
-  const told = (slot: RaucSlot, known: string | undefined, isBooted: boolean) => ({
+  const describeSlot = (slot: RaucSlot, known: string | undefined, isBooted: boolean) => ({
     name: slot.bootname,
     version: known,
     isBooted,
@@ -116,7 +116,7 @@ async function readEngineFacts(work: RaucContext): Promise<EngineFacts> {
   })
   const spareVersion = spare['bundle.version'] || variables?.[`${spare.bootname}_VERSION`]
   return {
-    slots: [told(booted, version, true), told(spare, spareVersion, false)],
+    slots: [describeSlot(booted, version, true), describeSlot(spare, spareVersion, false)],
     version,
     compatible: String(await work.bus.property('Compatible')),
     waiting: undefined,
@@ -160,10 +160,10 @@ async function stage(
   signal.throwIfAborted()
   const { spare } = await readSlotState(work)
   await limitWrites(work, spare, release)
-  const tell = monotonicProgress(onPercent)
+  const reportProgress = monotonicProgress(onPercent)
   const write = async (file: string): Promise<string | undefined> => {
     await check(work, { ...release, path: file }, spare)
-    return install(work, file, tell, signal)
+    return install(work, file, reportProgress, signal)
   }
   const refused = await write(release.path)
   const words =
@@ -172,7 +172,7 @@ async function stage(
   const { spare: written } = await readSlotState(work)
   checkVersion(written['bundle.version'], release)
   await checkWritten(work.at(written.device), written)
-  tell(100)
+  reportProgress(100)
 }
 
 /** RAUC reports 100% even on failure, and starts over when retried with a copy. */

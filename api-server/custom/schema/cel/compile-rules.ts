@@ -77,13 +77,13 @@ interface Compiler {
 /** The nodes that have rules, and their ancestors. */
 export function nodesWithRules(root: SchemaNode): ReadonlySet<SchemaNode> {
   const found = new Set<SchemaNode>()
-  const look = (node: SchemaNode): boolean => {
+  const visit = (node: SchemaNode): boolean => {
     const below = [...node.properties.values(), node.items, node.additional]
-    const has = below.map((one) => one !== undefined && one !== true && look(one)).includes(true)
+    const has = below.map((one) => one !== undefined && one !== true && visit(one)).includes(true)
     if (has || node.rules.length > 0) found.add(node)
     return has || node.rules.length > 0
   }
-  look(root)
+  visit(root)
   return found
 }
 
@@ -195,11 +195,11 @@ function child(node: SchemaNode, name: string): { node: SchemaNode; isNamed: boo
 
 /** Undefined for an invalid escape sequence. */
 function unescaped(text: string): string | undefined {
-  let isWrong = false
+  let isInvalid = false
   const plain = text.replace(/\\(.)/gs, (_whole, letter: string) => {
-    const meant = ESCAPES.get(letter)
-    isWrong ||= meant === undefined
-    return meant ?? ''
+    const character = ESCAPES.get(letter)
+    isInvalid ||= character === undefined
+    return character ?? ''
   })
-  return isWrong ? undefined : plain
+  return isInvalid ? undefined : plain
 }

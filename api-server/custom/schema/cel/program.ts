@@ -121,12 +121,12 @@ interface CelError {
 
 function toCompileError(expression: string, error: unknown): CelCompileError {
   const { summary, range } = error as CelError
-  const said = toCelGoMessage(summary ?? (error instanceof Error ? error.message : String(error)))
+  const description = toCelGoMessage(summary ?? (error instanceof Error ? error.message : String(error)))
   const before = expression.slice(0, range?.start ?? 0).split('\n')
   const [line, column] = [before.length, before.at(-1)?.length ?? 0]
   const shown = expression.split('\n')[line - 1] ?? ''
-  const picture = `\n | ${shown}\n | ${'.'.repeat(column)}^`
-  return new CelCompileError(`compilation failed: ERROR: <input>:${line}:${column + 1}: ${said}${picture}`)
+  const excerpt = `\n | ${shown}\n | ${'.'.repeat(column)}^`
+  return new CelCompileError(`compilation failed: ERROR: <input>:${line}:${column + 1}: ${description}${excerpt}`)
 }
 
 /** Translates cel-js' messages to their cel-go equivalents. */

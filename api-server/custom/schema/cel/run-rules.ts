@@ -110,14 +110,14 @@ function attempt(program: Program, context: Record<string, unknown>): { result?:
 }
 
 function formatEvaluationError(error: string, { rule }: CompiledRule): string {
-  const said = error
+  const description = error
     .replace(/^No such key: index out of bounds, index (-?\d+) .*$/s, 'index out of bounds: $1')
     .replace(/^No such key/, 'no such key')
     .replace(/^Unknown variable/, 'no such attribute(s)')
   const name = ruleName(rule)
-  return said.startsWith('no such overload') || said.startsWith('found no matching overload')
-    ? `'${said}': call arguments did not match a supported operator, function or macro signature for rule: ${name}`
-    : `${said} evaluating rule: ${name}`
+  return description.startsWith('no such overload') || description.startsWith('found no matching overload')
+    ? `'${description}': call arguments did not match a supported operator, function or macro signature for rule: ${name}`
+    : `${description} evaluating rule: ${name}`
 }
 
 const ruleName = ({ message = '', rule }: CompiledRule['rule']): string => (message === '' ? rule : message).trim()

@@ -151,12 +151,13 @@ function checkRuleFields({ node, path }: RuleLocation, report: Report): void {
 }
 
 function checkTexts({ rule, message = '', messageExpression = '' }: Rule, at: Path, report: Report): void {
-  const said = message.trim()
+  const trimmedMessage = message.trim()
   const messageAt = [...at, 'message']
   if (rule.trim() === '') report.required([...at, 'rule'], 'rule is not specified')
-  else if (message !== '' && said === '') report.invalid(messageAt, message, 'message must be non-empty if specified')
-  else if (/[\n\r]/.test(said)) report.invalid(messageAt, message, 'message must not contain line breaks')
-  else if (/[\n\r]/.test(rule.trim()) && said === '')
+  else if (message !== '' && trimmedMessage === '')
+    report.invalid(messageAt, message, 'message must be non-empty if specified')
+  else if (/[\n\r]/.test(trimmedMessage)) report.invalid(messageAt, message, 'message must not contain line breaks')
+  else if (/[\n\r]/.test(rule.trim()) && trimmedMessage === '')
     report.required(messageAt, 'message must be specified if rule contains line breaks')
   if (message.length > MAX_MESSAGE_LENGTH)
     report.invalid(messageAt, message, `message must be no longer than ${MAX_MESSAGE_LENGTH} characters`)

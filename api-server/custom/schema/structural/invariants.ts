@@ -181,33 +181,33 @@ interface StructuralParent {
   readonly path: Path
 }
 
-function checkJunctorFields(narrowing: JsonSchema, spine: StructuralParent, path: Path, report: Report): void {
-  if (isSchema(narrowing.not)) checkNestedFields(narrowing.not, spine, [...path, 'not'], report)
+function checkJunctorFields(junctorSchema: JsonSchema, parent: StructuralParent, path: Path, report: Report): void {
+  if (isSchema(junctorSchema.not)) checkNestedFields(junctorSchema.not, parent, [...path, 'not'], report)
   for (const junctor of ['allOf', 'anyOf', 'oneOf'])
-    for (const [i, child] of ((narrowing[junctor] ?? []) as JsonSchema[]).entries())
-      checkNestedFields(child, spine, [...path, junctor, i], report)
+    for (const [i, child] of ((junctorSchema[junctor] ?? []) as JsonSchema[]).entries())
+      checkNestedFields(child, parent, [...path, junctor, i], report)
 }
 
-function checkNestedFields(narrowing: JsonSchema, spine: StructuralParent, path: Path, report: Report): void {
-  const { schema } = spine
+function checkNestedFields(junctorSchema: JsonSchema, parent: StructuralParent, path: Path, report: Report): void {
+  const { schema } = parent
   if (!schema) {
-    report.required(spine.path, `because it is defined in ${toDottedPath(path)}`)
+    report.required(parent.path, `because it is defined in ${toDottedPath(path)}`)
     return
   }
-  checkJunctorFields(narrowing, spine, path, report)
+  checkJunctorFields(junctorSchema, parent, path, report)
   const { items } = schema
-  if (isSchema(narrowing.items))
+  if (isSchema(junctorSchema.items))
     checkNestedFields(
-      narrowing.items,
-      { schema: isSchema(items) ? items : undefined, path: [...spine.path, 'items'] },
+      junctorSchema.items,
+      { schema: isSchema(items) ? items : undefined, path: [...parent.path, 'items'] },
       [...path, 'items'],
       report,
     )
-  for (const [name, child] of Object.entries(narrowing.properties ?? {})) {
+  for (const [name, child] of Object.entries(junctorSchema.properties ?? {})) {
     const named = Object.hasOwn(schema.properties ?? {}, name) ? schema.properties?.[name] : undefined
     checkNestedFields(
       child,
-      { schema: named, path: keyed(spine.path, 'properties', name) },
+      { schema: named, path: keyed(parent.path, 'properties', name) },
       keyed(path, 'properties', name),
       report,
     )

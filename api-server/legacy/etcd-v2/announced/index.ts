@@ -27,57 +27,61 @@ export interface Announced {
   /** Syncs the key with its object, unless a client owns it. */
   align(draft: Draft, key: string, nowMs: number): Failure | undefined
   /** Calls `onChange` with keys that may need a sync. Returns a function that unsubscribes. */
-  follow(told: (keys: Iterable<string>) => void): () => void
+  follow(onChange: (keys: Iterable<string>) => void): () => void
 }
 
 /** Outside the root that client keys can address, like users and roles. */
 const RECORDS = '_announced'
 
 export function createAnnounced(registry: Registry, tree: () => Tree, reportFault: ReportFault): Announced {
-  const sayings = createAnnouncementIndex()
+  const announcements = createAnnouncementIndex()
   const listeners = new Set<(keys: Iterable<string>) => void>()
-  const tell = (keys: ReadonlySet<string>): void => {
-    if (keys.size > 0) for (const told of listeners) told(keys)
+  const notify = (keys: ReadonlySet<string>): void => {
+    if (keys.size > 0) for (const onChange of listeners) onChange(keys)
   }
   const names = new AnnounceNames()
   const put = (kind: Pick<Kind, 'kind'>, key: string, entry: Entry | undefined) =>
-    sayings.put(`${kind.kind} ${key}`, entry && read(entry, names, reportFault))
+    announcements.put(`${kind.kind} ${key}`, entry && read(entry, names, reportFault))
   const namespaces = registry.feed.cache(Namespace as Kind)
   for (const entry of namespaces.entries.from('')) names.put(entry.name, objectOf(entry))
   const onNamespace = (key: string, entry: Entry | undefined): void => {
     if (!names.put(key.slice(key.indexOf('/') + 1), entry && objectOf(entry))) return
-    for (const pod of registry.feed.cache(Pod as Kind).entries.from('')) tell(put(Pod, pod.key, pod))
+    for (const pod of registry.feed.cache(Pod as Kind).entries.from('')) notify(put(Pod, pod.key, pod))
   }
   namespaces.watchers.add({ deliver: ({ key, entry }) => onNamespace(key, entry) }, undefined)
   for (const kind of [Pod, Unit] as Kind[]) {
     const cache = registry.feed.cache(kind)
     for (const entry of cache.entries.from('')) put(kind, entry.key, entry)
-    cache.watchers.add({ deliver: ({ key, entry }) => tell(put(kind, key, entry)) }, undefined)
+    cache.watchers.add({ deliver: ({ key, entry }) => notify(put(kind, key, entry)) }, undefined)
   }
   const machines = registry.feed.cache(Machine as Kind)
-  machines.watchers.add({ deliver: ({ key }) => tell(sayings.onMachine(key.slice(key.indexOf('/') + 1))) }, undefined)
+  machines.watchers.add(
+    { deliver: ({ key }) => notify(announcements.onMachine(key.slice(key.indexOf('/') + 1))) },
+    undefined,
+  )
   const valueAt = (key: string): string | undefined => {
-    const said = sayings.at(key)
-    const host = said && ('address' in said.at ? said.at.address : addressOf(registry, said.at.machine))
-    return host && `${host}:${said.port}`
+    const announced = announcements.at(key)
+    const host =
+      announced && ('address' in announced.at ? announced.at.address : addressOf(registry, announced.at.machine))
+    return host && `${host}:${announced.port}`
   }
   return {
-    keys: () => [...sayings.keys(), ...recorded(tree(), RECORDS)],
-    concerns: sayings.has,
+    keys: () => [...announcements.keys(), ...recorded(tree(), RECORDS)],
+    concerns: announcements.has,
     isAligned: (key) => nextStep(tree(), key, valueAt(key)) === 'nothing',
     align: (draft, key, nowMs) => alignKey(draft, key, valueAt(key), nowMs),
-    follow: (told) => {
-      listeners.add(told)
-      return () => listeners.delete(told)
+    follow: (onChange) => {
+      listeners.add(onChange)
+      return () => listeners.delete(onChange)
     },
   }
 }
 
 function createAnnouncementIndex() {
-  const said = new Map<string, Announcement>()
+  const announced = new Map<string, Announcement>()
   const idsAt = new Map<string, Set<string>>()
   const remove = (id: string, { key }: Announcement): void => {
-    said.delete(id)
+    announced.delete(id)
     const ids = idsAt.get(key)
     ids?.delete(id)
     if (ids?.size === 0) idsAt.delete(key)
@@ -87,22 +91,22 @@ function createAnnouncementIndex() {
     has: (key: string) => idsAt.has(key),
     /** Of several objects with one key a Unit wins, then the oldest pod. All servers must choose the same one. */
     at: (key: string): Announcement | undefined => {
-      const age = (id: string) => `${id.startsWith(Unit.kind) ? 0 : 1} ${said.get(id)?.createdAt} ${id}`
+      const age = (id: string) => `${id.startsWith(Unit.kind) ? 0 : 1} ${announced.get(id)?.createdAt} ${id}`
       const [oldest = ''] = [...(idsAt.get(key) ?? [])].toSorted((one, other) => (age(one) < age(other) ? -1 : 1))
-      return said.get(oldest)
+      return announced.get(oldest)
     },
     /** Returns the keys that may need a sync. */
     put: (id: string, now: Announcement | undefined): ReadonlySet<string> => {
-      const before = said.get(id)
+      const before = announced.get(id)
       if (before) remove(id, before)
       if (now) {
-        said.set(id, now)
+        announced.set(id, now)
         idsAt.set(now.key, (idsAt.get(now.key) ?? new Set()).add(id))
       }
       return new Set([before, now].flatMap((one) => one?.key ?? []))
     },
     onMachine: (machine: string): ReadonlySet<string> =>
-      new Set([...said.values()].flatMap(({ key, at }) => ('machine' in at && at.machine === machine ? key : []))),
+      new Set([...announced.values()].flatMap(({ key, at }) => ('machine' in at && at.machine === machine ? key : []))),
   }
 }
 

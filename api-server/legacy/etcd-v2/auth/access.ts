@@ -14,8 +14,8 @@ export interface Access {
   /** If false, all requests are allowed. */
   readonly enabled: boolean
   /** Both methods reject if too many password checks are pending. */
-  mayUseKey(asking: AuthRequest, access: KeyAccess): Promise<boolean>
-  isRoot(asking: AuthRequest): Promise<boolean>
+  mayUseKey(authRequest: AuthRequest, access: KeyAccess): Promise<boolean>
+  isRoot(authRequest: AuthRequest): Promise<boolean>
 }
 
 export function createAccess(replica: Replica, passwords: Passwords): Access {
@@ -27,17 +27,17 @@ export function createAccess(replica: Replica, passwords: Passwords): Access {
     if (!shown || !user || !node) return undefined
     return (await passwords.verify(node, user.password, shown.password)) ? user : undefined
   }
-  const whoIs = ({ request, caller }: AuthRequest) => {
+  const identify = ({ request, caller }: AuthRequest) => {
     if (request.headers.authorization) return authenticate(request)
     const { certificateName } = caller
     return certificateName === undefined ? undefined : userOf(replica.tree, certificateName)
   }
-  const mayUseKey: Access['mayUseKey'] = async (asking, access) => {
-    if (!isEnabled(replica.tree) || isClusterAdministrator(asking)) return true
-    const user = await whoIs(asking)
+  const mayUseKey: Access['mayUseKey'] = async (authRequest, access) => {
+    if (!isEnabled(replica.tree) || isClusterAdministrator(authRequest)) return true
+    const user = await identify(authRequest)
     if (user) return (user.roles ?? []).some((name) => allows(name, access))
     // As in etcd, guests do not need a wildcard pattern for recursive requests.
-    return !asking.request.headers.authorization && allows(GUEST, { ...access, recursive: false })
+    return !authRequest.request.headers.authorization && allows(GUEST, { ...access, recursive: false })
   }
   const allows = (name: string, access: KeyAccess) => {
     const role = roleOf(replica.tree, name)
@@ -48,9 +48,9 @@ export function createAccess(replica: Replica, passwords: Passwords): Access {
       return isEnabled(replica.tree)
     },
     mayUseKey,
-    isRoot: async (asking) => {
-      if (!isEnabled(replica.tree) || isClusterAdministrator(asking)) return true
-      return (await whoIs(asking))?.roles?.includes(ROOT) ?? false
+    isRoot: async (authRequest) => {
+      if (!isEnabled(replica.tree) || isClusterAdministrator(authRequest)) return true
+      return (await identify(authRequest))?.roles?.includes(ROOT) ?? false
     },
   }
 }

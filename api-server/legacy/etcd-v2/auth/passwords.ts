@@ -3,7 +3,7 @@ import { createHmac, randomBytes, type ScryptOptions, scrypt, timingSafeEqual } 
 
 /** Each hash takes 16 MiB and tens of milliseconds. Requests beyond the queue limit are rejected as busy. */
 const COST = { N: 16_384, r: 8, p: 1, maxmem: 64 * 1024 * 1024 } as const
-const MAX_AT_ONCE = 2
+const MAX_CONCURRENT = 2
 const MAX_WAITING = 500
 const HASH_BYTES = 32
 
@@ -15,13 +15,13 @@ export interface Passwords {
 }
 
 export function createPasswords(): Passwords {
-  const inTurn = createHashLimiter()
+  const limited = createHashLimiter()
   const secret = randomBytes(32)
   const right = new WeakMap<object, Buffer>()
   return {
     hash: async (password) => {
       const salt = randomBytes(16)
-      const derived = await inTurn(() => derive(password, salt, COST))
+      const derived = await limited(() => derive(password, salt, COST))
       return ['scrypt', COST.N, COST.r, COST.p, salt.toString('base64'), derived.toString('base64')].join('$')
     },
     verify: async (owner, hashed, password) => {
@@ -30,7 +30,7 @@ export function createPasswords(): Passwords {
       if (known && timingSafeEqual(known, digest)) return true
       const [, N, r, p, salt = '', expected = ''] = hashed.split('$')
       const cost = { ...COST, N: Number(N), r: Number(r), p: Number(p) }
-      const derived = await inTurn(() => derive(password, Buffer.from(salt, 'base64'), cost))
+      const derived = await limited(() => derive(password, Buffer.from(salt, 'base64'), cost))
       const isRight = timingSafeEqual(derived, Buffer.from(expected, 'base64'))
       if (isRight) right.set(owner, digest)
       return isRight
@@ -48,7 +48,7 @@ function createHashLimiter(): <T>(work: () => Promise<T>) => Promise<T> {
   const waiting: (() => void)[] = []
   let busy = 0
   return async (work) => {
-    if (busy >= MAX_AT_ONCE) {
+    if (busy >= MAX_CONCURRENT) {
       if (waiting.length >= MAX_WAITING) throw new Error('too many passwords are being checked')
       await new Promise<void>((go) => waiting.push(go))
     } else busy += 1

@@ -50,11 +50,11 @@ export interface Role {
   readonly revoke?: Permissions
 }
 
-const EVERYTHING: Permissions = { read: ['/*'], write: ['/*'] }
+const ALL_PERMISSIONS: Permissions = { read: ['/*'], write: ['/*'] }
 /** Immutable and never stored. */
-const ROOT_ROLE: Role = { role: ROOT, permissions: EVERYTHING }
+const ROOT_ROLE: Role = { role: ROOT, permissions: ALL_PERMISSIONS }
 /** The default permissions of unauthenticated clients. */
-export const GUEST_ROLE: Role = { role: GUEST, permissions: EVERYTHING }
+export const GUEST_ROLE: Role = { role: GUEST, permissions: ALL_PERMISSIONS }
 
 export const keyOfUser = (name: string) => `${USERS}/${bytesOfText(name)}`
 export const keyOfRole = (name: string) => `${ROLES}/${bytesOfText(name)}`
@@ -98,9 +98,9 @@ export function roleNames(tree: Tree): string[] {
 }
 
 /** Omits hidden names, as etcd's key listing does. */
-function namesIn(tree: Tree, folder: string): string[] {
-  const keys = [...(tree.get(folder)?.children?.keys() ?? [])].filter((key) => !isHidden(key))
-  return keys.map((key) => Buffer.from(key.slice(folder.length + 1), 'latin1').toString('utf8')).sort(byBytes)
+function namesIn(tree: Tree, directory: string): string[] {
+  const keys = [...(tree.get(directory)?.children?.keys() ?? [])].filter((key) => !isHidden(key))
+  return keys.map((key) => Buffer.from(key.slice(directory.length + 1), 'latin1').toString('utf8')).sort(byBytes)
 }
 
 function byBytes(a: string, b: string): number {
@@ -177,10 +177,10 @@ function granting(old: Permissions, more: Permissions): Permissions {
   return { read: both('read'), write: both('write') }
 }
 
-function revoking(old: Permissions, gone: Permissions): Permissions {
+function revoking(old: Permissions, revoked: Permissions): Permissions {
   const left = (verb: 'read' | 'write') => {
     const patterns = new Set(old[verb])
-    for (const pattern of gone[verb] ?? []) patterns.delete(pattern)
+    for (const pattern of revoked[verb] ?? []) patterns.delete(pattern)
     return sorted(patterns)
   }
   return { read: left('read'), write: left('write') }

@@ -74,8 +74,8 @@ export class ObjectBatch {
   }
 
   /** Whether a key below the directory was taken. */
-  isBusyBelow(folder: string): boolean {
-    for (const key of this.#keys) if (isBelow(key, folder)) return true
+  isBusyBelow(directory: string): boolean {
+    for (const key of this.#keys) if (isBelow(key, directory)) return true
     return false
   }
 

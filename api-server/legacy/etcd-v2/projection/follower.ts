@@ -21,7 +21,7 @@ interface DerivedKeys {
   concerns(key: string): boolean
   /** Also true for unrelated keys. */
   isAligned(key: string): boolean
-  follow(told: (keys: Iterable<string>) => void): () => void
+  follow(onChange: (keys: Iterable<string>) => void): () => void
 }
 
 interface Followed {
@@ -44,10 +44,10 @@ export async function follow(followed: Followed): Promise<Following> {
   const unfollow = [shown, ...beside].map((source) => source.follow((keys) => follower.lookAt(keys)))
   replica.onApplied = (entries) => follower.heard(entries)
   await follower.lookAtAll()
-  const looking = setInterval(() => void follower.lookAtAll(), RESYNC_INTERVAL_MS)
+  const resyncTimer = setInterval(() => void follower.lookAtAll(), RESYNC_INTERVAL_MS)
   return {
     close: () => {
-      clearInterval(looking)
+      clearInterval(resyncTimer)
       for (const stop of unfollow) stop()
       replica.onApplied = undefined
       follower.close()

@@ -11,7 +11,7 @@ import { FLANNEL } from './flannel.ts'
 import { type Following, follow } from './follower.ts'
 import { createFaultReporter, createProjectedKeys } from './projected-keys.ts'
 import { locate, type Projection } from './projection.ts'
-import { type ObjectVerb, Projector, refusalOf } from './projector.ts'
+import { checkPermission, type ObjectVerb, Projector } from './projector.ts'
 import { Semaphores } from './semaphores.ts'
 
 /** Sets up the projections of the etcd v2 API. */
@@ -52,16 +52,19 @@ export function createProjectionLayer(
   return {
     projector,
     mayRead: (identity, { key, recursive, wait }) => {
-      const ask = (verb: ObjectVerb, { kind }: Projection, name?: string) =>
-        refusalOf(authorizer, identity, { verb, kind, name, object: shown.at(key)?.object })
+      const checkAccess = (verb: ObjectVerb, { kind }: Projection, name?: string) =>
+        checkPermission(authorizer, identity, { verb, kind, name, object: shown.at(key)?.object })
       if (key !== '/' && !projector.concerns(key)) return undefined
       const location = locate(PROJECTIONS, key)
-      if (location.is === 'object') return ask(wait ? 'watch' : 'get', location.projection, shown.at(key)?.entry.name)
+      if (location.is === 'object')
+        return checkAccess(wait ? 'watch' : 'get', location.projection, shown.at(key)?.entry.name)
       if (location.is !== 'above') return undefined
       const seen = location.projections.filter(
         ({ directories }) => directories.includes(key) || (recursive && isBelow(directories[0], key)),
       )
-      return seen.map((projection) => ask(wait ? 'watch' : 'list', projection)).find((refused) => refused !== undefined)
+      return seen
+        .map((projection) => checkAccess(wait ? 'watch' : 'list', projection))
+        .find((refused) => refused !== undefined)
     },
     follow: (writer) => follow({ shown, beside: [announced, semaphores], replica, writer, log }),
   }

@@ -17,7 +17,7 @@ export interface ProjectedKeys {
   /** Every key of the projection that has an object, or a node in the tree. */
   keysOf(projection: Projection): ReadonlySet<string>
   /** Calls `onChange` with the keys of each changed object. Returns a function that unsubscribes. */
-  follow(told: (keys: ReadonlySet<string>) => void): () => void
+  follow(onChange: (keys: ReadonlySet<string>) => void): () => void
 }
 
 export function createProjectedKeys(
@@ -33,7 +33,7 @@ export function createProjectedKeys(
     for (const entry of cache.entries.from('')) held.changed(entry.key, entry)
     const deliver = ({ key, entry }: { key: string; entry: Parameters<Claims['changed']>[1] }) => {
       const keys = held.changed(key, entry)
-      for (const told of listeners) told(keys)
+      for (const onChange of listeners) onChange(keys)
     }
     cache.watchers.add({ deliver }, undefined)
   }
@@ -44,9 +44,9 @@ export function createProjectedKeys(
       return undefined
     },
     keysOf: (projection) => new Set([...(claims.get(projection)?.keys() ?? []), ...nodesOf(tree(), projection)]),
-    follow: (told) => {
-      listeners.add(told)
-      return () => listeners.delete(told)
+    follow: (onChange) => {
+      listeners.add(onChange)
+      return () => listeners.delete(onChange)
     },
   }
 }
@@ -111,10 +111,10 @@ export class Claims {
   #claimsOf(entry: Entry): Claim[] {
     const object = objectOf(entry)
     if (object.metadata.deletionTimestamp !== undefined) return [] // legacy clients see it as deleted
-    const showing = this.#projection.toNodes(object)
-    if (!isFault(showing))
-      return showing.map((node) => ({ projection: this.#projection, entry, object, node: bytesOf(node) }))
-    this.#reportFault({ entry, object }, showing.fault)
+    const projected = this.#projection.toNodes(object)
+    if (!isFault(projected))
+      return projected.map((node) => ({ projection: this.#projection, entry, object, node: bytesOf(node) }))
+    this.#reportFault({ entry, object }, projected.fault)
     return []
   }
 
@@ -152,13 +152,13 @@ function ageKey({ object, entry }: Claim): string {
 const MAX_REMEMBERED = 10_000
 
 export function createFaultReporter(registry: Registry, log: Logger): ReportFault {
-  const said = new Set<string>()
+  const reported = new Set<string>()
   return ({ entry, object }, reason) => {
     const why = reason.slice(0, MAX_REASON_LENGTH)
     const id = `${object.metadata.uid} ${why}`
-    if (said.has(id)) return
-    if (said.size >= MAX_REMEMBERED) said.clear()
-    said.add(id)
+    if (reported.has(id)) return
+    if (reported.size >= MAX_REMEMBERED) reported.clear()
+    reported.add(id)
     log.warn({ kind: object.kind, name: entry.name, why }, 'failed to project an object to an etcd v2 key')
     registry
       .create(Event as Kind, entry.namespace ?? 'default', eventOf(object, entry.name, why, id))

@@ -52,8 +52,8 @@ export interface Projection {
   heldBy(object: ApiObject, machine: string): ApiObject
 }
 
-export function isFault(showing: readonly ProjectedNode[] | Fault): showing is Fault {
-  return 'fault' in showing
+export function isFault(result: readonly ProjectedNode[] | Fault): result is Fault {
+  return 'fault' in result
 }
 
 /** A key is a projected object, an invalid location, a directory of projected keys, or unrelated. */
@@ -69,9 +69,9 @@ export function locate(projections: readonly Projection[], key: string): Locatio
   const above = projections.filter(({ directories }) => directories.some((each) => each === key || isBelow(each, key)))
   if (above.length > 0) return { is: 'above', projections: above }
   const projection = projections.find(({ directories }) => isBelow(key, directories[0]))
-  const standing = projection?.standing(key) ?? 'plain'
-  if (projection === undefined || standing === 'plain') return { is: 'plain' }
-  return standing === 'object' ? { is: 'object', projection } : { is: 'refused', why: standing }
+  const keyClass = projection?.standing(key) ?? 'plain'
+  if (projection === undefined || keyClass === 'plain') return { is: 'plain' }
+  return keyClass === 'object' ? { is: 'object', projection } : { is: 'refused', why: keyClass }
 }
 
 /** Whether `locate` can return anything other than `plain`. Called for every write, so it does not allocate. */

@@ -50,7 +50,7 @@ interface ProjectorDeps {
 }
 
 const OWNERSHIP = updatedBy({ manager: 'etcd-v2' })
-const MAX_QUESTIONS = 50
+const MAX_CATCH_UP_ATTEMPTS = 50
 const MAX_NAMES = 10
 
 export class Projector {
@@ -75,7 +75,7 @@ export class Projector {
    */
   async upToDate(): Promise<void> {
     const { registry, replica } = this.#deps
-    for (let asked = 0; asked < MAX_QUESTIONS; asked++) {
+    for (let attempt = 0; attempt < MAX_CATCH_UP_ATTEMPTS; attempt++) {
       const before = replica.indexRevision
       await registry.fresh.ensure()
       if (before === replica.indexRevision) return
@@ -83,66 +83,78 @@ export class Projector {
     throw new Error('other servers write faster than this one can catch up')
   }
 
-  decide(draft: Draft, task: Task, turn: DecisionContext): Verdict {
+  decide(draft: Draft, task: Task, context: DecisionContext): Verdict {
     const { semaphores } = this.#deps
-    if (semaphores.concerns(task.key)) return semaphores.decide(draft, task, turn)
-    return semaphores.refusal(draft, task, turn) ?? this.#decide(draft, task, turn)
+    if (semaphores.concerns(task.key)) return semaphores.decide(draft, task, context)
+    return semaphores.refusal(draft, task, context) ?? this.#decide(draft, task, context)
   }
 
-  #decide(draft: Draft, task: Task, turn: DecisionContext): Verdict {
+  #decide(draft: Draft, task: Task, context: DecisionContext): Verdict {
     const { projections } = this.#deps.shown
     const key = task.do === 'create-in-order' ? `${task.key}/${draft.index + 1}` : task.key
     const location = locate(projections, key)
-    if (location.is === 'object') return this.#decideObject(draft, task, turn, location.projection)
-    if (task.do === 'align') return this.#deps.announced.align(draft, key, turn.nowMs) ?? 'nothing'
-    if (location.is === 'above') return this.#decideAbove(draft, task, turn, location.projections)
+    if (location.is === 'object') return this.#decideObject(draft, task, context, location.projection)
+    if (task.do === 'align') return this.#deps.announced.align(draft, key, context.nowMs) ?? 'nothing'
+    if (location.is === 'above') return this.#decideAbove(draft, task, context, location.projections)
     const isRemoval = task.do === 'expire' || task.do === 'delete' || task.do === 'delete-if'
     if (location.is === 'refused' && !isRemoval) return inBytes(location.why)
-    return decide(draft, task, turn.nowMs) ?? 'nothing'
+    return decide(draft, task, context.nowMs) ?? 'nothing'
   }
 
-  #decideObject(draft: Draft, task: Task, turn: DecisionContext, projection: Projection): Verdict {
+  #decideObject(draft: Draft, task: Task, context: DecisionContext, projection: Projection): Verdict {
     const { key } = task
-    if (!turn.batch.take([key])) return 'later'
-    const failed = this.#align(draft, key, turn)
+    if (!context.batch.take([key])) return 'later'
+    const failed = this.#align(draft, key, context)
     if (failed !== undefined) return failed
     if (task.do === 'align') return 'nothing'
     const claim = this.#deps.shown.at(key)
-    const refused = this.#refusal(turn, verbOf(task, claim), projection, claim)
+    const refused = this.#refusal(context, verbOf(task, claim), projection, claim)
     if (refused) return refused
-    return this.#together(draft, task, turn, () => this.#objectWrite(projection, claim, draft.get(key) ?? key, turn))
+    return this.#together(draft, task, context, () =>
+      this.#objectWrite(projection, claim, draft.get(key) ?? key, context),
+    )
   }
 
-  #decideAbove(draft: Draft, task: Write | Expiry, turn: DecisionContext, projections: readonly Projection[]): Verdict {
+  #decideAbove(
+    draft: Draft,
+    task: Write | Expiry,
+    context: DecisionContext,
+    projections: readonly Projection[],
+  ): Verdict {
     const { key } = task
     if (task.do !== 'expire' && task.do !== 'delete' && task.do !== 'delete-if') {
       if (task.expires !== undefined) return failure(209, 'a directory of objects cannot have a time to live')
-      const makesFile = (task.do === 'set' || task.do === 'create') && !task.dir
-      return makesFile && draft.get(key) === undefined
+      const createsFile = (task.do === 'set' || task.do === 'create') && !task.dir
+      return createsFile && draft.get(key) === undefined
         ? failure(102, key)
-        : (decide(draft, task, turn.nowMs) ?? 'nothing')
+        : (decide(draft, task, context.nowMs) ?? 'nothing')
     }
     const keys = projections.flatMap((each) => [...this.#deps.shown.keysOf(each)]).filter((each) => isBelow(each, key))
     if (keys.length > MAX_KEYS)
       return failure(108, `${key} holds ${keys.length} objects; at most ${MAX_KEYS} can be deleted at once`)
-    if (turn.batch.isBusyBelow(key) || !turn.batch.take(keys)) return 'later'
-    for (const each of keys) this.#align(draft, each, turn)
+    if (context.batch.isBusyBelow(key) || !context.batch.take(keys)) return 'later'
+    for (const each of keys) this.#align(draft, each, context)
     const claims = keys.flatMap((each) => this.#deps.shown.at(each) ?? [])
     for (const claim of claims) {
-      const refused = this.#refusal(turn, 'delete', claim.projection, claim)
+      const refused = this.#refusal(context, 'delete', claim.projection, claim)
       if (refused) return refused
     }
-    return this.#together(draft, task, turn, () => this.#removeAll(claims))
+    return this.#together(draft, task, context, () => this.#removeAll(claims))
   }
 
   /** Applies both the node change and the object write, or neither. */
-  #together(draft: Draft, task: Write | Expiry, turn: DecisionContext, write: () => PreparedWrite | Failure): Verdict {
+  #together(
+    draft: Draft,
+    task: Write | Expiry,
+    context: DecisionContext,
+    write: () => PreparedWrite | Failure,
+  ): Verdict {
     const undo = draft.save()
-    const done = decide(draft, task, turn.nowMs)
+    const done = decide(draft, task, context.nowMs)
     if (done === undefined) return 'nothing'
     if (isFailure(done)) return done
     const written = prepared(write)
-    if (!isFailure(written) && turn.batch.add(written)) return done
+    if (!isFailure(written) && context.batch.add(written)) return done
     undo()
     return isFailure(written) ? inBytes(written) : 'later'
   }
@@ -162,7 +174,12 @@ export class Projector {
     claim: Claim | undefined,
   ): Failure | undefined {
     if (identity === undefined) return undefined
-    return refusalOf(this.#deps.authorizer, identity, { verb, kind, name: claim?.entry.name, object: claim?.object })
+    return checkPermission(this.#deps.authorizer, identity, {
+      verb,
+      kind,
+      name: claim?.entry.name,
+      object: claim?.object,
+    })
   }
 
   #objectWrite(
@@ -177,14 +194,14 @@ export class Projector {
     const { key, value, expires } = node
     if (value === undefined) return failure(102, key)
     const nameAt = (other: string) => shown.at(other)?.entry.name
-    const meant = projection.toObject({ key: textOf(key), value: textOf(value), expires }, claim?.object, nameAt)
-    if (isFailure(meant)) return meant
+    const desired = projection.toObject({ key: textOf(key), value: textOf(value), expires }, claim?.object, nameAt)
+    if (isFailure(desired)) return desired
     const machine = claim || !identity ? undefined : machineOf(identity)
-    const next = machine === undefined ? meant : projection.heldBy(meant, machine)
+    const next = machine === undefined ? desired : projection.heldBy(desired, machine)
     const place = claim ? placeOf(claim) : this.#freePlace(projection, next)
     if (place === undefined) return failure(105, key)
     const wanted = { verb: claim ? 'update' : 'create', ...place, object: claim?.object ?? next, next } as const
-    const refused = identity && refusalOf(authorizer, identity, wanted)
+    const refused = identity && checkPermission(authorizer, identity, wanted)
     if (refused) return refused
     const copy = structuredClone(next)
     return prepareWrite(registry, place, { ...copy, metadata: { ...copy.metadata, name: place.name } }, OWNERSHIP)
@@ -226,18 +243,18 @@ function keyOf({ kind, namespace, name }: ObjectLocation): string {
 /** Syncing a node with its object, which produces at most one event. */
 
 /** Caches values that are known to be equivalent to their object. */
-const proven = new WeakMap<Claim, string>()
+const equivalentValues = new WeakMap<Claim, string>()
 
 /** A value written by a client is kept as long as it is equivalent to the object. */
 export function isAligned(node: Node | undefined, claim: Claim | undefined): boolean {
   if (claim === undefined || node === undefined) return claim === undefined && node === undefined
   const { projection, object, node: shown } = claim
   if (node.value === undefined || node.expires !== shown.expires) return false
-  if (node.value === shown.value || node.value === proven.get(claim)) return true
+  if (node.value === shown.value || node.value === equivalentValues.get(claim)) return true
   const value = Buffer.from(node.value, 'latin1').toString('utf8')
-  const meant = projection.toObject({ key: node.key, value, expires: node.expires }, object, () => undefined)
-  if (!isDeepStrictEqual(meant, object)) return false
-  proven.set(claim, node.value)
+  const desired = projection.toObject({ key: node.key, value, expires: node.expires }, object, () => undefined)
+  if (!isDeepStrictEqual(desired, object)) return false
+  equivalentValues.set(claim, node.value)
   return true
 }
 
@@ -250,8 +267,8 @@ function alignNode(
 ): Failure | 'aligned' | undefined {
   const node = draft.get(key)
   if (isAligned(node, claim)) return 'aligned'
-  const isInTheWay = node !== undefined && (claim === undefined || node.value === undefined)
-  if (isInTheWay) apply(draft, { ...WRITE, do: 'delete', key, dir: true, recursive: true, expires: undefined }, nowMs)
+  const isObsolete = node !== undefined && (claim === undefined || node.value === undefined)
+  if (isObsolete) apply(draft, { ...WRITE, do: 'delete', key, dir: true, recursive: true, expires: undefined }, nowMs)
   if (claim === undefined) return undefined
   const { value, expires } = claim.node
   // An update keeps the creation index, because it is still the same object.
@@ -279,14 +296,14 @@ interface Wanted {
 }
 
 /** Returns undefined if allowed, and otherwise etcd's error with the RBAC message as its cause. */
-export function refusalOf(authorizer: Authorizer, identity: Identity, wanted: Wanted): Failure | undefined {
+export function checkPermission(authorizer: Authorizer, identity: Identity, wanted: Wanted): Failure | undefined {
   const { verb, kind, name, object, next = object } = wanted
-  const asked = { verb, group: kind.group, resource: kind.plural, name }
-  const decision = authorizer.decide(identity, asked)
+  const attempt = { verb, group: kind.group, resource: kind.plural, name }
+  const decision = authorizer.decide(identity, attempt)
   if (!decision.allowed) return failure(110, bytesOfText(decision.reason))
   const { condition } = decision
   if (condition === undefined || object === undefined || next === undefined) return undefined
   if (meetsCondition(identity, condition, object) && isTransitionAllowed(identity, condition, object, next))
     return undefined
-  return failure(110, bytesOfText(forbiddenMessage(identity, asked)))
+  return failure(110, bytesOfText(forbiddenMessage(identity, attempt)))
 }

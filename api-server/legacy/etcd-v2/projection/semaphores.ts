@@ -74,8 +74,8 @@ export class Semaphores {
   }
 
   /** Calls `onChange` with keys that may need a sync. Returns a function that unsubscribes. */
-  follow(told: (keys: Iterable<string>) => void): () => void {
-    const deliver = ({ key }: { key: string }) => told(semaphoresOf(key.slice(key.indexOf('/') + 1)))
+  follow(onChange: (keys: Iterable<string>) => void): () => void {
+    const deliver = ({ key }: { key: string }) => onChange(semaphoresOf(key.slice(key.indexOf('/') + 1)))
     return this.#registry.feed.cache(POLICY).watchers.add({ deliver }, undefined)
   }
 
@@ -88,21 +88,21 @@ export class Semaphores {
   }
 
   /** Applies etcd's semantics to the semaphore and adds the corresponding policy write. */
-  decide(draft: Draft, task: Task, turn: DecisionContext): Verdict {
+  decide(draft: Draft, task: Task, context: DecisionContext): Verdict {
     const { key } = task
     const shown = this.#shownAt(key)
-    if (shown && !turn.batch.take([key])) return 'later'
+    if (shown && !context.batch.take([key])) return 'later'
     const undo = draft.save()
-    const now = new Date(turn.nowMs)
+    const now = new Date(context.nowMs)
     const policy = shown && syncSemaphore(draft, key, shown, now)
     const before = draft.get(key)?.value
     // Decide first, so that a client that lost a race gets a compare failure and retries.
-    const verdict = task.do === 'align' ? 'nothing' : (decide(draft, task, turn.nowMs) ?? 'nothing')
+    const verdict = task.do === 'align' ? 'nothing' : (decide(draft, task, context.nowMs) ?? 'nothing')
     const isChange = typeof verdict !== 'string' && !isFailure(verdict)
-    const refused = isChange ? this.#turnRefusal(draft, task, before, turn.identity) : undefined
+    const refused = isChange ? this.#turnRefusal(draft, task, before, context.identity) : undefined
     const written =
       refused ?? (shown && policy ? this.#written(draft, key, { ...shown, policy }, isChange, now) : NOTHING)
-    if (!isFailure(written) && turn.batch.add(written)) return verdict
+    if (!isFailure(written) && context.batch.add(written)) return verdict
     undo()
     return isFailure(written) ? written : 'later'
   }
@@ -170,13 +170,13 @@ function ownLockOnlyError(machine: string): Failure {
 const hasTakenOver = (nodes: NodeLookup, key: string, { policy }: SemaphorePolicy): boolean =>
   nodes.get(RECORDS + key)?.value === policy.metadata.uid
 
-const says = (nodes: NodeLookup, key: string, policy: Readonly<UpdatePolicy>): boolean => {
+const matchesPolicy = (nodes: NodeLookup, key: string, policy: Readonly<UpdatePolicy>): boolean => {
   const node = nodes.get(key)
   return node?.value !== undefined && node.expires === undefined && matchesPolicyLocks(policy, textOf(node.value))
 }
 
 const isInLine = (nodes: NodeLookup, key: string, shown: SemaphorePolicy): boolean =>
-  hasTakenOver(nodes, key, shown) && says(nodes, key, shown.policy)
+  hasTakenOver(nodes, key, shown) && matchesPolicy(nodes, key, shown.policy)
 
 /** Syncs the key with the policy, and returns the policy including the adopted holders. */
 function syncSemaphore(draft: Draft, key: string, shown: SemaphorePolicy, now: Date): Readonly<UpdatePolicy> {
@@ -187,7 +187,7 @@ function syncSemaphore(draft: Draft, key: string, shown: SemaphorePolicy, now: D
   const policy = isNew ? adoptHolders(shown.policy, textOf(node?.value ?? ''), now) : shown.policy
   if (node && node.value === undefined) write({ do: 'delete', key, recursive: true })
   // An update keeps the creation index.
-  if (!says(draft, key, policy))
+  if (!matchesPolicy(draft, key, policy))
     write({ do: draft.get(key) ? 'update' : 'create', key, value: bytesOfText(semaphoreText(policy)) })
   if (isNew) write({ do: 'set', key: RECORDS + key, value: policy.metadata.uid ?? '' })
   return policy

@@ -54,8 +54,8 @@ export async function backup(
   flags: BackupFlags,
   { env, signal, say, note }: CommandContext,
 ): Promise<void> {
-  const folder = dirname(resolve(file))
-  if (!existsSync(folder)) throw new Error(`cannot write the backup: directory ${folder} does not exist`)
+  const directory = dirname(resolve(file))
+  if (!existsSync(directory)) throw new Error(`cannot write the backup: directory ${directory} does not exist`)
   const secret = await readBackupKey(flags.encryptWith, env)
   const dataDir = flags.dataDir || env.FLOTILLA_DATA_DIR || DEFAULT_DATA_DIR
   const files = flags.withPki ? await readPki(dataDir) : []
@@ -300,6 +300,6 @@ class V2Keys {
   }
 }
 
-function isWithin(key: string, folder: string): boolean {
-  return key.startsWith(`${folder}/`)
+function isWithin(key: string, directory: string): boolean {
+  return key.startsWith(`${directory}/`)
 }

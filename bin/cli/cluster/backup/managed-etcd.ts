@@ -42,10 +42,10 @@ export async function startEtcdCopy(dataDir: string, spare: string, signal: Abor
   return startMemberCopy(options, signal, fits ? undefined : spare)
 }
 
-async function sizeOf(folder: string): Promise<number> {
-  const names = existsSync(folder) ? await readdir(folder, { recursive: true }) : []
+async function sizeOf(directory: string): Promise<number> {
+  const names = existsSync(directory) ? await readdir(directory, { recursive: true }) : []
   // A running etcd may delete files meanwhile; it is refused afterwards.
-  const files = await Promise.all(names.map((name) => stat(join(folder, name)).catch(() => undefined)))
+  const files = await Promise.all(names.map((name) => stat(join(directory, name)).catch(() => undefined)))
   return files.reduce((sum, file) => sum + (file?.size ?? 0), 0)
 }
 

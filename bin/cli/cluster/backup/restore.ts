@@ -134,14 +134,14 @@ interface Moved<T> {
 
 /** Runs `move` while no server can open the store in `dataDir`. Throws where one has it open. */
 async function moveStoreAside<T>(dataDir: string, move: () => Promise<T>): Promise<Moved<T>> {
-  const folder = storeDirectory(dataDir)
-  if (!existsSync(folder)) return { done: await move() }
+  const directory = storeDirectory(dataDir)
+  if (!existsSync(directory)) return { done: await move() }
   const aside = migratedStoreDirectory(dataDir)
-  const release = acquireLock(join(folder, 'owner'))
+  const release = acquireLock(join(directory, 'owner'))
   try {
     const done = await move()
     rmSync(aside, { recursive: true, force: true })
-    renameSync(folder, aside)
+    renameSync(directory, aside)
     rmSync(join(aside, 'owner'), { force: true })
     return { done, aside }
   } finally {
@@ -152,10 +152,10 @@ async function moveStoreAside<T>(dataDir: string, move: () => Promise<T>): Promi
 const SILENT_MS = 2_000
 
 function createProgressReporter(note: (text: string) => void): (progress: Progress) => void {
-  let saidMs = performance.now()
+  let reportedMs = performance.now()
   return ({ written, keys }) => {
-    if (performance.now() - saidMs < SILENT_MS || written >= keys) return
-    saidMs = performance.now()
+    if (performance.now() - reportedMs < SILENT_MS || written >= keys) return
+    reportedMs = performance.now()
     note(`restored ${written} of ${keys} keys`)
   }
 }

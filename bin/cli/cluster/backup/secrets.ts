@@ -20,7 +20,7 @@ import { withSecretKeys } from '../../../../api-server/store/sealed/sealed.ts'
 import type { KeyValue, SnapshotContent, SnapshotSource, StoredFile } from '../../../../api-server/store/store.ts'
 import { writeDurable } from '../../../../lib/os/durable-file.ts'
 
-const FOLDER = 'pki'
+const DIRECTORY = 'pki'
 const AUTHORITY = 'ca.key'
 /** There are two during a CA rotation. */
 const AUTHORITIES = [AUTHORITY, 'old-ca.key']
@@ -28,12 +28,12 @@ const NAME = /^[\w.-]+\.(?:key|crt)$/
 
 /** Throws if the keys are missing or unreadable. */
 export async function readPki(dataDir: string): Promise<StoredFile[]> {
-  const folder = join(dataDir, FOLDER)
+  const directory = join(dataDir, DIRECTORY)
   try {
-    const names = (await readdir(folder)).filter((name) => NAME.test(name)).sort()
-    if (!names.includes(AUTHORITY)) throw new Error(`${join(folder, AUTHORITY)} does not exist`)
+    const names = (await readdir(directory)).filter((name) => NAME.test(name)).sort()
+    if (!names.includes(AUTHORITY)) throw new Error(`${join(directory, AUTHORITY)} does not exist`)
     return await Promise.all(
-      names.map(async (name) => ({ path: `${FOLDER}/${name}`, content: await readFile(join(folder, name)) })),
+      names.map(async (name) => ({ path: `${DIRECTORY}/${name}`, content: await readFile(join(directory, name)) })),
     )
   } catch (error) {
     throw new Error(
@@ -45,33 +45,33 @@ export async function readPki(dataDir: string): Promise<StoredFile[]> {
 
 /** The CA keys among the files, PEM, the newest first. */
 export function authorityKeysIn(files: readonly StoredFile[]): string[] {
-  const found = AUTHORITIES.flatMap((name) => files.find(({ path }) => path === `${FOLDER}/${name}`) ?? [])
+  const found = AUTHORITIES.flatMap((name) => files.find(({ path }) => path === `${DIRECTORY}/${name}`) ?? [])
   return found.map(({ content }) => Buffer.from(content).toString())
 }
 
 /** Refuses to replace different keys, which agents and kubeconfigs may rely on, unless forced. */
 export async function checkPki(files: readonly StoredFile[], dataDir: string, force: boolean): Promise<void> {
-  const authority = files.find(({ path }) => path === `${FOLDER}/${AUTHORITY}`)
-  const present = join(dataDir, FOLDER, AUTHORITY)
+  const authority = files.find(({ path }) => path === `${DIRECTORY}/${AUTHORITY}`)
+  const present = join(dataDir, DIRECTORY, AUTHORITY)
   if (authority === undefined || force || !existsSync(present)) return
   if (!(await readFile(present)).equals(authority.content))
     throw new Error(
-      `${join(dataDir, FOLDER)} contains the keys of another control plane: restore into another --data-dir, or pass --force to replace them`,
+      `${join(dataDir, DIRECTORY)} contains the keys of another control plane: restore into another --data-dir, or pass --force to replace them`,
     )
 }
 
 export async function writePki(files: readonly StoredFile[], dataDir: string): Promise<void> {
-  const folder = join(dataDir, FOLDER)
+  const directory = join(dataDir, DIRECTORY)
   if (files.length === 0) return
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  await chmod(folder, 0o700)
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  await chmod(directory, 0o700)
   // Write the CA key last, because its presence marks the directory as complete.
   const ordered = files.toSorted((a, b) => Number(a.path.endsWith(AUTHORITY)) - Number(b.path.endsWith(AUTHORITY)))
   for (const { path, content } of ordered) {
-    const name = path.slice(FOLDER.length + 1)
-    if (!path.startsWith(`${FOLDER}/`) || !NAME.test(name))
+    const name = path.slice(DIRECTORY.length + 1)
+    if (!path.startsWith(`${DIRECTORY}/`) || !NAME.test(name))
       throw new Error(`the backup contains an unexpected file: ${path}`)
-    await writeDurable(join(folder, name), Buffer.from(content).toString(), 0o600)
+    await writeDurable(join(directory, name), Buffer.from(content).toString(), 0o600)
   }
 }
 
@@ -86,7 +86,7 @@ export async function readStoreContent(
   { keys: keysFile, dataDir }: { readonly keys?: string; readonly dataDir?: string },
   signal: AbortSignal,
 ): Promise<SnapshotContent> {
-  const own = dataDir === undefined ? [] : AUTHORITIES.map((name) => join(dataDir, FOLDER, name)).filter(existsSync)
+  const own = dataDir === undefined ? [] : AUTHORITIES.map((name) => join(dataDir, DIRECTORY, name)).filter(existsSync)
   const files = keysFile === undefined ? own : [keysFile]
   const authorityKeys = await Promise.all(files.map((file) => readFile(file, 'utf8')))
   const wrong = files.find((_, at) => !isPrivateKey(authorityKeys[at]))

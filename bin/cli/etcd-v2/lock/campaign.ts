@@ -57,13 +57,13 @@ export async function attempt(candidate: Candidate, clock: Clock, signal: AbortS
   const how = { signal, timeoutMs: REQUEST_TIMEOUT_MS }
   for (;;) {
     const sentMs = clock.monotonicMs()
-    const made = await tryCreate(keys, key, value, { ...how, ttlSeconds })
-    const found = made ?? (await getIfExists(keys, key, how))
+    const created = await tryCreate(keys, key, value, { ...how, ttlSeconds })
+    const found = created ?? (await getIfExists(keys, key, how))
     if (found?.node.dir) throw new Error(`${key} is a directory, not a key`)
     // An earlier request may have succeeded although its response was lost.
-    const isOurs = made !== undefined || (isValueUnique && found?.node.value === value)
+    const isOurs = created !== undefined || (isValueUnique && found?.node.value === value)
     const held =
-      found && isOurs && (await renewIfStale(candidate, found.node, made ? sentMs : undefined, clock, signal))
+      found && isOurs && (await renewIfStale(candidate, found.node, created ? sentMs : undefined, clock, signal))
     if (held) return held
     if (found && !isOurs) return found
   }
@@ -101,12 +101,12 @@ async function getIfExists(
 async function renewIfStale(
   { keys, key, value, ttlSeconds }: Candidate,
   { createdIndex }: KeyNode,
-  madeMs: number | undefined,
+  createdMs: number | undefined,
   clock: Clock,
   signal: AbortSignal,
 ): Promise<HeldKey | undefined> {
   const { renewEveryMs } = computeLockTiming(ttlSeconds * 1_000)
-  for (let sentMs = madeMs; ; ) {
+  for (let sentMs = createdMs; ; ) {
     if (sentMs !== undefined && clock.monotonicMs() - sentMs < renewEveryMs)
       return { key, value, ttlSeconds, createdIndex, sentMs }
     sentMs = clock.monotonicMs()

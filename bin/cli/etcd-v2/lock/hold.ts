@@ -59,7 +59,7 @@ class NotObtainedError extends Error {}
 
 /** The key, or the code to exit with. */
 async function take(options: Hold, signals: Signals): Promise<HeldKey | number> {
-  const { key, waitMs, say } = options
+  const { key, waitMs, say: print } = options
   const stop = new AbortController()
   setMaxListeners(0, stop.signal)
   const obstacle = { text: 'no response' }
@@ -73,7 +73,7 @@ async function take(options: Hold, signals: Signals): Promise<HeldKey | number> 
     const code = signals.endedCode()
     if (code !== undefined) return code
     if (!(error instanceof NotObtainedError)) throw error
-    say(`${key} was not obtained${waitMs ? ` within ${waitMs / 1000} s` : ''}: ${obstacle.text}`)
+    print(`${key} was not obtained${waitMs ? ` within ${waitMs / 1000} s` : ''}: ${obstacle.text}`)
     return EXIT.notObtained
   } finally {
     clearTimeout(timer)
@@ -141,37 +141,37 @@ const RELEASE_TIMEOUT_MS = 3_000
 const RELEASE_AFTER_LOSS_MS = 500
 
 /** Resolves once the command has exited and the key is released. Rejects if the command cannot start. */
-async function runTerm({ keys, command, say }: TermOptions, held: HeldKey, signals: Signals): Promise<Term> {
+async function runTerm({ keys, command, say: print }: TermOptions, held: HeldKey, signals: Signals): Promise<Term> {
   let running: GuardedCommand | undefined
-  const keeper = startRenewer({
+  const renewer = startRenewer({
     keys,
     held,
     onTerminate: (reason) => {
-      say(`${held.key} ${reason}: terminating the command`)
+      print(`${held.key} ${reason}: terminating the command`)
       running?.signal('SIGTERM')
     },
     onKill: (reason) => {
-      say(`${held.key} ${reason}: killing the command`)
+      print(`${held.key} ${reason}: killing the command`)
       running?.signal('SIGKILL')
     },
   })
   try {
     // This process may have been frozen since the key was taken.
-    if (keeper.lost() !== undefined) return { code: 0, lost: keeper.lost() }
+    if (renewer.lost() !== undefined) return { code: 0, lost: renewer.lost() }
     running = await runGuarded(command, environmentOf(held))
     // The key was lost while the command was starting.
-    if (keeper.lost() !== undefined) running.signal('SIGKILL')
+    if (renewer.lost() !== undefined) running.signal('SIGKILL')
     signals.onSignal(running.signal)
     const code = await running.exited
-    const lost = keeper.lost()
+    const lost = renewer.lost()
     // Child processes may outlive the command, but not the loss of the key.
     if (lost !== undefined) running.signal('SIGKILL')
     return { code, lost }
   } finally {
     signals.onSignal(undefined)
     running?.release()
-    await keeper.stop()
-    await releaseAfterTerm(keys, held, keeper.lost() === undefined ? say : undefined)
+    await renewer.stop()
+    await releaseAfterTerm(keys, held, renewer.lost() === undefined ? print : undefined)
   }
 }
 
@@ -183,14 +183,14 @@ function environmentOf({ key, createdIndex }: HeldKey): NodeJS.ProcessEnv {
 async function releaseAfterTerm(
   keys: KeysClient,
   { key, createdIndex }: HeldKey,
-  say?: TermOptions['say'],
+  print?: TermOptions['say'],
 ): Promise<void> {
   const isOurs = (node: KeyNode): boolean => node.createdIndex === createdIndex
   try {
-    await releaseKey(keys, { key, isOurs, timeoutMs: say ? RELEASE_TIMEOUT_MS : RELEASE_AFTER_LOSS_MS })
+    await releaseKey(keys, { key, isOurs, timeoutMs: print ? RELEASE_TIMEOUT_MS : RELEASE_AFTER_LOSS_MS })
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    say?.(`${key} could not be released: ${why}; it expires with its TTL`)
+    print?.(`${key} could not be released: ${why}; it expires with its TTL`)
   }
 }
 

@@ -26,10 +26,10 @@ export interface Signer {
 }
 
 /** Loads the signer in a directory, creating it if missing. */
-export async function openSigner(folder: string): Promise<Signer> {
-  const [kept, signer] = await Promise.all([readPair(folder, 'authority'), readPair(folder, 'signer')])
-  const authority = kept && signer ? kept.certificate : await newSigner(folder)
-  const file = (name: string) => join(folder, name)
+export async function openSigner(directory: string): Promise<Signer> {
+  const [kept, signer] = await Promise.all([readPair(directory, 'authority'), readPair(directory, 'signer')])
+  const authority = kept && signer ? kept.certificate : await newSigner(directory)
+  const file = (name: string) => join(directory, name)
   const files = {
     certificateFile: file('signer.crt'),
     keyFile: file('signer.key'),
@@ -38,8 +38,8 @@ export async function openSigner(folder: string): Promise<Signer> {
   return { authority, ...files }
 }
 
-async function newSigner(folder: string): Promise<string> {
-  await mkdir(folder, { recursive: true })
+async function newSigner(directory: string): Promise<string> {
+  await mkdir(directory, { recursive: true })
   const [authorityKey, key] = await Promise.all([generatePrivateKey(), generatePrivateKey()])
   const issuer = { subject: { commonName: 'releases for trying' }, key: authorityKey }
   const { notBefore, notAfter } = validity(DAYS, systemClock.now().getTime())
@@ -54,9 +54,9 @@ async function newSigner(folder: string): Promise<string> {
     notBefore,
     notAfter,
   })
-  await Promise.all([writeKey(folder, 'authority', authorityKey), writeKey(folder, 'signer', key)])
-  await writeCertificate(folder, 'signer', certificate)
-  await writeCertificate(folder, 'authority', authority)
+  await Promise.all([writeKey(directory, 'authority', authorityKey), writeKey(directory, 'signer', key)])
+  await writeCertificate(directory, 'signer', certificate)
+  await writeCertificate(directory, 'authority', authority)
   return authority
 }
 

@@ -34,9 +34,9 @@ IMAGE_VERSION=${version}
 }
 
 /** Builds `<version>.raucb` unless it exists, signed by the directory's CA. Returns its path. */
-export async function exampleBundle(folder: string, version: string): Promise<string> {
-  const path = join(folder, `${version}.raucb`)
+export async function exampleBundle(directory: string, version: string): Promise<string> {
+  const path = join(directory, `${version}.raucb`)
   if (existsSync(path)) return path
-  await buildBundle(path, exampleContent(version, EXAMPLES[version]), await openSigner(folder))
+  await buildBundle(path, exampleContent(version, EXAMPLES[version]), await openSigner(directory))
   return path
 }

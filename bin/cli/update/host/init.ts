@@ -43,7 +43,10 @@ export function hostFiles(compatible: string): ReadonlyMap<string, string> {
 }
 
 /** Writes the missing files and reports on each. Existing files are never overwritten. */
-export async function initHost({ dir, compatible }: InitOptions, say: (text: string) => Promise<void>): Promise<void> {
+export async function initHost(
+  { dir, compatible }: InitOptions,
+  print: (text: string) => Promise<void>,
+): Promise<void> {
   for (const [path, text] of hostFiles(compatible ?? (await ownCompatible(dir)))) {
     const place = join(dir, path)
     const there = await readFile(place, 'utf8').catch(() => undefined)
@@ -51,12 +54,12 @@ export async function initHost({ dir, compatible }: InitOptions, say: (text: str
       await mkdir(dirname(place), { recursive: true })
       await writeFile(place, text)
     }
-    await say(
+    await print(
       `${place} ${there === undefined ? 'written' : there === text ? 'unchanged' : 'kept, but differs from the default'}`,
     )
   }
   await enable(dir)
-  await say(nextSteps)
+  await print(nextSteps)
 }
 
 async function enable(dir: string): Promise<void> {

@@ -18,24 +18,24 @@ export interface Action {
 }
 
 export function Actions({ actions }: { readonly actions: readonly Action[] }) {
-  const [asked, setAsked] = useState<Action>()
+  const [pendingAction, setPendingAction] = useState<Action>()
   return (
     <>
       {actions
         .filter(({ wish }) => isPermitted(wish))
         .map((action) => (
-          <button type="button" key={action.title} onClick={() => setAsked(action)}>
+          <button type="button" key={action.title} onClick={() => setPendingAction(action)}>
             {action.title}
           </button>
         ))}
-      {asked && (
+      {pendingAction && (
         <Confirm
-          action={`${asked.title} ${asked.of}`.trim()}
-          isDangerous={asked.isDangerous ?? false}
-          run={asked.run}
-          close={() => setAsked(undefined)}
+          action={`${pendingAction.title} ${pendingAction.of}`.trim()}
+          isDangerous={pendingAction.isDangerous ?? false}
+          run={pendingAction.run}
+          close={() => setPendingAction(undefined)}
         >
-          {asked.effect}
+          {pendingAction.effect}
         </Confirm>
       )}
     </>

@@ -4,16 +4,18 @@ import { RequestError } from '../data/api.ts'
 
 /** `tries` performs the dry run and resolves with the server's warnings. */
 export function DryRunResult({ tries }: { readonly tries: () => Promise<readonly string[]> }) {
-  const [told, setTold] = useState<readonly string[]>()
+  const [effects, setEffects] = useState<readonly string[]>()
   useEffect(() => {
-    tries().then(setTold, (error: unknown) => setTold([error instanceof RequestError ? error.message : String(error)]))
+    tries().then(setEffects, (error: unknown) =>
+      setEffects([error instanceof RequestError ? error.message : String(error)]),
+    )
   }, [])
   return (
     <div role="status">
-      {told === undefined ? (
+      {effects === undefined ? (
         <p class="quiet">Running a dry run</p>
       ) : (
-        told.map((each) => <p key={each}>{each.replace(/^would /, 'This would ')}</p>)
+        effects.map((each) => <p key={each}>{each.replace(/^would /, 'This would ')}</p>)
       )}
     </div>
   )

@@ -33,19 +33,19 @@ interface ListingProps {
 }
 
 export function Listing({ title, feed, columns, narrowings, inWords, href, command }: ListingProps) {
-  const turn = useThrottledVersion([feed])
+  const feedVersion = useThrottledVersion([feed])
   feed.version.value // subscribes, so that cells update without throttling
   const { query } = currentRoute.value
   const text = query.get('q') ?? ''
   const groups = narrowings.flatMap(({ name, by }) => (query.get(name) ? [{ by, name: query.get(name) ?? '' }] : []))
   const order = orderIn(query, columns)
-  const wish = JSON.stringify([text, groups, order])
+  const selectionKey = JSON.stringify([text, groups, order])
   const keys = useMemo(() => {
     const found = filterRows(feed.rows, { text, groups }, inWords)
     const { order: orderOf } = columns.find((column) => column.title === order?.by) ?? {}
     return order && orderOf ? sortRows(found, orderOf, order.isDescending) : [...found]
-  }, [feed, turn, wish])
-  const [shown, area] = useFrozenOrder(keys, wish)
+  }, [feed, feedVersion, selectionKey])
+  const [shown, area] = useFrozenOrder(keys, selectionKey)
   const expected = feed.reading.value
   return (
     <>
@@ -92,10 +92,10 @@ function reorder(now: Order | undefined, by: string): void {
 const FREEZE_MS = 3_000
 
 /** Freezes the row order while the user interacts with the list, unless the query changes. */
-function useFrozenOrder(keys: readonly string[], wish: string) {
+function useFrozenOrder(keys: readonly string[], selectionKey: string) {
   const area = useRef<HTMLDivElement>(null)
   const touchedMs = useRef(Number.NEGATIVE_INFINITY)
-  const shown = useRef({ keys, wish })
+  const shown = useRef({ keys, wish: selectionKey })
   useEffect(() => {
     const touch = (): void => {
       touchedMs.current = performance.now()
@@ -107,7 +107,7 @@ function useFrozenOrder(keys: readonly string[], wish: string) {
     }
   }, [keys.length === 0])
   const isTouched = performance.now() - touchedMs.current < FREEZE_MS
-  if (wish !== shown.current.wish || !isTouched) shown.current = { keys, wish }
+  if (selectionKey !== shown.current.wish || !isTouched) shown.current = { keys, wish: selectionKey }
   const [, draw] = useState(0)
   useEffect(() => {
     if (shown.current.keys === keys) return

@@ -87,16 +87,16 @@ function useScrollAnchor(
 ) {
   const reading = useRef<ScrollAnchor>({ line: isFromTop ? lines[0] : undefined, offsetPx: 0, last: lines.at(-1) })
   const [, draw] = useState(0)
-  const asked = useRef({ marked, jumps })
-  if (marked && marked !== asked.current.marked)
+  const requested = useRef({ marked, jumps })
+  if (marked && marked !== requested.current.marked)
     reading.current = { line: marked, offsetPx: -heightPx / 3, last: lines.at(-1) }
-  if (jumps !== asked.current.jumps) reading.current = { line: undefined, offsetPx: 0, last: undefined }
-  asked.current = { marked, jumps }
+  if (jumps !== requested.current.jumps) reading.current = { line: undefined, offsetPx: 0, last: undefined }
+  requested.current = { marked, jumps }
   const { line, offsetPx, last } = reading.current
   const at = line ? indexOfLine(lines, line) : -1
   const endPx = Math.max(0, (begins.at(-1) ?? 0) * ROW_PX - heightPx)
   const topPx = at < 0 ? endPx : Math.max(0, Math.min(endPx, (begins[at] ?? 0) * ROW_PX + offsetPx))
-  const tell = (): void => {
+  const notify = (): void => {
     const newLines = line && last ? lines.length - 1 - indexOfLine(lines, last) : 0
     onPlace({ isAtEnd: at < 0, top: lines[lineAt(begins, Math.floor(topPx / ROW_PX))], newLines })
   }
@@ -106,7 +106,7 @@ function useScrollAnchor(
     if (box.current === null) return
     if (Math.abs(box.current.scrollTop - topPx) > 1) box.current.scrollTop = topPx
     setPx.current = box.current.scrollTop
-    tell()
+    notify()
   }, [begins, topPx, heightPx])
   const onScroll = (): void => {
     const { scrollTop, scrollHeight, clientHeight } = box.current as HTMLDivElement

@@ -24,7 +24,7 @@ export interface LogProps {
 export function Log({ of, sources, onStarts }: LogProps) {
   const { query } = currentRoute.value
   const [text, isUtc, from] = [query.get('find') ?? '', query.get('time') === 'utc', timeIn(query)]
-  const [follower, startAnew] = useFollower(sources, from)
+  const [follower, restart] = useFollower(sources, from)
   const [{ isAtEnd, newLines, top }, onPlace] = useReading(follower)
   const finder = useMemo(() => (text === '' ? undefined : literalMatcher(text)), [text])
   const [marked, setMarked] = useState<LogLine>()
@@ -36,7 +36,7 @@ export function Log({ of, sources, onStarts }: LogProps) {
   const clock = useMemo(() => clockOf(all, isUtc), [follower, version, isUtc])
   const nameOf = useMemo(() => createLabeler(sources ?? []), [sources?.map(keyOf).join()])
   const goToEnd = (): void => {
-    if (follower.isFull.value || from !== '') startAnew()
+    if (follower.isFull.value || from !== '') restart()
     else setJumps(jumps + 1)
   }
   return (
@@ -99,10 +99,10 @@ function emptyText(of: string, sources: LogProps['sources'], known: number): str
 
 /** Creates a new follower when the start time changes. */
 function useFollower(sources: LogProps['sources'], from: string): readonly [LogFollower, () => void] {
-  const [beginnings, setBeginnings] = useState(0)
+  const [restartCount, setRestartCount] = useState(0)
   const follower = useMemo(
     () => new LogFollower(from === '' ? undefined : Date.parse(from) * 1_000),
-    [from, beginnings],
+    [from, restartCount],
   )
   useEffect(() => () => follower.close(), [follower])
   useEffect(
@@ -117,11 +117,11 @@ function useFollower(sources: LogProps['sources'], from: string): readonly [LogF
   useEffect(() => {
     if (sources) follower.follow(sources)
   }, [follower, what])
-  const startAnew = (): void => {
+  const restart = (): void => {
     setQueryParams({ from: undefined })
-    setBeginnings(beginnings + 1)
+    setRestartCount(restartCount + 1)
   }
-  return [follower, startAnew]
+  return [follower, restart]
 }
 
 /** Tracks the scroll position, and keeps the follower from dropping lines that the user is reading. */

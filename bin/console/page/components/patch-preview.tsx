@@ -13,20 +13,20 @@ interface PatchPreviewProps {
 const DEBOUNCE_MS = 250
 
 export function PatchPreview({ path, change }: PatchPreviewProps) {
-  const [said, setSaid] = useState<readonly string[]>([])
+  const [messages, setMessages] = useState<readonly string[]>([])
   const text = JSON.stringify(change)
   useEffect(() => {
-    setSaid([])
+    setMessages([])
     if (change === undefined) return
     let isOver = false
-    const ask = async (): Promise<void> => {
+    const runDryRun = async (): Promise<void> => {
       const { warnings } = await patch(path, change, { dryRun: true }).catch((error: unknown) => {
         if (error instanceof RequestError) return { warnings: [error.message] }
         throw error
       })
-      if (!isOver) setSaid(warnings)
+      if (!isOver) setMessages(warnings)
     }
-    const timer = setTimeout(() => void ask(), DEBOUNCE_MS)
+    const timer = setTimeout(() => void runDryRun(), DEBOUNCE_MS)
     return () => {
       isOver = true
       clearTimeout(timer)
@@ -34,7 +34,7 @@ export function PatchPreview({ path, change }: PatchPreviewProps) {
   }, [path, text])
   return (
     <div role="status">
-      {said.map((sentence) => (
+      {messages.map((sentence) => (
         <p key={sentence}>{sentence}</p>
       ))}
     </div>

@@ -15,14 +15,14 @@ export interface Placement {
 
 /** `waiting` is undefined if the object is already scheduled. */
 export function usePlacement(waiting: Unit | Pod | undefined): Placement {
-  const [isAsked, setAsked] = useState(false)
+  const [isRequested, setRequested] = useState(false)
   const [known, setKnown] = useState<{ readonly diagnosis: Diagnosis | undefined }>()
   const about = waiting && `${waiting.metadata.uid} ${waiting.metadata.resourceVersion}`
   useEffect(() => {
     if (waiting === undefined) return setKnown(undefined)
     let isOver = false
     import('../units/scheduling-diagnosis.ts')
-      .then(({ diagnosisOf }) => diagnosisOf(waiting, isAsked))
+      .then(({ diagnosisOf }) => diagnosisOf(waiting, isRequested))
       .then(
         (diagnosis) => !isOver && setKnown({ diagnosis }),
         (error: unknown) => {
@@ -33,9 +33,9 @@ export function usePlacement(waiting: Unit | Pod | undefined): Placement {
     return () => {
       isOver = true
     }
-  }, [about, isAsked])
-  const isTooLarge = known !== undefined && known.diagnosis === undefined && !isAsked
-  return { diagnosis: known?.diagnosis, ask: isTooLarge ? () => setAsked(true) : undefined }
+  }, [about, isRequested])
+  const isTooLarge = known !== undefined && known.diagnosis === undefined && !isRequested
+  return { diagnosis: known?.diagnosis, ask: isTooLarge ? () => setRequested(true) : undefined }
 }
 
 export function PlacementFixes({ placement: { diagnosis, ask } }: { readonly placement: Placement }) {

@@ -62,36 +62,40 @@ export function PortListeners({ port, named = '' }: PortListenersProps) {
 }
 
 function usePortScan(port: number): PortScan {
-  const [look, setLook] = useState<PortScan>({ found: [], left: 0 })
+  const [portScan, setPortScan] = useState<PortScan>({ found: [], left: 0 })
   useEffect(() => {
     const stop = new AbortController()
-    findListeners(port, setLook, stop.signal).catch((error: Error) => {
-      if (!stop.signal.aborted) setLook((now) => ({ ...now, left: undefined, failure: error.message }))
+    findListeners(port, setPortScan, stop.signal).catch((error: Error) => {
+      if (!stop.signal.aborted) setPortScan((now) => ({ ...now, left: undefined, failure: error.message }))
     })
     return () => stop.abort()
   }, [port])
-  return look
+  return portScan
 }
 
-async function findListeners(port: number, tell: (look: PortScan) => void, signal: AbortSignal): Promise<void> {
+async function findListeners(
+  port: number,
+  onProgress: (portScan: PortScan) => void,
+  signal: AbortSignal,
+): Promise<void> {
   let found: readonly PortListener[] = []
-  const lookAt = async <T,>(
+  const scanResource = async <T,>(
     path: string,
     answer: (port: number, object: T) => readonly PortListener[],
   ): Promise<void> => {
     const onPage = (items: readonly T[], left: number): void => {
       found = [...found, ...items.flatMap((item) => answer(port, item))]
-      tell({ found, left })
+      onProgress({ found, left })
     }
     await scan(path, onPage, signal).catch((error: unknown) => {
       // Skips kinds that the user may not list.
       if (!(error instanceof RequestError && error.code === 403)) throw error
     })
   }
-  tell({ found, left: 0 })
-  await lookAt<Service>('/api/v1/services', serviceOn)
-  await lookAt<Machine>('/apis/flotilla.dev/v1/machines', machineOn)
-  await lookAt<Unit>('/apis/flotilla.dev/v1/units', unitOn)
-  await lookAt<Pod>('/api/v1/pods', podOn)
-  tell({ found, left: undefined })
+  onProgress({ found, left: 0 })
+  await scanResource<Service>('/api/v1/services', serviceOn)
+  await scanResource<Machine>('/apis/flotilla.dev/v1/machines', machineOn)
+  await scanResource<Unit>('/apis/flotilla.dev/v1/units', unitOn)
+  await scanResource<Pod>('/api/v1/pods', podOn)
+  onProgress({ found, left: undefined })
 }

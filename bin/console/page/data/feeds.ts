@@ -36,12 +36,12 @@ function trackSilentMachines(): void {
   effect(() => {
     machines.version.value
     const now = machines.rows.group(BY_STATE, 'silent')
-    const turned = [...new Set([...now, ...silentMachines])].filter(
+    const toggled = [...new Set([...now, ...silentMachines])].filter(
       (name) => now.has(name) !== silentMachines.has(name),
     )
-    if (turned.length === 0) return
-    for (const name of turned) if (!silentMachines.delete(name)) silentMachines.add(name)
-    for (const name of turned)
+    if (toggled.length === 0) return
+    for (const name of toggled) if (!silentMachines.delete(name)) silentMachines.add(name)
+    for (const name of toggled)
       for (const key of [...units.rows.group(BY_MACHINE, name)]) {
         const row = units.rows.get(key)
         if (row) units.rows.set({ ...row })

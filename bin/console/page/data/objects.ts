@@ -47,7 +47,7 @@ export function useObject<T = ApiObject>(
 
 async function followObjects(path: string, state: Signal<Objects<ApiObject>>, stop: AbortSignal): Promise<void> {
   let known = new Map<string, ApiObject>()
-  const tell = (): void => {
+  const notify = (): void => {
     state.value = { items: [...known].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, object]) => object) }
   }
   await follow(
@@ -59,7 +59,7 @@ async function followObjects(path: string, state: Signal<Objects<ApiObject>>, st
           signal,
         })
         known = new Map((value.items ?? []).map((object) => [keyOf(object), object]))
-        tell()
+        notify()
         return value.metadata.resourceVersion ?? '0'
       },
       onEvents: (lines) => {
@@ -70,7 +70,7 @@ async function followObjects(path: string, state: Signal<Objects<ApiObject>>, st
           if (type === 'DELETED') known.delete(keyOf(object))
           else if (type === 'ADDED' || type === 'MODIFIED') known.set(keyOf(object), object)
         }
-        tell()
+        notify()
         return version
       },
       onRefused: (refusal) => {

@@ -14,7 +14,7 @@ interface Review {
 }
 
 const known = signal<ReadonlyMap<string, readonly Rule[]>>(new Map())
-const asked = new Set<string>()
+const requested = new Set<string>()
 
 /** Used for cluster-scoped resources, since cluster-wide rules appear in every namespace. */
 const CLUSTER_SCOPE_NAMESPACE = 'default'
@@ -47,13 +47,13 @@ function has(allowed: readonly string[] | undefined, one: string): boolean {
 }
 
 async function loadRules(namespace: string): Promise<void> {
-  if (asked.has(namespace)) return
-  asked.add(namespace)
+  if (requested.has(namespace)) return
+  requested.add(namespace)
   try {
     const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectRulesReview', spec: { namespace } }
     const { value } = await call<Review>('POST', '/apis/authorization.k8s.io/v1/selfsubjectrulesreviews', { body })
     known.value = new Map(known.value).set(namespace, value.status?.resourceRules ?? [])
   } catch {
-    asked.delete(namespace) // the next render retries
+    requested.delete(namespace) // the next render retries
   }
 }

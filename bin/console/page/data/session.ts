@@ -55,9 +55,9 @@ export async function signIn(
 ): Promise<string | undefined> {
   const headers = { 'content-type': 'application/json' }
   const answer = await fetch('/session', { method: 'POST', headers, body: JSON.stringify(proof) })
-  const said = (await answer.json().catch(() => ({}))) as { readonly token?: string; readonly message?: string }
-  if (!answer.ok) return said.message ?? `HTTP ${answer.status}`
-  if (said.token !== undefined) localStorage.setItem(TOKEN_STORAGE_KEY, said.token)
+  const responseBody = (await answer.json().catch(() => ({}))) as { readonly token?: string; readonly message?: string }
+  if (!answer.ok) return responseBody.message ?? `HTTP ${answer.status}`
+  if (responseBody.token !== undefined) localStorage.setItem(TOKEN_STORAGE_KEY, responseBody.token)
   return undefined
 }
 

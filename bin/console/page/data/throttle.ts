@@ -7,14 +7,14 @@ const THROTTLE_MS = 500
 
 /** Returns a counter that increases when any of the feeds changes. */
 export function useThrottledVersion(feeds: readonly Feed[]): number {
-  const [turn, setTurn] = useState(0)
+  const [counter, setCounter] = useState(0)
   useEffect(() => {
     let waiting: ReturnType<typeof setTimeout> | undefined
     let lastMs = Number.NEGATIVE_INFINITY
     const next = (): void => {
       waiting = undefined
       lastMs = performance.now()
-      setTurn((now) => now + 1)
+      setCounter((now) => now + 1)
     }
     const stop = effect(() => {
       for (const { version } of feeds) version.value
@@ -25,7 +25,7 @@ export function useThrottledVersion(feeds: readonly Feed[]): number {
       clearTimeout(waiting)
     }
   }, feeds)
-  return turn
+  return counter
 }
 
 export function useThrottled<T>(value: T): T {

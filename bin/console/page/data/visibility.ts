@@ -3,19 +3,19 @@
 const HIDDEN_TIMEOUT_MS = 300_000
 
 /**
- * Calls `leave` after the tab has been hidden for five minutes, and `comeBack` when it is shown. Returns a cleanup
+ * Calls `leave` after the tab has been hidden for five minutes, and `onVisible` when it is shown. Returns a cleanup
  * function.
  */
-export function onTabHidden(leave: () => void, comeBack: () => void): () => void {
+export function onTabHidden(leave: () => void, onVisible: () => void): () => void {
   let leaving: ReturnType<typeof setTimeout> | undefined
-  const look = (): void => {
+  const onVisibilityChange = (): void => {
     clearTimeout(leaving)
     if (document.hidden) leaving = setTimeout(leave, HIDDEN_TIMEOUT_MS)
-    else comeBack()
+    else onVisible()
   }
-  addEventListener('visibilitychange', look)
+  addEventListener('visibilitychange', onVisibilityChange)
   return () => {
     clearTimeout(leaving)
-    removeEventListener('visibilitychange', look)
+    removeEventListener('visibilitychange', onVisibilityChange)
   }
 }

@@ -51,8 +51,8 @@ async function applyOne(type: ResourceType, object: ApiObject, dryRun: boolean):
   const before = dryRun ? await find(objectPath(type, name, namespace)) : undefined
   const signal = AbortSignal.timeout(TIMEOUT_MS)
   const { outcome, object: after, warnings } = await applyObject(requests, type, object, { dryRun, signal })
-  const told = dryRun ? { outcome: PLANS[outcome] ?? outcome } : { outcome, href: hrefOfObject(type, object) }
-  return { name: qualifiedName(type, name), ...told, isRefused: false, before, after, warnings, marks: [] }
+  const summary = dryRun ? { outcome: PLANS[outcome] ?? outcome } : { outcome, href: hrefOfObject(type, object) }
+  return { name: qualifiedName(type, name), ...summary, isRefused: false, before, after, warnings, marks: [] }
 }
 
 const PLANS: Readonly<Record<string, string>> = {

@@ -66,10 +66,10 @@ export async function save(
   const patch = changesBetween(editableFields(base), wanted) ?? {}
   for (let left = TRIES; ; left--) {
     const now = await read(target)
-    const news = conflictsOf(patch, editableFields(base), editableFields(now)).filter(
+    const conflictingFields = conflictsOf(patch, editableFields(base), editableFields(now)).filter(
       (one) => !accepted.some(({ field, theirs }) => field === one.field && isSameStored(theirs, one.theirs)),
     )
-    if (news.length > 0) return undefined
+    if (conflictingFields.length > 0) return undefined
     const { resourceVersion } = now.metadata
     const body = { ...patch, metadata: { ...(patch.metadata as object | undefined), resourceVersion } }
     try {

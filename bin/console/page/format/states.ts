@@ -51,9 +51,9 @@ function setState(ready: number, wanted: number): State {
 }
 
 export function machineState(cell: Cell): State {
-  const said = textOf(cell('Ready'))
-  if (said !== 'True')
-    return said === 'False' ? { word: 'not ready', tone: 'broken' } : { word: 'silent', tone: 'unknown' }
+  const readyText = textOf(cell('Ready'))
+  if (readyText !== 'True')
+    return readyText === 'False' ? { word: 'not ready', tone: 'broken' } : { word: 'silent', tone: 'unknown' }
   return textOf(cell('Cordoned')) === 'true' ? { word: 'cordoned', tone: 'warning' } : { word: 'ready', tone: 'well' }
 }
 

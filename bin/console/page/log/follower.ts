@@ -158,9 +158,9 @@ export class LogFollower {
     }
   }
 
-  #tell(key: string, trouble: string): void {
-    if (trouble === '') this.#troubles.delete(key)
-    else this.#troubles.set(key, trouble)
+  #tell(key: string, problem: string): void {
+    if (problem === '') this.#troubles.delete(key)
+    else this.#troubles.set(key, problem)
     const [first = ''] = this.#troubles.values()
     this.trouble.value = first
   }

@@ -37,8 +37,8 @@ function sourceLabel({ name, container }: LogSource): string {
 }
 
 export function isOf(source: LogSource, { machine, name }: LogLine): boolean {
-  const speaker = sourceLabel(source)
-  return machine === source.machine && (speaker === '' || speaker === name)
+  const sourceName = sourceLabel(source)
+  return machine === source.machine && (sourceName === '' || sourceName === name)
 }
 
 export interface StartPosition {

@@ -23,15 +23,15 @@ export function machineActions(machine: Machine, units: number, policy: UpdatePo
 
 type PatchBuilder = (machine: Machine) => { readonly metadata?: object; readonly spec?: object }
 
-function action(name: string, title: string, effect: string, wish: PatchBuilder, isDangerous = false): Action {
+function action(name: string, title: string, effect: string, buildPatch: PatchBuilder, isDangerous = false): Action {
   const path = `${MACHINES}/${encodeURIComponent(name)}`
   return {
     title,
     of: name,
     isDangerous,
-    effect: [effect, h(DryRunResult, { tries: () => patchWithRetry(path, wish, { dryRun: true }) })],
+    effect: [effect, h(DryRunResult, { tries: () => patchWithRetry(path, buildPatch, { dryRun: true }) })],
     wish: { verb: 'patch', group: 'flotilla.dev', resource: 'machines', name },
-    run: () => patchWithRetry(path, wish),
+    run: () => patchWithRetry(path, buildPatch),
   }
 }
 
@@ -55,17 +55,19 @@ function drain(name: string, units: number): Action {
   const what = units === 1 ? '1 unit' : `${units} units`
   const effect = `The machine's ${what} and its pods move to other machines, a few at a time. It stays unschedulable until it is uncordoned.`
   const taint = { key: DRAIN_TAINT, effect: 'NoSchedule' }
-  const wish: PatchBuilder = (machine) => ({ spec: { unschedulable: true, taints: [...withoutDrain(machine), taint] } })
-  return action(name, 'Drain', effect, wish, true)
+  const buildPatch: PatchBuilder = (machine) => ({
+    spec: { unschedulable: true, taints: [...withoutDrain(machine), taint] },
+  })
+  return action(name, 'Drain', effect, buildPatch, true)
 }
 
 function requestReboot(name: string, policy: string): Action {
   const effect = `When UpdatePolicy ${policy} grants it a reboot slot, the machine is drained and rebooted, and then becomes schedulable again.`
-  const wish: PatchBuilder = ({ status }) => {
+  const buildPatch: PatchBuilder = ({ status }) => {
     if (status?.bootID === undefined) throw new Error(`the agent on ${name} has not reported its boot ID yet`)
     return { metadata: { annotations: { [REBOOT_REQUEST]: status.bootID } } }
   }
-  return action(name, 'Request reboot', effect, wish, true)
+  return action(name, 'Request reboot', effect, buildPatch, true)
 }
 
 function cancelReboot(name: string): Action {

@@ -14,13 +14,13 @@ export interface Details {
 }
 
 /** Returns undefined while loading. Reloads when `reason` changes. */
-export function useDetails(trouble: Problem, reason: string): Details | undefined {
+export function useDetails(problem: Problem, reason: string): Details | undefined {
   const [details, setDetails] = useState<Details>()
-  const { list, row, state } = trouble
+  const { list, row, state } = problem
   useEffect(() => {
     const stop = new AbortController()
     const read = async (): Promise<void> => {
-      const known = await detailsOf(trouble, stop.signal)
+      const known = await detailsOf(problem, stop.signal)
       if (!stop.signal.aborted) setDetails(known)
     }
     // On an API error, the row's reason is shown instead.
@@ -46,9 +46,11 @@ async function detailsOf({ list, row, state }: Problem, signal: AbortSignal): Pr
     const text = sanitizeLine(findCondition(conditions, 'Scheduled')?.message ?? '')
     return { text, fix: await smallestChange(path) }
   }
-  const said = sanitizeLine(findCondition(conditions, list === 'units' ? 'Active' : 'Ready')?.message ?? message ?? '')
+  const conditionMessage = sanitizeLine(
+    findCondition(conditions, list === 'units' ? 'Active' : 'Ready')?.message ?? message ?? '',
+  )
   const words = list === 'units' && LOGGED.has(state.word) ? await fetchLastLogLine(path, signal) : undefined
-  return { text: words === undefined ? said : `${said}; last log line: ${words}` }
+  return { text: words === undefined ? conditionMessage : `${conditionMessage}; last log line: ${words}` }
 }
 
 /** A dry run of an empty patch returns the scheduling diagnosis as a warning. Requires permission to patch. */

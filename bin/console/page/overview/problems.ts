@@ -54,11 +54,11 @@ function brokenIn(sources: Sources): readonly (readonly [Problem['list'], Proble
 export function findProblems(sources: Sources, most: number): Problems {
   const all = brokenIn(sources)
   const shown: Problem[] = []
-  for (const [list, things] of all) {
+  for (const [list, problemKeys] of all) {
     const begin = shown.length
-    for (const name of things.keys()) {
+    for (const name of problemKeys.keys()) {
       if (shown.length >= most) break
-      const instances = 'get' in things ? things.get(name) : undefined
+      const instances = 'get' in problemKeys ? problemKeys.get(name) : undefined
       const row = sources[list].rows.get(instances?.values().next().value ?? name)
       if (row === undefined) continue
       const state = STATES[list]((column) => sources[list].cell(row, column))

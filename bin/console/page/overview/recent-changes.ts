@@ -42,7 +42,7 @@ export function useRecentChanges(most: number): readonly UserChange[] | undefine
         .filter(({ type }) => type === 'ADDED' || type === 'MODIFIED')
         .map(({ object }) => parseUserChange(object))
       // Deletions are ignored, because only old Events expire.
-      const byKey = new Map([...(newest.value ?? []), ...seen].map((deed) => [deed.key, deed]))
+      const byKey = new Map([...(newest.value ?? []), ...seen].map((change) => [change.key, change]))
       if (seen.length > 0) newest.value = newestOf(byKey.values(), most)
       return events.at(-1)?.object.metadata.resourceVersion
     }

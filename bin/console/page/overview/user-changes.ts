@@ -32,6 +32,6 @@ export function parseUserChange({ message = '', involvedObject, metadata, ...eve
   }
 }
 
-export function newestOf(deeds: Iterable<UserChange>, most: number): UserChange[] {
-  return [...deeds].sort((a, b) => b.atMs - a.atMs || (a.key < b.key ? -1 : 1)).slice(0, most)
+export function newestOf(changes: Iterable<UserChange>, most: number): UserChange[] {
+  return [...changes].sort((a, b) => b.atMs - a.atMs || (a.key < b.key ? -1 : 1)).slice(0, most)
 }

@@ -15,9 +15,9 @@ function element<K extends keyof HTMLElementTagNameMap>(
   props: Partial<HTMLElementTagNameMap[K]>,
   ...children: readonly Node[]
 ): HTMLElementTagNameMap[K] {
-  const made = Object.assign(document.createElement(tag), props)
-  made.append(...children)
-  return made
+  const created = Object.assign(document.createElement(tag), props)
+  created.append(...children)
+  return created
 }
 
 /** Resolves a CSS color variable for the current color scheme. */

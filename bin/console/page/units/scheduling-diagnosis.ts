@@ -28,12 +28,12 @@ interface Reading {
 let fleet: Reading | undefined
 
 /**
- * Returns undefined if the fleet is too large and `isAsked` is false, or if the object is not yet eligible for
+ * Returns undefined if the fleet is too large and `isRequested` is false, or if the object is not yet eligible for
  * scheduling.
  */
-export async function diagnosisOf(waiting: Unit | Pod, isAsked = false): Promise<Diagnosis | undefined> {
-  const isFresh = fleet !== undefined && performance.now() - fleet.atMs < FRESH_MS && (fleet.isWhole || !isAsked)
-  if (!isFresh) fleet = { atMs: performance.now(), isWhole: isAsked, read: readFleet(isAsked) }
+export async function diagnosisOf(waiting: Unit | Pod, isRequested = false): Promise<Diagnosis | undefined> {
+  const isFresh = fleet !== undefined && performance.now() - fleet.atMs < FRESH_MS && (fleet.isWhole || !isRequested)
+  if (!isFresh) fleet = { atMs: performance.now(), isWhole: isRequested, read: readFleet(isRequested) }
   const known = await fleet?.read
   const [unit] = isPod(waiting) ? asUnits([waiting]) : [waiting]
   return known && unit && diagnose(unit, { ...known, now: new Date() })

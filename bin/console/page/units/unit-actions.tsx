@@ -91,12 +91,12 @@ function remove(unit: Readonly<Unit>, instances: number): Action {
 }
 
 function scale({ metadata: { name }, spec: { replicas = 0 } }: Readonly<Unit>): Action {
-  const wish = { replicas }
+  const desired = { replicas }
   return {
     title: 'Scale',
     of: name,
-    effect: <ReplicaInput path={unitPath(name)} wish={wish} now={replicas} />,
+    effect: <ReplicaInput path={unitPath(name)} wish={desired} now={replicas} />,
     wish: unitPermission(name, 'patch'),
-    run: () => patch(unitPath(name), { spec: { replicas: wish.replicas } }),
+    run: () => patch(unitPath(name), { spec: { replicas: desired.replicas } }),
   }
 }

@@ -57,35 +57,35 @@ interface EditProps {
 function useEditing({ target, object }: EditProps) {
   const [base, setBase] = useState(object)
   const draft = useDraft(object.metadata.name, toYaml(editableFields(base)))
-  const [said, setSaid] = useState<string>()
+  const [notice, setNotice] = useState<string>()
   const [ready, setReady] = useState<Ready>()
   const check = async (): Promise<void> => {
-    setSaid(undefined)
+    setNotice(undefined)
     const { objects, marks } = draft.read()
     const [only, ...others] = objects
     if (marks.length > 0) return
-    if (only === undefined || others.length > 0) return setSaid('The editor must contain exactly one object.')
+    if (only === undefined || others.length > 0) return setNotice('The editor must contain exactly one object.')
     try {
       const trial = await dryRunEdit(target, base, only.object)
       if (trial) setReady({ ...trial, wanted: only.object })
-      else setSaid('No changes.')
+      else setNotice('No changes.')
     } catch (error) {
       const refused = error instanceof RequestError ? marksForServerError(error, only) : []
       draft.mark(refused)
-      if (refused.length === 0) setSaid((error as Error).message)
+      if (refused.length === 0) setNotice((error as Error).message)
     }
   }
   const store = async ({ wanted, conflicts }: Ready): Promise<void> => {
     const saved = await save(target, base, wanted, conflicts)
     if (saved === undefined) throw new Error('Another client just changed the same fields. Cancel and preview again.')
     setBase(saved)
-    setSaid(SAVED)
+    setNotice(SAVED)
   }
-  return { base, draft, said, ready, check, store, cancel: () => setReady(undefined) }
+  return { base, draft, said: notice, ready, check, store, cancel: () => setReady(undefined) }
 }
 
 function ObjectEditor(props: EditProps) {
-  const { base, draft, said, ready, check, store, cancel } = useEditing(props)
+  const { base, draft, said: notice, ready, check, store, cancel } = useEditing(props)
   const { name } = base.metadata
   return (
     <>
@@ -95,7 +95,7 @@ function ObjectEditor(props: EditProps) {
         </button>
       </Title>
       <p role="status">
-        {said} {said === SAVED && <a href={hrefOfObject(props.target.type, base)}>View {name}</a>}
+        {notice} {notice === SAVED && <a href={hrefOfObject(props.target.type, base)}>View {name}</a>}
       </p>
       <TextEditor label={`${base.kind} ${name}`} text={draft.text} marks={draft.marks} onText={draft.write} />
       {base.kind === 'Secret' && <SecretValues secret={base} />}

@@ -27,13 +27,13 @@ export function DrainPanel({ machine, units, pods }: DrainPanelProps) {
   const drain = drainOf(machine, units, pods)
   if (drain === undefined) return null
   const { leaving, staying } = drain
-  const said = findCondition(machine.status?.conditions, DRAINED)
+  const condition = findCondition(machine.status?.conditions, DRAINED)
   return (
     <section aria-label="Drain" class="panel">
       <p role="status">
-        <b>Drain: {describeProgress(drain, said?.status === 'True')}</b>
+        <b>Drain: {describeProgress(drain, condition?.status === 'True')}</b>
       </p>
-      {leaving.length > 0 && said && <p class="quiet">{said.message}</p>}
+      {leaving.length > 0 && condition && <p class="quiet">{condition.message}</p>}
       {staying.length > 0 && (
         <ul>
           {staying.slice(0, SHOWN).map(({ name, why }) => (

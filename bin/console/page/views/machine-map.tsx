@@ -45,13 +45,13 @@ export function MachineMap({ lists }: { readonly lists: Lists }) {
     >
       <Caption pointed={pointed} />
       {zones.map(({ zone, names }) => {
-        const sights = names.map((name) => summarizeMachine(name, lists, loads))
+        const summaries = names.map((name) => summarizeMachine(name, lists, loads))
         return (
           <div key={zone}>
-            <h2>{zoneText(zone, sights)}</h2>
+            <h2>{zoneText(zone, summaries)}</h2>
             <div class="tiles">
-              {sights.map((sight) =>
-                tileOf(tiles, sight, { isStop: sight.name === stop.current, isNamed: size === 'few' }),
+              {summaries.map((summary) =>
+                tileOf(tiles, summary, { isStop: summary.name === stop.current, isNamed: size === 'few' }),
               )}
             </div>
           </div>
@@ -91,11 +91,11 @@ function zonesOf(machines: Feed): Zone[] {
   )
 }
 
-function zoneText(zone: string, sights: readonly MachineSummary[]): string {
+function zoneText(zone: string, summaries: readonly MachineSummary[]): string {
   const counts = new Map<string, number>()
-  for (const { state } of sights) counts.set(state.word, (counts.get(state.word) ?? 0) + 1)
+  for (const { state } of summaries) counts.set(state.word, (counts.get(state.word) ?? 0) + 1)
   const states = [...counts].map(([word, count]) => `${formatCount(count)} ${word}`)
-  return `${zone === '' ? '' : `Zone ${zone}: `}${pluralize(sights.length, 'machine')}, ${states.join(', ')}`
+  return `${zone === '' ? '' : `Zone ${zone}: `}${pluralize(summaries.length, 'machine')}, ${states.join(', ')}`
 }
 
 interface Tile {
@@ -110,12 +110,12 @@ interface TileOptions {
 }
 
 /** Reuses the vnode if the tile's appearance is unchanged, because there may be a thousand tiles. */
-function tileOf(tiles: Map<string, Tile>, sight: MachineSummary, { isStop, isNamed }: TileOptions): VNode {
-  const { name, state, broken, usedPercent = 0, setAsidePercent = 0 } = sight
+function tileOf(tiles: Map<string, Tile>, summary: MachineSummary, { isStop, isNamed }: TileOptions): VNode {
+  const { name, state, broken, usedPercent = 0, setAsidePercent = 0 } = summary
   const tone = broken > 0 && state.tone === 'well' ? 'warning' : state.tone
-  const looks = [tone, Math.round(usedPercent / 5), Math.round(setAsidePercent / 5), isStop, isNamed].join()
+  const appearance = [tone, Math.round(usedPercent / 5), Math.round(setAsidePercent / 5), isStop, isNamed].join()
   const known = tiles.get(name)
-  if (known?.looks === looks) return known.drawn
+  if (known?.looks === appearance) return known.drawn
   const drawn = (
     <a
       key={name}
@@ -130,7 +130,7 @@ function tileOf(tiles: Map<string, Tile>, sight: MachineSummary, { isStop, isNam
       {isNamed && ` ${name}`}
     </a>
   )
-  tiles.set(name, { looks, drawn })
+  tiles.set(name, { looks: appearance, drawn })
   return drawn
 }
 

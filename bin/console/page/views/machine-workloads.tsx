@@ -34,11 +34,11 @@ export function MachineWorkloads({ name, units, pods }: MachineWorkloadsProps) {
   return (
     <section aria-label={`Workloads on ${name}`} class="panel">
       <ul class="states">
-        {lines.slice(0, SHOWN).map(({ name, href, state, said }) => (
+        {lines.slice(0, SHOWN).map(({ name, href, state, said: conditionMessage }) => (
           <li key={href}>
             <StateMark state={state} />
             <a href={href}>{name}</a>
-            <span class="quiet">{said}</span>
+            <span class="quiet">{conditionMessage}</span>
           </li>
         ))}
       </ul>
@@ -51,8 +51,8 @@ export function MachineWorkloads({ name, units, pods }: MachineWorkloadsProps) {
 
 function lineOfUnit(unit: Unit): Line {
   const { name } = unit.metadata
-  const said = sanitizeLine(findCondition(unit.status?.conditions, 'Active')?.message ?? '', 120)
-  return { name, href: hrefOf('units', name), state: stateOfUnit(unit), said }
+  const conditionMessage = sanitizeLine(findCondition(unit.status?.conditions, 'Active')?.message ?? '', 120)
+  return { name, href: hrefOf('units', name), state: stateOfUnit(unit), said: conditionMessage }
 }
 
 function lineOfPod({ metadata: { namespace = '', name = '' }, status }: Pod): Line {

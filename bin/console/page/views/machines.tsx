@@ -33,7 +33,7 @@ export function Machines() {
   )
 }
 
-function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, sight: (name: string) => MachineSummary) {
+function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, summary: (name: string) => MachineSummary) {
   const text = (title: string, width: string): Column => ({
     title,
     class: width,
@@ -41,14 +41,14 @@ function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, sight: (name:
     order: (key) => machines.textOf(key, title),
   })
   /** Sorts the largest value first. */
-  const number = (title: string, of: (sight: MachineSummary) => number | undefined, unit = ''): Column => ({
+  const number = (title: string, of: (summary: MachineSummary) => number | undefined, unit = ''): Column => ({
     title,
     class: 'number',
     cell: (key) => {
-      const value = of(sight(key))
+      const value = of(summary(key))
       return value === undefined ? '' : formatCount(value) + unit
     },
-    order: (key) => -(of(sight(key)) ?? -1),
+    order: (key) => -(of(summary(key)) ?? -1),
   })
   const sinceMs = (key: string): number | undefined => {
     const row = machines.rows.get(key)
@@ -59,8 +59,8 @@ function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, sight: (name:
     {
       title: 'State',
       class: 'word',
-      cell: (key) => <StateMark state={sight(key).state} />,
-      order: (key) => urgencyOf(sight(key).state),
+      cell: (key) => <StateMark state={summary(key).state} />,
+      order: (key) => urgencyOf(summary(key).state),
     },
     {
       title: 'Since',

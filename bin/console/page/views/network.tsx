@@ -111,21 +111,21 @@ function Overlay() {
   const { items = [], refusal } = useObjects<Subnet>('/apis/flotilla.dev/v1/subnets')
   const root = items.find(({ spec }) => spec.parent === undefined)
   const leases = items.filter(({ spec }) => spec.machineName !== undefined)
-  const troubled = leases.filter(({ status }) => findCondition(status?.conditions, 'Ready')?.status !== 'True')
+  const notReady = leases.filter(({ status }) => findCondition(status?.conditions, 'Ready')?.status !== 'True')
   if (refusal) return null
   return (
     <section class="panel" aria-labelledby="overlay">
       <h2 id="overlay">Overlay network</h2>
       {root ? (
         <p>
-          {root.spec.cidr} over {root.spec.backend?.type ?? 'vxlan'}; {formatCount(leases.length - troubled.length)} of{' '}
+          {root.spec.cidr} over {root.spec.backend?.type ?? 'vxlan'}; {formatCount(leases.length - notReady.length)} of{' '}
           {formatCount(leases.length)} machine subnets are ready.
         </p>
       ) : (
         <p class="quiet">No overlay network is configured. Pods and units can reach only those on the same machine.</p>
       )}
       <ul>
-        {troubled.slice(0, MAX_SHOWN).map(({ metadata, spec, status }) => (
+        {notReady.slice(0, MAX_SHOWN).map(({ metadata, spec, status }) => (
           <li key={metadata.name}>
             <a href={hrefOf('machines', spec.machineName ?? '')}>{spec.machineName}</a> {spec.cidr}:{' '}
             {findCondition(status?.conditions, 'Ready')?.message ?? 'no status reported yet'}

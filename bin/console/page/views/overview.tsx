@@ -20,19 +20,19 @@ export function Overview() {
   const lists = { machines: useFeed('machines'), units: useFeed('units'), pods: useFeed('pods') }
   const { machines, units, pods } = lists
   useThrottledVersion([machines, units, pods])
-  const troubles = findProblems(lists, SHOWN)
-  const looking = loadingMessage([machines, units, pods])
-  const isEmpty = looking === undefined && machines.rows.size + units.rows.size === 0
+  const problems = findProblems(lists, SHOWN)
+  const loadingText = loadingMessage([machines, units, pods])
+  const isEmpty = loadingText === undefined && machines.rows.size + units.rows.size === 0
   const { items: policies = [] } = useObjects<UpdatePolicy>(POLICIES)
-  const count = troubles.count + policies.filter(isStuck).length
-  const answer = looking ?? (isEmpty ? 'The fleet is empty' : healthHeadline(count))
+  const count = problems.count + policies.filter(isStuck).length
+  const answer = loadingText ?? (isEmpty ? 'The fleet is empty' : healthHeadline(count))
   return (
     <>
       <Title title={answer} />
       <p class="hidden" role="status">
         {answer}
       </p>
-      {isEmpty ? <FirstSteps /> : <ProblemList troubles={troubles} lists={lists} />}
+      {isEmpty ? <FirstSteps /> : <ProblemList troubles={problems} lists={lists} />}
       <Rollouts policies={policies} />
       <Counts lists={lists} />
       <MachineMap lists={lists} />

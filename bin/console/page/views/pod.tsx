@@ -102,14 +102,14 @@ function Container({ pod, container }: { readonly pod: Readonly<PodObject>; read
 /** Links to the pod's controller, or to the Deployment if that is a ReplicaSet. */
 function OwnerLink({ pod }: { readonly pod: Readonly<PodObject> }) {
   const { namespace = 'default', ownerReferences } = pod.metadata
-  const maker = ownerReferences?.find(({ controller }) => controller)
+  const controllerRef = ownerReferences?.find(({ controller }) => controller)
   const replicaSets = workloadKind('ReplicaSet')
-  const isSet = maker?.kind === 'ReplicaSet' && replicaSets
+  const isSet = controllerRef?.kind === 'ReplicaSet' && replicaSets
   const { object: set } = useObject<Workload>(
     isSet ? collectionOf(replicaSets, namespace) : undefined,
-    maker?.name ?? '',
+    controllerRef?.name ?? '',
   )
-  const owner = set?.metadata.ownerReferences?.find(({ controller }) => controller) ?? maker
+  const owner = set?.metadata.ownerReferences?.find(({ controller }) => controller) ?? controllerRef
   if (owner === undefined) return null
   const text = `owned by ${owner.kind} ${owner.name}`
   if (workloadKind(owner.kind) === undefined) return <span class="quiet">{text}</span>
@@ -118,12 +118,12 @@ function OwnerLink({ pod }: { readonly pod: Readonly<PodObject> }) {
 
 function remove(pod: Readonly<PodObject>): Action {
   const { name, namespace, ownerReferences } = pod.metadata
-  const maker = ownerReferences?.find(({ controller }) => controller)
+  const controllerRef = ownerReferences?.find(({ controller }) => controller)
   return {
     title: 'Delete',
     of: name,
-    effect: maker
-      ? `The pod is terminated, and ${maker.kind} ${maker.name} creates a replacement.`
+    effect: controllerRef
+      ? `The pod is terminated, and ${controllerRef.kind} ${controllerRef.name} creates a replacement.`
       : 'The pod is terminated. It has no controller and will not be replaced.',
     wish: { verb: 'delete', group: '', resource: 'pods', name, namespace },
     isDangerous: true,

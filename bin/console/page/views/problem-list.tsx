@@ -23,8 +23,8 @@ export function ProblemList({ troubles: { shown, count }, lists }: ProblemListPr
   return (
     <section aria-label="Problems">
       <ul class="troubles">
-        {shown.map((trouble) => (
-          <Line key={`${trouble.list}/${trouble.name}`} trouble={trouble} feed={lists[trouble.list]} />
+        {shown.map((problem) => (
+          <Line key={`${problem.list}/${problem.name}`} trouble={problem} feed={lists[problem.list]} />
         ))}
       </ul>
       {count > shown.length && <Rest lists={lists} />}
@@ -32,30 +32,32 @@ export function ProblemList({ troubles: { shown, count }, lists }: ProblemListPr
   )
 }
 
-function Line({ trouble, feed }: { readonly trouble: Problem; readonly feed: Feed }) {
-  const { list, name, row, state } = trouble
+function Line({ trouble: problem, feed }: { readonly trouble: Problem; readonly feed: Feed }) {
+  const { list, name, row, state } = problem
   const reason = feed.text(row, 'Reason')
-  const details = useDetails(trouble, reason)
+  const details = useDetails(problem, reason)
   const sinceMs = timeOfAge(feed.cell(row, 'Since'), row.atMs)
   const href = hrefOf(list, ...name.split('/'))
   const fix = details?.fix ?? ''
-  const cure = actionForFix(fix)
+  const fixAction = actionForFix(fix)
   return (
     <li>
       <StateMark state={state} />
       <span class="grow">
-        <a href={href}>{name}</a> {describeProblem(trouble, (column) => feed.cell(row, column))}
+        <a href={href}>{name}</a> {describeProblem(problem, (column) => feed.cell(row, column))}
         {sinceMs !== undefined && (
           <>
             , <Ago atMs={sinceMs} />
           </>
         )}
         <small>{details?.text || sanitizeLine(reason)}</small>
-        {fix !== '' && cure === undefined && <small>Smallest change that allows scheduling: {sanitizeLine(fix)}</small>}
+        {fix !== '' && fixAction === undefined && (
+          <small>Smallest change that allows scheduling: {sanitizeLine(fix)}</small>
+        )}
       </span>
-      <Actions actions={[...(cure ? [cure] : []), ...(isRestartable(trouble) ? [restart(name)] : [])]} />
-      <a class="button" href={href} aria-label={`${nextOf(trouble)} of ${name}`}>
-        {nextOf(trouble)}
+      <Actions actions={[...(fixAction ? [fixAction] : []), ...(isRestartable(problem) ? [restart(name)] : [])]} />
+      <a class="button" href={href} aria-label={`${nextOf(problem)} of ${name}`}>
+        {nextOf(problem)}
       </a>
     </li>
   )

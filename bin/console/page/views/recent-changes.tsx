@@ -7,19 +7,19 @@ import { hrefOf } from '../router.ts'
 const SHOWN = 10
 
 export function RecentChanges() {
-  const deeds = useRecentChanges(SHOWN)
-  if (deeds === undefined) return null
+  const changes = useRecentChanges(SHOWN)
+  if (changes === undefined) return null
   return (
     <section aria-labelledby="lately" class="panel">
       <h2 id="lately">Recent changes</h2>
-      {deeds.length === 0 && <p class="quiet">No changes by users in the last week.</p>}
+      {changes.length === 0 && <p class="quiet">No changes by users in the last week.</p>}
       <ul class="lately">
-        {deeds.map((deed) => (
-          <li key={deed.key}>
+        {changes.map((change) => (
+          <li key={change.key}>
             <span class="quiet">
-              <Ago atMs={deed.atMs} />
+              <Ago atMs={change.atMs} />
             </span>
-            <ChangeEntry deed={deed} />
+            <ChangeEntry deed={change} />
           </li>
         ))}
       </ul>

@@ -34,7 +34,7 @@ export function Rollouts({ policies }: { readonly policies: readonly UpdatePolic
 function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
   const { name } = policy.metadata
   const { total = 0, updated = 0, conditions } = policy.status ?? {}
-  const said = findCondition(conditions, 'Progressing')?.message
+  const progressMessage = findCondition(conditions, 'Progressing')?.message
   return (
     <div class="bar">
       <StateMark state={policyState(policy)} />
@@ -43,7 +43,7 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
         {total > 0 && `: ${Math.floor((100 * updated) / total)} %`}
         {describeSlotHolders(policy)}
         <br />
-        <small>{said && sanitizeLine(inLocalTimes(said))}</small>
+        <small>{progressMessage && sanitizeLine(inLocalTimes(progressMessage))}</small>
       </p>
       <progress value={updated} max={Math.max(1, total)} aria-label={`Machines that ${name} has updated`} />
       <Actions actions={[haltOrResume(policy)]} />

@@ -75,7 +75,7 @@ function Named({ text, isAlone }: { readonly text: string; readonly isAlone: boo
 
 function useRows(text: string): readonly Rows[] {
   const [machines, units, pods] = [useFeed('machines'), useFeed('units'), useFeed('pods')]
-  const turn = useThrottledVersion([machines, units, pods])
+  const feedVersion = useThrottledVersion([machines, units, pods])
   const keysOf = (feed: Feed, columns: readonly string[]): readonly string[] =>
     filterRows(feed.rows, { text, groups: [] }, (key) => columns.map((name) => feed.textOf(key, name)).join(' '))
   return useMemo(
@@ -90,7 +90,7 @@ function useRows(text: string): readonly Rows[] {
       { title: 'Units', at: 'units', feed: units, stateOf: unitState, keys: keysOf(units, []) },
       { title: 'Pods', at: 'pods', feed: pods, stateOf: podState, keys: keysOf(pods, ['IP']) },
     ],
-    [turn, text],
+    [feedVersion, text],
   )
 }
 

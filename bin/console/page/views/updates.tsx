@@ -56,7 +56,7 @@ function All() {
 function Headline({ policy }: { readonly policy: UpdatePolicy }) {
   const { metadata, spec, status } = policy
   const { total = 0, updated = 0 } = status ?? {}
-  const said = findCondition(status?.conditions, 'Progressing')?.message
+  const progressMessage = findCondition(status?.conditions, 'Progressing')?.message
   return (
     <>
       <p class="bar">
@@ -68,7 +68,11 @@ function Headline({ policy }: { readonly policy: UpdatePolicy }) {
           {formatCount(updated)} of {formatCount(total)} machines
         </span>
       </p>
-      <p class="quiet">{said ? inLocalTimes(said) : 'No status yet. Check that "flotilla controllers" is running.'}</p>
+      <p class="quiet">
+        {progressMessage
+          ? inLocalTimes(progressMessage)
+          : 'No status yet. Check that "flotilla controllers" is running.'}
+      </p>
     </>
   )
 }
@@ -88,7 +92,7 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
   const { name, uid } = policy.metadata
   const all = useThrottled(useObjects<UpdatePolicy>(POLICIES).items)
   const machines = useThrottled(useObjects<Machine>('/apis/flotilla.dev/v1/machines').items)
-  const sight = useMemo(() => summarizeRollout(policy, all, machines), [policy, all, machines])
+  const rolloutSummary = useMemo(() => summarizeRollout(policy, all, machines), [policy, all, machines])
   return (
     <>
       <Title title={`Update ${name}`}>
@@ -97,12 +101,12 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
       </Title>
       <section class="panel" aria-label="Progress">
         <Headline policy={policy} />
-        <Stages stages={sight.stages} />
+        <Stages stages={rolloutSummary.stages} />
         <Window policy={policy} />
       </section>
-      <RebootSlots turns={sight.turns} />
-      <Failures failures={sight.failures} />
-      <WaitingFor groups={sight.waiting} />
+      <RebootSlots turns={rolloutSummary.turns} />
+      <Failures failures={rolloutSummary.failures} />
+      <WaitingFor groups={rolloutSummary.waiting} />
       <details>
         <summary>Events</summary>
         <Events kind="UpdatePolicy" name={name} uid={uid} />

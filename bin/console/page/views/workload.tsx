@@ -50,9 +50,9 @@ export function Workload() {
         <Actions actions={actionsOf(known, object)} />
         <EditLink group={group} resource={resource} name={name} namespace={namespace} />
       </Title>
-      {problemConditions(object).map((trouble) => (
-        <p class="failure" key={trouble}>
-          {trouble}
+      {problemConditions(object).map((problem) => (
+        <p class="failure" key={problem}>
+          {problem}
         </p>
       ))}
       <Pods pods={pods ?? []} />
@@ -97,26 +97,26 @@ function actionsOf(
 ): readonly Action[] {
   const { group, resource, isRestartable, isScalable } = known
   const path = `${collectionOf(known, namespace)}/${encodeURIComponent(name)}`
-  const wish = { group, resource, name, namespace }
+  const permission = { group, resource, name, namespace }
   const wanted = { replicas: spec.replicas ?? 1 }
   const restart: Action = {
     title: 'Restart',
     of: name,
-    wish: { ...wish, verb: 'patch' },
+    wish: { ...permission, verb: 'patch' },
     effect: 'The pods are replaced in a rolling restart.',
     run: () => patch(path, { spec: { template: { metadata: { annotations: { [RESTARTED_AT]: nowText() } } } } }),
   }
   const scale: Action = {
     title: 'Scale',
     of: name,
-    wish: { ...wish, verb: 'patch' },
+    wish: { ...permission, verb: 'patch' },
     effect: <ReplicaInput path={path} now={wanted.replicas} wish={wanted} />,
     run: () => patch(path, { spec: { replicas: wanted.replicas } }),
   }
   const remove: Action = {
     title: 'Delete',
     of: name,
-    wish: { ...wish, verb: 'delete' },
+    wish: { ...permission, verb: 'delete' },
     isDangerous: true,
     effect: 'The workload and all its pods are deleted. To undo this, you must apply it again.',
     run: async () => {

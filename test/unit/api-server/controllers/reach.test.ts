@@ -1,7 +1,7 @@
 /** Which machines are due for a reachability probe. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { due } from '../../../../api-server/controllers/reach.ts'
+import { machinesToProbe } from '../../../../api-server/controllers/reach.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 
 const test = suite('machine reachability probes')
@@ -30,6 +30,7 @@ const CASES = [
 ] as const
 
 for (const [what, given, attempts, isDue] of CASES)
-  test(`${what} is ${isDue ? '' : 'not '}probed`, () => assert.is(due([given], attempts, NOW_MS).length, Number(isDue)))
+  test(`${what} is ${isDue ? '' : 'not '}probed`, () =>
+    assert.is(machinesToProbe([given], attempts, NOW_MS).length, Number(isDue)))
 
 test.run()

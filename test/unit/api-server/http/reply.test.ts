@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert'
 import { InFlight } from '../../../../api-server/http/filters/request-recorder.ts'
 import { sendList, warningHeaders } from '../../../../api-server/http/reply.ts'
 import { sendFailure } from '../../../../api-server/http/server/tls-server.ts'
-import { refusalOf } from '../../../../api-server/legacy/fleet-v1/call.ts'
+import { toFleetApiError } from '../../../../api-server/legacy/fleet-v1/call.ts'
 import { UnavailableError, UnknownOutcomeError } from '../../../../api-server/store/store.ts'
 import { until } from '../../../support/until.ts'
 import { within } from '../../../support/within.ts'
@@ -56,8 +56,8 @@ test('only a write that definitely failed gets a Retry-After header', async () =
       assert.is(answer.headers['retry-after'], retryAfter)
       assert.is('retryAfterSeconds' in status.details, retryAfter !== undefined)
     })
-    assert.is(refusalOf(error)?.code, code, 'fleet')
-    assert.match(refusalOf(error)?.message ?? '', error.message)
+    assert.is(toFleetApiError(error)?.code, code, 'fleet')
+    assert.match(toFleetApiError(error)?.message ?? '', error.message)
   }
 })
 

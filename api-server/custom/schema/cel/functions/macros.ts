@@ -167,9 +167,9 @@ function createTwoVariableMacro(
     const [ofKey, ofValue] = scopes as readonly [Variable, Variable]
     for (const [name, inside] of entriesOf(evaluator.run(receiver, scope))) {
       const outer = ofKey.reuse(scope).setIterValue(name, evaluator)
-      const here = ofValue.reuse(outer).setIterValue(inside, evaluator)
-      if (filter !== undefined && evaluator.run(filter, here) !== true) continue
-      yield [name, isLazy ? evaluator.tryEval(expression, here) : evaluator.run(expression, here)]
+      const iterationScope = ofValue.reuse(outer).setIterValue(inside, evaluator)
+      if (filter !== undefined && evaluator.run(filter, iterationScope) !== true) continue
+      yield [name, isLazy ? evaluator.tryEval(expression, iterationScope) : evaluator.run(expression, iterationScope)]
     }
   }
   return {

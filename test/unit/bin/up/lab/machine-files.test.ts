@@ -2,7 +2,13 @@ import { existsSync, mkdirSync, readFileSync, readlinkSync, statSync, symlinkSyn
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { bindLines, checkSources, installFolders, putFiles, putUnits } from '../../../../../bin/up/lab/machine-files.ts'
+import {
+  bindLines,
+  checkSources,
+  installDirectories,
+  putFiles,
+  putUnits,
+} from '../../../../../bin/up/lab/machine-files.ts'
 import { tempDir } from '../../../../support/temp-dir.ts'
 
 const test = suite("a machine's files")
@@ -72,11 +78,11 @@ test('an enabled unit is linked according to its [Install] section', async () =>
 })
 
 test('only the [Install] section is read, and multi-user.target is the default', () => {
-  assert.equal(installFolders('[Unit]\nWantedBy=x.target\n'), ['multi-user.target.wants'])
-  assert.equal(installFolders('[Install]\nAlias=y.service\n[Service]\nWantedBy=x.target\n'), [
+  assert.equal(installDirectories('[Unit]\nWantedBy=x.target\n'), ['multi-user.target.wants'])
+  assert.equal(installDirectories('[Install]\nAlias=y.service\n[Service]\nWantedBy=x.target\n'), [
     'multi-user.target.wants',
   ])
-  assert.equal(installFolders('[Install]\nWantedBy=timers.target\n'), ['timers.target.wants'])
+  assert.equal(installDirectories('[Install]\nWantedBy=timers.target\n'), ['timers.target.wants'])
 })
 
 test('each bind mount takes two lines, and unparsable or reserved paths are rejected', () => {
