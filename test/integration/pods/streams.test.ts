@@ -69,7 +69,7 @@ test.before(async () => {
 test.after(async () => machine?.[Symbol.asyncDispose]())
 
 interface Row extends Pick<KubectlRunOptions, 'input'> {
-  readonly code?: number
+  readonly code?: number | number[]
   readonly stdout?: string | RegExp
   readonly stderr?: RegExp
 }
@@ -99,7 +99,8 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   },
   'exec -i deploy/web -c side -- wc -c': { input: 'twelve bytes', stdout: '12\n' },
   'exec web -c other -- true': { code: 1, stderr: /container other is not valid for pod web/ },
-  'exec web -c side -- nothing': { code: 126, stdout: /"nothing": executable file not found/ },
+  // The exit code is Docker's: 126 in 20.10, and 127 in 28.
+  'exec web -c side -- nothing': { code: [126, 127], stdout: /"nothing": executable file not found/ },
 }
 
 test('logs --previous works while a crash-looping container is replaced', async () => {
@@ -117,7 +118,7 @@ for (const { path, version, run, start } of clients) {
   ))
     test(`${version}: ${line}`, async () => {
       const ended = await kubectl(line.split(' '), input === undefined ? {} : { input })
-      assert.is(ended.code, code, ended.stderr)
+      assert.ok([code].flat().includes(ended.code ?? -1), `exit code ${ended.code}: ${ended.stderr}`)
       if (typeof stdout === 'string') assert.is(ended.stdout, stdout)
       else if (stdout) assert.match(ended.stdout, stdout)
       assert.match(ended.stderr, stderr)
