@@ -13,7 +13,6 @@ type Json = Record<string, unknown>
 type Path = Violation['path']
 
 const text = z.string().optional()
-const _PROTOCOLS = ['SCTP', 'TCP', 'UDP']
 
 const Addresses = atomicList(
   z.strictObject({ ip: z.string(), hostname: text, nodeName: text, targetRef: ObjectReference.optional() }),

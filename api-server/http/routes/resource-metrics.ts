@@ -53,12 +53,12 @@ export function createResourceMetrics(
       if (!answers(machine))
         throw unavailable(`machine "${machine}" is not ready or not reachable; check its conditions`)
       const query = new URLSearchParams({ ...subjectOf(objectOf(source)), ...(since && { since }) })
-      const responses = proxy
+      const response = proxy
         .ask(machine, `${STATS_HISTORY}?${query}`, scaledTimeout(TIMEOUT_MS))
         .catch((error: Error) => {
           throw unavailable(`failed to get metrics from machine "${machine}": ${error.message}`)
         })
-      return (await responses) as LoadSeries
+      return (await response) as LoadSeries
     },
     measure: async (kind, sources) => {
       const { usageOf, machineOf } = measurementOf(kind)
@@ -66,7 +66,8 @@ export function createResourceMetrics(
       const responses = new Map(
         await Promise.all(machines.map(async (name) => [name, await getSummary(name)] as const)),
       )
-      const requestsByMachine = kind.kind === NodeMetrics.kind ? await sumRequestsByMachine(registry) : undefined
+      const isNodeMetrics: boolean = kind.kind === NodeMetrics.kind
+      const requestsByMachine = isNodeMetrics ? await sumRequestsByMachine(registry) : undefined
       const measured: Rendered[] = []
       for (const [index, entry] of sources.entries()) {
         if (index % BATCH_SIZE === BATCH_SIZE - 1) await nextTurn()
