@@ -96,6 +96,7 @@ export function createApp(options: AppOptions): FastifyInstance {
     record.refusal = sendFailure(reply, error, log).message
   })
 
+  // biome-ignore-start lint/nursery/noMisusedPromises: fastify awaits async plugins, but the rule sees only the callback overload
   app.register(legacyRoutes, { apis: legacyApis })
   app.register(healthRoutes, { checks: services.checks })
   app.register(versionRoutes)
@@ -107,6 +108,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(controlPlaneRoutes, { plane: services.controlPlane, access, log })
   app.register(reviewRoutes, { access })
   app.register(resourceRoutes, { resources, proxy, people: services.people })
+  // biome-ignore-end lint/nursery/noMisusedPromises: end of the plugins
   // Node.js emits upgrade requests on the server, so they never reach fastify's router.
   const upgrades = { ...resources, endings: recorder, proxy, log }
   app.server.on('upgrade', (request, socket, head) => void serveUpgrade(upgrades, request, socket, head))
