@@ -30,7 +30,7 @@ const plain = file('plain', 'no folder')
 const URL = 'https://127.0.0.1:1'
 
 const ROWS: readonly (readonly [what: string, start: () => unknown, told: RegExp])[] = [
-  ['no kubeconfig', () => loadKubeconfig('/no/such'), /^there is not a valid kubeconfig at \/no\/such: copy one/],
+  ['no kubeconfig', () => loadKubeconfig('/no/such'), /^there is no kubeconfig at \/no\/such: copy one/],
   ['a directory as the kubeconfig', () => loadKubeconfig(dir), /is not a valid kubeconfig: is a directory; copy one/],
   ['broken YAML', () => loadKubeconfig(file('broken', 'a: [1\n b: }')), /is not a valid kubeconfig: .*; copy one/],
   ['another file', () => loadKubeconfig(plain), /(?:is not a valid kubeconfig|names no API server).* copy one/],
