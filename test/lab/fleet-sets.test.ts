@@ -131,7 +131,7 @@ test('a rollout stops at the first failed instance, reports it, and leaves the o
   await change('web@.service', { content: contentOf({ service: BROKEN }), maxUnavailable: 1 })
   const stopped = await progressing('web@.service', 'InstanceFailed')
   const said = findCondition(stopped.status?.conditions, 'Progressing')?.message ?? ''
-  assert.ok(/^web@1\.service: .*1 of 5 have the newest/.test(said), said)
+  assert.ok(/^web@1\.service: .*1 of 5 instances updated/.test(said), said)
   const running = await lab.running()
   assert.equal(
     numbered('web', 5).filter((name) => running[name] !== undefined),
