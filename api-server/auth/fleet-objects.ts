@@ -7,7 +7,7 @@
 import { CONTROLLERS_LEASE, FLOTILLA } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kubernetes/shared/built-in.ts'
-import { isServerSlice, WRITTEN_BY_SERVERS } from '../../crds/subnet/server-slices.ts'
+import { isServerSlice, isWrittenByServers } from '../../crds/subnet/server-slices.ts'
 import type { ResourceAttributes } from './authorize.ts'
 import type { Identity } from './identity.ts'
 import type { Authorizer } from './rbac/authorizer.ts'
@@ -28,7 +28,7 @@ const serverSlice: FleetUse = ({ metadata }) => {
     isServerSlice({ ...metadata, namespace: NAMESPACE }) ||
     metadata.name === API_SERVICE ||
     labels['kubernetes.io/service-name'] === API_SERVICE ||
-    Object.entries(WRITTEN_BY_SERVERS).every(([key, value]) => labels[key] === value)
+    isWrittenByServers(metadata)
   return isFleetObject ? 'it lists the API servers' : undefined
 }
 

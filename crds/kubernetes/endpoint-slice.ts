@@ -3,7 +3,7 @@ import * as z from 'zod'
 import type { ApiObject, ObjectOf, Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
 import { type AddressField, checkSpecialAddresses } from '../subnet/endpoint-address.ts'
-import { isServerSlice } from '../subnet/server-slices.ts'
+import { isServerSlice, isWrittenByServers } from '../subnet/server-slices.ts'
 import { defineBuiltIn, recordsAt } from './shared/built-in.ts'
 import { AGE } from './shared/columns.ts'
 import { atomicList } from './shared/lists.ts'
@@ -85,7 +85,8 @@ const RULES: Readonly<Record<string, readonly [holds: (address: string) => boole
 
 /** An API server may listen on loopback. Agents never route a Service to such an address. */
 function listsApiServers({ metadata }: ApiObject): boolean {
-  return isServerSlice(metadata) || (metadata.namespace === 'default' && metadata.name === 'kubernetes')
+  if (metadata.namespace !== 'default') return false
+  return isServerSlice(metadata) || metadata.name === 'kubernetes' || isWrittenByServers(metadata)
 }
 
 /** Omits addresses of the wrong type, which `checkSlice` reports. */

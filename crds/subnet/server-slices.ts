@@ -12,8 +12,12 @@ export const SERVERS_SELECTOR = Object.entries(WRITTEN_BY_SERVERS)
   .map((label) => label.join('='))
   .join()
 
-export function isServerSlice({ namespace, name, labels }: Pick<Metadata, 'namespace' | 'name' | 'labels'>): boolean {
+export function isWrittenByServers({ labels }: Pick<Metadata, 'labels'>): boolean {
+  return Object.entries(WRITTEN_BY_SERVERS).every(([key, value]) => labels?.[key] === value)
+}
+
+export function isServerSlice(metadata: Pick<Metadata, 'namespace' | 'name' | 'labels'>): boolean {
+  const { namespace, name } = metadata
   if (namespace !== 'default') return false
-  const isWrittenByServers = Object.entries(WRITTEN_BY_SERVERS).every(([key, value]) => labels?.[key] === value)
-  return name === SERVER_SLICES || (isWrittenByServers && name.startsWith(`${SERVER_SLICES}-`))
+  return name === SERVER_SLICES || (isWrittenByServers(metadata) && name.startsWith(`${SERVER_SLICES}-`))
 }
