@@ -84,7 +84,7 @@ test('incomplete OIDC flags produce a clear error', async () => {
   assert.match(await refused('--oidc-groups-prefix=system:'), /reserved for system components/)
   const whole = ['--oidc-issuer-url=https://a.example', '--oidc-client-id=a']
   assert.match(await refused(...whole, '--oidc-ca-file=/none'), /--oidc-ca-file \/none cannot be read: /)
-  assert.match(await refused(...whole, '--oidc-signing-algs=HS256'), /Some of RS256/)
+  assert.match(await refused(...whole, '--oidc-signing-algs=HS256'), /Supported algorithms: RS256/)
 })
 
 test.run()

@@ -35,7 +35,7 @@ test('an agent reports that its port is in use', async () => {
   assert.is(code, 1)
   assert.match(
     stderr,
-    new RegExp(`^flotilla: the agent cannot listen on ${listen}: .*taken.*--listen HOST:PORT\\n$`, 'm'),
+    new RegExp(`^flotilla: the agent cannot listen on ${listen}: .*already in use.*--listen HOST:PORT\\n$`, 'm'),
   )
 })
 
