@@ -78,7 +78,7 @@ test('the server does not start if an explicit etcd v2 address is in use', async
   assert.is(code, 1)
   assert.match(
     stderr,
-    new RegExp(`^flotilla: the etcd v2 API cannot listen on 127\\.0\\.0\\.1:${port}: .*taken.*\\n$`, 'm'),
+    new RegExp(`^flotilla: the etcd v2 API cannot listen on 127\\.0\\.0\\.1:${port}: .*already in use.*\\n$`, 'm'),
   )
 })
 

@@ -106,7 +106,7 @@ test('three of four conflicting units run, and the fourth starts when one is del
   await refusedWith('lone@4.service', /^0 of 3 machines are available: m1: conflicts with lone@\d\.service; m2: /)
   assert.match(
     await why('lone@4.service'),
-    /not scheduled\n {2}0 of 3 machines are available\n {4}m1: conflicts with lone@(\d)\.service\n[\s\S]*the smallest change that would place it, on m1:\n.*take lone@\1\.service off m1/,
+    /not scheduled\n {2}0 of 3 machines are available\n {4}m1: conflicts with lone@(\d)\.service\n[\s\S]*the smallest change that would place it, on m1:\n.*move lone@\1\.service off m1/,
   )
   await kubectl('delete', 'unit', 'lone@2.service')
   assert.is(await placed('lone@4.service'), machines[1])

@@ -134,7 +134,7 @@ test('an unresponsive server is abandoned by the deadline, and a write that it m
   assert.is(refused.status, 503)
   const { errorCode, message, cause, index } = await jsonOf(refused)
   assert.equal([errorCode, message, index], [300, 'Raft Internal Error', 0])
-  assert.match(String(cause), /no answer in time/)
+  assert.match(String(cause), /timed out waiting for a response/)
   assert.is(await textOf(await fetch(`${it.url}/v2/keys/doubt`)), '1')
   assert.is((await put(it.url, '/doubt', '3')).status, 200)
 })
