@@ -2,7 +2,7 @@
  * Assembles the controllers of one process. Informers always run; controllers run only while the process is the leader.
  */
 import type { Logger } from 'pino'
-import { EVENT_NAMESPACE, MACHINE_LEASES } from '../crds/group.ts'
+import { CONTROLLERS_LEASE, EVENT_NAMESPACE, MACHINE_LEASES } from '../crds/group.ts'
 import type { Kind } from '../crds/kind/kind.ts'
 import {
   ControllerRevision,
@@ -65,8 +65,6 @@ export interface ControllersOptions {
 /** Connection pool size for `client`, equal to the scheduler's write concurrency. */
 export const CONTROLLER_CONNECTIONS = 32
 
-const LEADER_LEASE = 'flotilla-controllers'
-
 /** Resolves after `signal` aborts, all controllers have stopped and the leader lease is released. */
 export function runControllers(options: ControllersOptions & { readonly signal: AbortSignal }): Promise<void> {
   return createControllers(options).start(options.signal)
@@ -99,7 +97,7 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     client,
     identity,
     log,
-    name: LEADER_LEASE,
+    name: CONTROLLERS_LEASE,
     namespace: EVENT_NAMESPACE,
     timing: leaderTiming(options.leaseDurationMs),
     lead: () => createLeaderControllers(shared, workloads, lifecycle),
