@@ -5,7 +5,6 @@ import { decodeText } from '../../lib/encoding/text-encoding.ts'
 import { badRequest, type StatusError, tooLarge, unsupportedMediaType } from '../registry/errors.ts'
 import { MANAGED_FIELDS_DEPTH, MAX_DEPTH, scanJson } from '../registry/json-scan.ts'
 import { type BodyLimits, DEFAULT_LIMITS } from './body-limits.ts'
-import { decodeProtobuf, PROTOBUF } from './protobuf/index.ts'
 
 export interface Body {
   readonly value: unknown
@@ -13,6 +12,7 @@ export interface Body {
   readonly duplicates: readonly string[]
 }
 
+export const PROTOBUF = 'application/vnd.kubernetes.protobuf'
 export const ACCEPTED = ['application/json', 'application/yaml', PROTOBUF]
 
 /** Strips the parameters of a content type. A missing type means JSON; kubectl scale sends none. */
@@ -47,6 +47,11 @@ export function readBody(
   request.on('data', onData).on('end', onEnd).on('error', onError).resume()
 }
 
+let protobuf: Promise<typeof import('./protobuf/index.ts')> | undefined
+
+/** The decoder and its tables are loaded by the first request that needs them. */
+export const loadProtobuf = () => (protobuf ??= import('./protobuf/index.ts'))
+
 /** A JSON patch wraps each value in a list and an operation. The depth of its result is checked separately. */
 const JSON_PATCH_DEPTH = MAX_DEPTH + MANAGED_FIELDS_DEPTH + 2
 
@@ -58,7 +63,8 @@ export async function decodeBody(
   limits = DEFAULT_LIMITS,
 ): Promise<Body> {
   const body = Buffer.isBuffer(bytes) ? bytes : Buffer.alloc(0)
-  if (mediaType === PROTOBUF) return { value: decodeProtobuf(body, limits.values), duplicates: [] }
+  if (mediaType === PROTOBUF)
+    return { value: (await loadProtobuf()).decodeProtobuf(body, limits.values), duplicates: [] }
   if (mediaType === 'application/json-patch+json') return decodeJson(body.toString(), type, limits, JSON_PATCH_DEPTH)
   if (mediaType === 'application/json' || (mediaType.endsWith('+json') && mediaType.startsWith('application/')))
     return decodeJson(body.toString(), type, limits)

@@ -84,12 +84,26 @@ export function parseWithLazyManagedFields(entry: Entry): ApiObject {
 export type EntryFactory = (key: string, bytes: Buffer, version: bigint, storedAs?: string) => Entry
 
 export function createEntryFactory(kind: Kind): EntryFactory {
-  const readers = selectablePaths(kind).map((path) => compileJsonPath(`.${kind.fieldAliases?.[path] ?? path}`))
+  const readers = selectablePaths(kind).map((path) => fieldReader(kind, path))
   const select = (entry: Rendered): Selectable => {
     const object = objectOf(entry)
-    return { labels: object.metadata.labels, fields: readers.map((read) => text(read(object))) }
+    return { labels: object.metadata.labels, fields: readers.map((read) => read(object)) }
   }
   return (key, bytes, version, storedAs) => new CachedEntry(key, bytes, version, storedAs, select)
+}
+
+/** The selectable booleans and numbers of built-in kinds. An absent one is matched as its zero value. */
+const ZERO_VALUES: ReadonlyMap<string, string> = new Map([
+  ['spec.hostNetwork', 'false'],
+  ['spec.unschedulable', 'false'],
+  ['status.replicas', '0'],
+  ['status.successful', '0'],
+])
+
+function fieldReader(kind: Kind, path: string): (object: ApiObject) => string {
+  const read = compileJsonPath(`.${kind.fieldAliases?.[path] ?? path}`)
+  const zero = (kind.builtIn && ZERO_VALUES.get(path)) || ''
+  return (object) => text(read(object)) || zero
 }
 
 /** Parses labels and fields lazily, because most objects are never matched against a selector. */

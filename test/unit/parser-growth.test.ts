@@ -7,8 +7,7 @@ import { formatFor } from '../../api-server/custom/schema/formats.ts'
 import { createMeter } from '../../api-server/custom/schema/meter.ts'
 import { compileRegex } from '../../api-server/custom/schema/regex/index.ts'
 import { decodeBody } from '../../api-server/http/body.ts'
-import { decodeMessage, newBudget } from '../../api-server/http/protobuf/message.ts'
-import { ConfigMap as ConfigMapMessage } from '../../api-server/http/protobuf/objects.ts'
+import { decodeMessage } from '../../api-server/http/protobuf/message.ts'
 import { mediaRanges } from '../../api-server/http/reply.ts'
 import { parseResourcePath, trimTrailingSlashes } from '../../api-server/http/request.ts'
 import { parseForm, parseTarget, readMedia } from '../../api-server/legacy/etcd-v2/request.ts'
@@ -138,7 +137,7 @@ const PARSERS: Readonly<Record<string, Parser>> = {
   },
   protobuf: {
     tokens: ['\x12\x06\x0a\x01k\x12\x01v', '\x0a\x00', '\x0a\x02', '\x80', '\xff', '\x20\x01', '\x12'],
-    parse: (text) => decodeMessage(ConfigMapMessage, bytes(text), newBudget()),
+    parse: (text) => decodeMessage('v1.ConfigMap', bytes(text)),
   },
   patches: { tokens: ['k§,', 'a', '/', '~0'], examples: [['', 'k§,', '']], parse: patchAll },
   'JSON paths': {

@@ -1,73 +1,14 @@
 /**
- * Decodes the protobuf request bodies that Go clients send for built-in kinds, as in `kubectl create …` and `kubectl
- * auth …`, to their JSON form. The envelope is `"k8s\0" { 1: { 1: apiVersion, 2: kind }, 2: object, 3: encoding, 4:
- * content type }`.
+ * Decodes the protobuf request bodies that Go clients send for built-in kinds. A body is "k8s\0" followed by an envelope
+ * with the apiVersion, the kind and the encoded object. Responses are always JSON, which these clients also read.
  */
 import { StatusError } from '../../registry/errors.ts'
-import { decodeMessage, type Json, type Message, malformed, nested, newBudget, readFields, text } from './message.ts'
-import {
-  Binding,
-  CertificateSigningRequest,
-  ClusterRole,
-  ConfigMap,
-  DeleteOptions,
-  Eviction,
-  Namespace,
-  PodDisruptionBudget,
-  Role,
-  Secret,
-  SelfSubjectAccessReview,
-  SelfSubjectReview,
-  SelfSubjectRulesReview,
-  Service,
-  ServiceAccount,
-  TokenRequest,
-} from './objects.ts'
-import { Pod } from './pod.ts'
-import {
-  CronJob,
-  Deployment,
-  HorizontalPodAutoscaler,
-  Ingress,
-  Job,
-  PriorityClass,
-  ResourceQuota,
-} from './workloads.ts'
-
-export const PROTOBUF = 'application/vnd.kubernetes.protobuf'
+import { MAX_VALUES } from '../../registry/json-scan.ts'
+import { decodeMessage, type Json } from './message.ts'
+import { MESSAGES } from './tables.ts'
+import { decodeWire, malformed, type Wire } from './wire.ts'
 
 const MAGIC = Buffer.from('k8s\0')
-const RBAC = 'rbac.authorization.k8s.io/v1'
-
-const MESSAGES: ReadonlyMap<string, Message> = new Map([
-  ['v1 Namespace', Namespace],
-  ['v1 ConfigMap', ConfigMap],
-  ['v1 Secret', Secret],
-  ['v1 ServiceAccount', ServiceAccount],
-  ['v1 Service', Service],
-  ['v1 Pod', Pod],
-  ['v1 DeleteOptions', DeleteOptions],
-  [`${RBAC} Role`, Role],
-  [`${RBAC} ClusterRole`, ClusterRole],
-  [`${RBAC} RoleBinding`, Binding],
-  [`${RBAC} ClusterRoleBinding`, Binding],
-  ['v1 ResourceQuota', ResourceQuota],
-  ['apps/v1 Deployment', Deployment],
-  ['batch/v1 Job', Job],
-  ['batch/v1 CronJob', CronJob],
-  ['networking.k8s.io/v1 Ingress', Ingress],
-  ['scheduling.k8s.io/v1 PriorityClass', PriorityClass],
-  ['autoscaling/v1 HorizontalPodAutoscaler', HorizontalPodAutoscaler],
-  ['certificates.k8s.io/v1 CertificateSigningRequest', CertificateSigningRequest],
-  ['policy/v1 PodDisruptionBudget', PodDisruptionBudget],
-  ['policy/v1 Eviction', Eviction],
-  ['authorization.k8s.io/v1 SelfSubjectAccessReview', SelfSubjectAccessReview],
-  ['authorization.k8s.io/v1 SelfSubjectRulesReview', SelfSubjectRulesReview],
-  ['authentication.k8s.io/v1 SelfSubjectReview', SelfSubjectReview],
-  ['authentication.k8s.io/v1 TokenRequest', TokenRequest],
-])
-
-const JSON_WORKAROUND = 'send JSON, for example with kubectl create … --dry-run=client -o yaml | kubectl apply -f -'
 
 interface Envelope {
   readonly apiVersion: string
@@ -75,13 +16,15 @@ interface Envelope {
   readonly content: Uint8Array
 }
 
-/** Returns the object with its apiVersion and kind. Throws 400 for a malformed body and 415 for an unsupported kind. */
+/** Returns the object with its apiVersion and kind. Throws 400 for a malformed body and 415 for an unknown kind. */
 export function decodeProtobuf(body: Uint8Array, maxValues?: number): Json {
   const { apiVersion, kind, content } = openEnvelope(body)
-  const message = MESSAGES.get(`${apiVersion} ${kind}`)
-  if (message === undefined)
-    throw refuse(`${nameOf({ apiVersion, kind })} cannot be read as protobuf here: ${JSON_WORKAROUND}`)
-  return { apiVersion, kind, ...decodeMessage(message, content, newBudget(maxValues)) }
+  // Clients send options with the apiVersion of the resource.
+  const versions = kind.endsWith('Options') ? [apiVersion, 'meta.k8s.io/v1'] : [apiVersion]
+  const name = versions.map((version) => `${version}.${kind}`).find((one) => MESSAGES.has(one))
+  if (name === undefined)
+    throw refuse(`${nameOf({ apiVersion, kind })} has no protobuf encoding; send it as application/json`)
+  return { apiVersion, kind, ...decodeMessage(name, content, maxValues) }
 }
 
 /** The error for a body sent to a path that is not served. It names the body's kind. */
@@ -91,20 +34,20 @@ export function refuseProtobuf(body: Uint8Array): StatusError {
 
 function openEnvelope(body: Uint8Array): Envelope {
   if (!MAGIC.equals(body.subarray(0, MAGIC.length))) throw malformed('it does not begin with "k8s\\0"')
-  const budget = newBudget()
-  const envelope: Json = {}
-  let content: Uint8Array = new Uint8Array()
-  const type = nested('type', { 1: text('apiVersion'), 2: text('kind') })
-  const encoding = text('encoding')
-  readFields(body.subarray(MAGIC.length), budget, (field, raw) => {
-    if (field === 1) type(envelope, raw, budget)
-    else if (field === 2 && typeof raw !== 'bigint') content = raw
-    else if (field === 3) encoding(envelope, raw, budget)
-  })
-  const { apiVersion = '', kind = '' } = (envelope.type ?? {}) as { apiVersion?: string; kind?: string }
-  if (apiVersion === '' || kind === '') throw malformed('apiVersion or kind is missing')
-  if (envelope.encoding !== undefined) throw malformed(`an object encoded as ${JSON.stringify(envelope.encoding)}`)
-  return { apiVersion, kind, content }
+  const { f1: type, f2: content, f3: encoding } = decodeEnvelope(body.subarray(MAGIC.length))
+  const { f1: apiVersion, f2: kind } = (type ?? {}) as Record<string, string | undefined>
+  if (!apiVersion || !kind) throw malformed('apiVersion or kind is missing')
+  if (encoding) throw malformed('compressed objects are not supported')
+  // protobufjs represents absent bytes as an empty array.
+  return { apiVersion, kind, content: content instanceof Uint8Array ? content : new Uint8Array() }
+}
+
+function decodeEnvelope(bytes: Uint8Array): Wire {
+  try {
+    return decodeWire('runtime.Unknown', bytes, MAX_VALUES)
+  } catch (error) {
+    throw malformed((error as Error).message)
+  }
 }
 
 /** Names come from the untrusted body. */

@@ -1,9 +1,8 @@
 /** Requests that match no route, or that name a resource that is not served. */
 import type { FastifyRequest } from 'fastify'
 import { methodNotAllowed, noSuchPath } from '../../registry/errors.ts'
-import { mediaTypeOf } from '../body.ts'
+import { loadProtobuf, mediaTypeOf, PROTOBUF } from '../body.ts'
 import type { Access } from '../filters/access.ts'
-import { PROTOBUF, refuseProtobuf } from '../protobuf/index.ts'
 
 /** A path below a group and version, which could name a resource. */
 const RESOURCE_PATH = /^\/(api|apis\/[^/]+)\/[^/]+\/./
@@ -23,6 +22,7 @@ export function rejectUnlessProtobuf({ headers }: FastifyRequest): undefined {
 }
 
 /** Only protobuf requests get this far; the authorization hook has rejected all others. */
-export function handleNotFound({ body }: FastifyRequest): never {
+export async function handleNotFound({ body }: FastifyRequest): Promise<never> {
+  const { refuseProtobuf } = await loadProtobuf()
   throw refuseProtobuf(Buffer.isBuffer(body) ? body : Buffer.alloc(0))
 }

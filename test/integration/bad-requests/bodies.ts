@@ -80,7 +80,7 @@ export const TYPES: readonly Row[] = [
   post(
     'protobuf of a kind that has no table',
     envelope('v1', 'Gadget'),
-    { code: 415, reason: 'UnsupportedMediaType', message: /^Gadget \(v1\) cannot be read as protobuf here: send JSON/ },
+    { code: 415, reason: 'UnsupportedMediaType', message: /^Gadget \(v1\) has no protobuf encoding; send it as/ },
     PROTOBUF,
   ),
   row(

@@ -72,7 +72,8 @@ function download({ suite, packages }: Packages, dir: string): string[] {
   return readdirSync(archives).flatMap((name) => (name.endsWith('.deb') ? [join(archives, name)] : []))
 }
 
-function unpack(packages: Packages): void {
+/** Downloads and unpacks the packages into `rootOf(packages)`, unless they are cached. */
+export function unpack(packages: Packages): void {
   if (existsSync(rootOf(packages))) return
   mkdirSync(CACHE, { recursive: true })
   const dir = mkdtempSync(`${rootOf(packages)}-`)

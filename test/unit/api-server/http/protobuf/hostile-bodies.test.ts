@@ -80,16 +80,36 @@ hostile('a real body cut anywhere is decoded or refused', () => {
 hostile('a body without an envelope is refused with the reason', () => {
   assert.match(refusal(Buffer.from('{}')), '400 protobuf parse error: it does not begin with "k8s\\0"')
   assert.match(refusal(Buffer.from('k8s\0')), 'apiVersion or kind is missing')
-  assert.match(refusal(configMap(Buffer.from([0x0a, 0x7f]))), 'it ends 127 bytes too early')
-  assert.match(refusal(configMap(Buffer.from([0x0b]))), 'wire type 3')
-  assert.match(refusal(configMap(Buffer.from([0x08, 0x01]))), 'a number where a message or text belongs')
-  assert.match(refusal(configMap(field(1, field(1, Buffer.from([0xff, 0xfe]))))), 'text that is not UTF-8')
-  assert.match(refusal(configMap(Buffer.alloc(12, 0xff))), 'a number longer than 64 bits')
+  assert.match(refusal(configMap(Buffer.from([0x0a, 0x7f]))), '400 protobuf parse error: the message is truncated')
+  assert.match(refusal(configMap(Buffer.from([0x7f]))), 'invalid wire type 7')
+  assert.match(refusal(configMap(field(1, Buffer.from([0x0a, 0x05, 0x61])))), 'the message is truncated')
+  assert.match(refusal(configMap(field(1, field(1, Buffer.from([0xff, 0xfe]))))), 'a string is not valid UTF-8')
+  assert.match(refusal(configMap(Buffer.alloc(12, 0xff))), '400 protobuf parse error')
 })
 
 hostile('a length of almost 2^64 is refused, not allocated', () => {
   const length = Buffer.concat([Buffer.from([0x0a]), Buffer.alloc(9, 0xff), Buffer.from([0x01])])
-  assert.match(refusal(configMap(length)), 'bytes too early')
+  assert.match(refusal(configMap(length)), 'the message is truncated')
+})
+
+hostile('deeply nested schemas, groups and embedded JSON are refused', () => {
+  const nest = (levels: number, wrap: (inner: Buffer) => Buffer) =>
+    Array.from({ length: levels }).reduce<Buffer>(wrap, Buffer.alloc(0))
+  const definition = (schema: Buffer) =>
+    envelope('apiextensions.k8s.io/v1', 'CustomResourceDefinition', field(2, field(7, field(4, field(1, schema)))))
+  const property = (inner: Buffer) => field(29, Buffer.concat([field(1, Buffer.from('a')), field(2, inner)]))
+  assert.is(refusal(definition(nest(50, property))), 'decoded')
+  assert.match(refusal(definition(nest(70, property))), /^400 .*nested deeper than 128 levels/)
+  assert.match(refusal(definition(nest(5_000, (inner) => field(28, inner)))), /^400 .*nesting depth/)
+  assert.match(refusal(configMap(Buffer.alloc(100_000, 0x7b))), /^400 .*nesting depth/)
+  const revision = (json: string) => envelope('apps/v1', 'ControllerRevision', field(2, field(1, Buffer.from(json))))
+  assert.match(refusal(revision('['.repeat(200) + ']'.repeat(200))), /^400 .*nested deeper than 128 levels/)
+  assert.match(refusal(revision('{"a":')), /^400 /)
+})
+
+hostile('an integer beyond 2^53 keeps every digit', () => {
+  const largest = Buffer.concat([Buffer.from([0x18]), Buffer.alloc(8, 0xff), Buffer.from([0x7f])])
+  assert.is(decodeProtobuf(envelope('apps/v1', 'ControllerRevision', largest)).revision, 2n ** 63n - 1n)
 })
 
 hostile('more fields than any object has are refused', () => {

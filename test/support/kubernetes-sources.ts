@@ -1,0 +1,23 @@
+/** The Debian packages that define Kubernetes' API types. They are read, never copied into the repository. */
+import { join } from 'node:path'
+import { type Packages, rootOf, unpack } from './lab/debian-packages.ts'
+
+/** Debian 13 has Kubernetes 1.32, the version that the API server reports. */
+export const API_TYPES: Packages = {
+  name: 'kubernetes-api',
+  suite: 'trixie',
+  packages: ['golang-k8s-api-dev', 'golang-k8s-apimachinery-dev'],
+}
+
+/** Debian 13 does not have this package. */
+export const EXTENSION_TYPES: Packages = {
+  name: 'kubernetes-apiextensions',
+  suite: 'sid',
+  packages: ['golang-k8s-apiextensions-apiserver-dev'],
+}
+
+/** The directory of a Go package below k8s.io. Downloads the Debian packages on first use. */
+export function goPackage(packages: Packages, path: string): string {
+  unpack(packages)
+  return join(rootOf(packages), 'usr/share/gocode/src/k8s.io', path)
+}
