@@ -75,6 +75,21 @@ export function admit(
   }
 }
 
+/**
+ * A copy of `input` with defaults, as admission webhooks receive it. Removes unknown fields, also from `input`, and
+ * reports them as `admit` does. An object that violates the schema is returned without defaults.
+ */
+export function decode(kind: Kind, input: ApiObject, fieldValidation: FieldValidation = 'Warn'): Admitted {
+  const { result, unknown } = parse(kind, input)
+  const pruned = kind.structure?.prune(input).map((path) => `unknown field "${path}"`) ?? []
+  const warnings = reportUnknownFields(kind, [...unknown, ...pruned], fieldValidation)
+  if (!result.success) return { object: structuredClone(input), warnings }
+  const parsed = result.data as unknown as ApiObject
+  const object = structuredClone(kind.builtIn ? toEncodedForm(kind, parsed) : parsed)
+  kind.structure?.fillDefaults(object)
+  return { object, warnings }
+}
+
 /** Bounds the time spent on building an error response. */
 const MAX_CAUSES = 1_000
 
