@@ -13,10 +13,12 @@ import type { Logger } from 'pino'
 import { checkUnitName } from '../../crds/unit/unit-name.ts'
 import { type LoadSeries, STATS_HISTORY } from '../../lib/fleet/load-history.ts'
 import { STATS_SUMMARY } from '../../lib/fleet/stats-summary.ts'
+import { TUNNEL_PATH } from '../../lib/fleet/tunnel.ts'
 import { cannotListen, closeOnCertificateExpiry, isPeerCertificateExpired } from '../../lib/http/serve.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { MachineLoad } from '../load/index.ts'
 import type { OwnTls, Renewal } from '../machine/certificate.ts'
+import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { type ActionEvent, type ActionSubject, checkInstalled, handleAction, parseAction } from './action.ts'
 import { acceptExec } from './exec.ts'
@@ -25,6 +27,7 @@ import { parseLog, sendLog } from './log.ts'
 import { type Containers, createContainerRoutes } from './pods/index.ts'
 import { refuseUpgrade, sendStatus } from './reply.ts'
 import { statusText } from './status-text.ts'
+import { acceptTunnel } from './tunnel.ts'
 
 export interface ServeSettings {
   readonly host: string
@@ -39,6 +42,8 @@ export interface ServeSettings {
 interface ServeOptions extends ServeSettings {
   readonly driver: UnitDriver
   readonly load: MachineLoad
+  /** The pods as of the last Docker query. Default: none. */
+  readonly pods?: () => readonly ObservedPod[]
   /** Default: /run/docker.sock. */
   readonly dockerSocket?: string | undefined
   /** Called after a manual action on a unit. */
@@ -57,7 +62,9 @@ export interface AgentEndpoint {
 const API_SERVER_NAME = 'flotilla:api-server'
 /** Each log or exec is a process on the machine. */
 const MAX_SESSIONS = 128
-const MAX_CONNECTIONS = 256
+/** Counted separately, so that proxied traffic cannot lock out logs and exec. */
+const MAX_TUNNELS = 512
+const MAX_CONNECTIONS = 1_024
 const STRICT_TLS = {
   requestCert: true,
   rejectUnauthorized: true,
@@ -65,7 +72,7 @@ const STRICT_TLS = {
 } as const
 const HANDSHAKE_TIMEOUT_MS = 5_000
 const FORBIDDEN = [403, 'only the API server may call this agent'] as const
-const TOO_MANY = [503, `more than ${MAX_SESSIONS} sessions are open on this machine`] as const
+const tooMany = (limit: number) => [503, `more than ${limit} sessions are open on this machine`] as const
 
 /** Resolves when listening. Rejects if the address is in use or the certificates are invalid. */
 export async function serveAgent(options: ServeOptions): Promise<AgentEndpoint> {
@@ -73,7 +80,7 @@ export async function serveAgent(options: ServeOptions): Promise<AgentEndpoint> 
   const server = createServer({ ...tls, ...STRICT_TLS, handshakeTimeout: scaledTimeout(HANDSHAKE_TIMEOUT_MS) })
   server.maxConnections = MAX_CONNECTIONS
   const containers = createContainerRoutes(options.dockerSocket)
-  const endpoint: Endpoint = { ...options, containers, sessions: { open: 0 } }
+  const endpoint: Endpoint = { ...options, containers, sessions: { open: 0 }, tunnels: { open: 0 } }
   server.on('request', (request, response) => void handleRequest(request, response, endpoint))
   server.on('upgrade', (request, socket, head) => void upgrade(request, socket, head, endpoint))
   server.on('tlsClientError', (error) => log.debug({ err: error }, 'TLS handshake failed'))
@@ -107,6 +114,7 @@ function closeOn(signal: AbortSignal, server: Server): Promise<void> {
 interface Endpoint extends ServeOptions {
   readonly containers: Containers
   readonly sessions: { open: number }
+  readonly tunnels: { open: number }
 }
 
 /** Never rejects: an error is sent as the response or closes the connection. */
@@ -139,7 +147,8 @@ async function route(
   const handle: Handler | Refusal = log
     ? ({ response, signal }) => log(response, signal)
     : handlerOf(request.method, url)
-  if (typeof handle === 'function' && sessions.open > MAX_SESSIONS) return sendStatus(response, ...TOO_MANY)
+  if (typeof handle === 'function' && sessions.open > MAX_SESSIONS)
+    return sendStatus(response, ...tooMany(MAX_SESSIONS))
   if (typeof handle !== 'function') return sendStatus(response, handle.code, handle.message)
   await handle({ driver, onAction, request, response, signal })
 }
@@ -162,18 +171,21 @@ function fail(response: ServerResponse, error: unknown, log: Logger): void {
 }
 
 async function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, endpoint: Endpoint): Promise<void> {
-  const { driver, containers, log, sessions } = endpoint
+  const { driver, containers, log, pods } = endpoint
+  const isTunnel = request.url?.startsWith(`${TUNNEL_PATH}?`)
+  const [sessions, limit] = isTunnel ? [endpoint.tunnels, MAX_TUNNELS] : [endpoint.sessions, MAX_SESSIONS]
   socket.on('error', () => socket.destroy())
   sessions.open += 1
   try {
     if (!isApiServer(request)) refuseUpgrade(socket, ...FORBIDDEN)
-    else if (sessions.open > MAX_SESSIONS) refuseUpgrade(socket, ...TOO_MANY)
+    else if (sessions.open > limit) refuseUpgrade(socket, ...tooMany(limit))
+    else if (isTunnel) await acceptTunnel(request, socket, head, pods?.() ?? [])
     else {
       const inContainer = containers.sessionIn(new URL(request.url ?? '/', 'https://agent'))
       await (inContainer?.(request, socket, head) ?? acceptExec(request, socket, head, driver.kind))
     }
   } catch (error) {
-    log.warn({ err: error }, 'exec failed')
+    log.warn({ err: error }, 'session failed')
     socket.destroy()
   } finally {
     sessions.open -= 1

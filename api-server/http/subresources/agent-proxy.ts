@@ -5,6 +5,7 @@
  */
 import type { IncomingMessage } from 'node:http'
 import { Agent, request as httpsRequest } from 'node:https'
+import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { FastifyReply } from 'fastify'
 import { Machine, Node, Pod, Unit } from '../../../crds/index.ts'
@@ -12,9 +13,11 @@ import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import type { Unit as UnitObject } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { STATS_SUMMARY } from '../../../lib/fleet/stats-summary.ts'
+import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery } from '../../../lib/fleet/tunnel.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import type { Tunnels } from '../../backends/dialer.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { badRequest, methodNotAllowed, type Status, StatusError, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
@@ -23,9 +26,10 @@ import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
 import { containerPath } from './pod-streams.ts'
 
 const CONNECT_TIMEOUT_MS = 5_000
+const TCP_KEEP_ALIVE_MS = 30_000
 const NO_QUERY = new URLSearchParams()
 
-export interface AgentProxy {
+export interface AgentProxy extends Tunnels {
   handles(target: ResourceRequest): boolean
   /** The agent records `user` with the action. */
   forward(
@@ -106,7 +110,18 @@ function createDialer(
 export function createAgentProxy(registry: Registry, credentials: Credentials): AgentProxy {
   const dial = createDialer(registry, credentials)
   const sessions = new Set<Duplex>()
+  const track = (socket: Duplex): void => {
+    sessions.add(socket)
+    socket.once('close', () => sessions.delete(socket))
+  }
   return {
+    tunnel: async ({ machine, ...target }, signal) => {
+      const headers = { connection: 'Upgrade', upgrade: TUNNEL_PROTOCOL }
+      const outgoing = dial({ machine, path: TUNNEL_PATH, method: 'GET', headers }, tunnelQuery(target))
+      const socket = await openTunnel(outgoing, signal)
+      track(socket)
+      return socket
+    },
     end: () => {
       for (const socket of sessions) socket.destroy()
     },
@@ -129,8 +144,7 @@ export function createAgentProxy(registry: Registry, credentials: Credentials): 
       const headers = Object.fromEntries(
         Object.entries(request.headers).filter(([name]) => isUpgradeHeader(name)),
       ) as Record<string, string>
-      sessions.add(socket)
-      socket.once('close', () => sessions.delete(socket))
+      track(socket)
       const route = { ...routeOf(registry, target, query), method: request.method ?? 'GET', headers }
       return upgrade(dial(route, query), socket, head)
     },
@@ -250,17 +264,38 @@ async function readAgentError(incoming: IncomingMessage): Promise<Error> {
 
 interface Upgraded {
   readonly incoming: IncomingMessage
-  readonly remote: Duplex
+  readonly remote: Socket
   readonly early: Buffer
 }
 
-async function upgrade(outgoing: Outgoing, socket: Duplex, head: Buffer): Promise<void> {
-  const { incoming, remote, early } = await new Promise<Upgraded>((resolve, reject) => {
+function requestUpgrade(outgoing: Outgoing): Promise<Upgraded> {
+  return new Promise((resolve, reject) => {
     handleDialErrors(outgoing, reject)
     outgoing.once('upgrade', (incoming, remote, early) => resolve({ incoming, remote, early }))
     outgoing.once('response', (incoming) => void readAgentError(incoming).then(reject, reject))
     outgoing.end()
   })
+}
+
+async function openTunnel(outgoing: Outgoing, signal: AbortSignal): Promise<Socket> {
+  const cancel = () => outgoing.destroy(new Error('the request was canceled'))
+  signal.addEventListener('abort', cancel, { once: true })
+  try {
+    const { remote, early } = await requestUpgrade(outgoing)
+    remote.setTimeout(0).setKeepAlive(true, TCP_KEEP_ALIVE_MS)
+    remote.on('error', () => remote.destroy())
+    if (early.length > 0) remote.unshift(early)
+    return remote
+  } catch (error) {
+    const isUnknownPath = error instanceof StatusError && error.status.code === 404
+    throw isUnknownPath ? unavailable('its agent is too old to forward connections; upgrade it') : error
+  } finally {
+    signal.removeEventListener('abort', cancel)
+  }
+}
+
+async function upgrade(outgoing: Outgoing, socket: Duplex, head: Buffer): Promise<void> {
+  const { incoming, remote, early } = await requestUpgrade(outgoing)
   outgoing.setTimeout(0)
   const headers = Object.entries(incoming.headers).map(([name, value]) => `${name}: ${String(value)}\r\n`)
   socket.write(`HTTP/1.1 101 Switching Protocols\r\n${headers.join('')}\r\n`)

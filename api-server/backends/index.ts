@@ -1,0 +1,26 @@
+/** The server's connections to agents and, through them, to workloads. */
+import type { Logger } from 'pino'
+import { API_SERVER_USER } from '../auth/identity.ts'
+import type { Pki } from '../auth/pki.ts'
+import { type AgentProxy, createAgentProxy } from '../http/subresources/agent-proxy.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { Cleanup } from '../running-registry.ts'
+import { type BackendDialer, createBackendDialer } from './dialer.ts'
+
+export interface Backends {
+  readonly proxy: AgentProxy
+  readonly dialer: BackendDialer
+}
+
+/** Keeps the client certificate that agents accept renewed. */
+export async function connectAgents(registry: Registry, pki: Pki, log: Logger, cleanups: Cleanup[]): Promise<Backends> {
+  const clientPair = () => pki.storedClient('api-server', { commonName: API_SERVER_USER, isShownToAll: true })
+  let client = await clientPair()
+  const renew = async () => {
+    client = await clientPair()
+  }
+  cleanups.push(pki.keepRenewed(renew, log))
+  const proxy = createAgentProxy(registry, () => ({ ...client, ca: pki.caCertificate }))
+  cleanups.push(async () => proxy.end())
+  return { proxy, dialer: createBackendDialer(registry, proxy) }
+}

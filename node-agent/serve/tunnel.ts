@@ -1,0 +1,48 @@
+/** Connects the API server to a port of a pod or of this machine, for proxies, webhooks and aggregated APIs. */
+import { once } from 'node:events'
+import type { IncomingMessage } from 'node:http'
+import { connect } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { parseTunnelQuery, TUNNEL_PROTOCOL, type TunnelTarget } from '../../lib/fleet/tunnel.ts'
+import { splice } from '../../lib/http/splice.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { isRunning, type ObservedPod } from '../pods/observed-pod.ts'
+import { refuseUpgrade } from './reply.ts'
+
+/** Shorter than the API server's timeout, so that the cause reaches the user. */
+const CONNECT_TIMEOUT_MS = 3_000
+const TCP_KEEP_ALIVE_MS = 30_000
+
+/** Settles when the tunnel closes. */
+export async function acceptTunnel(
+  request: IncomingMessage,
+  socket: Duplex,
+  head: Buffer,
+  pods: readonly ObservedPod[],
+): Promise<void> {
+  const target = parseTunnelQuery(new URL(request.url ?? '/', 'https://agent').searchParams)
+  if (target === undefined) return refuseUpgrade(socket, 400, 'a tunnel requires a port, and a pod or the machine')
+  const host = target.pod ? addressOf(target.pod, pods) : request.socket.localAddress
+  if (host === undefined) return refuseUpgrade(socket, 503, `pod "${target.pod?.name}" is not running on its machine`)
+  const backend = connect({ host, port: target.port, allowHalfOpen: true, noDelay: true })
+  try {
+    await withDeadline(undefined, scaledTimeout(CONNECT_TIMEOUT_MS), (signal) => once(backend, 'connect', { signal }))
+  } catch (error) {
+    backend.destroy()
+    return refuseUpgrade(socket, 503, (error as Error).message)
+  }
+  request.socket.setKeepAlive(true, TCP_KEEP_ALIVE_MS)
+  socket.write(`HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: ${TUNNEL_PROTOCOL}\r\n\r\n`)
+  backend.write(head)
+  await splice(socket, backend)
+}
+
+/** The address that Docker assigned to the pod's running sandbox. */
+function addressOf(wanted: NonNullable<TunnelTarget['pod']>, pods: readonly ObservedPod[]): string | undefined {
+  return pods
+    .filter(({ namespace, name }) => namespace === wanted.namespace && name === wanted.name)
+    .filter(({ uid }) => wanted.uid === undefined || uid === wanted.uid)
+    .flatMap(({ sandboxes }) => sandboxes)
+    .find(isRunning)?.address
+}

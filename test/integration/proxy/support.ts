@@ -1,0 +1,44 @@
+/** Puts a listener of the test process behind a Service, as the declared port of a unit on a real agent. */
+import { once } from 'node:events'
+import type { AddressInfo, Server } from 'node:net'
+import { EndpointSlice, Service, Unit } from '../../../crds/index.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
+import { until } from '../../support/until.ts'
+
+export const IN_DEFAULT = { namespace: 'default' }
+
+/** Returns the port. */
+export async function listenOnLoopback(server: Server): Promise<number> {
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  return (server.address() as AddressInfo).port
+}
+
+/** Creates the Service `default/NAME` with port 443, named `main`, which leads to `port` on the machine `m1`. */
+export async function exposeUnit(client: ApiClient, name: string, port: number): Promise<void> {
+  const spec = { content: '[Service]\nExecStart=/bin/sleep infinity\n', machineName: 'm1', ports: [{ port }] }
+  await client.create(Unit, { metadata: { name: `${name}.service` }, spec: spec as Unit['spec'] })
+  await createService(client, name, port, { kind: 'Unit', name: `${name}.service` })
+  await until(async () => (await client.get(Unit, `${name}.service`)).status?.currentState === 'launched', {
+    what: `${name}.service to be launched`,
+    timeoutMs: 20_000,
+  })
+}
+
+/** Creates a Service without a selector, and its EndpointSlice. The address in that leads nowhere. */
+export async function createService(
+  client: ApiClient,
+  name: string,
+  port: number,
+  targetRef: Readonly<Record<string, string>> | undefined,
+  place = IN_DEFAULT,
+): Promise<void> {
+  const spec = { ports: [{ name: 'main', port: 443 }] } as Service['spec']
+  await client.create(Service, { metadata: { name }, spec }, place)
+  const slice = {
+    metadata: { name, labels: { 'kubernetes.io/service-name': name } },
+    addressType: 'IPv4',
+    ports: [{ name: 'main', port }],
+    endpoints: [{ addresses: ['192.0.2.1'], ...(targetRef && { targetRef }) }],
+  }
+  await client.create(EndpointSlice, slice as unknown as EndpointSlice, place)
+}
