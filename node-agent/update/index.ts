@@ -2,6 +2,7 @@
  * Updates this machine to the release in its Machine, reboots when it holds a reboot slot, and checks the health of the
  * next boot. Writes `status.update` and `status.updateSlots` through the registration.
  */
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
@@ -28,6 +29,7 @@ import { blockingRules, evaluatePolicy, type Rules } from './rules.ts'
 import { type EngineInfo, stalledState, type UpdateState, unableState, updateState } from './status.ts'
 import type { UpdateDependencies } from './steps.ts'
 import { failedUnits, systemBus } from './system-bus.ts'
+import { HEARTBEAT_FILE } from './trial-files.ts'
 import { createUpdater, type UpdateReport, type UpdateRequest, type Updater } from './updater.ts'
 import { findWorkloads } from './workloads.ts'
 
@@ -125,7 +127,12 @@ async function run(options: UpdatesOptions, observer: MachineObserver, signal: A
   const following =
     found.engine.name === 'packages' ? watchRebootRequired(observer.waker.wake, { log, signal }) : undefined
   await observer.waker.wait(SERVER_WAIT_MS, signal)
-  await runUpdateLoop(options, observer, { updater, teller: reporter }, signal)
+  await runUpdateLoop(
+    options,
+    observer,
+    { updater, reporter, hasSlots: found.engine.name === 'rauc' && !parts?.engine },
+    signal,
+  )
   await following
 }
 
@@ -184,10 +191,17 @@ function createStatusReporter(about: EngineInfo, onState: (state: UpdateState) =
   }
 }
 
+interface UpdateLoop {
+  readonly updater: Updater
+  readonly reporter: StatusReporter
+  /** The host has real A/B slots, and therefore trial boot units. */
+  readonly hasSlots: boolean
+}
+
 async function runUpdateLoop(
   { client, log }: UpdatesOptions,
   observer: MachineObserver,
-  { updater, teller: reporter }: { readonly updater: Updater; readonly teller: StatusReporter },
+  { updater, reporter, hasSlots }: UpdateLoop,
   signal: AbortSignal,
 ): Promise<void> {
   const warnOnce = createWarnOnce(log)
@@ -198,6 +212,7 @@ async function runUpdateLoop(
       againMs = await observer.whileWanted(signal, (cut) =>
         updater.round(request, () => readRules(client, request, cut), cut),
       )
+      if (hasSlots) await writeFile(HEARTBEAT_FILE, '\n')
     } catch (error) {
       if (signal.aborted || error === RELEASE_CHANGED) continue
       warnOnce('update step failed', error)

@@ -64,6 +64,7 @@ function bridgeFilters(): boolean {
 const command = (name: string) => () => commandPath(name) !== undefined
 
 const RAUC = ['rauc', 'grub-editenv', 'grub-script-check', 'mksquashfs']
+const GRUB_IN_QEMU = ['qemu-system-x86_64', 'grub-mkimage', 'sfdisk', 'mke2fs', 'mformat', 'mksquashfs']
 
 /** The probe and the failure message of each requirement. */
 const PROBES = {
@@ -77,6 +78,10 @@ const PROBES = {
   nftables: { holds: bridgeFilters, lacking: 'nft (nftables) is not installed, or the kernel filters no bridges' },
   'loop devices': { holds: () => succeeds('losetup', '--find'), lacking: 'the kernel grants no loop devices' },
   rauc: { holds: () => RAUC.every((name) => commandPath(name) !== undefined), lacking: `needs ${RAUC.join(', ')}` },
+  'grub in qemu': {
+    holds: () => GRUB_IN_QEMU.every((name) => commandPath(name) !== undefined) && existsSync('/usr/lib/grub/i386-pc'),
+    lacking: `needs grub-pc-bin, ${GRUB_IN_QEMU.join(', ')}`,
+  },
   mmdebstrap: { holds: command('mmdebstrap'), lacking: 'mmdebstrap is not installed' },
   chromium: { holds: command('chromium'), lacking: 'chromium is not installed' },
   docker: { holds: command('dockerd'), lacking: 'dockerd is not installed' },

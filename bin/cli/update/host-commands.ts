@@ -12,7 +12,7 @@ interface Init {
 export function addUpdateHostCommands(update: Command, io: Io): void {
   const init = update
     .command('init')
-    .description('write the GRUB and RAUC configuration for an A/B host; keeps existing files')
+    .description('write the GRUB and RAUC configuration for an A/B host; keeps edited files')
     .option('--dir <dir>', 'root directory of the host or of its image', '/')
     .option(
       '--compatible <name>',

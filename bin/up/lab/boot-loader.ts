@@ -4,20 +4,24 @@
  *
  * Inputs: FL_DATA (boot and slots), FL_SLOTS (the slot selection script; empty without slots), FL_RUN.
  */
-export const bootLoader = String.raw`load_env() { # the machine writes this file: accept only known names and never evaluate values
+export const bootLoader = String.raw`load_env() { # --file PATH NAME...; the machine writes this file, so values are never evaluated
+  [ "$(head -n 1 "$2" 2>/dev/null)" = '# GRUB Environment Block' ] || return 1
   while IFS='=' read -r name value; do
     case $name in ORDER | PROVEN | TRIES | [AB]_OK | [AB]_TRY) eval "$name=\$value" ;; esac
-  done <"$FL_DATA/boot/grubenv"
+  done <"$2"
 }
 
-save_env() { # names
+save_env() { # --file PATH NAME...
+  file=$2
+  shift 2
   for name in "$@"; do eval "set -- \"\$@\" \"$name=\$$name\""; shift; done
-  grub-editenv "$FL_DATA/boot/grubenv" set "$@" || grub-editenv "$FL_DATA/boot/grubenv" create
+  grub-editenv "$file" set "$@"
 }
 
 mount_release() { # fails like a kernel that cannot mount its root
   image="$FL_DATA/slots/$BOOT"
   magic=$(head -c 4 "$image" | tr -d '\0')
+  release=''
   [ -n "$magic" ] || return 0
   release="$FL_RUN/release"
   mkdir -p "$release"
@@ -25,13 +29,13 @@ mount_release() { # fails like a kernel that cannot mount its root
 }
 
 choose_release() {
-  release=''
+  GRUBENV="$FL_DATA/boot/grubenv"
   set -f # no globbing of values
   for _ in 1 2 3 4 5 6 7 8 9 10; do
     . "$FL_SLOTS"
     if mount_release; then
       set +f
-      echo "root=/dev/slot-$BOOT rauc.slot=$BOOT" >"$FL_RUN/cmdline"
+      echo "root=/dev/slot-$BOOT rauc.slot=$BOOT $BOOT_ARGS" >"$FL_RUN/cmdline"
       return
     fi
   done

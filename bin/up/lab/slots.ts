@@ -5,12 +5,10 @@
 import { existsSync } from 'node:fs'
 import { mkdir, open } from 'node:fs/promises'
 import { join } from 'node:path'
+import { INITIAL_GRUBENV } from '../../cli/update/host/grub-menu.ts'
 import { writeFileAtomic } from './machine-files.ts'
 
 const SLOT_BYTES = 64 * 1024 * 1024
-const GRUBENV_BYTES = 1024
-/** The initial system in slot A is marked good. */
-const FIRST_VARIABLES = 'ORDER=A B\nA_OK=1\nA_TRY=0\nB_OK=0\nB_TRY=0\nPROVEN=A\n'
 
 /** Creates missing files and keeps existing ones. */
 export async function prepareSlots(dir: string): Promise<void> {
@@ -20,9 +18,5 @@ export async function prepareSlots(dir: string): Promise<void> {
     await file.truncate(SLOT_BYTES).finally(() => file.close())
   }
   const grubenv = join(dir, 'boot/grubenv')
-  if (!existsSync(grubenv)) await writeFileAtomic(grubenv, environmentBlock(FIRST_VARIABLES), 0o644)
-}
-
-function environmentBlock(variables: string): string {
-  return `# GRUB Environment Block\n${variables}`.padEnd(GRUBENV_BYTES, '#')
+  if (!existsSync(grubenv)) await writeFileAtomic(grubenv, INITIAL_GRUBENV, 0o644)
 }

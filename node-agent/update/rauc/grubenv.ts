@@ -32,8 +32,10 @@ export async function recreateVariables(path: string, booted: string, other: str
 
 /** The slot that the next boot uses. */
 export function nextSlot(variables: Variables): string {
-  const { ORDER = 'A B', PROVEN, TRIES = DEFAULT_TRIES } = variables
+  const { ORDER = 'A B', PROVEN, TRIES = '' } = variables
+  const limit = /^[1-9]$/.test(TRIES) ? Number(TRIES) : DEFAULT_TRIES
+  const hasAttempts = (tries = '0') => /^\d$/.test(tries) && Number(tries) < limit
   const possible = ORDER.split(' ').filter((slot) => variables[`${slot}_OK`] === '1')
-  const first = possible.find((slot) => slot === PROVEN || Number(variables[`${slot}_TRY`] ?? 0) < Number(TRIES))
-  return first ?? possible.at(-1) ?? 'A'
+  const first = possible.find((slot) => slot === PROVEN || hasAttempts(variables[`${slot}_TRY`]))
+  return first ?? possible.at(-1) ?? (PROVEN === 'B' ? 'B' : 'A')
 }

@@ -3,11 +3,12 @@
  * as `flotilla update init` does, so that a staged release is not booted before the machine holds a reboot slot.
  */
 import { constants } from 'node:fs'
-import { access, chmod, copyFile, mkdir, readFile, rm, stat } from 'node:fs/promises'
+import { access, chmod, copyFile, mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { DeadlineError, withDeadline } from '../../../lib/time/deadline.ts'
 import { BusRefusedError } from '../../units/systemd/dbus-connection.ts'
 import { type EngineFacts, type ReleaseFile, type UpdateEngine, UpdateRefusedError } from '../engine.ts'
+import { CONFIRMED_FILE } from '../trial-files.ts'
 import { openRaucBus, type RaucBus } from './bus.ts'
 import { nextSlot, readVariables, recreateVariables, type Variables, writeVariables } from './grubenv.ts'
 import { raucError, UNTRUSTED_FILESYSTEM } from './refusals.ts'
@@ -147,8 +148,9 @@ async function confirm(work: RaucContext): Promise<void> {
   const name = booted.bootname
   const isMarked = variables[`${name}_OK`] === '1' && variables[`${name}_TRY`] === '0'
   if (!isMarked) await work.bus.call('Mark', 'ss', ['good', 'booted'])
-  if (work.grubenv === undefined) return
-  await writeVariables(work.grubenv, { PROVEN: name, [`${name}_VERSION`]: await runningVersion(work) })
+  if (work.grubenv !== undefined)
+    await writeVariables(work.grubenv, { PROVEN: name, [`${name}_VERSION`]: await runningVersion(work) })
+  await writeFile(work.at(CONFIRMED_FILE), '')
 }
 
 async function stage(

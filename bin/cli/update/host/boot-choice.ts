@@ -3,7 +3,8 @@
  * uses only their common syntax, which has no arithmetic.
  *
  * RAUC writes ORDER, X_OK and X_TRY. PROVEN is the slot with a confirmed release; its boots are not counted, so power
- * loss never causes a rollback. The script needs `load_env` and `save_env`, and sets BOOT.
+ * loss never causes a rollback. The script needs `load_env`, `save_env` and GRUBENV, the path of the variables. It sets
+ * BOOT, the slot, and BOOT_ARGS, the kernel arguments that describe the choice to the booted system.
  */
 export const bootChoice = `ORDER="A B"
 A_OK=0
@@ -12,7 +13,10 @@ B_OK=0
 B_TRY=0
 PROVEN=""
 TRIES=3
-load_env
+BOOT_ARGS=""
+if ! load_env --file "$GRUBENV" ORDER A_OK A_TRY B_OK B_TRY PROVEN TRIES; then
+  BOOT_ARGS="flotilla.grubenv=unreadable"
+fi
 
 BOOT=""
 LAST=""
@@ -22,33 +26,36 @@ for SLOT in $ORDER; do
   if [ "$SLOT" = "A" ]; then OK="$A_OK"; TRY="$A_TRY"; fi
   if [ "$SLOT" = "B" ]; then OK="$B_OK"; TRY="$B_TRY"; fi
   if [ "$BOOT" = "" -a "$OK" = "1" ]; then
+    # NEXT is TRY + 1. An invalid TRY counts as used up, and an invalid TRIES as 3.
+    NEXT=10
+    LIMIT=3
+    PREVIOUS=0
+    for N in 1 2 3 4 5 6 7 8 9; do
+      if [ "x$TRY" = "x$PREVIOUS" ]; then NEXT="$N"; fi
+      if [ "x$TRIES" = "x$N" ]; then LIMIT="$N"; fi
+      PREVIOUS="$N"
+    done
     if [ "$SLOT" = "$PROVEN" ]; then
       BOOT="$SLOT"
-    elif [ "$TRY" -lt "$TRIES" ]; then
-      BOOT="$SLOT"
-      if [ "$TRY" = "0" ]; then TRY=1
-      elif [ "$TRY" = "1" ]; then TRY=2
-      elif [ "$TRY" = "2" ]; then TRY=3
-      elif [ "$TRY" = "3" ]; then TRY=4
-      elif [ "$TRY" = "4" ]; then TRY=5
-      elif [ "$TRY" = "5" ]; then TRY=6
-      elif [ "$TRY" = "6" ]; then TRY=7
-      elif [ "$TRY" = "7" ]; then TRY=8
-      else TRY=9
-      fi
-      if [ "$SLOT" = "A" ]; then A_TRY="$TRY"; else B_TRY="$TRY"; fi
-      save_env A_TRY B_TRY
+    elif [ "$NEXT" -le "$LIMIT" ]; then
+      if [ "$SLOT" = "A" ]; then A_TRY="$NEXT"; else B_TRY="$NEXT"; fi
+      # An attempt that cannot be counted would repeat forever.
+      if save_env --file "$GRUBENV" A_TRY B_TRY; then BOOT="$SLOT"; else BOOT_ARGS="flotilla.grubenv=unwritable"; fi
     fi
   fi
   if [ "$OK" = "1" ]; then LAST="$SLOT"; fi
 done
 
-# All tries are used up: the last resort is the slot that is last in order, and counting begins again.
 if [ "$BOOT" = "" ]; then
-  BOOT="$LAST"
-  if [ "$BOOT" = "" ]; then BOOT=A; fi
+  # No attempts are left: boot the last good slot, or else the proven one, and restart the count.
+  BOOT=A
+  if [ "$PROVEN" = "B" ]; then BOOT=B; fi
+  if [ "$LAST" != "" ]; then BOOT="$LAST"; fi
   A_TRY=0
   B_TRY=0
-  save_env A_TRY B_TRY
+  if [ "$BOOT_ARGS" = "" ]; then save_env --file "$GRUBENV" A_TRY B_TRY; fi
+elif [ "$BOOT" != "$PROVEN" -a "$BOOT" != "$LAST" ]; then
+  # A trial: the slot is unconfirmed, and there is another one to fall back to.
+  BOOT_ARGS="flotilla.trial"
 fi
 `

@@ -1,6 +1,6 @@
 /** Builds example releases: a CA, a signing certificate and small RAUC bundles. */
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { runOrThrow } from '../../../../lib/os/command.ts'
 import {
   generatePrivateKey,
@@ -25,11 +25,11 @@ export interface Signer {
   readonly authorityFile: string
 }
 
-/** Loads the signer in a directory, creating it if missing. */
-export async function openSigner(directory: string): Promise<Signer> {
+/** Loads the signer in a directory, creating it if missing. `name` appears in the subjects of new certificates. */
+export async function openSigner(directory: string, name = 'Flotilla releases'): Promise<Signer> {
   const [kept, signer] = await Promise.all([readPair(directory, 'authority'), readPair(directory, 'signer')])
-  const authority = kept && signer ? kept.certificate : await newSigner(directory)
-  const file = (name: string) => join(directory, name)
+  const authority = kept && signer ? kept.certificate : await newSigner(directory, name)
+  const file = (base: string) => resolve(directory, base)
   const files = {
     certificateFile: file('signer.crt'),
     keyFile: file('signer.key'),
@@ -38,14 +38,14 @@ export async function openSigner(directory: string): Promise<Signer> {
   return { authority, ...files }
 }
 
-async function newSigner(directory: string): Promise<string> {
+async function newSigner(directory: string, name: string): Promise<string> {
   await mkdir(directory, { recursive: true })
   const [authorityKey, key] = await Promise.all([generatePrivateKey(), generatePrivateKey()])
-  const issuer = { subject: { commonName: 'releases for trying' }, key: authorityKey }
+  const issuer = { subject: { commonName: `${name} CA` }, key: authorityKey }
   const { notBefore, notAfter } = validity(DAYS, systemClock.now().getTime())
   const authority = await signAuthority(issuer, notBefore, notAfter)
   const certificate = await signLeaf(issuer, {
-    subject: { commonName: 'signer of releases for trying' },
+    subject: { commonName: `${name} signer` },
     publicKey: publicKeyOf(key),
     names: [],
     serverAuth: false,
@@ -69,7 +69,7 @@ export interface BundleContent {
 
 /** Writes a signed release to `path` atomically. */
 export async function buildBundle(path: string, { compatible, version, files }: BundleContent, signer: Signer) {
-  const work = await mkdtemp(join(dirname(path), '.bundle-'))
+  const work = await mkdtemp(resolve(dirname(path), '.bundle-'))
   try {
     for (const [file, text] of Object.entries(files)) {
       await mkdir(dirname(join(work, 'image', file)), { recursive: true })

@@ -1,30 +1,18 @@
-/** `flotilla update init`: writes the GRUB and RAUC configuration for an A/B host. */
-import { existsSync } from 'node:fs'
-import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
+/** `flotilla update init`: writes the GRUB, RAUC and systemd configuration for an A/B host. */
+import { mkdir, readFile, rm, symlink } from 'node:fs/promises'
 import { arch } from 'node:os'
 import { dirname, join } from 'node:path'
-import { bootChoice } from './boot-choice.ts'
-import { bootUnits } from './boot-units.ts'
+import { writeDurable } from '../../../../lib/os/durable-file.ts'
+import { bootUnits, hardwareUnits, INITRAMFS_SCRIPT, WATCHDOG_CONF } from './boot-units.ts'
+import { EARLIER_PATHS, isEarlierFile } from './earlier-files.ts'
+import { grubMenu } from './grub-menu.ts'
 import { GRUBENV, KEYRING, systemConf } from './system-conf.ts'
 
-const GRUB_SCRIPT = '/boot/grub/custom.cfg'
-const UNITS = '/etc/systemd/system'
+const SYSTEM_CONF = '/etc/rauc/system.conf'
+const UNIT_DIRECTORY = '/etc/systemd/system'
+const UNITS = [...bootUnits, ...hardwareUnits]
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: 'amd64' }
-
-const menu = `
-default="$BOOT"
-timeout=3
-
-# Where GRUB finds the kernels: the second and third partition of the first disk.
-menuentry "Slot A" --id A {
-  linux (hd0,gpt2)/vmlinuz root=PARTLABEL=system-a ro panic=10 rauc.slot=A
-  initrd (hd0,gpt2)/initrd.img
-}
-menuentry "Slot B" --id B {
-  linux (hd0,gpt3)/vmlinuz root=PARTLABEL=system-b ro panic=10 rauc.slot=B
-  initrd (hd0,gpt3)/initrd.img
-}
-`
+const KEPT = 'kept, but differs from the default'
 
 export interface InitOptions {
   /** The root directory of the host or of its image. */
@@ -36,51 +24,82 @@ export interface InitOptions {
 export function hostFiles(compatible: string): ReadonlyMap<string, string> {
   const devices = { A: '/dev/disk/by-partlabel/system-a', B: '/dev/disk/by-partlabel/system-b' }
   return new Map([
-    ['/etc/rauc/system.conf', systemConf({ compatible, devices, format: 'verity' })],
-    [GRUB_SCRIPT, `# Which slot is booted, and how.\n${bootChoice}${menu}`],
-    ...bootUnits.map(({ name, content }) => [join(UNITS, name), content] as const),
+    [SYSTEM_CONF, systemConf({ compatible, devices, format: 'verity' })],
+    ['/boot/grub/custom.cfg', grubMenu],
+    ...UNITS.map(({ name, content }) => [join(UNIT_DIRECTORY, name), content] as const),
+    ['/etc/systemd/system.conf.d/10-flotilla.conf', WATCHDOG_CONF],
+    ['/etc/initramfs-tools/scripts/init-top/flotilla-trial', INITRAMFS_SCRIPT],
   ])
 }
 
-/** Writes the missing files and reports on each. Existing files are never overwritten. */
+/** Writes the missing files, repairs those of earlier versions, and reports on each. Edited files are kept. */
 export async function initHost(
   { dir, compatible }: InitOptions,
   print: (text: string) => Promise<void>,
 ): Promise<void> {
-  for (const [path, text] of hostFiles(compatible ?? (await ownCompatible(dir)))) {
-    const place = join(dir, path)
-    const there = await readFile(place, 'utf8').catch(() => undefined)
-    if (there === undefined) {
-      await mkdir(dirname(place), { recursive: true })
-      await writeFile(place, text)
-    }
-    await print(
-      `${place} ${there === undefined ? 'written' : there === text ? 'unchanged' : 'kept, but differs from the default'}`,
-    )
+  const files = hostFiles(compatible ?? (await ownCompatible(dir)))
+  let isAnyKept = false
+  for (const path of new Set([...files.keys(), ...EARLIER_PATHS])) {
+    const result = await reconcileFile(dir, path, files.get(path))
+    isAnyKept ||= result === KEPT
+    if (result !== undefined) await print(`${join(dir, path)} ${result}`)
   }
   await enable(dir)
-  await print(nextSteps)
+  await print(isAnyKept ? `${editedHint}\n${nextSteps}` : nextSteps)
+}
+
+/** `wanted` is undefined for a file that is no longer needed. */
+async function reconcileFile(dir: string, path: string, wanted: string | undefined): Promise<string | undefined> {
+  const file = join(dir, path)
+  const current = await readIfPresent(file)
+  if (current === wanted) return wanted && 'unchanged'
+  if (current !== undefined && !isEarlierFile(path, current)) return KEPT
+  if (wanted === undefined) {
+    await rm(file)
+    return 'removed'
+  }
+  await mkdir(dirname(file), { recursive: true })
+  await writeDurable(file, wanted, wanted.startsWith('#!') ? 0o755 : 0o644)
+  return current === undefined ? 'written' : 'repaired'
+}
+
+function readIfPresent(file: string): Promise<string | undefined> {
+  return readFile(file, 'utf8').catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return undefined
+    throw error
+  })
 }
 
 async function enable(dir: string): Promise<void> {
-  for (const { name, wantedBy } of bootUnits) {
+  for (const { name, wantedBy } of UNITS) {
     if (wantedBy === undefined) continue
-    const link = join(dir, UNITS, wantedBy, name)
+    const link = join(dir, UNIT_DIRECTORY, wantedBy, name)
     await mkdir(dirname(link), { recursive: true })
-    if (!existsSync(link)) await symlink(`../${name}`, link)
+    await symlink(`../${name}`, link).catch((error: NodeJS.ErrnoException) => {
+      if (error.code !== 'EEXIST') throw error
+    })
   }
 }
 
-/** Such as debian-amd64. */
+/** The compatible string that the host already has, or else one such as debian-amd64. */
 export async function ownCompatible(dir: string): Promise<string> {
-  const text = await readFile(join(dir, '/etc/os-release'), 'utf8').catch(() => '')
+  const configured = /^compatible=(.+)$/m.exec((await readIfPresent(join(dir, SYSTEM_CONF))) ?? '')?.[1]
+  if (configured !== undefined) return configured
+  const text = (await readIfPresent(join(dir, '/etc/os-release'))) ?? ''
   return `${/^ID="?([\w.-]+)/m.exec(text)?.[1] ?? 'linux'}-${ARCHITECTURES[arch()] ?? arch()}`
 }
 
+const editedHint = `
+Edited files were kept, and may lack fixes that updates depend on. Compare them with "flotilla update init --print",
+or delete them and run this command again.`
+
 const nextSteps = `
 Next steps:
-  1. create two equal partitions labeled system-a and system-b; the host boots from the first
-  2. install the CA certificate of your releases as ${KEYRING}
-  3. grub-editenv ${GRUBENV} create
+  1. label the second and third partition of the boot disk system-a and system-b; the host boots from system-a
+  2. keep /boot, /var and /etc/flotilla outside these partitions
+  3. install the CA certificate of your releases as ${KEYRING}
+  4. unless ${GRUBENV} exists:
+     grub-editenv ${GRUBENV} create
      grub-editenv ${GRUBENV} set ORDER="A B" A_OK=1 A_TRY=0 B_OK=0 B_TRY=0 PROVEN=A
-  4. reboot; "rauc status" then shows the booted slot`
+  5. update-initramfs -u
+  6. reboot; "rauc status" then shows the booted slot`

@@ -17,7 +17,7 @@ bootloader=grub
 grubenv=${GRUBENV}
 statusfile=/var/lib/rauc/central.status
 bundle-formats=${format}
-# What is written is booted when the fleet gives this machine its turn, not before.
+# A release is activated only once the machine holds a reboot lock.
 activate-installed=false
 
 [keyring]
