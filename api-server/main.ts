@@ -14,10 +14,11 @@ import { cannotListen } from '../lib/http/serve.ts'
 import { writeDurable } from '../lib/os/durable-file.ts'
 import { type Address, addressText, parseListen } from './address.ts'
 import { createAccountTokens } from './auth/account-tokens.ts'
-import { API_SERVER_USER, CONTROLLERS_USER } from './auth/identity.ts'
+import { CONTROLLERS_USER } from './auth/identity.ts'
 import { type KubeconfigContent, renderKubeconfig, writeKubeconfig } from './auth/kubeconfig.ts'
 import { createIdTokens, type IdTokens, type OidcOptions } from './auth/oidc/id-tokens.ts'
 import { openPki, type Pki } from './auth/pki.ts'
+import { type Backends, connectAgents } from './backends/index.ts'
 import {
   announcedServers,
   findServersWithoutCa,
@@ -36,7 +37,6 @@ import type { HealthCheck } from './http/routes/non-resource-routes.ts'
 import { createApp, type Services } from './http/server/app.ts'
 import { createMetrics, type Metrics } from './http/server/metrics.ts'
 import type { Limits } from './http/server/tls-server.ts'
-import { createAgentProxy } from './http/subresources/agent-proxy.ts'
 import { type LegacyApiOptions, openLegacyApis } from './legacy-apis.ts'
 import { advertisedHost } from './own-etcd/member.ts'
 import { applyPendingCaRotation, type Servers, startCaRotation } from './pki/ca-rotation.ts'
@@ -127,6 +127,7 @@ async function assemble(
   const { store, pki } = await openEncryptedStore(options, metrics, cleanups)
   const running = await startRegistry(store, log, cleanups)
   await applyPendingCaRotation({ registry: running.registry, pki, log })
+  const backends = await connectAgents(running.registry, pki, log, cleanups)
   const issuers = createIssuers(options, pki)
   const audit = await openAudit(options, cleanups)
   const services = { ...createServices(options, running, audit, metrics, issuers), secretKeys: store.secretKeys }
@@ -137,6 +138,7 @@ async function assemble(
   const serving = {
     ...running,
     services,
+    backends,
     issuers,
     legacyApis,
     pki,
@@ -290,6 +292,7 @@ function createOidcCheck({ provider }: IdTokens): HealthCheck {
 interface Serving {
   readonly registry: Registry
   readonly services: Services
+  readonly backends: Backends
   readonly legacyApis: readonly LegacyApi[]
   readonly pki: Pki
   readonly issuers: TokenIssuers
@@ -302,17 +305,14 @@ interface Serving {
 
 /** Returns the URLs in the order of `addresses`. */
 async function listenAll(addresses: readonly Address[], serving: Serving, cleanups: Cleanup[]): Promise<string[]> {
-  const { registry, services, legacyApis, pki, issuers, log, limits, names, oldClients } = serving
+  const { registry, services, backends, legacyApis, pki, issuers, log, limits, names, oldClients } = serving
   const hosts = addresses.map(({ host }) => host)
   const serverPair = () => pki.serverCredentials(certificateNames([...hosts, ...names]))
-  const clientPair = () => pki.storedClient('api-server', { commonName: API_SERVER_USER, isShownToAll: true })
   const tls = { ...(await serverPair()), ca: pki.caCertificate }
-  let client = await clientPair()
-  const proxy = createAgentProxy(registry, () => ({ ...client, ca: pki.caCertificate }))
   const urls: string[] = []
   const servers: Server[] = []
   for (const { host, port } of addresses) {
-    const app = createApp({ registry, services, issuers, legacyApis, tls, proxy, log, ...(limits && { limits }) })
+    const app = createApp({ registry, services, issuers, legacyApis, tls, ...backends, log, ...(limits && { limits }) })
     cleanups.push(() => app.close())
     await app.listen({ host, port }).catch((cause: unknown) => {
       throw cannotListen({ api: 'the Kubernetes API', where: `${host}:${port}`, flag: '--listen HOST:PORT' }, cause)
@@ -322,7 +322,6 @@ async function listenAll(addresses: readonly Address[], serving: Serving, cleanu
     oldClients.watch(app.server as Server)
   }
   const renew = async () => {
-    client = await clientPair()
     const { certificate, key } = await serverPair()
     const ca = pki.caCertificate
     for (const server of servers) server.setSecureContext({ cert: certificate, key, ca })

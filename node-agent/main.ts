@@ -90,6 +90,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const serving = {
     driver,
     load,
+    pods: () => manager.pods,
     dockerSocket: options.dockerSocket,
     log,
     onAction: (actionEvent: ActionEvent) => recordManualAction(actionEvent, events, log),
