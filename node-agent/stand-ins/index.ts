@@ -1,0 +1,81 @@
+/** Reports to the stand-in units when etcd and fleet are ready. The network reconciler reports for flanneld. */
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { get } from 'node:http'
+import { dirname } from 'node:path'
+import type { Logger } from 'pino'
+import { Machine } from '../../crds/machine/machine.ts'
+import type { ApiReader } from '../../lib/client/client.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { createBackoff } from '../../lib/controller/queue.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import type { UnitDriver } from '../units/driver.ts'
+import { installStandIns, READY_FILES, type Subsystem } from './generator.ts'
+
+interface Address {
+  readonly host: string
+  readonly port: number
+}
+
+interface StandInOptions {
+  readonly client: ApiReader
+  readonly name: string
+  readonly driver: Pick<UnitDriver, 'kind'>
+  readonly etcdV2?: { readonly listen: readonly Address[] }
+  /** A temporary agent leaves the host's /etc unchanged. */
+  readonly isTemporary?: boolean
+  readonly log: Logger
+}
+
+const PROBE_TIMEOUT_MS = 5_000
+const PROBE_RETRY = { firstMs: 250, maxMs: 2_000 }
+
+/** Resolves once units can depend on the stand-ins. A failure to install them is only logged. */
+export async function openStandIns(options: StandInOptions): Promise<Runnable[]> {
+  if (options.driver.kind !== 'system' || options.isTemporary) return []
+  await installStandIns().catch((error) =>
+    options.log.warn({ err: error }, 'cannot install the stand-ins for etcd, fleet and flanneld'),
+  )
+  return [{ name: 'stand-ins', start: (signal) => reportReadiness(options, signal) }]
+}
+
+async function reportReadiness(options: StandInOptions, signal: AbortSignal): Promise<void> {
+  const { client, name, etcdV2, log } = options
+  const mark = (subsystem: Subsystem, isReady: boolean): void => {
+    try {
+      mkdirSync(dirname(READY_FILES[subsystem]), { recursive: true })
+      if (isReady) writeFileSync(READY_FILES[subsystem], '')
+      else rmSync(READY_FILES[subsystem], { force: true })
+    } catch (error) {
+      log.warn({ err: error, subsystem }, 'cannot report readiness to the stand-in units')
+    }
+  }
+  const markOnce = async (subsystem: Subsystem, probe: (deadline: AbortSignal) => Promise<boolean>): Promise<void> => {
+    mark(subsystem, false)
+    const backoff = createBackoff(PROBE_RETRY)
+    while (!(await withDeadline(signal, PROBE_TIMEOUT_MS, probe).catch(() => false)))
+      if (!(await sleep(systemClock, backoff.nextMs(), signal))) return
+    mark(subsystem, true)
+  }
+  const listener = etcdV2?.listen[0]
+  await Promise.all([
+    listener && markOnce('etcd', (deadline) => isEtcdHealthy(listener, deadline)),
+    markOnce('fleet', async (deadline) => {
+      const { status } = await client.get(Machine, name, { signal: deadline })
+      return findCondition(status?.conditions, 'Ready')?.status === 'True'
+    }),
+    aborted(signal),
+  ])
+  for (const subsystem of ['etcd', 'fleet'] as const) mark(subsystem, false)
+}
+
+/** Takes the same path as a client: through the local listener to a server and its store. */
+function isEtcdHealthy({ host, port }: Address, signal: AbortSignal): Promise<boolean> {
+  return new Promise((resolve, reject) => {
+    get({ host, port, path: '/health', agent: false, signal }, (response) => {
+      response.on('error', reject).resume()
+      resolve(response.statusCode === 200)
+    }).on('error', reject)
+  })
+}
