@@ -32,6 +32,7 @@ import { openPressureMonitor, type PressureMonitor } from './pods/pressure/monit
 import type { ActionEvent } from './serve/action.ts'
 import { type AgentEndpoint, type ServeSettings, serveAgent } from './serve/server.ts'
 import { type MachineServices, servicesRunnable } from './services/index.ts'
+import { openStandIns } from './stand-ins/index.ts'
 import { type ManifestState, openStaticObjects, type StaticObjects } from './static/index.ts'
 import type { UnitDriver } from './units/driver.ts'
 import { createExclusive } from './units/exclusive.ts'
@@ -130,6 +131,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const work = [network, services, policies, pressure, own, units, pods, updates]
   const parts = [
     ...createAuxiliaryRunnables(options),
+    ...(await openStandIns(options)),
     events,
     beat,
     register,
