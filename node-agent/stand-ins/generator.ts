@@ -13,7 +13,7 @@ export type Subsystem = 'etcd' | 'fleet' | 'network'
 export const READY_FILES: Readonly<Record<Subsystem, string>> = {
   etcd: '/run/flotilla-ready/etcd',
   fleet: '/run/flotilla-ready/fleet',
-  network: '/run/flannel/ready',
+  network: '/run/flotilla-ready/network',
 }
 
 /** The subsystem that each unit waits for. */

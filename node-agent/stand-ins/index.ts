@@ -1,4 +1,4 @@
-/** Reports to the stand-in units when etcd and fleet are ready. The network reconciler reports for flanneld. */
+/** Reports to the stand-in units when the agent's subsystems are ready. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { get } from 'node:http'
 import { dirname } from 'node:path'
@@ -10,6 +10,7 @@ import { createBackoff } from '../../lib/controller/queue.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
+import type { MachineNetwork } from '../network/index.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { installStandIns, READY_FILES, type Subsystem } from './generator.ts'
 
@@ -28,19 +29,25 @@ interface StandInOptions {
   readonly log: Logger
 }
 
+type Network = Pick<MachineNetwork, 'own' | 'subscribe'>
+
 const PROBE_TIMEOUT_MS = 5_000
 const PROBE_RETRY = { firstMs: 250, maxMs: 2_000 }
 
 /** Resolves once units can depend on the stand-ins. A failure to install them is only logged. */
-export async function openStandIns(options: StandInOptions): Promise<Runnable[]> {
+export async function openStandIns(options: StandInOptions, network?: Network): Promise<Runnable[]> {
   if (options.driver.kind !== 'system' || options.isTemporary) return []
   await installStandIns().catch((error) =>
     options.log.warn({ err: error }, 'cannot install the stand-ins for etcd, fleet and flanneld'),
   )
-  return [{ name: 'stand-ins', start: (signal) => reportReadiness(options, signal) }]
+  return [{ name: 'stand-ins', start: (signal) => reportReadiness(options, network, signal) }]
 }
 
-async function reportReadiness(options: StandInOptions, signal: AbortSignal): Promise<void> {
+async function reportReadiness(
+  options: StandInOptions,
+  network: Network | undefined,
+  signal: AbortSignal,
+): Promise<void> {
   const { client, name, etcdV2, log } = options
   const mark = (subsystem: Subsystem, isReady: boolean): void => {
     try {
@@ -58,6 +65,9 @@ async function reportReadiness(options: StandInOptions, signal: AbortSignal): Pr
       if (!(await sleep(systemClock, backoff.nextMs(), signal))) return
     mark(subsystem, true)
   }
+  const markNetwork = (): void => mark('network', network?.own() !== undefined)
+  markNetwork()
+  const unsubscribe = network?.subscribe(markNetwork)
   const listener = etcdV2?.listen[0]
   await Promise.all([
     listener && markOnce('etcd', (deadline) => isEtcdHealthy(listener, deadline)),
@@ -67,7 +77,8 @@ async function reportReadiness(options: StandInOptions, signal: AbortSignal): Pr
     }),
     aborted(signal),
   ])
-  for (const subsystem of ['etcd', 'fleet'] as const) mark(subsystem, false)
+  unsubscribe?.()
+  for (const subsystem of ['etcd', 'fleet', 'network'] as const) mark(subsystem, false)
 }
 
 /** Takes the same path as a client: through the local listener to a server and its store. */
