@@ -13,6 +13,7 @@ import { objectPath } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { removeStandIns } from '../../node-agent/stand-ins/generator.ts'
 import { openApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
 import { createLog } from '../daemons/daemon.ts'
@@ -114,6 +115,7 @@ export async function uninstall({ say: print }: Pick<InstallContext, 'say'>): Pr
     if (!(await hasCustomUnitFile(part))) await rm(unitPath(part), { force: true })
     await print(`${serviceOf(part)}: stopped`)
   }
+  await removeStandIns()
   await systemctl('daemon-reload')
   if (existsSync(joinPath(DATA_DIR, 'agent/units'))) {
     const { openUnitDriver } = await import('../../node-agent/units/open.ts')
@@ -211,7 +213,7 @@ async function unitFile(part: Component): Promise<string> {
 }
 
 /** Preserves other settings. Returns true if the file changed. */
-async function writeSettings(part: Component, settings: Settings): Promise<boolean> {
+export async function writeSettings(part: Component, settings: Settings): Promise<boolean> {
   if (settings.size === 0) return false
   const path = settingsOf(part)
   const present = (await textOf(path)) ?? ''
