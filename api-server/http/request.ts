@@ -134,6 +134,8 @@ export class RequestRecord {
   verb = ''
   /** Undefined for non-resource URLs. */
   target: ResourceRequest | undefined
+  /** A resource request to an aggregated API. It has no `target`, because its kind is unknown here. */
+  isAggregated = false
   caller: Caller | undefined
   wrote: WrittenObject | undefined
   /** The objects removed by a deletecollection, as `name` or `namespace/name`. */

@@ -51,6 +51,15 @@ export const Service = defineBuiltIn({
   status: true,
   description: 'A stable address for the pods and units that match a selector.',
   selectableFields: ['spec.clusterIP', 'spec.type'],
+  subresources: [
+    {
+      name: 'proxy',
+      group: '',
+      version: 'v1',
+      kind: 'ServiceProxyOptions',
+      verbs: ['create', 'delete', 'get', 'patch', 'update'],
+    },
+  ],
   checkName: serviceName,
   fields: {
     spec: z.strictObject({

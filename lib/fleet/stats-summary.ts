@@ -2,6 +2,15 @@
 
 export const STATS_SUMMARY = '/stats/summary'
 
+/** The agent's read-only endpoints, each with the subresource of `nodes` that grants direct access to it. */
+export const MONITORING_PATHS: ReadonlyMap<string, string> = new Map([
+  ['/healthz', 'healthz'],
+  ['/metrics', 'metrics'],
+  ['/metrics/cadvisor', 'metrics'],
+  ['/metrics/resource', 'metrics'],
+  [STATS_SUMMARY, 'stats'],
+])
+
 export interface StatsSummary {
   readonly node: NodeStats
   readonly pods: readonly PodStats[]

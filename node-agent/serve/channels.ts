@@ -18,7 +18,7 @@ export function offeredProtocols({ headers }: IncomingMessage): readonly string[
   return (headers['sec-websocket-protocol'] ?? '').split(',').map((protocol) => protocol.trim())
 }
 
-/** Loaded when first needed: most agents never run a command. */
+/** `protocol` is empty if the client offered none. ws is loaded when first needed: most agents never run a command. */
 export async function openWebSocket(
   request: IncomingMessage,
   socket: Duplex,
@@ -34,7 +34,7 @@ export async function openWebSocket(
   })
   // ws rejects kubectl's protocol name, which contains a slash, so the header is handled here.
   delete request.headers['sec-websocket-protocol']
-  server.on('headers', (headers) => headers.push(`Sec-WebSocket-Protocol: ${protocol}`))
+  if (protocol !== '') server.on('headers', (headers) => headers.push(`Sec-WebSocket-Protocol: ${protocol}`))
   return await new Promise((resolve, reject) => {
     // ws does not call back for a rejected handshake; it only closes the connection.
     socket.once('close', () => reject(new Error('the handshake was not completed')))
@@ -57,9 +57,9 @@ export function unframe(message: Buffer): { readonly channel: number; readonly p
   return { channel: message[0] ?? -1, payload: message.subarray(1) }
 }
 
-export function send(socket: WebSocket, message: Buffer): Promise<void> {
+export function send(socket: WebSocket, message: Buffer | string): Promise<void> {
   return new Promise((resolve, reject) => {
-    socket.send(message, { binary: true }, (error) => (error ? reject(error) : resolve()))
+    socket.send(message, { binary: typeof message !== 'string' }, (error) => (error ? reject(error) : resolve()))
   })
 }
 

@@ -14,8 +14,8 @@ import type { RequestRecord } from '../request.ts'
 const WRITES: ReadonlySet<string> = new Set(['create', 'update', 'patch', 'delete', 'deletecollection'])
 
 /** Reviews have no target, so they are not writes. */
-export function isWrite({ target, verb }: RequestRecord): boolean {
-  return target !== undefined && WRITES.has(verb)
+export function isWrite({ target, isAggregated, verb }: RequestRecord): boolean {
+  return (target !== undefined || isAggregated) && WRITES.has(verb)
 }
 
 const MAX_NAMES = 100

@@ -6,6 +6,7 @@ import type { Foresight } from '../../../lib/fleet/foresight.ts'
 import { closeOnCertificateExpiry } from '../../../lib/http/serve.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
+import type { Backends } from '../../backends/index.ts'
 import type { UserEventRecorder } from '../../people/index.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { readBody } from '../body.ts'
@@ -19,6 +20,7 @@ import type { TokenIssuers } from '../filters/token-authenticator.ts'
 import { createEffectPredictor } from '../handlers/dry-run-effects.ts'
 import { resourceRoutes } from '../handlers/resources.ts'
 import { WatchStreams } from '../handlers/watches.ts'
+import { createProxyRelays } from '../relay/proxies.ts'
 import { Backups, backupRoutes } from '../routes/backup.ts'
 import { type ControlPlane, controlPlaneRoutes } from '../routes/control-plane.ts'
 import { type LegacyApi, legacyRoutes } from '../routes/legacy-routes.ts'
@@ -33,19 +35,17 @@ import {
 import { createResourceMetrics } from '../routes/resource-metrics.ts'
 import { reviewRoutes } from '../routes/reviews.ts'
 import { type SecretKeysPlane, secretKeysRoutes } from '../routes/secret-keys.ts'
-import type { AgentProxy } from '../subresources/agent-proxy.ts'
 import { addHooks } from './hooks.ts'
 import type { Metrics } from './metrics.ts'
 import { handleNotFound } from './not-found.ts'
 import { createTlsServer, LIMITS, type Limits, sendFailure } from './tls-server.ts'
 import { serveUpgrade } from './upgrades.ts'
 
-export interface AppOptions {
+export interface AppOptions extends Backends {
   readonly registry: Registry
   readonly services: Services
   readonly tls: KeyPair & { readonly ca: string }
   readonly issuers: TokenIssuers
-  readonly proxy: AgentProxy
   readonly legacyApis?: readonly LegacyApi[]
   readonly log: Logger
   readonly limits?: Partial<Limits>
@@ -73,6 +73,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   const recorder = new RequestRecorder(services)
   const inFlight = new InFlight()
   const access = createAccess(registry, services.authorizer, issuers)
+  const findRelay = createProxyRelays(registry, options)
   const backups = new Backups(registry)
   const streams = new WatchStreams()
   const resources: ResourceDeps = {
@@ -90,7 +91,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   // Handlers decode bodies, because decoding depends on the kind. The parser only collects the bytes.
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', ({ limits = DEFAULT_LIMITS }, body, done) => readBody(body, limits.bytes, done))
-  addHooks(app, { registry, access, priority: services.priority, inFlight, endings: recorder })
+  addHooks(app, { registry, access, priority: services.priority, inFlight, endings: recorder, findRelay })
   app.setNotFoundHandler(handleNotFound)
   app.setErrorHandler((error, { record }, reply) => {
     record.refusal = sendFailure(reply, error, log).message
@@ -110,7 +111,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(resourceRoutes, { resources, proxy, people: services.people })
   // biome-ignore-end lint/nursery/noMisusedPromises: end of the plugins
   // Node.js emits upgrade requests on the server, so they never reach fastify's router.
-  const upgrades = { ...resources, endings: recorder, proxy, log }
+  const upgrades = { ...resources, endings: recorder, proxy, findRelay, log }
   app.server.on('upgrade', (request, socket, head) => void serveUpgrade(upgrades, request, socket, head))
 
   app.addHook('preClose', async () => {

@@ -1,15 +1,24 @@
 /** The filter chain of every request. All hooks run before the body is read, in the order of `addHooks`. */
 import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify'
-import { StatusError } from '../../registry/errors.ts'
+import { noSuchPath, StatusError } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'
 import type { Priority } from '../filters/priority.ts'
 import { assignAuditId, type InFlight, type RequestRecorder } from '../filters/request-recorder.ts'
 import { errorLine } from '../handlers/read.ts'
+import { type FindRelay, type Relay, relayRequest } from '../relay/relay.ts'
 import { parseResourcePath, RequestRecord, splitUrl, trimTrailingSlashes, verbOf } from '../request.ts'
 import { authorizeUnrouted } from './not-found.ts'
 
+declare module 'fastify' {
+  interface FastifyRequest {
+    /** Set if another server handles the request. */
+    relay: Relay | undefined
+  }
+}
+
 interface HookDeps {
+  readonly findRelay: FindRelay
   readonly registry: Registry
   readonly access: Access
   readonly priority: Priority
@@ -18,8 +27,8 @@ interface HookDeps {
 }
 
 export function addHooks(app: FastifyInstance, deps: HookDeps): void {
-  for (const name of ['path', 'record', 'grant', 'limits']) app.decorateRequest(name, undefined)
-  for (const createHook of [audit, verifyToken, resolveTarget, authenticate, authorize, prioritize])
+  for (const name of ['path', 'record', 'grant', 'limits', 'relay']) app.decorateRequest(name, undefined)
+  for (const createHook of [audit, verifyToken, resolveTarget, authenticate, authorize, prioritize, relay])
     app.addHook('onRequest', createHook(deps))
 }
 
@@ -47,11 +56,19 @@ function verifyToken({ access }: HookDeps): onRequestHookHandler {
 }
 
 /** CRDs add and remove kinds at run time, so kinds are resolved here and not by the router. Throws 400 or 405. */
-function resolveTarget({ registry }: HookDeps): onRequestHookHandler {
-  return ({ path, method, record }, reply, done) => {
+function resolveTarget({ registry, findRelay }: HookDeps): onRequestHookHandler {
+  return (request, reply, done) => {
+    const { path, method, record } = request
     record.verb = method.toLowerCase()
+    request.relay = findRelay(request.raw, path, record.query)
+    if (request.relay) {
+      assignAuditId(Object.assign(record, request.relay.record), reply.raw)
+      return done()
+    }
     if (path.startsWith('/api/') || path.startsWith('/apis/'))
       record.target = parseResourcePath(path, registry.feed.kinds)
+    // Another spelling of a proxy path must not reach the handlers of the object itself.
+    if (record.target?.subresource === 'proxy') throw noSuchPath()
     try {
       if (record.target) record.verb = verbOf(method, record.target, record.query)
     } finally {
@@ -77,7 +94,8 @@ function authenticate({ access }: HookDeps): onRequestHookHandler {
 function authorize({ access }: HookDeps): onRequestHookHandler {
   return (request, reply, done) => {
     const { config } = request.routeOptions
-    if (request.is404) authorizeUnrouted(access, request)
+    if (request.relay) request.relay.authorize(access)
+    else if (request.is404) authorizeUnrouted(access, request)
     else if (config.authorize) request.grant = config.authorize(request)
     else access.authorizePath(request.raw, request.method, request.path)
     closeOnRevocation(access, request, reply)
@@ -100,5 +118,13 @@ function prioritize({ priority }: HookDeps): onRequestHookHandler {
     record.isProbe = config.isProbe === true
     if (config.isLegacy) done()
     else record.seat = priority.enter(record, { start: done, refuse: done })
+  }
+}
+
+/** Ends the chain for a relayed request, so that no route reads its body. */
+function relay(): onRequestHookHandler {
+  return ({ relay, record }, reply, done) => {
+    if (relay === undefined || record.caller === undefined) return done()
+    relayRequest(relay, record.caller, reply).then(() => record.seat?.release(), done)
   }
 }

@@ -1,4 +1,4 @@
-/** Upgraded connections: sessions proxied to an agent, and watches over WebSocket. */
+/** Upgraded connections: sessions proxied to an agent, relayed requests, and watches over WebSocket. */
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type { Logger } from 'pino'
@@ -8,6 +8,7 @@ import { nextRequestId } from '../filters/audit.ts'
 import type { RequestRecorder } from '../filters/request-recorder.ts'
 import { watchInto, withoutConversion } from '../handlers/read.ts'
 import { acceptWebSocket, isWebSocket } from '../handlers/watches.ts'
+import { type FindRelay, relayUpgrade } from '../relay/relay.ts'
 import { parseResourcePath, RequestRecord, splitUrl, trimTrailingSlashes, type Verb, verbOf } from '../request.ts'
 import type { AgentProxy } from '../subresources/agent-proxy.ts'
 import { endWithFailure } from './tls-server.ts'
@@ -15,6 +16,7 @@ import { endWithFailure } from './tls-server.ts'
 interface UpgradeDeps extends Pick<ResourceDeps, 'registry' | 'access' | 'streams'> {
   readonly endings: RequestRecorder
   readonly proxy: AgentProxy
+  readonly findRelay: FindRelay
   readonly log: Logger
 }
 
@@ -24,33 +26,55 @@ export async function serveUpgrade(
   socket: Duplex,
   head: Buffer,
 ): Promise<void> {
-  const { registry, access, endings, proxy, log } = deps
+  const { access, endings, log } = deps
   socket.on('error', () => socket.destroy())
   const { path, query } = splitUrl(request.url ?? '/')
   const record = new RequestRecord(query, request.socket.remoteAddress)
   record.isLongRunning = true
   try {
     await access.prepare(request)
-    const target = parseResourcePath(trimTrailingSlashes(path), registry.feed.kinds)
-    if (target === undefined) throw noSuchPath()
-    const isSession = proxy.handles(target)
-    if (!isSession && !(isWebSocket(request) && verbOf('GET', target, query) === 'watch')) throw noSuchPath()
-    const verb: Verb = isSession ? proxy.upgradeVerb(target, query, request) : 'watch'
-    Object.assign(record, { target, verb, id: nextRequestId() })
-    record.caller = access.caller(request)
-    access.authorize(request, verb, target, query)
-    if (isSession) await proxy.upgrade(target, query, request, socket, head)
-    else await watchOverSocket(deps, { target, query }, request, socket, head)
-    socket.once(
-      'close',
-      access.whenGone(request, () => socket.destroy()),
-    )
-    endings.ended(record, request, 101)
+    const code = await dispatch(deps, record, trimTrailingSlashes(path), request, socket, head)
+    if (!socket.destroyed)
+      socket.once(
+        'close',
+        access.whenGone(request, () => socket.destroy()),
+      )
+    endings.ended(record, request, code)
   } catch (error) {
     const status = endWithFailure(socket, error, log)
     record.refusal = status?.message
     endings.ended(record, request, status?.code ?? 500)
   }
+}
+
+/** Returns the status code of the response. */
+async function dispatch(
+  deps: UpgradeDeps,
+  record: RequestRecord,
+  path: string,
+  ...connection: [request: IncomingMessage, socket: Duplex, head: Buffer]
+): Promise<number> {
+  const { registry, access, proxy, findRelay } = deps
+  const [request] = connection
+  const { query } = record
+  const relay = findRelay(request, path, query)
+  if (relay) {
+    Object.assign(record, relay.record, { id: nextRequestId(), isLongRunning: true })
+    record.caller = access.caller(request)
+    relay.authorize(access)
+    return relayUpgrade(relay, record.caller, ...connection)
+  }
+  const target = parseResourcePath(path, registry.feed.kinds)
+  if (target === undefined) throw noSuchPath()
+  const isSession = proxy.handles(target)
+  if (!isSession && !(isWebSocket(request) && verbOf('GET', target, query) === 'watch')) throw noSuchPath()
+  const verb: Verb = isSession ? proxy.upgradeVerb(target, query, request) : 'watch'
+  Object.assign(record, { target, verb, id: nextRequestId() })
+  record.caller = access.caller(request)
+  access.authorize(request, verb, target, query)
+  if (isSession) await proxy.upgrade(target, query, ...connection)
+  else await watchOverSocket(deps, { target, query }, ...connection)
+  return 101
 }
 
 async function watchOverSocket(

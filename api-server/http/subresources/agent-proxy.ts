@@ -1,6 +1,6 @@
 /**
  * Proxies to a machine's agent over mTLS: `units/NAME/{log,status-text,exec,action}`,
- * `machines/NAME/{log,exec,images}`, `nodes/NAME/proxy/stats/summary` and `pods/NAME/{log,exec,attach,portforward}`.
+ * `machines/NAME/{log,exec,images}` and `pods/NAME/{log,exec,attach,portforward}`.
  * Bytes are copied without parsing, so the sockets provide backpressure and half-close.
  */
 import type { IncomingMessage } from 'node:http'
@@ -8,11 +8,10 @@ import { Agent, request as httpsRequest } from 'node:https'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { FastifyReply } from 'fastify'
-import { Machine, Node, Pod, Unit } from '../../../crds/index.ts'
+import { Machine, Pod, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import type { Unit as UnitObject } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
-import { STATS_SUMMARY } from '../../../lib/fleet/stats-summary.ts'
 import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery } from '../../../lib/fleet/tunnel.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
@@ -23,6 +22,7 @@ import { badRequest, methodNotAllowed, type Status, StatusError, unavailable } f
 import type { Registry } from '../../registry/registry.ts'
 import { CACHE_CONTROL } from '../reply.ts'
 import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
+import { sendLogOverSocket } from './log-socket.ts'
 import { containerPath } from './pod-streams.ts'
 
 const CONNECT_TIMEOUT_MS = 5_000
@@ -41,6 +41,8 @@ export interface AgentProxy extends Tunnels {
   ): Promise<void>
   /** GETs JSON from an agent. Rejects on a timeout or a status other than 200. */
   ask(machine: string, path: string, timeoutMs: number): Promise<unknown>
+  /** Starts a GET request to an agent. The caller ends it and limits its time. */
+  open(machine: string, path: string): Outgoing
   /** The verb that an upgrade request is authorized as. */
   upgradeVerb(target: ResourceRequest, query: URLSearchParams, request: IncomingMessage): Verb
   upgrade(
@@ -68,7 +70,6 @@ const UPGRADE = 'upgrade'
 /** The proxied subresources of each kind, with their methods. */
 const STREAMS = new Map<Kind, ReadonlyMap<string, string>>([
   [Machine, streams({ log: 'GET', exec: 'GET', images: UPGRADE })],
-  [Node, streams({ proxy: 'GET', [`proxy${STATS_SUMMARY}`]: 'GET' })],
   [Unit, streams({ log: 'GET', exec: 'GET', 'status-text': 'GET', action: 'POST' })],
   [Pod, streams({ log: 'GET', exec: UPGRADE, attach: UPGRADE, portforward: UPGRADE })],
 ])
@@ -137,14 +138,20 @@ export function createAgentProxy(registry: Registry, credentials: Credentials): 
       withDeadline(undefined, timeoutMs, (signal) =>
         readJsonResponse(dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY), signal),
       ),
+    open: (machine, path) => dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY),
     // As Kubernetes before 1.35: kubectl's WebSockets are a `get`, its SPDY a `create`.
     upgradeVerb: (target, query, { method = 'GET' }) =>
       target.kind === Pod ? verbOf(method, target, query) : 'create',
-    upgrade: (target, query, request, socket, head) => {
+    upgrade: async (target, query, request, socket, head) => {
+      track(socket)
+      if (target.kind === Pod && target.subresource === 'log') {
+        const incoming = await requestResponse(dial({ ...routeOf(registry, target, query), method: 'GET' }, query))
+        if (incoming.statusCode !== 200) throw await readAgentError(incoming)
+        return sendLogOverSocket(incoming, request, socket, head)
+      }
       const headers = Object.fromEntries(
         Object.entries(request.headers).filter(([name]) => isUpgradeHeader(name)),
       ) as Record<string, string>
-      track(socket)
       const route = { ...routeOf(registry, target, query), method: request.method ?? 'GET', headers }
       return upgrade(dial(route, query), socket, head)
     },
@@ -163,7 +170,6 @@ function isUpgradeHeader(name: string): boolean {
 function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchParams): AgentTarget {
   const { kind, namespace, name = '', subresource = '' } = target
   if (kind === Machine) return { machine: name, path: `/${subresource}`, headers: {} }
-  if (kind === Node) return { machine: name, path: subresource.slice('proxy'.length) || '/', headers: {} }
   if (kind === Pod) {
     const pod = objectOf(registry.get({ kind, namespace, name })) as Readonly<Pod>
     const machine = pod.spec.nodeName
@@ -207,11 +213,7 @@ function handleDialErrors(outgoing: Outgoing, reject: (error: Error) => void): v
 
 async function readJsonResponse(outgoing: Outgoing, signal: AbortSignal): Promise<unknown> {
   signal.addEventListener('abort', () => outgoing.destroy(), { once: true })
-  const incoming = await new Promise<IncomingMessage>((resolve, reject) => {
-    handleDialErrors(outgoing, reject)
-    outgoing.once('response', resolve)
-    outgoing.end()
-  })
+  const incoming = await requestResponse(outgoing)
   const pieces: Buffer[] = []
   let bytes = 0
   for await (const piece of incoming as AsyncIterable<Buffer>) {
@@ -223,13 +225,19 @@ async function readJsonResponse(outgoing: Outgoing, signal: AbortSignal): Promis
   return JSON.parse(Buffer.concat(pieces).toString())
 }
 
-async function forward(outgoing: Outgoing, reply: FastifyReply): Promise<void> {
+/** The body may take any time. */
+async function requestResponse(outgoing: Outgoing): Promise<IncomingMessage> {
   const incoming = await new Promise<IncomingMessage>((resolve, reject) => {
     handleDialErrors(outgoing, reject)
     outgoing.once('response', resolve)
     outgoing.end()
   })
   outgoing.setTimeout(0)
+  return incoming
+}
+
+async function forward(outgoing: Outgoing, reply: FastifyReply): Promise<void> {
+  const incoming = await requestResponse(outgoing)
   const response = reply.hijack().raw
   response.on('close', () => incoming.destroy())
   incoming.on('error', () => response.destroy())

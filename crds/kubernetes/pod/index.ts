@@ -56,6 +56,7 @@ export const Pod = defineBuiltIn({
     agentSubresource('exec', 'PodExecOptions', ['create', 'get']),
     agentSubresource('log', 'Pod', ['get']),
     agentSubresource('portforward', 'PodPortForwardOptions', ['create', 'get']),
+    agentSubresource('proxy', 'PodProxyOptions', ['create', 'delete', 'get', 'patch', 'update']),
   ],
   mirror: UNIT_PODS,
   graceSeconds: (pod, requested) => {

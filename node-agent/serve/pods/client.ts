@@ -6,17 +6,15 @@ import {
   CHANNEL,
   type Channel,
   CLOSE_NORMAL,
-  EXEC_PROTOCOL,
-  frame,
   offeredProtocols,
   openWebSocket,
   send,
   startKeepalive,
-  unframe,
 } from '../channels.ts'
 import { refuseUpgrade } from '../reply.ts'
 import { acceptSpdy, type SpdyStream } from '../spdy/connection.ts'
 import { parseSize, type WindowSize } from '../terminal.ts'
+import { CHANNEL_PROTOCOLS, type ChannelProtocol } from './channel-protocols.ts'
 
 export interface RequestedStreams {
   readonly stdin: boolean
@@ -39,8 +37,6 @@ export interface CommandClient {
   readonly left: AbortSignal
 }
 
-/** v5 differs from v4 only in that it can close stdin. */
-const WEBSOCKET_PROTOCOLS = [EXEC_PROTOCOL, 'v4.channel.k8s.io']
 const SPDY_PROTOCOL = 'v4.channel.k8s.io'
 const STREAMS_WITHIN_MS = 30_000
 /** Clients normally disconnect on their own once they have read everything. */
@@ -54,9 +50,10 @@ export async function acceptClient(
   wanted: RequestedStreams,
 ): Promise<CommandClient | undefined> {
   if (request.headers.upgrade?.toLowerCase() === 'websocket') {
-    const protocol = WEBSOCKET_PROTOCOLS.find((one) => offeredProtocols(request).includes(one))
-    if (protocol !== undefined) return overWebSocket(await openWebSocket(request, socket, head, protocol), wanted)
-    refuseUpgrade(socket, 400, `the request must use one of the WebSocket protocols ${WEBSOCKET_PROTOCOLS.join(', ')}`)
+    const protocol = CHANNEL_PROTOCOLS.find(({ name }) => offeredProtocols(request).includes(name))
+    if (protocol) return overWebSocket(await openWebSocket(request, socket, head, protocol.name), protocol, wanted)
+    const names = CHANNEL_PROTOCOLS.flatMap(({ name }) => name || []).join(', ')
+    refuseUpgrade(socket, 400, `the request must use one of the WebSocket protocols ${names}`)
     return undefined
   }
   return switchToSpdy(request, socket, head, SPDY_PROTOCOL) ? overSpdy(socket, wanted) : undefined
@@ -91,7 +88,8 @@ function trackTerminalSize() {
   }
 }
 
-function overWebSocket(socket: WebSocket, wanted: RequestedStreams): CommandClient {
+function overWebSocket(socket: WebSocket, protocol: ChannelProtocol, wanted: RequestedStreams): CommandClient {
+  const { frame, unframe, outcomeOf } = protocol
   const { take, onResize } = trackTerminalSize()
   const left = new AbortController()
   const stopPings = startKeepalive(socket)
@@ -111,6 +109,10 @@ function overWebSocket(socket: WebSocket, wanted: RequestedStreams): CommandClie
     if (channel === CHANNEL.stdin && stdin?.push(payload) === false) socket.pause()
     if (channel === CHANNEL.close && payload[0] === CHANNEL.stdin) stdin?.push(null)
   })
+  if (protocol.announces) {
+    const first = wanted.stdout ? CHANNEL.stdout : wanted.stderr ? CHANNEL.stderr : CHANNEL.status
+    send(socket, frame(first, Buffer.alloc(0))).catch(() => socket.terminate())
+  }
   const output = (channel: Channel) =>
     new Writable({
       write: (chunk, _encoding, done) => void send(socket, frame(channel, chunk)).then(() => done(), done),
@@ -124,7 +126,8 @@ function overWebSocket(socket: WebSocket, wanted: RequestedStreams): CommandClie
     finish: async (status) => {
       // Discard remaining input, because the client's close frame is queued behind it.
       stdin?.resume()
-      await send(socket, frame(CHANNEL.status, status)).catch(() => undefined)
+      const outcome = outcomeOf(status)
+      if (outcome) await send(socket, frame(CHANNEL.status, outcome)).catch(() => undefined)
       socket.close(CLOSE_NORMAL)
       await gone
     },

@@ -88,7 +88,7 @@ test('unit metrics support selectors and tables and are read-only', async () => 
   assert.is(await refusalOf('GET', `${METRICS}/units/none.service`), 404)
 })
 
-test('the stats summary includes disk and network and is the only path that the proxy serves', async () => {
+test('the stats summary includes disk and network and the proxy serves no logs or actions', async () => {
   const proxy = '/api/v1/nodes/m1/proxy'
   const { node, units }: StatsSummary = await get(`${proxy}/stats/summary`)
   assert.is(node.nodeName, 'm1')

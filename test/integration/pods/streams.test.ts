@@ -298,6 +298,33 @@ async function openSocket(path: string, protocol: string): Promise<WebSocket> {
   return socket
 }
 
+/** Returns the messages of a whole session. `input` is sent once the first message has arrived. */
+async function converse(path: string, protocols: string[], input?: string): Promise<string[]> {
+  const options = {}
+  await loadKubeconfig(machine.server.kubeconfigPath).applyToHTTPSOptions(options)
+  const url = `${machine.server.url.replace('https', 'wss')}/api/v1/namespaces/default/pods/${path}`
+  const socket = new WebSocket(url, protocols, options)
+  const messages: string[] = []
+  socket.on('message', (data: Buffer) => messages.push(String(data)))
+  if (input) socket.once('message', () => socket.send(input))
+  await once(socket, 'close')
+  return messages
+}
+
+test('the older WebSocket protocols carry commands and logs', async () => {
+  const base64 = (text: string) => Buffer.from(text).toString('base64')
+  const exec = `web/exec?container=side&stdin=1&stdout=1&command=sh&command=-c&command=${encodeURIComponent('read a; echo $a; exit $a')}`
+  assert.equal(await converse(exec, [], '\x000\n'), ['\x01', '\x010\n'])
+  const failure = '\x03command terminated with non-zero exit code: 3'
+  assert.equal(await converse(exec, ['channel.k8s.io'], '\x003\n'), ['\x01', '\x013\n', failure])
+  const [input, output] = [`0${base64('0\n')}`, ['1', `1${base64('0\n')}`]]
+  assert.equal(await converse(exec, ['base64.channel.k8s.io'], input), output)
+  const success = `3${base64('{"metadata":{},"status":"Success"}')}`
+  assert.equal(await converse(exec, ['v4.base64.channel.k8s.io'], input), [...output, success])
+  assert.equal(await converse('web/log?container=web', ['binary.k8s.io']), ['', 'serving\n'])
+  assert.equal(await converse('web/log?container=web', ['base64.binary.k8s.io']), ['', base64('serving\n')])
+})
+
 test('a WebSocket carries a command', async () => {
   const socket = await openSocket('web/exec?container=side&command=cat&stdin=true&stdout=true', 'v5.channel.k8s.io')
   const got: Buffer[] = []

@@ -66,7 +66,7 @@ export async function startPodMachine(): Promise<PodMachine> {
   const tls = { cert: identity.certificate, key: identity.key, ca: identity.ca }
   const driver = await openFakeDriver()
   const load = machineLoad({ machineName: MACHINE, driver, pods: () => observed, dataDir })
-  const serving = { host: '127.0.0.1', port: 0, tls, dockerSocket: dockerd.socket, driver, load }
+  const serving = { host: '127.0.0.1', port: 0, tls, dockerSocket: dockerd.socket, driver, load, pods: () => observed }
   const endpoint = await serveAgent({ ...serving, log, signal: stopping.signal })
   await reportAgentEndpoint(admin, endpoint)
   return {
