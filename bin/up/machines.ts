@@ -23,6 +23,7 @@ import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { certificateRenewal } from '../../node-agent/machine/certificate.ts'
 import { runAgent } from '../../node-agent/main.ts'
+import { GENERATOR, generatorFile } from '../../node-agent/stand-ins/generator.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
 import { machineNameOfHost } from '../daemons/machine-name.ts'
 import type { Bind, Lab, Machine as LabMachine, MachineUnit } from './lab/index.ts'
@@ -98,6 +99,9 @@ Restart=on-failure
 /** Machines share the host's /usr. */
 const DOCKERD = ['/usr/bin/dockerd', '/usr/sbin/dockerd'].find(existsSync)
 
+/** The etcd.service in the shared /usr belongs to this host, not to the machine, so the stand-in overrides it. */
+const HIDE_HOST_ETCD = generatorFile('flotilla-lab-etcd', ['etcd.service'], 'normal')
+
 /** A notice for `up` to print; undefined if machines can run pods. */
 export const WITHOUT_DOCKER =
   DOCKERD === undefined
@@ -134,6 +138,8 @@ export async function startLabMachine(lab: Lab, server: ApiServer, options: LabM
     slots,
     files: [
       ...files,
+      GENERATOR,
+      HIDE_HOST_ETCD,
       secret('/etc/flotilla/kubeconfig', identity.kubeconfig),
       secret(PAIR.certificateFile, identity.certificate),
       secret(PAIR.keyFile, identity.key),
