@@ -131,7 +131,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const work = [network, services, policies, pressure, own, units, pods, updates]
   const parts = [
     ...createAuxiliaryRunnables(options),
-    ...(await openStandIns(options)),
+    ...(await openStandIns(options, network)),
     events,
     beat,
     register,
