@@ -12,7 +12,11 @@ import { referencedSecrets, SOURCES_NAMESPACE, type UnitWithSources } from './un
 const READ = new Set(['get', 'list', 'watch'])
 
 export interface PodWithSources {
-  readonly metadata: { readonly namespace?: string; readonly annotations?: Record<string, string> }
+  readonly metadata: {
+    readonly name?: string
+    readonly namespace?: string
+    readonly annotations?: Record<string, string>
+  }
   readonly spec?: { readonly nodeName?: string; readonly serviceAccountName?: string }
 }
 
@@ -37,7 +41,7 @@ export class MachineSources {
   putPod(key: string, { metadata, spec = {} }: PodWithSources): void {
     this.remove(key)
     if (spec.nodeName === undefined || isMirror({ metadata })) return
-    const { configMaps, secrets, claims } = podSources(spec)
+    const { configMaps, secrets, claims } = podSources(spec, metadata.name)
     const named = [
       ...configMaps.map((name) => `configmaps/${name}`),
       ...secrets.map((name) => `secrets/${name}`),

@@ -14,6 +14,7 @@ import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { claimNames } from '../scheduler/volume-claims.ts'
+import { createEphemeralClaims, hasEphemeralVolume } from './ephemeral.ts'
 import { claimKeyOf, isDelayed, isUnclaimed } from './matching.ts'
 import { type Consumer, claimReference, DEFAULT_CLASS, firstMachine, planClaim, planVolume } from './plan.ts'
 
@@ -74,11 +75,17 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
     if (volume && isUnclaimed(volume)) available.add(name)
     if (wasAvailable || available.has(name)) pending()
   }
+  const ephemeral = createEphemeralClaims(options)
   const onClaim = (key: string): void => {
     ofClaims.enqueue(key)
+    for (const pod of users.of(key)) if (hasEphemeralVolume(pod)) ephemeral.enqueue(keyOf(pod))
     for (const { metadata } of volumes.inGroup(claimKeyOf, key)) ofVolumes.enqueue(metadata.name)
   }
-  const onPod = (key: string): void => users.changed(key).forEach(ofClaims.enqueue)
+  const onPod = (key: string): void => {
+    users.changed(key).forEach(ofClaims.enqueue)
+    const pod = pods.get(key)
+    if (pod && hasEphemeralVolume(pod)) ephemeral.enqueue(key)
+  }
   const machineLabels = new Map<string, string>()
   const onMachine = (name: string): void => {
     const machine = machines.get(name)
@@ -106,15 +113,13 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
       for (const unsubscribe of unsubscribes) unsubscribe()
     },
   }
-  const ofClasses = createController({ name: 'storage class', reconcile: keepOwnClass(client), log })
-  return group('persistent-volumes', [
-    classes,
-    ofClaims,
-    ofVolumes,
-    ofClasses,
-    following,
-    createTrigger('own storage class', [], () => ofClasses.enqueue(OWN_CLASS.metadata.name)),
-  ])
+  return group('persistent-volumes', [classes, ofClaims, ofVolumes, ephemeral, following, createOwnClass(options)])
+}
+
+function createOwnClass({ client, log }: PersistentVolumesOptions): Runnable {
+  const controller = createController({ name: 'storage class', reconcile: keepOwnClass(client), log })
+  const trigger = createTrigger('own storage class', [], () => controller.enqueue(OWN_CLASS.metadata.name))
+  return group('storage class', [controller, trigger])
 }
 
 /** Tracks the pods that reference each claim. */

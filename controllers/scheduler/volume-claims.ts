@@ -1,5 +1,6 @@
 /** Translates a pod's PersistentVolumeClaims into placement constraints. */
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import { ephemeralClaimName, isOwnedByPod, volumeClaimName } from '../../crds/kubernetes/pod/sources.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import {
   candidatesFor,
@@ -16,8 +17,14 @@ export interface Storage {
   readonly volumes: Pick<Informer<PersistentVolume>, 'get' | 'list'>
 }
 
-export function claimNames({ spec }: Readonly<Pod>): string[] {
-  return (spec.volumes ?? []).flatMap(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName ?? [])
+export function claimNames({ metadata, spec }: Readonly<Pod>): string[] {
+  return (spec.volumes ?? []).flatMap((volume) => volumeClaimName(metadata.name, volume) ?? [])
+}
+
+function isEphemeralClaim({ metadata, spec }: Readonly<Pod>, claimName: string): boolean {
+  return (spec.volumes ?? []).some(
+    ({ name, ephemeral }) => ephemeral && ephemeralClaimName(metadata.name, name) === claimName,
+  )
 }
 
 export function buildClaimConstraints(pod: Readonly<Pod>, { claims, volumes }: Storage): ClaimConstraint[] {
@@ -26,6 +33,8 @@ export function buildClaimConstraints(pod: Readonly<Pod>, { claims, volumes }: S
     const claim = claims.get(name)
     if (claim === undefined) return { name, trouble: 'does not exist' }
     if (claim.metadata.deletionTimestamp) return { name, trouble: 'is being deleted' }
+    if (isEphemeralClaim(pod, claimName) && !isOwnedByPod(claim, pod))
+      return { name, trouble: 'was not created for this pod' }
     const isExclusive = claim.spec.accessModes?.includes('ReadWriteOncePod') === true
     return { name, ...(isExclusive && { isExclusive }), ...buildVolumeConstraint(claim, volumes) }
   })

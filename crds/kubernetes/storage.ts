@@ -137,25 +137,33 @@ export const PersistentVolume = defineBuiltIn({
     object.status ??= { phase: 'Pending' }
   },
   check: checkVolume,
+  ratcheted: ({ spec }) => checkNfs(recordAt(spec, 'nfs'), ['spec', 'nfs']),
   warn: (object, previous) => (previous ? [] : volumeWarnings(recordAt(object, 'spec') ?? {})),
 })
 
 function volumeWarnings(spec: Record<string, unknown>): string[] {
   if (recordAt(spec, 'csi')?.driver === DIRECTORY_PROVISIONER) return []
-  const { hostPath, local, volumeMode, mountOptions, persistentVolumeReclaimPolicy: policy } = spec
-  if (!hostPath && !local) {
+  const { hostPath, local, nfs, volumeMode, mountOptions, persistentVolumeReclaimPolicy: policy } = spec
+  if (!hostPath && !local && !nfs) {
     const source = SOURCES.find((each) => each in spec)
-    return [`spec.${source} is stored, but pods cannot mount it: only hostPath and local volumes are supported`]
+    return [`spec.${source} is stored, but pods cannot mount it: only hostPath, local and nfs volumes are supported`]
   }
   return [
     ...(volumeMode === 'Block' ? [NO_BLOCK] : []),
-    ...(Array.isArray(mountOptions) && mountOptions.length > 0
+    ...(!nfs && Array.isArray(mountOptions) && mountOptions.length > 0
       ? ['spec.mountOptions is ignored: the directory is used as the machine has mounted it']
       : []),
     ...(policy === 'Retain'
       ? []
       : [`spec.persistentVolumeReclaimPolicy ${policy} is ignored: the volume and its files are retained`]),
   ]
+}
+
+export function checkNfs(nfs: Record<string, unknown> | undefined, path: Violation['path']): Violation[] {
+  if (nfs === undefined) return []
+  const missing = ['server', 'path'].filter((field) => !nfs[field]).map((field) => required(...path, field))
+  const isRelative = nfs.path && !String(nfs.path).startsWith('/')
+  return isRelative ? [...missing, { path: [...path, 'path'], message: 'must be an absolute path' }] : missing
 }
 
 function checkVolume(object: ApiObject, previous: ApiObject | undefined): Violation[] {
@@ -210,7 +218,7 @@ const ClaimStatus = z.strictObject({
   modifyVolumeStatus: z.strictObject({ status: z.string(), targetVolumeAttributesClassName: text }).optional(),
 })
 
-/** The template from which a StatefulSet creates a claim for each pod. */
+/** The template from which a StatefulSet or an `ephemeral` volume creates a claim for each pod. */
 export const PersistentVolumeClaimTemplate = z.strictObject({
   apiVersion: text,
   kind: text,
@@ -300,14 +308,14 @@ function checkExclusive(object: ApiObject, previous: ApiObject | undefined): Vio
   return [{ path: ['spec', 'accessModes'], message, reason: 'FieldValueForbidden' }]
 }
 
-function checkClaimSpec(spec: Record<string, unknown>): Violation[] {
+export function checkClaimSpec(spec: Record<string, unknown>, at: Violation['path'] = ['spec']): Violation[] {
   const requests = recordAt(recordAt(spec, 'resources'), 'requests')
-  const path = ['spec', 'resources']
+  const path = [...at, 'resources']
   return [
-    ...checkModes(spec, ['spec']),
+    ...checkModes(spec, at),
     ...(requests?.storage === undefined ? [required(...path, 'requests', 'storage')] : []),
     ...checkAmount(requests, [...path, 'requests']),
-    ...oneOf(['spec', 'volumeMode'], spec.volumeMode, VOLUME_MODES),
+    ...oneOf([...at, 'volumeMode'], spec.volumeMode ?? 'Filesystem', VOLUME_MODES),
   ]
 }
 

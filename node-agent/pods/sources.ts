@@ -45,7 +45,7 @@ export function followPodObjects(options: SourcesOptions): PodObjects {
   })
   const knownOf = ({ metadata, spec }: Readonly<Pod>) => {
     const { configMaps, secrets, claims } = followingsIn(metadata.namespace ?? '')
-    const named = podSources(spec)
+    const named = podSources(spec, metadata.name)
     return [
       ...named.configMaps.map((name) => ({ what: `configmap "${name}"`, known: configMaps.get(name) })),
       ...named.secrets.map((name) => ({ what: `secret "${name}"`, known: secrets.get(name) })),
@@ -123,7 +123,7 @@ function referencesByNamespace(pods: readonly Readonly<Pod>[]): Map<string, Refe
     const { namespace = '' } = metadata
     const here = needs.get(namespace) ?? { configMaps: new Set(), secrets: new Set(), claims: new Set() }
     needs.set(namespace, here)
-    const named = podSources(spec)
+    const named = podSources(spec, metadata.name)
     for (const name of named.configMaps) here.configMaps.add(name)
     for (const name of named.secrets) here.secrets.add(name)
     for (const name of named.claims) here.claims.add(name)

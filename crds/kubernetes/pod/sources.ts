@@ -1,4 +1,5 @@
 /** The objects that a pod references, all in its own namespace. */
+import type { Metadata } from '../../kind/kind.ts'
 import { recordAt, recordsAt } from '../shared/built-in.ts'
 import { CONTAINER_LISTS } from './spec.ts'
 
@@ -9,8 +10,8 @@ export interface PodSources {
   readonly claims: readonly string[]
 }
 
-/** `spec` is the stored spec of a Pod. */
-export function podSources(spec: unknown): PodSources {
+/** `spec` is the stored spec of a Pod. The claims of `ephemeral` volumes are included if `podName` is given. */
+export function podSources(spec: unknown, podName?: string): PodSources {
   const configMaps: unknown[] = []
   const secrets: unknown[] = []
   const claims: unknown[] = []
@@ -29,6 +30,7 @@ export function podSources(spec: unknown): PodSources {
     configMaps.push(recordAt(volume, 'configMap')?.name)
     secrets.push(recordAt(volume, 'secret')?.secretName)
     claims.push(recordAt(volume, 'persistentVolumeClaim')?.claimName)
+    if (volume.ephemeral && podName !== undefined) claims.push(ephemeralClaimName(podName, String(volume.name)))
     for (const source of recordsAt(recordAt(volume, 'projected'), 'sources')) {
       configMaps.push(recordAt(source, 'configMap')?.name)
       secrets.push(recordAt(source, 'secret')?.name)
@@ -36,6 +38,26 @@ export function podSources(spec: unknown): PodSources {
   }
   for (const { name } of recordsAt(spec, 'imagePullSecrets')) secrets.push(name)
   return { configMaps: namesIn(configMaps), secrets: namesIn(secrets), claims: namesIn(claims) }
+}
+
+export function ephemeralClaimName(podName: string, volumeName: string): string {
+  return `${podName}-${volumeName}`
+}
+
+interface ClaimVolume {
+  readonly name: string
+  readonly persistentVolumeClaim?: { readonly claimName: string } | undefined
+  readonly ephemeral?: object | undefined
+}
+
+/** The claim behind a `persistentVolumeClaim` or `ephemeral` volume; undefined for other types. */
+export function volumeClaimName(podName: string, volume: ClaimVolume): string | undefined {
+  return volume.ephemeral ? ephemeralClaimName(podName, volume.name) : volume.persistentVolumeClaim?.claimName
+}
+
+/** An `ephemeral` volume may use only a claim that its pod owns, because different pods can yield the same name. */
+export function isOwnedByPod(claim: { readonly metadata: Metadata }, pod: { readonly metadata: Metadata }): boolean {
+  return claim.metadata.ownerReferences?.some(({ controller, uid }) => controller && uid === pod.metadata.uid) ?? false
 }
 
 function namesIn(found: readonly unknown[]): string[] {

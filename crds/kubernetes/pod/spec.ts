@@ -230,13 +230,13 @@ function checkVolumes(spec: Json): Violation[] {
   })
 }
 
-/** Volume types that the agent does not support yet. */
-const MISSING_VOLUMES = ['ephemeral', 'nfs', 'image', 'csi']
+/** Volume types that the agent does not support. */
+const MISSING_VOLUMES = ['image', 'csi']
 
 export function warnAboutVolume(volume: Json, at: number): string[] {
   const path = `spec.volumes[${at}]`
   return MISSING_VOLUMES.filter((source) => source in volume).map(
-    (source) => `${path}.${source}: not supported yet, containers that mount it will not start`,
+    (source) => `${path}.${source}: not supported: containers that mount it will not start`,
   )
 }
 

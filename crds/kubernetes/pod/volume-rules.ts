@@ -2,6 +2,7 @@
 import type { Violation } from '../../kind/kind.ts'
 import { recordAt, recordsAt } from '../shared/built-in.ts'
 import { optionalOneOf, required, violationIf } from '../shared/violations.ts'
+import { checkClaimSpec, checkNfs } from '../storage.ts'
 import { checkRelativePath } from './security-rules.ts'
 
 type Json = Record<string, unknown>
@@ -35,12 +36,20 @@ export function checkVolume(volume: Json, path: Path): Violation[] {
     ...REQUIRED_FIELDS.filter(([source, field]) => source in volume && !recordAt(volume, source)?.[field]).map(
       ([source, field]) => required(...path, source, field),
     ),
+    ...checkNfs(recordAt(volume, 'nfs'), [...path, 'nfs']),
+    ...checkEphemeral(recordAt(volume, 'ephemeral'), [...path, 'ephemeral', 'volumeClaimTemplate']),
     ...checkSources(volume, path),
     ...checkFiles(projected, [...path, 'projected']),
     ...recordsAt(projected, 'sources').flatMap((source, at) =>
       checkSources(source, [...path, 'projected', 'sources', at]),
     ),
   ]
+}
+
+function checkEphemeral(ephemeral: Json | undefined, path: Path): Violation[] {
+  if (ephemeral === undefined) return []
+  const template = recordAt(ephemeral, 'volumeClaimTemplate')
+  return template ? checkClaimSpec(recordAt(template, 'spec') ?? {}, [...path, 'spec']) : [required(...path)]
 }
 
 function checkFiles(source: Json | undefined, path: Path): Violation[] {

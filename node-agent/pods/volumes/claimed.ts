@@ -1,6 +1,7 @@
-/** Resolves a pod's PersistentVolumeClaim to a path on this machine, and enforces ReadWriteOncePod. */
+/** Resolves a pod's PersistentVolumeClaim to a path on this machine or an NFS export, and enforces ReadWriteOncePod. */
 import { realpath } from 'node:fs/promises'
 import { PersistentVolume, type PersistentVolumeClaim, type Pod } from '../../../crds/kubernetes/index.ts'
+import { volumeClaimName } from '../../../crds/kubernetes/pod/sources.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../../crds/machine/volume-affinity.ts'
 import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
@@ -12,6 +13,7 @@ import { ContainerError } from '../start-failure.ts'
 import { createDirectories, type Directories, type DirectoriesOptions } from './directories.ts'
 import { statIfExists } from './host-path.ts'
 import { hasMounted } from './mount-paths.ts'
+import type { NfsExport } from './nfs.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
 type Volume = Readonly<PersistentVolume>
@@ -21,7 +23,9 @@ interface Options extends DirectoriesOptions {
   readonly onChange: () => void
 }
 
-interface Acquired {
+type Acquired = Directory | { readonly nfs: NfsExport }
+
+interface Directory {
   readonly path: string
   /** False for hostPath volumes, as in Kubernetes. */
   readonly takesFsGroup: boolean
@@ -69,6 +73,9 @@ export function followClaimedVolumes(options: Options): ClaimedVolumes {
         throw new ContainerError('FailedMount', message, () => volumes.get(volumeName) !== volume)
       }
       if (accessModes.includes('ReadWriteOncePod')) exclusive.take(pod, claim)
+      const { nfs, mountOptions, volumeMode } = volume.spec
+      if (volumeMode === 'Block') throw new Error(`volume ${volumeName} has volumeMode Block, which is not supported`)
+      if (nfs) return { nfs: { ...nfs, mountOptions } }
       const path = await pathOf(volume, isFirstUse(volume, pod, name), directories, options)
       return { path, takesFsGroup: volume.spec.hostPath === undefined }
     },
@@ -78,8 +85,7 @@ export function followClaimedVolumes(options: Options): ClaimedVolumes {
 
 async function pathOf(volume: Volume, isNew: boolean, directories: Directories, options: Options): Promise<string> {
   const { name } = volume.metadata
-  const { hostPath, local, volumeMode } = volume.spec
-  if (volumeMode === 'Block') throw new Error(`volume ${name} has volumeMode Block, which is not supported`)
+  const { hostPath, local } = volume.spec
   if (hostPath || local) await checkAffinity(volume, options)
   if (hostPath) return directories.hostPathOf(volume, hostPath)
   if (local) {
@@ -104,7 +110,7 @@ async function checkAffinity(volume: Volume, { client, machineName, signal }: Op
 
 function hasUsed(pod: Readonly<Pod>, claimName: string): boolean {
   return (pod.spec.volumes ?? []).some(
-    ({ name, persistentVolumeClaim }) => persistentVolumeClaim?.claimName === claimName && hasMounted(pod, name),
+    (volume) => volumeClaimName(pod.metadata.name, volume) === claimName && hasMounted(pod, volume.name),
   )
 }
 

@@ -52,7 +52,7 @@ async function prepare(mount: Mount, index: number, request: MountsRequest, host
   if (volume === undefined) throw new ContainerError('FailedMount', `there is no volume ${mount.name}`)
   const subPath = subPathOf(mount, environment)
   const type = findVolumeType(volume)
-  const context = { ...host, pod, volume, sources }
+  const context = { ...host, pod, volume, sources, sandboxPid: sandbox.pid }
   const dockerMount = subPath === '' ? type.dockerMount?.(pod, volume, targetOf(mount)) : undefined
   if (dockerMount) return { mount, type, context, subPath, source: dockerMount, isDirectory: true }
   const root = await type.setUp(context).catch(setUpFailed(volume))

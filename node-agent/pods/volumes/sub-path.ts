@@ -96,12 +96,11 @@ interface StageRequest {
 
 /** Returns the path for Docker to mount. It stays mounted until `unstageSubPaths`. */
 export async function stageSubPath({ uid, name, volume, subPath, sandboxPid }: StageRequest): Promise<string> {
-  // The sandbox's parent is containerd's shim, and mount sources are resolved in its mount namespace. A descriptor can
-  // be bind-mounted only in the namespace in which it was opened.
-  const shim = await parentOf(sandboxPid)
+  // A descriptor can be bind-mounted only in the namespace in which it was opened.
+  const shim = await shimOf(sandboxPid)
   const source = await openSubPath(volume, subPath, `/proc/${shim}/root`)
   try {
-    const target = join(await runtimeDirectory(STAGING), `${uid}_${name}`)
+    const target = await stagingPath(uid, name)
     await unstage(target)
     if ((await source.stat()).isDirectory()) await mkdir(target)
     else await writeFile(target, '')
@@ -113,7 +112,13 @@ export async function stageSubPath({ uid, name, volume, subPath, sandboxPid }: S
   }
 }
 
-async function parentOf(pid: number): Promise<string> {
+/** A mount point that `unstageSubPaths` removes. `name` is unique within the pod. */
+export async function stagingPath(uid: string, name: string): Promise<string> {
+  return join(await runtimeDirectory(STAGING), `${uid}_${name}`)
+}
+
+/** The sandbox's parent is containerd's shim, and Docker resolves mount sources in its mount namespace. */
+export async function shimOf(pid: number): Promise<string> {
   const status = await readFile(`/proc/${pid}/status`, 'utf8').catch(() => '')
   const parent = /^PPid:\t(\d+)$/m.exec(status)?.[1]
   if (parent === undefined) throw new Error('the pod sandbox is not running')

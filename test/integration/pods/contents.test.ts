@@ -162,12 +162,12 @@ test('the type of a hostPath is checked, and a subPath cannot escape its volume'
 })
 
 test('a volume that cannot be mounted is reported in the status and as an Event', async () => {
-  const volumes = [{ name: 'data', nfs: { server: 'files', path: '/' } }] as unknown as PodSpec['volumes']
+  const volumes = [{ name: 'data', csi: { driver: 'disks.example' } }] as unknown as PodSpec['volumes']
   await machine.make('far', {
     volumes,
     containers: [container({ volumeMounts: [{ name: 'data', mountPath: '/d' }] })],
   })
-  const message = 'MountVolume.SetUp failed for volume "data" : nfs volumes are not supported yet'
+  const message = 'MountVolume.SetUp failed for volume "data" : csi volumes are not supported'
   assert.equal(waiting(await machine.seen('far', (pod) => waiting(pod)?.message)), {
     reason: 'FailedMount',
     message,

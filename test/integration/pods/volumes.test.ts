@@ -117,6 +117,22 @@ async function eventOf(kind: string, reason: string): Promise<string> {
   return until(find, { what: `a ${reason} event of a ${kind}`, ...SLOW })
 }
 
+test('an ephemeral volume gets a claim that its pod owns, and never uses another one of that name', async () => {
+  const spec = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Mi' } } }
+  const volumes = [
+    { name: 'd', ephemeral: { volumeClaimTemplate: { metadata: { labels: { kind: 'scratch' } }, spec } } },
+  ]
+  const scratch = podWith(volumes, [{ name: 'd', mountPath: '/d' }])
+  const pod = await run('own', scratch)
+  await inside('own', 'echo data > /d/file')
+  const { metadata } = await machine.admin.get(PersistentVolumeClaim, 'own-d', IN_DEFAULT)
+  assert.equal([metadata.labels, metadata.ownerReferences?.[0]?.uid], [{ kind: 'scratch' }, pod.metadata.uid])
+  assert.is(readFileSync(join(directoryOf(`pvc-${metadata.uid}`), 'file'), 'utf8'), 'data\n')
+  await createClaim('other-d')
+  await machine.make('other', scratch)
+  await machine.seen('other', waitingFor(/"other-d" was not created for this pod$/))
+})
+
 test('a ReadWriteOncePod volume serves one pod at a time, survives its deletion, and goes with its claim', async () => {
   const volume = `pvc-${(await createClaim('data', { accessModes: ['ReadWriteOncePod'] })).metadata.uid}`
   await run('first', claiming('data', { securityContext: { runAsUser: 1000 } }))

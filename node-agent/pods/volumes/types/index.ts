@@ -2,6 +2,7 @@ import type { PodVolume } from '../../plan.ts'
 import { emptyDirVolume } from './empty-dir.ts'
 import { hostPathVolume } from './host-path.ts'
 import { memoryVolume } from './memory.ts'
+import { nfsVolume } from './nfs.ts'
 import { claimVolume } from './persistent-volume-claim.ts'
 import { projectedVolume } from './projected.ts'
 import type { VolumeType } from './volume-type.ts'
@@ -11,6 +12,7 @@ export const VOLUME_TYPES: readonly VolumeType[] = [
   memoryVolume,
   hostPathVolume,
   claimVolume,
+  nfsVolume,
   projectedVolume,
   emptyDirVolume,
 ]
@@ -18,7 +20,7 @@ export const VOLUME_TYPES: readonly VolumeType[] = [
 const unsupportedVolume: VolumeType = {
   matches: () => true,
   async setUp({ volume: { name: _name, ...source } }) {
-    throw new Error(`${Object.keys(source)[0] ?? 'nameless'} volumes are not supported yet`)
+    throw new Error(`${Object.keys(source)[0] ?? 'nameless'} volumes are not supported`)
   },
 }
 

@@ -1,19 +1,27 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { isOwnedByPod, volumeClaimName } from '../../../../crds/kubernetes/pod/sources.ts'
 import { uidOf } from '../../../bound-objects.ts'
 import { applyFsGroup } from '../fs-group.ts'
 import { statIfExists } from '../host-path.ts'
 import { hasMounted } from '../mount-paths.ts'
+import { mountNfs } from '../nfs.ts'
 import { podDirectory } from '../pod-directories.ts'
 import type { VolumeType } from './volume-type.ts'
 
 export const claimVolume: VolumeType = {
-  matches: ({ persistentVolumeClaim }) => Boolean(persistentVolumeClaim),
+  matches: ({ persistentVolumeClaim, ephemeral }) => Boolean(persistentVolumeClaim ?? ephemeral),
   isReadOnly: ({ persistentVolumeClaim }) => persistentVolumeClaim?.readOnly === true,
   /** Applies fsGroup once per pod, so that a container restart keeps the modes that the application has set. */
-  async setUp({ pod, volume, sources, claimed, dataDir }) {
-    const { claimName = '', readOnly } = volume.persistentVolumeClaim ?? {}
-    const { path, takesFsGroup } = await claimed.acquire(pod, claimName, sources.objects.claim(claimName))
+  async setUp({ pod, volume, sources, claimed, dataDir, sandboxPid }) {
+    const claimName = volumeClaimName(pod.metadata.name, volume) ?? ''
+    const claim = sources.objects.claim(claimName)
+    if (volume.ephemeral && claim && !isOwnedByPod(claim, pod))
+      throw new Error(`persistentvolumeclaim "${claimName}" was not created for this pod`)
+    const acquired = await claimed.acquire(pod, claimName, claim)
+    if ('nfs' in acquired) return mountNfs(acquired.nfs, { uid: uidOf(pod), volumeName: volume.name, sandboxPid })
+    const { path, takesFsGroup } = acquired
+    const readOnly = volume.persistentVolumeClaim?.readOnly
     const { fsGroup, fsGroupChangePolicy } = pod.spec.securityContext ?? {}
     if (fsGroup === undefined || !takesFsGroup || readOnly || hasMounted(pod, volume.name)) return path
     const marker = join(podDirectory(dataDir, uidOf(pod)), 'fs-group', volume.name)

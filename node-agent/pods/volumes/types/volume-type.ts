@@ -18,6 +18,11 @@ export interface VolumeContext extends VolumeHost {
   readonly sources: FileSources
 }
 
+export interface MountContext extends VolumeContext {
+  /** The process of the pod's running sandbox. */
+  readonly sandboxPid: number
+}
+
 export interface SubPathRequest {
   /** The result of `setUp`. */
   readonly root: string
@@ -37,7 +42,7 @@ export interface MountPointsRequest {
 export interface VolumeType {
   matches(volume: PodVolume): boolean
   /** Returns the path of the whole volume. Must be idempotent: it runs for every mount at every container start. */
-  setUp(context: VolumeContext): Promise<string>
+  setUp(context: MountContext): Promise<string>
   /** True overrides the mount's own `readOnly`. */
   isReadOnly?(volume: PodVolume): boolean
   /** Mounts the whole volume as a Docker volume, in place of `setUp` and a bind mount. */

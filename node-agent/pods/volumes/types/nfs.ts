@@ -1,0 +1,10 @@
+import { uidOf } from '../../../bound-objects.ts'
+import { mountNfs } from '../nfs.ts'
+import type { VolumeType } from './volume-type.ts'
+
+export const nfsVolume: VolumeType = {
+  matches: ({ nfs }) => Boolean(nfs),
+  isReadOnly: ({ nfs }) => nfs?.readOnly === true,
+  setUp: ({ pod, volume: { name, nfs = { server: '', path: '' } }, sandboxPid }) =>
+    mountNfs(nfs, { uid: uidOf(pod), volumeName: name, sandboxPid }),
+}
