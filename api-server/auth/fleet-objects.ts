@@ -44,6 +44,9 @@ function unitInput(resource: 'configmaps' | 'secrets'): FleetUse {
     authorizer.isUsedByUnit(resource, metadata.name) ? 'a Unit reads it' : undefined
 }
 
+const unitAutoscaler: FleetUse = ({ spec }) =>
+  String(recordAt(spec, 'scaleTargetRef')?.apiVersion).split('/')[0] === FLOTILLA.group ? 'it scales a Unit' : undefined
+
 /** By `GROUP/RESOURCE`. */
 const FLEET_USES: ReadonlyMap<string, FleetUse> = new Map([
   [
@@ -55,6 +58,7 @@ const FLEET_USES: ReadonlyMap<string, FleetUse> = new Map([
   ['discovery.k8s.io/endpointslices', serverSlice],
   ['/events', fleetEvent],
   ['events.k8s.io/events', fleetEvent],
+  ['autoscaling/horizontalpodautoscalers', unitAutoscaler],
   ['/configmaps', unitInput('configmaps')],
   ['/secrets', unitInput('secrets')],
 ])

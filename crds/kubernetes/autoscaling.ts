@@ -1,12 +1,13 @@
 /** HorizontalPodAutoscaler. Version v1 supports only CPU utilization and is a view of v2. */
 import * as z from 'zod'
-import type { ApiObject, Column, Kind, Violation } from '../kind/kind.ts'
+import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.ts'
 import { LabelSelector, Quantity } from '../kind/metadata.ts'
+import { quantityNumber } from '../kind/quantity.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
 import { CoreConditions } from './shared/references.ts'
-import { oneOf, required } from './shared/violations.ts'
+import { oneOf, optionalOneOf, required, violationIf } from './shared/violations.ts'
 
 type Json = Record<string, unknown>
 
@@ -28,12 +29,29 @@ const MetricSpec = z.strictObject({
   object: z.strictObject({ describedObject: Reference, metric: Metric, target: Target }).optional(),
   external: z.strictObject({ metric: Metric, target: Target }).optional(),
 })
+const Value = z.strictObject({
+  value: Quantity.optional(),
+  averageValue: Quantity.optional(),
+  averageUtilization: count,
+})
+const MetricStatus = z.strictObject({
+  type: z.string(),
+  resource: z.strictObject({ name: z.string(), current: Value }).optional(),
+  containerResource: z.strictObject({ name: z.string(), container: z.string(), current: Value }).optional(),
+  pods: z.strictObject({ metric: Metric, current: Value }).optional(),
+  object: z.strictObject({ describedObject: Reference, metric: Metric, current: Value }).optional(),
+  external: z.strictObject({ metric: Metric, current: Value }).optional(),
+})
 const Rules = z.strictObject({
   stabilizationWindowSeconds: count,
   selectPolicy: text,
   policies: atomicList(z.strictObject({ type: z.string(), value: z.int(), periodSeconds: z.int() })).optional(),
   tolerance: Quantity.optional(),
 })
+
+export type AutoscalerMetric = z.infer<typeof MetricSpec>
+export type MetricStatus = z.infer<typeof MetricStatus>
+export type ScalingRules = z.infer<typeof Rules>
 
 const shared = {
   group: 'autoscaling',
@@ -42,8 +60,7 @@ const shared = {
   shortNames: ['hpa'],
   categories: ['all'],
   scope: 'Namespaced',
-  description: 'Rules for scaling a workload by its load. Stored, but not acted on.',
-  storedOnly: 'is stored, but autoscaling is not supported yet',
+  description: 'Scales a workload or a replicated Unit by the CPU or memory usage of its replicas.',
 } as const
 
 const REFERENCE: Column = {
@@ -97,7 +114,7 @@ export const HorizontalPodAutoscaler = defineBuiltIn({
         lastScaleTime: text,
         currentReplicas: count,
         desiredReplicas: count,
-        currentMetrics: atomicList(z.record(z.string(), z.unknown())).optional(),
+        currentMetrics: atomicList(MetricStatus).optional(),
         conditions: CoreConditions.optional(),
       })
       .optional(),
@@ -120,19 +137,39 @@ export const HorizontalPodAutoscaler = defineBuiltIn({
     if (spec && recordsAt(spec, 'metrics').length === 0) spec.metrics = [cpuUtilizationMetric(80)]
   },
   check: checkAutoscaler,
+  ratcheted: ({ spec }) => [
+    ...recordsAt(spec, 'metrics').flatMap(checkMetric),
+    ...checkBehavior(recordAt(spec, 'behavior')),
+  ],
+  warn: ({ spec }) => recordsAt(spec, 'metrics').flatMap(warnAboutMetric),
 })
+export type HorizontalPodAutoscaler = ObjectOf<typeof HorizontalPodAutoscaler>
 
 function cpuUtilizationMetric(averageUtilization: number): Json {
   return { type: 'Resource', resource: { name: 'cpu', target: { type: 'Utilization', averageUtilization } } }
 }
 
-function targetsText({ spec }: ApiObject): string {
-  const texts = recordsAt(spec, 'metrics').map((metric) => {
-    const source = Object.values(metric).find((one): one is Json => typeof one === 'object') ?? {}
-    const { averageUtilization, averageValue, value } = recordAt(source, 'target') ?? {}
-    const name = source.name ?? recordAt(source, 'metric')?.name
-    const wanted = averageUtilization === undefined ? (averageValue ?? value) : `${Number(averageUtilization)}%`
-    return `${String(name)}: <unknown>/${String(wanted)}`
+/** The field that `type` selects: `containerResource` for ContainerResource. */
+function sourceField({ type }: Json): string {
+  return String(type).replace(/^./, (first) => first.toLowerCase())
+}
+
+function metricSource(metric: Json = {}): Json | undefined {
+  return recordAt(metric, sourceField(metric))
+}
+
+function valueText({ averageUtilization, averageValue, value }: Json = {}): string {
+  return averageUtilization === undefined
+    ? String(averageValue ?? value ?? '<unknown>')
+    : `${Number(averageUtilization)}%`
+}
+
+function targetsText({ spec, status }: ApiObject): string {
+  const texts = recordsAt(spec, 'metrics').map((metric, at) => {
+    const source = metricSource(metric)
+    const name = source?.name ?? recordAt(source, 'metric')?.name
+    const current = recordAt(metricSource(recordsAt(status, 'currentMetrics')[at]), 'current')
+    return `${String(name)}: ${valueText(current)}/${valueText(recordAt(source, 'target'))}`
   })
   return texts.length > 2 ? `${texts.slice(0, 2).join(', ')} + ${texts.length - 2} more...` : texts.join(', ')
 }
@@ -154,6 +191,51 @@ function checkAutoscaler(object: ApiObject): Violation[] {
   return [
     ...violations,
     ...recordsAt(spec, 'metrics').flatMap(({ type }, at) => oneOf(['spec', 'metrics', at, 'type'], type, TYPES)),
+  ]
+}
+
+function checkMetric(metric: Json, at: number): Violation[] {
+  const path = ['spec', 'metrics', at, sourceField(metric)]
+  const source = metricSource(metric)
+  if (!TYPES.includes(String(metric.type))) return []
+  if (source === undefined)
+    return [{ ...required(...path), message: 'must populate information for the given metric source' }]
+  const target = recordAt(source, 'target') ?? {}
+  const given = ['averageUtilization', 'averageValue', 'value'].filter((field) => target[field] !== undefined)
+  const message = 'must set either a target raw value or a target utilization'
+  return [
+    ...oneOf([...path, 'target', 'type'], target.type, ['AverageValue', 'Utilization', 'Value']),
+    ...(given.length === 0 ? [{ ...required(...path, 'target', 'averageUtilization'), message }] : []),
+    ...given.flatMap((field) =>
+      violationIf([...path, 'target', field], quantityNumber(target[field]) > 0 ? undefined : 'must be greater than 0'),
+    ),
+  ]
+}
+
+function checkBehavior(behavior: Json | undefined): Violation[] {
+  const between = (path: Violation['path'], value: unknown, least: number, most: number) =>
+    violationIf(
+      path,
+      Number(value) < least || Number(value) > most ? `must be between ${least} and ${most}, inclusive` : undefined,
+    )
+  return ['scaleUp', 'scaleDown'].flatMap((direction) => {
+    const [path, rules] = [['spec', 'behavior', direction], recordAt(behavior, direction)]
+    return [
+      ...between([...path, 'stabilizationWindowSeconds'], rules?.stabilizationWindowSeconds, 0, 3600),
+      ...optionalOneOf([...path, 'selectPolicy'], rules?.selectPolicy, ['Disabled', 'Max', 'Min']),
+      ...recordsAt(rules, 'policies').flatMap(({ type, value, periodSeconds }, at) => [
+        ...oneOf([...path, 'policies', at, 'type'], type, ['Percent', 'Pods']),
+        ...violationIf([...path, 'policies', at, 'value'], Number(value) > 0 ? undefined : 'must be greater than zero'),
+        ...between([...path, 'policies', at, 'periodSeconds'], periodSeconds, 1, 1800),
+      ]),
+    ]
+  })
+}
+
+function warnAboutMetric(metric: Json, at: number): string[] {
+  if (['cpu', 'memory'].includes(String(metricSource(metric)?.name))) return []
+  return [
+    `spec.metrics[${at}]: only cpu and memory are supported; while this metric is listed, the target is never scaled down`,
   ]
 }
 
@@ -185,8 +267,10 @@ export const HorizontalPodAutoscalerV1 = defineBuiltIn({
       type: 'string',
       jsonPath: '.spec.targetCPUUtilizationPercentage',
       description: 'Target CPU utilization.',
-      cell: ({ spec }) =>
-        `<unknown>/${String(recordAt({ spec }, 'spec')?.targetCPUUtilizationPercentage ?? '<auto>')}%`,
+      cell: (object) => {
+        const current = valueText({ averageUtilization: recordAt(object, 'status')?.currentCPUUtilizationPercentage })
+        return `${current}/${String(recordAt(object, 'spec')?.targetCPUUtilizationPercentage ?? '<auto>')}%`
+      },
     },
     ...COUNTS,
   ],
@@ -202,11 +286,15 @@ function toV1(source: ApiObject): ApiObject {
   const { currentMetrics: _current, conditions: _conditions, ...status } = recordAt(source, 'status') ?? {}
   const processor = recordsAt(recordAt(source, 'spec'), 'metrics').find(isProcessor)
   const percent = recordAt(recordAt(processor, 'resource'), 'target')?.averageUtilization
+  const measured = recordsAt(source.status, 'currentMetrics').find(
+    (metric) => recordAt(metric, 'resource')?.name === 'cpu',
+  )
+  const current = recordAt(metricSource(measured), 'current')?.averageUtilization
   return {
     ...source,
     apiVersion: 'autoscaling/v1',
     spec: { ...spec, ...(percent !== undefined && { targetCPUUtilizationPercentage: percent }) },
-    status,
+    status: { ...status, ...(current !== undefined && { currentCPUUtilizationPercentage: current }) },
   }
 }
 

@@ -103,6 +103,12 @@ export interface MetadataClient {
 
 export type Keep = (object: ApiObject) => ApiObject
 
+export interface Scale {
+  readonly metadata: Metadata
+  readonly spec: { readonly replicas?: number }
+  readonly status: { readonly replicas: number; readonly selector?: string }
+}
+
 export interface TokenOptions extends ObjectOptions {
   /** Defaults to the API server's audiences if empty. */
   readonly audiences: readonly string[]
@@ -118,6 +124,9 @@ export interface IssuedToken {
 
 export interface ApiClient extends ApiReader, ApiWriter {
   createToken(account: string, options: TokenOptions): Promise<IssuedToken>
+  getScale(resource: Addressed, name: string, options?: ObjectOptions): Promise<Scale>
+  /** Fails with 409 if metadata.resourceVersion is stale. */
+  updateScale(resource: Addressed, scale: Scale, options?: CallOptions): Promise<Scale>
   readonly metadata: MetadataClient
   /** Aborts in-flight requests and closes the connections. */
   close(): Promise<void>
@@ -167,6 +176,13 @@ export function connect(options: ConnectOptions): ApiClient {
       const { status } = await request<{ readonly status: IssuedToken }>('POST', path, { ...o, body })
       return status
     },
+    getScale: (resource, name, o) =>
+      request('GET', objectPath(resource, name, { ...o, subresource: 'scale' }), { ...o }),
+    updateScale: (resource, scale, o) =>
+      request('PUT', objectPath(resource, scale.metadata.name, { ...scale.metadata, subresource: 'scale' }), {
+        ...o,
+        body: scale,
+      }),
     close: () => credentials.close(),
   }
 }

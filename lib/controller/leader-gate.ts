@@ -91,6 +91,8 @@ export function gatedClient(client: ApiClient, run: LeaderGate['run']): ApiClien
     patch: (kind, name, options) => gated(options, (o) => client.patch(kind, name, o)),
     delete: (kind, name, options) => gated(options, (o) => client.delete(kind, name, o)),
     createToken: (account, options) => gated(options, (o) => client.createToken(account, o)),
+    getScale: (resource, name, options) => gated(options, (o) => client.getScale(resource, name, o)),
+    updateScale: (resource, scale, options) => gated(options, (o) => client.updateScale(resource, scale, o)),
     watch: client.watch,
     close: client.close,
     metadata: {
