@@ -32,6 +32,7 @@ import { gatedClient } from '../lib/controller/leader-gate.ts'
 import { createBackoff } from '../lib/controller/queue.ts'
 import { group, type Runnable } from '../lib/controller/runnable.ts'
 import { aborted, sleep, systemClock } from '../lib/time/clock.ts'
+import { createAutoscalers } from './autoscaler/index.ts'
 import { createDisruption } from './disruption/index.ts'
 import { createDrain } from './drain/index.ts'
 import { createEndpointSlices } from './endpoint-slices/index.ts'
@@ -41,6 +42,7 @@ import { createMachineLifecycle, type MachineLifecycle } from './machine-lifecyc
 import { createPersistentVolumes } from './persistent-volumes/index.ts'
 import { createScheduler } from './scheduler/index.ts'
 import { mergeUnitsAndPods } from './scheduler/pods.ts'
+import { createPreemption } from './scheduler/preemption/index.ts'
 import { createSubnets } from './subnet/index.ts'
 import { createUnitSet } from './unit-set/index.ts'
 import { createUpdates } from './update/index.ts'
@@ -121,23 +123,27 @@ interface Shared extends ControllersOptions {
 function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle: MachineLifecycle): Runnable {
   const { client, log, units } = shared
   const { pods } = workloads
-  const ofOurs = [
-    leaseNamespace(client, log),
-    lifecycle,
-    createScheduler({ ...shared, machines: lifecycle.schedulable, units: mergeUnitsAndPods({ ...workloads, units }) }),
-    createUnitSet({ ...shared, pods }),
-  ]
   const all = { ...shared, ...workloads }
-  const others = [
-    ...[createGarbageCollector(shared), createDrain(all), createDisruption(all), createPersistentVolumes(all)],
-    createUpdates(shared),
-  ]
+  const scheduler = createScheduler({
+    ...shared,
+    machines: lifecycle.schedulable,
+    units: mergeUnitsAndPods({ ...workloads, units }),
+  })
   // Start order follows latency sensitivity: networking, then workloads, then the rest.
   return group('controllers', [
-    ...ofOurs,
+    leaseNamespace(client, log),
+    lifecycle,
+    scheduler,
+    createUnitSet({ ...shared, pods }),
     ...createNetworkControllers(shared, workloads),
     ...createWorkloadControllers(shared, workloads),
-    ...others,
+    createGarbageCollector(shared),
+    createDrain(all),
+    createDisruption(all),
+    createPersistentVolumes(all),
+    createUpdates(shared),
+    createPreemption({ ...all, withCluster: scheduler.withCluster }),
+    createAutoscalers(shared),
   ])
 }
 

@@ -86,7 +86,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   await guardName(options)
   const stopping = new AbortController()
   const manager = initialSubsystemState()
-  const events = createRecorder({ client, component: 'flotilla-agent', host: name, log })
+  const events = createRecorder({ client, component: 'flotilla-agent', podSource: 'kubelet', host: name, log })
   const load = machineLoad({ machineName: name, driver, pods: () => manager.pods, dataDir })
   const serving = {
     driver,

@@ -9,12 +9,26 @@ import type { ApiWriter } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { controllerUid } from '../owner-references.ts'
 import type { Action } from './plan.ts'
-import { podOf } from './pods.ts'
+import { DEFAULT_SCHEDULER, podOf } from './pods.ts'
 import { noExecute, type Tolerations, toleratedSeconds } from './rules/taints.ts'
 
 interface Deps {
   readonly client: Pick<ApiWriter, 'post' | 'patch' | 'delete'>
   readonly events: Pick<EventRecorder, 'record'>
+}
+
+/** Kubernetes tools select the scheduler's Events by this source. */
+export const SCHEDULER_EVENT = { source: DEFAULT_SCHEDULER } as const
+
+/** Reserves capacity on `machine` for a pending pod, or releases it. Rejects with ApiError 409 if the pod has changed. */
+export async function setNomination(
+  client: Pick<ApiWriter, 'patch'>,
+  { metadata: { name, namespace = '', resourceVersion } }: Readonly<Pod>,
+  machine: string | undefined,
+  signal: AbortSignal,
+): Promise<void> {
+  const body = { metadata: { resourceVersion }, status: { nominatedNodeName: machine ?? null } }
+  await client.patch(Pod, name, { namespace, signal, type: 'merge', subresource: 'status', body })
 }
 
 /** Rejects with ApiError 409 if the pod was changed or bound in the meantime. */
@@ -40,15 +54,16 @@ export async function applyToPod(
     const others = (pod.status?.conditions ?? []).filter(({ type }) => type !== 'PodScheduled')
     const body = { metadata: { resourceVersion }, status: { conditions: [...others, podCondition] } }
     await client.patch(Pod, name, { ...call, type: 'merge', subresource: 'status', body })
-    events.record(pod, { type: 'Warning', reason: 'FailedScheduling', message: scheduled.message })
+    events.record(pod, { ...SCHEDULER_EVENT, type: 'Warning', reason: 'FailedScheduling', message: scheduled.message })
     return
   }
   if (!pod.spec.nodeName) {
+    if (action.do === 'unbind') return setNomination(client, pod, undefined, signal)
     const target = { apiVersion: 'v1', kind: 'Node', name: action.machine }
     const body = { apiVersion: 'v1', kind: 'Binding', metadata: { name, uid }, target }
     await client.post(Pod, name, { ...call, subresource: 'binding', body })
     const message = `Successfully assigned ${namespace}/${name} to ${action.machine}`
-    events.record(pod, { type: 'Normal', reason: 'Scheduled', message })
+    events.record(pod, { ...SCHEDULER_EVENT, type: 'Normal', reason: 'Scheduled', message })
     return
   }
   // A pod never moves: its controller replaces it. A pod without one is only deleted for a NoExecute taint.

@@ -11,6 +11,7 @@ import type { EventDetails, EventRecorder } from '../../lib/controller/events.ts
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { applyToPod, toleratedForMs } from './apply-to-pod.ts'
+import type { ClusterCache } from './cache/cluster.ts'
 import { type Cache, createCache } from './cache/index.ts'
 import { type Action, planRound } from './plan.ts'
 import { podOf } from './pods.ts'
@@ -37,8 +38,13 @@ const CHECK_EVERY_MS = 300_000
 /** A round longer than this is followed by an equally long pause, which caps the scheduler at half of the CPU time. */
 const LONG_MS = 5
 
+export interface Scheduler extends Runnable {
+  /** Runs `work` on the up-to-date cache. It must leave the cluster as it was. */
+  readonly withCluster: <T>(work: (cluster: ClusterCache) => T) => T
+}
+
 /** Must be started by the leader, after the informers have synced. */
-export function createScheduler(options: SchedulerOptions): Runnable {
+export function createScheduler(options: SchedulerOptions): Scheduler {
   const { log, clock = systemClock } = options
   const feed = createCacheSync({ ...options, checkEveryMs: CHECK_EVERY_MS, clock })
   const rewording = createMessageRateLimiter()
@@ -67,7 +73,10 @@ export function createScheduler(options: SchedulerOptions): Runnable {
   const rounds = createController({ name: 'scheduler', reconcile: round, log, clock })
   const planAgain = () => rounds.enqueue(ROUND)
   const writer = createWriter({ ...options, clock, forget: feed.forget, planAgain })
-  return group('scheduler', [writer, rounds, createTrigger('scheduler trigger', feed.sources, planAgain)])
+  return {
+    ...group('scheduler', [writer, rounds, createTrigger('scheduler trigger', feed.sources, planAgain)]),
+    withCluster: (work) => feed.guarded(() => work(feed.upToDate().cluster)),
+  }
 }
 
 interface CacheSyncOptions {

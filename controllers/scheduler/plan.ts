@@ -207,7 +207,7 @@ function cause({ from, refusal }: Evicted): NonNullable<Move['moved']> {
   return { from: from.name, because: refusal.reason, rule: refusal.rule }
 }
 
-/** Units with a higher priority are placed first. There is no preemption. */
+/** Units with a higher priority are placed first. */
 function byPriority(a: Readonly<Unit>, b: Readonly<Unit>): number {
   const [first, second] = [priorityOf(a), priorityOf(b)]
   if (first !== second) return second - first

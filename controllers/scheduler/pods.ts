@@ -23,7 +23,7 @@ type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 
 /** The Pod equivalent of a Unit's `spec.placement.machineOf`. */
 export const MACHINE_OF = 'flotilla.dev/machine-of'
-const DEFAULT_SCHEDULER = 'default-scheduler'
+export const DEFAULT_SCHEDULER = 'default-scheduler'
 
 interface Sources extends Storage {
   readonly units: Source<Unit>
@@ -100,6 +100,8 @@ function translate(pod: Readonly<Pod>, claims?: readonly ClaimConstraint[]): Uni
   const { metadata, spec, status } = pod
   const name = `${POD_PREFIX}${metadata.namespace}/${metadata.name}`
   const scheduled = status?.conditions?.find(({ type }) => type === 'PodScheduled')
+  // A nominated pod counts as placed, which reserves the capacity that preemption frees.
+  const machineName = spec.nodeName || status?.nominatedNodeName
   return {
     apiVersion: 'v1',
     kind: 'Pod',
@@ -109,7 +111,7 @@ function translate(pod: Readonly<Pod>, claims?: readonly ClaimConstraint[]): Uni
       desiredState: 'launched',
       resources: { requests: requestsOf(spec) },
       placement: placementOf(pod, name, claims),
-      ...(spec.nodeName && { machineName: spec.nodeName }),
+      ...(machineName && { machineName }),
     },
     status: {
       ...(spec.nodeName && { machineName: spec.nodeName }),

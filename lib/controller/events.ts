@@ -24,6 +24,8 @@ export interface EventDetails {
   /** One CamelCase word. */
   readonly reason: string
   readonly message: string
+  /** Overrides `source.component`. */
+  readonly source?: string
   /** The user's action, if any. */
   readonly action?: string
   readonly annotations?: Readonly<Record<string, string>>
@@ -39,6 +41,8 @@ export interface RecorderOptions {
   readonly client: Pick<ApiWriter, 'create' | 'patch'>
   /** The reporting component, such as `scheduler`. */
   readonly component: string
+  /** `source.component` of Events about Pods, which Kubernetes tools select by the name of Kubernetes' own component. */
+  readonly podSource?: string
   readonly host?: string
   readonly log: Logger
   readonly clock?: Clock
@@ -132,7 +136,8 @@ async function sendEvent(options: RecorderOptions, event: RecordedEvent, signal:
   event.name = created.metadata.name
 }
 
-function eventObject({ component, host }: RecorderOptions, event: RecordedEvent, namespace: string) {
+function eventObject({ component, podSource, host }: RecorderOptions, event: RecordedEvent, namespace: string) {
+  const source = event.saying.source ?? (event.subject.kind === 'Pod' ? podSource : undefined) ?? component
   const { subject, firstTimestamp, lastTimestamp, count } = event
   const { annotations, ...details } = event.saying
   const { name, uid, resourceVersion } = subject.metadata
@@ -148,7 +153,7 @@ function eventObject({ component, host }: RecorderOptions, event: RecordedEvent,
     },
     ...details,
     message: details.message.slice(0, MAX_MESSAGE_LENGTH),
-    source: { component, ...(host === undefined ? {} : { host }) },
+    source: { component: source, ...(host === undefined ? {} : { host }) },
     reportingComponent: component,
     reportingInstance: host ?? '',
     firstTimestamp,

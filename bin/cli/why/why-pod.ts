@@ -92,11 +92,17 @@ const VERDICTS: Readonly<Record<string, string>> = {
   Failed: 'has failed',
 }
 
-function notPlaced({ spec }: Readonly<Pod>, diagnosis: Diagnosis | undefined, describe: string): Explanation {
+function notPlaced({ spec, status }: Readonly<Pod>, diagnosis: Diagnosis | undefined, describe: string): Explanation {
   const verdict = 'does not run: it is not scheduled'
   const gates = (spec.schedulingGates ?? []).map(({ name }) => `waits for its scheduling gate ${name}`)
   if (gates.length > 0)
     return { verdict, tone: 'warn', because: gates, next: ['remove the gate, or wait for the controller that set it'] }
+  if (status?.nominatedNodeName) {
+    const because = [
+      `pods of lower priority on ${status.nominatedNodeName} were preempted for it and are still terminating`,
+    ]
+    return { verdict, tone: 'warn', because, next: [describe] }
+  }
   const summary = diagnosis && summarizeDiagnosis(diagnosis)
   if (summary) {
     const because = [
@@ -110,7 +116,8 @@ function notPlaced({ spec }: Readonly<Pod>, diagnosis: Diagnosis | undefined, de
   return { verdict, tone: 'warn', because: [`waiting for scheduler ${spec.schedulerName}`], next: [describe] }
 }
 
-const NO_PREEMPTION = 'its priority puts it ahead of other pending pods, but running workloads are not preempted'
+const NO_PREEMPTION =
+  'preemption does not help: it needs a PriorityClass, and evicts only pods of lower priority, within their disruption budgets'
 
 function lacksCapacity({ machines }: Diagnosis): boolean {
   return machines.some(({ refusals }) => refusals.some(({ rule }) => rule === 'resources'))

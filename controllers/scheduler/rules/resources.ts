@@ -88,11 +88,11 @@ function isFull({ asks: placementRequests }: Host, { allocatable }: Capacity): b
   return placementRequests.size + 1 > (allocatable.get(UNITS) ?? Number.POSITIVE_INFINITY)
 }
 
-/** A resource that the machine does not report is treated as unlimited. */
+/** A resource that the machine does not report is unlimited, unless it is an extended one such as `example.com/gpu`. */
 function findShortage({ allocatable, used }: Capacity, requests: Requests): Requests[number] | undefined {
   for (const entry of requests) {
     const [name, amount] = entry
-    const limit = allocatable.get(name)
+    const limit = allocatable.get(name) ?? (name.includes('/') ? 0 : undefined)
     if (limit !== undefined && (used.get(name) ?? 0) + amount > limit) return entry
   }
   return undefined

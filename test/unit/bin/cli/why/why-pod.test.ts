@@ -46,7 +46,7 @@ const ROWS: readonly Row[] = [
     /^ *free some cpu on m1, or add a machine$/m,
     [host('m1', { pods: '9', cpu: '700m' })],
   ],
-  ['priority', pod('p', asking('3', { priority: 5 })), /running workloads are not preempted/, /free some on m1/],
+  ['priority', pod('p', asking('3', { priority: 5 })), /preemption does not help/, /free some on m1/],
   [
     'the pod limit is reached',
     pod('p'),
