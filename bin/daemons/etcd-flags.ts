@@ -4,6 +4,7 @@ import { join as joinPath } from 'node:path'
 import { Option } from 'commander'
 import type { Logger } from 'pino'
 import type { BootstrapMode, ManagedEtcd } from '../../api-server/own-etcd/index.ts'
+import { isBootstrapUrl } from '../install/bootstrap/url.ts'
 import { isJoinUrl } from '../install/join-credentials.ts'
 import { readTlsFiles } from './flags.ts'
 import { hideInProcessList } from './process-list.ts'
@@ -150,6 +151,9 @@ function resolveBootstrap(flags: WithEtcd, signal: AbortSignal): BootstrapMode |
     throw new Error(`${BOOTSTRAP_FLAGS[first]} and ${BOOTSTRAP_FLAGS[second]} are mutually exclusive`)
   const { join, discovery } = flags
   if (join !== undefined) return { do: 'join', fetch: () => fetchFrom(join) }
+  // etcd would log the URL with its secret.
+  if (discovery !== undefined && isBootstrapUrl(discovery))
+    throw new Error('--discovery does not accept a bootstrap URL: run "flotilla join URL" or "flotilla bootstrap URL"')
   if (discovery !== undefined && isJoinUrl(discovery))
     return { do: 'join', fetch: () => fetchWithJoinUrl(discovery, flags.dataDir, signal) }
   if (discovery !== undefined) return { do: 'discover', url: discovery }

@@ -30,9 +30,9 @@ export interface InstallContext {
   readonly signal: AbortSignal
 }
 
-type Component = 'server' | 'controllers' | 'agent' | 'names' | 'cloud-config'
+type Component = 'server' | 'controllers' | 'agent' | 'names' | 'cloud-config' | 'bootstrap'
 
-const DATA_DIR = '/var/lib/flotilla'
+export const DATA_DIR = '/var/lib/flotilla'
 const KUBECONFIG = joinPath(CONFIG_DIR, 'kubeconfig')
 const PACKAGED = '/usr/lib/systemd/system'
 const WRITTEN = '/etc/systemd/system'
@@ -106,10 +106,16 @@ export async function installCloudConfig({ say: print }: Pick<InstallContext, 's
   )
 }
 
+/** Enables and starts the service that forms a fleet from a bootstrap URL. */
+export async function installBootstrap(settings: Settings, { say: print }: Pick<InstallContext, 'say'>): Promise<void> {
+  requireHost()
+  await install('bootstrap', { settings }, print)
+}
+
 /** Stops and removes the services and stops the fleet's units. Keeps data and settings. */
 export async function uninstall({ say: print }: Pick<InstallContext, 'say'>): Promise<void> {
   requireHost()
-  for (const part of ['cloud-config', 'agent', 'names', 'controllers', 'server'] as const) {
+  for (const part of ['cloud-config', 'bootstrap', 'agent', 'names', 'controllers', 'server'] as const) {
     if ((await fragmentOf(part)) === '') continue
     await systemctl('disable', '--now', serviceOf(part))
     if (!(await hasCustomUnitFile(part))) await rm(unitPath(part), { force: true })
@@ -224,6 +230,13 @@ export async function writeSettings(part: Component, settings: Settings): Promis
   await mkdir(CONFIG_DIR, { recursive: true, mode: 0o755 })
   await writeDurable(path, wanted, PRIVATE)
   return true
+}
+
+/** Takes effect at the service's next start. */
+export async function removeSetting(part: Component, name: string): Promise<void> {
+  const lines = ((await textOf(settingsOf(part))) ?? '').split('\n')
+  const others = lines.filter((line) => !line.startsWith(`${name}=`))
+  if (others.length < lines.length) await writeDurable(settingsOf(part), others.join('\n'), PRIVATE)
 }
 
 async function systemctl(...argv: readonly string[]): Promise<string> {

@@ -3,6 +3,7 @@
  * and hash in its fragment, which HTTP clients never send and proxies cannot log.
  */
 import { parseToken } from '../../crds/access/bootstrap-token.ts'
+import { isBootstrapUrl } from './bootstrap/url.ts'
 
 export interface JoinCredentials {
   /** https://HOST:PORT */
@@ -57,6 +58,7 @@ export function parseJoinCredentials(words: JoinArguments): JoinCredentials {
     )
   const text = stripPasteArtifacts(words.server ?? '')
   if (text === '') throw new Error(`the server's address is missing: ${AGAIN}`)
+  if (isBootstrapUrl(text)) throw new Error('this is a bootstrap URL: run "flotilla join URL" with it')
   const [found, role, inToken, inHash] = IN_URL.exec(text) ?? []
   const server = parseServerAddress(found === undefined ? text : text.slice(0, -found.length))
   const token = stripPasteArtifacts(words.token ?? inToken ?? '')

@@ -1,5 +1,5 @@
 /** Membership commands: join tokens, users, certificates, and adding and removing machines. */
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import {
   CONFIG_DIR,
@@ -9,12 +9,15 @@ import {
   leaseDurationOption,
 } from '../../daemons/flags.ts'
 import { hideInProcessList } from '../../daemons/process-list.ts'
+import { addBootstrapCommand, joinWithBootstrapUrl } from '../../install/bootstrap/commands.ts'
+import { isBootstrapUrl } from '../../install/bootstrap/url.ts'
 import { type CommandContext, runClient, runLocalCommand, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
 
 export function addMemberCommands(program: Command, io: Io = processIo): void {
   addToken(program, io)
   addJoin(program, io)
+  addBootstrapCommand(program, io)
   addMachine(program, io)
   addUser(program, io)
   addCerts(program, io)
@@ -23,19 +26,43 @@ export function addMemberCommands(program: Command, io: Io = processIo): void {
 function addToken(program: Command, io: Io): void {
   const token = program.command('token').description('manage the tokens that hosts use to join the fleet')
   const create = withKubeconfig(token.command('create').description('create a token and print the join command'))
-    .option('--ttl <duration>', 'lifetime of the token; 0 means it never expires', '1h')
+    .option(
+      '--ttl <duration>',
+      'lifetime of the token; 0 means it never expires; 24h by default with --bootstrap',
+      '1h',
+    )
     .option('--uses <count>', 'maximum number of hosts that can join with it (default: unlimited)')
     .option('--server', 'create a token for joining a server instead of a machine')
     .option('--url', 'print a single URL for "flotilla join URL" and cloud-configs')
     .option('--description <text>', 'purpose of the token')
-    .action((options) =>
-      runClient(io, options, async (session) => (await import('./tokens.ts')).createToken(session, options)),
+    .addOption(
+      new Option('--bootstrap', 'print a URL from which hosts form a new fleet; needs no server').conflicts([
+        'uses',
+        'server',
+        'description',
+      ]),
     )
+    .option('--size <count>', 'with --bootstrap: the number of servers (default: 3)')
+    .option('--peers <hosts>', 'with --bootstrap: comma-separated names or addresses of the future servers')
+    .option('--discovery <url>', 'with --bootstrap: an etcd discovery URL, if the addresses are not known in advance')
+    .action((options, command: Command) => {
+      if (!options.bootstrap) {
+        const stray = ['size', 'peers', 'discovery'].find((name) => options[name] !== undefined)
+        if (stray !== undefined) command.error(`error: --${stray} requires --bootstrap`)
+        return runClient(io, options, async (session) => (await import('./tokens.ts')).createToken(session, options))
+      }
+      const ttl = command.getOptionValueSource('ttl') === 'default' ? undefined : options.ttl
+      return runLocalCommand(io, async (session) =>
+        (await import('../../install/bootstrap/create.ts')).createBootstrapUrl({ ...options, ttl }, session),
+      )
+    })
   withExamples(create, [
     'flotilla token create',
     'flotilla token create --uses 3 --ttl 24h --description "rack 7"',
     'flotilla token create --server          for a second and third server',
     'flotilla token create --url             https://10.0.0.1:6443/#machine:…',
+    'flotilla token create --bootstrap --size 3 --peers 10.0.0.1,10.0.0.2,10.0.0.3',
+    'flotilla token create --bootstrap --size 3 --discovery https://discovery.example.com/TOKEN',
   ])
   withKubeconfig(token.command('list').description('list tokens, without their secrets')).action((options) =>
     runClient(io, options, async (session) => (await import('./tokens.ts')).listTokens(session)),
@@ -100,7 +127,10 @@ function addJoin(program: Command, io: Io): void {
   const command = program
     .command('join')
     .description('join this host to a fleet with the command from "flotilla token create"')
-    .argument('[server]', 'server address, such as https://10.0.0.1:6443, or a URL from "token create --url"')
+    .argument(
+      '[server]',
+      'server address, such as https://10.0.0.1:6443, or a URL from "token create --url" or "--bootstrap"',
+    )
     .option('--token <token>', 'join token (ID.SECRET)')
     .option('--ca-hash <hash>', "sha256:… hash of the fleet's CA, used to verify the server")
     .option('--server', 'join as a server; requires a token created with --server')
@@ -121,6 +151,7 @@ function addJoin(program: Command, io: Io): void {
     "flotilla join 'https://10.0.0.1:6443/#machine:abcdef.0123456789abcdef:sha256:…'",
     'flotilla join https://10.0.0.1:6443 --token … --ca-hash … --name web-1',
     'flotilla join https://10.0.0.1:6443 --token … --ca-hash … --server',
+    "flotilla join 'flotilla://peers/10.0.0.1,10.0.0.2,10.0.0.3#bootstrap:3:…'",
   ])
 }
 
@@ -138,6 +169,11 @@ async function joinFleet(
   { token, caHash, server: asServer, name, configDir, start, leaseDuration }: JoinFlags,
   session: CommandContext,
 ): Promise<void> {
+  if (server !== undefined && isBootstrapUrl(server)) {
+    if ([token, caHash, asServer, stray].some((given) => given !== undefined))
+      throw new Error('a bootstrap URL is complete: remove --token, --ca-hash, --server and any further argument')
+    return joinWithBootstrapUrl(server, { name, configDir, start, leaseDuration }, session)
+  }
   const { parseJoinCredentials, secretOf } = await import('../../install/join-credentials.ts')
   const invitation = parseJoinCredentials({ server, token, caHash, asServer, stray })
   hideInProcessList([secretOf(invitation)])

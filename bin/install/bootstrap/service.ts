@@ -1,0 +1,66 @@
+/** Starts flotilla-bootstrap.service and follows its progress, for cloud-configs and `flotilla join`. */
+import { setTimeout as delay } from 'node:timers/promises'
+import { CONFIG_DIR } from '../../daemons/flags.ts'
+import { DATA_DIR, type InstallContext, installBootstrap, type Settings } from '../install.ts'
+import {
+  BootstrapFailedError,
+  belongsToAnotherFleet,
+  clearProgress,
+  readProgress,
+  readState,
+  stateDirectory,
+} from './state.ts'
+import { formatBootstrapUrl, parseBootstrapUrl } from './url.ts'
+
+export { BootstrapFailedError }
+
+export interface BootstrapRequest {
+  readonly url: string
+  /** The machine name. Defaults to the host name. */
+  readonly name?: string | undefined
+  /** The address at which the other hosts reach this one. */
+  readonly address?: string | undefined
+  /** Further settings of the service. */
+  readonly settings?: Settings
+}
+
+const POLL_MS = 250
+
+/** Whether this host joined or created a fleet by other means than this URL. */
+export async function isMemberOfAnotherFleet(url: string): Promise<boolean> {
+  const state = await readState(stateDirectory(DATA_DIR, parseBootstrapUrl(url)))
+  return belongsToAnotherFleet(state, { dataDir: DATA_DIR, configDir: CONFIG_DIR })
+}
+
+/** Returns without waiting for other hosts. Idempotent, and leaves a member of any fleet unchanged. */
+export async function startBootstrap(request: BootstrapRequest, session: InstallContext): Promise<void> {
+  const url = parseBootstrapUrl(request.url)
+  const directory = stateDirectory(DATA_DIR, url)
+  if ((await readState(directory))?.completed.includes('agent')) return
+  if (await isMemberOfAnotherFleet(request.url))
+    return session.say('the bootstrap URL is not used, because this host already belongs to a fleet')
+  if ((await readProgress(directory))?.phase === 'failed') await clearProgress(directory)
+  const settings = new Map([...(request.settings ?? []), ['FLOTILLA_BOOTSTRAP_URL', formatBootstrapUrl(url)]])
+  if (request.name !== undefined) settings.set('FLOTILLA_NAME', request.name)
+  if (request.address !== undefined) settings.set('FLOTILLA_ADDRESS', request.address)
+  await installBootstrap(settings, session)
+}
+
+/**
+ * Prints the service's progress, and resolves with true once this host is a member. After the timeout it resolves with
+ * false, and the service continues. Rejects with `BootstrapFailedError` if the service gave up.
+ */
+export async function waitForBootstrap(url: string, session: InstallContext, timeoutMs: number): Promise<boolean> {
+  const directory = stateDirectory(DATA_DIR, parseBootstrapUrl(url))
+  if ((await readState(directory))?.completed.includes('agent') || (await isMemberOfAnotherFleet(url))) return true
+  const endMs = performance.now() + timeoutMs
+  for (let last: string | undefined; ; ) {
+    const progress = await readProgress(directory)
+    if (progress?.phase === 'failed') throw new BootstrapFailedError(progress.message)
+    if (progress !== undefined && progress.message !== last) await session.say(progress.message)
+    last = progress?.message
+    if (progress?.phase === 'ready') return true
+    if (performance.now() >= endMs) return false
+    await delay(POLL_MS, undefined, { signal: session.signal })
+  }
+}

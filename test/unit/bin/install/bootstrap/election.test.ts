@@ -1,0 +1,93 @@
+/** Simulates elections with delayed answers, unreachable hosts and lists that differ between hosts. */
+import fc from 'fast-check'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { type Ballot, planVote, type Voter } from '../../../../../bin/install/bootstrap/election.ts'
+
+const test = suite('bootstrap election')
+const SIZE = 3
+
+function createElection(ids: readonly string[]) {
+  const ballots = new Map<string, Ballot>(ids.map((id) => [id, { round: 0 }]))
+  /** The answers of each host's current pass, which are stale by the time it votes. */
+  const answers = new Map(ids.map((id) => [id, new Map<string, Voter>()]))
+  const founders = new Set<string>()
+  const ballotOf = (id: string) => ballots.get(id) as Ballot
+  const ask = (id: string, other: string) =>
+    answers.get(id)?.set(other, { id: other, address: other, ballot: ballotOf(other), canServe: true })
+  const vote = (id: string, listed: readonly string[]) => {
+    const voters = [...(answers.get(id)?.values() ?? [])]
+    answers.get(id)?.clear()
+    const { ballot = ballotOf(id) } = planVote({ id, size: SIZE, ballot: ballotOf(id), listed, voters }) ?? {}
+    ballots.set(id, ballot)
+    if (ballot.servers?.[0]?.id === id) founders.add(id)
+  }
+  const settle = (running: readonly string[], listed: readonly string[]) => {
+    for (let pass = 0; pass < 8; pass++)
+      for (const id of running) {
+        for (const other of running) ask(id, other)
+        vote(id, listed)
+      }
+  }
+  return { founders, ballotOf, ask, vote, settle }
+}
+
+function checkAllSchedules(ids: string[], lists: fc.Arbitrary<string[]>, honest: readonly string[]): void {
+  const pass = fc.record({ id: fc.constantFrom(...ids), listed: lists, others: fc.subarray(ids, { maxLength: 3 }) })
+  const property = fc.property(
+    fc.array(fc.tuple(pass, fc.subarray(ids)), { minLength: 60, maxLength: 120 }),
+    (passes) => {
+      const { founders, ballotOf, ask, vote, settle } = createElection(ids)
+      for (const [{ id, listed, others }, unreachable] of passes) {
+        vote(id, listed)
+        for (const other of [id, ...listed, ...others]) if (!unreachable.slice(2).includes(other)) ask(id, other)
+      }
+      settle(ids, honest)
+      assert.is(founders.size, 1)
+      const results = ids.map((id) => ballotOf(id).servers)
+      assert.is(results[0]?.length, SIZE)
+      for (const result of results) assert.equal(result, results[0])
+    },
+  )
+  fc.assert(property, { numRuns: 150 })
+}
+
+test('listed peers elect one founder, even if there are enough for two fleets', () => {
+  const ids = [...'abcdef']
+  checkAllSchedules(ids, fc.constant(ids), ids)
+})
+
+test('five hosts elect one founder, whichever three a discovery service lists to each', () => {
+  const ids = [...'abcde']
+  checkAllSchedules(ids, fc.shuffledSubarray(ids, { minLength: SIZE, maxLength: SIZE }), ['e', 'c', 'd'])
+})
+
+test('a promise outlasts the absence of its proposer', () => {
+  const { founders, ask, vote, settle } = createElection([...'abcde'])
+  for (const id of 'abca') {
+    for (const other of 'abc') ask(id, other)
+    vote(id, [...'abc'])
+  }
+  assert.equal([...founders], ['a'])
+  settle([...'bcde'], [...'bcd'])
+  settle([...'bcde'], [...'cde'])
+  assert.equal([...founders], ['a'])
+})
+
+test('a host that answers at several addresses, or cannot run a server, does not fill the quorum', () => {
+  const ballot = { round: 0 }
+  const voter = (id: string, address: string, canServe = true) => ({ id, address, ballot, canServe })
+  const plan = (third: Voter) =>
+    planVote({
+      id: 'a',
+      size: SIZE,
+      ballot,
+      listed: ['1', '2', '3'],
+      voters: [voter('a', '1'), voter('b', '2'), third],
+    })
+  assert.is(plan(voter('b', '3')), undefined)
+  assert.is(plan(voter('c', '3', false)), undefined)
+  assert.is(plan(voter('c', '3'))?.ballot.proposal?.length, SIZE)
+})
+
+test.run()
