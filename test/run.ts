@@ -1,5 +1,5 @@
 /**
- * The test runner: `tsx test/run.ts unit|integration|lab|faults|all [part of a path …]`.
+ * The test runner: `tsx test/run.ts unit|integration|lab|faults|all|extended [part of a path …]`.
  *
  * uvu alone runs all files in one process, accepts a file that forgot `.run()` and hangs on an open handle. Here every
  * file has its own process and deadline, and is judged by its summary, its exit and what it left behind.
@@ -24,9 +24,10 @@ function groupsOfAll(): GroupName[] {
 
 function groupsNamed(name: string | undefined): Group[] {
   if (name === 'all') return groupsOfAll().map((each) => GROUPS[each])
+  if (name === 'extended') return [GROUPS.integration, GROUPS.lab]
   const known = Object.values(GROUPS).find((group) => group.name === name)
   if (known) return [known]
-  throw new Error(`usage: test/run.ts ${Object.keys(GROUPS).join('|')}|all [part of a path …]`)
+  throw new Error(`usage: test/run.ts ${Object.keys(GROUPS).join('|')}|all|extended [part of a path …]`)
 }
 
 /** Ctrl-C kills the running files and their children. A second Ctrl-C terminates the runner immediately. */
@@ -39,13 +40,14 @@ function stopSignal(): AbortSignal {
 interface Chosen {
   readonly group: Group
   readonly files: readonly TestFile[]
-  /** Number of CI-only files that are not run. */
+  /** Number of CI-only and extended files that are not run. */
   readonly left: number
 }
 
-function chosenFrom(group: Group, filters: readonly string[]): Chosen[] {
-  const all = findTestFiles(root, group, filters)
-  const files = ci || filters.length > 0 ? all : all.filter(({ ciOnly }) => !ciOnly)
+function chosenFrom(group: Group, filters: readonly string[], onlyExtended: boolean): Chosen[] {
+  const all = findTestFiles(root, group, filters).filter(({ isExtended }) => isExtended || !onlyExtended)
+  const isSelected = onlyExtended || filters.length > 0
+  const files = isSelected ? all : all.filter(({ ciOnly, isExtended }) => !isExtended && (ci || !ciOnly))
   return files.length === 0 ? [] : [{ group, files, left: all.length - files.length }]
 }
 
@@ -70,7 +72,7 @@ function queuesOf(chosen: readonly Chosen[]): Chosen[] {
 
 async function main([name, ...filters]: readonly string[]): Promise<number> {
   const signal = stopSignal()
-  const chosen = queuesOf(groupsNamed(name).flatMap((group) => chosenFrom(group, filters)))
+  const chosen = queuesOf(groupsNamed(name).flatMap((group) => chosenFrom(group, filters, name === 'extended')))
   if (chosen.length === 0) {
     console.log(`no test file matches\n${closingLine({ passed: 0, failed: 1, skipped: 0 })}`)
     return 1

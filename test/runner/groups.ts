@@ -20,6 +20,8 @@ export interface TestFile {
   readonly deadlineMs: number
   /** The file runs only with CI=true or when a filter selects it. */
   readonly ciOnly: boolean
+  /** The file is too slow for CI. It runs only with `npm run test:extended` or when a filter selects it. */
+  readonly isExtended?: true
 }
 
 export const GROUPS: Readonly<Record<GroupName, Group>> = {
@@ -30,7 +32,7 @@ export const GROUPS: Readonly<Record<GroupName, Group>> = {
 }
 
 /**
- * Parses the first line of a test file: `// deadline: 90 s`, `// ci` (see `ciOnly`), or both: `// ci, deadline: 90 s`.
+ * Parses the first line of a test file: `// deadline: 90 s`, `// ci`, `// extended`, or a list: `// ci, deadline: 90 s`.
  */
 export function parseDirectives(firstLine: string, group: Group): Omit<TestFile, 'path'> {
   const comment = /^\/\/(.*)/.exec(firstLine)?.[1] ?? ''
@@ -38,6 +40,7 @@ export function parseDirectives(firstLine: string, group: Group): Omit<TestFile,
   return {
     deadlineMs: seconds === undefined ? group.deadlineMs : Number(seconds) * 1000,
     ciOnly: /^ ci\b|, ci\b/.test(comment),
+    ...(/^ extended\b/.test(comment) && { isExtended: true }),
   }
 }
 

@@ -90,7 +90,7 @@ export function createReport(print: (line: string) => void, colours: boolean): R
 
   return {
     begin: (group, files, left) => {
-      const rest = left === 0 ? '' : `; ${left} more run only with CI=true or when selected by name`
+      const rest = left === 0 ? '' : `; ${left} more are left to CI and test:extended, or run when selected by name`
       print(`${paint('bold', group.name)} (${files} files${rest})`)
     },
     file,

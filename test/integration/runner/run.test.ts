@@ -45,6 +45,7 @@ test('the first line of a file sets its deadline and whether it is for CI', () =
   const group = GROUPS.integration
   assert.equal(parseDirectives('// deadline: 90 s', group), { deadlineMs: 90_000, ciOnly: false })
   assert.equal(parseDirectives('// ci, deadline: 90 s', group), { deadlineMs: 90_000, ciOnly: true })
+  assert.is(parseDirectives('// extended, deadline: 90 s', group).isExtended, true)
   assert.equal(parseDirectives('// ci', group), { deadlineMs: group.deadlineMs, ciOnly: true })
   assert.equal(parseDirectives("import { suite } from 'uvu' // ci", group), {
     deadlineMs: group.deadlineMs,
