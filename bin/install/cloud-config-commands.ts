@@ -1,10 +1,23 @@
 /** `flotilla cloud-config`: provisioning from a CoreOS-style cloud-config. */
-import type { Command } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { parseDurationMs } from '../../crds/kind/duration.ts'
 import { runLocalCommand, withExamples } from '../cli/client/session.ts'
 import { type Io, processIo } from '../cli/terminal/io.ts'
 import { dataDirOption } from '../daemons/flags.ts'
 
 const load = () => import('./cloud-config.ts')
+
+const MAX_TIMEOUT_MS = 24 * 3_600_000
+
+function parseUnitTimeout(text: string): number {
+  try {
+    const timeoutMs = parseDurationMs(text)
+    if (timeoutMs < 1_000 || timeoutMs > MAX_TIMEOUT_MS) throw new Error('From 1s to 24h.')
+    return timeoutMs
+  } catch (error) {
+    throw new InvalidArgumentError((error as Error).message)
+  }
+}
 
 export function addCloudConfigCommands(program: Command, io: Io = processIo): void {
   const cloudConfig = program.command('cloud-config').description('provision a machine from a cloud-config file')
@@ -22,6 +35,12 @@ export function addCloudConfigCommands(program: Command, io: Io = processIo): vo
     .argument('[file]', 'the file, or - for standard input')
     .option('--url <url>', 'download the file from this URL, such as a metadata service')
     .option('--boot', 'read it from the kernel command line, a config drive or /etc/flotilla/cloud-config.yaml')
+    .addOption(
+      new Option('--unit-timeout <duration>', 'how long to wait for each unit command before continuing')
+        .env('FLOTILLA_UNIT_TIMEOUT')
+        .argParser(parseUnitTimeout)
+        .default(120_000, '2m'),
+    )
     .addOption(dataDirOption())
     .action((file, options) =>
       runLocalCommand(io, async (session) => (await load()).applyCloudConfig(file, options, io, session)),

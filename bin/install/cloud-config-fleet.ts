@@ -1,23 +1,20 @@
 /** Maps the etcd, fleet, flannel and locksmith sections of a cloud-config to joining, labels and fleet-wide objects. */
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { join as joinPath } from 'node:path'
 import { Machine } from '../../crds/machine/machine.ts'
-import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { isApiError } from '../../lib/client/api-error.ts'
-import { collectionPath, objectPath } from '../../lib/client/client.ts'
-import { run, waitFor } from '../../lib/os/command.ts'
+import { objectPath } from '../../lib/client/client.ts'
+import { runOrThrow, waitFor } from '../../lib/os/command.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
-import {
-  type DaemonSettings,
-  type RebootSettings,
-  rebootLabels,
-} from '../../node-agent/cloud-config/daemon-settings.ts'
+import { type DaemonSettings, rebootLabels } from '../../node-agent/cloud-config/daemon-settings.ts'
+import { systemctl } from '../../node-agent/cloud-config/unit-commands.ts'
 import { type Api, openApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
+import type { CommandContext } from '../cli/client/session.ts'
 import { CONFIG_DIR } from '../daemons/flags.ts'
 import { machineNameFor, machineNameOfHost } from '../daemons/machine-name.ts'
-import { type InstallContext, installAgent, installServer } from './install.ts'
+import { createFleetDefaults, warnAboutFleetDefaults } from './cloud-config-defaults.ts'
+import { type InstallContext, installAgent, installServer, writeSettings } from './install.ts'
 import { join } from './join.ts'
 import { isJoinUrl, type JoinCredentials, parseJoinCredentials } from './join-credentials.ts'
 
@@ -27,6 +24,10 @@ export class FleetUnavailableError extends Error {}
 /** The kubeconfigs of a server and of a joined machine. */
 const ADMINISTRATOR = '/var/lib/flotilla/kubeconfig'
 const MEMBER = joinPath(CONFIG_DIR, 'kubeconfig')
+const AGENT = 'flotilla-agent.service'
+const IS_IDLE = '! systemctl --quiet is-active "flotilla-exec-*"'
+/** Restarting the agent at once would end the session that runs this command. */
+const RESTART_WHEN_IDLE = `until ${IS_IDLE} && sleep 3 && ${IS_IDLE}; do sleep 1; done; systemctl try-restart ${AGENT}`
 const SERVER_TIMEOUT_MS = 60_000
 
 /** Checks the syntax of a join URL. Returns the problem, if any. */
@@ -42,12 +43,12 @@ export function validateDiscoveryUrl(url: string): string | undefined {
 }
 
 /** Idempotent. Rejects with `FleetUnavailableError` if a required server request fails. */
-export async function applyFleetSettings(parts: DaemonSettings, session: InstallContext): Promise<void> {
+export async function applyFleetSettings(parts: DaemonSettings, session: CommandContext): Promise<void> {
   try {
     await joinFleet(parts, session)
-    const isServers = await hasServer(session.signal)
-    if (isServers) await createFleetDefaults(parts, session)
-    const labels = { ...parts.labels, ...(parts.reboots && !isServers ? rebootLabels(parts.reboots) : {}) }
+    if (await hasServer(session.signal)) await withApi(ADMINISTRATOR, (api) => createFleetDefaults(api, parts, session))
+    else warnAboutFleetDefaults(parts, session)
+    const labels = { ...parts.labels, ...(parts.reboots && rebootLabels(parts.reboots)) }
     if (existsSync(MEMBER)) await labelMachine(labels, session)
     else if (Object.keys(labels).length > 0)
       await session.say(
@@ -59,10 +60,17 @@ export async function applyFleetSettings(parts: DaemonSettings, session: Install
   }
 }
 
+export const hasAgent = (): Promise<boolean> => isRunning(AGENT)
+
+/** Includes a service whose start is queued, as during boot. */
+async function isRunning(service: string): Promise<boolean> {
+  const shown = await systemctl('show', '--property', 'ActiveState,Job', service)
+  return /^(ActiveState=(active|activating)|Job=\d+)$/m.test(shown)
+}
+
 /** Whether this host runs a server. Waits for one that is starting. */
 async function hasServer(signal: AbortSignal): Promise<boolean> {
-  const { stdout } = await run('systemctl', ['is-active', 'flotilla-server.service'], { signal })
-  if (!/^(?:active|activating)$/m.test(stdout)) return false
+  if (!(await isRunning('flotilla-server.service'))) return false
   const what = 'the server of this host'
   await waitFor(() => existsSync(ADMINISTRATOR) || undefined, {
     timeoutMs: scaledTimeout(SERVER_TIMEOUT_MS),
@@ -72,20 +80,33 @@ async function hasServer(signal: AbortSignal): Promise<boolean> {
   return true
 }
 
-async function joinFleet(
-  { discovery, name, address, interface: named }: DaemonSettings,
-  session: InstallContext,
-): Promise<void> {
-  const own = address ?? (named === undefined ? undefined : addressOf(named))
-  const settings = new Map(own === undefined ? [] : [['FLOTILLA_ADDRESS', own]])
-  const invitation = discovery === undefined ? undefined : parseJoinCredentials({ server: discovery })
-  if (invitation?.asServer) return joinAsServer(invitation, name, session)
-  if (invitation === undefined && (settings.size === 0 || !existsSync(MEMBER))) return
+async function joinFleet(parts: DaemonSettings, session: CommandContext): Promise<void> {
+  const { discovery, name, interface: named } = parts
+  const address = parts.address ?? (named === undefined ? undefined : addressOf(named))
+  await configureAgent({ ...parts.agent, ...(address !== undefined && { FLOTILLA_ADDRESS: address }) }, session)
+  if (discovery === undefined) return
+  const invitation = parseJoinCredentials({ server: discovery })
+  if (invitation.asServer) return joinAsServer(invitation, name, session)
   // A member keeps its name even if the host was renamed; a new name would require joining again.
   const present = existsSync(MEMBER) ? machineNameFor(loadKubeconfig(MEMBER)) : undefined
   const quiet = { ...session, say: reportOnlyChanges(session) }
-  const fleet = invitation && { invitation, name: present ?? (name && machineNameOfHost(name)) }
-  await installAgent(settings, quiet, fleet)
+  await installAgent(new Map(), quiet, { invitation, name: present ?? (name && machineNameOfHost(name)) })
+}
+
+/** Restarts a running agent if its settings changed. Units and pods keep running. */
+async function configureAgent(settings: Record<string, string>, { say, note }: CommandContext): Promise<void> {
+  if (!(await writeSettings('agent', new Map(Object.entries(settings))))) return
+  const file = joinPath(CONFIG_DIR, 'agent.env')
+  await say(`${file}: set ${Object.keys(settings).join(', ')}`)
+  if (!(await hasAgent())) return
+  if (!(await systemctl('show', '--property', 'EnvironmentFiles', AGENT)).includes(file))
+    return note(`warning: ${AGENT} ignores these settings: add EnvironmentFile=${file} to it`)
+  if (readFileSync('/proc/self/cgroup', 'utf8').includes('/flotilla-exec-')) {
+    await runOrThrow('systemd-run', ['--collect', '--quiet', '/bin/sh', '-c', RESTART_WHEN_IDLE])
+    return note(`${AGENT}: restarts with these settings when no "flotilla exec" session is open`)
+  }
+  await systemctl('restart', AGENT)
+  await say(`${AGENT}: restarted`)
 }
 
 /** Runs only once: the admission credentials expire after an hour. */
@@ -131,42 +152,4 @@ async function labelMachine(labels: Readonly<Record<string, string>>, { say, sig
 async function withApi<T>(kubeconfig: string, work: (api: Api) => Promise<T>): Promise<T> {
   const api = openApi({ kubeconfig }, {})
   return work(api).finally(() => api.close())
-}
-
-/** Creates missing fleet-wide objects and never overwrites existing ones. */
-async function createFleetDefaults(
-  { reboots, network }: DaemonSettings,
-  { say, signal }: InstallContext,
-): Promise<void> {
-  if (!reboots && !network) return
-  await withApi(ADMINISTRATOR, async (api) => {
-    if (reboots && (await createDefaultPolicy(api, reboots, signal)))
-      await say('updatepolicy/default: created for all machines')
-    if (network && (await createNetworkConfig(api, network, signal))) await say('fleet network: created')
-  })
-}
-
-async function createDefaultPolicy(
-  api: Api,
-  { strategy, window }: RebootSettings,
-  signal: AbortSignal,
-): Promise<boolean> {
-  const path = collectionPath(UpdatePolicy)
-  const { items } = (await api.request('GET', path, { signal })).value as { items: readonly unknown[] }
-  if (items.length > 0) return false
-  const spec = { ...(strategy && { strategy }), ...(window && { windows: [window] }) }
-  const body = { apiVersion: UpdatePolicy.apiVersion, kind: UpdatePolicy.kind, metadata: { name: 'default' }, spec }
-  await api.request('POST', path, { body, signal })
-  return true
-}
-
-/** Writes through the etcd v2 API, which understands flannel's configuration format. */
-async function createNetworkConfig(api: Api, value: string, signal: AbortSignal): Promise<boolean> {
-  try {
-    await api.request('PUT', '/v2/keys/coreos.com/network/config', { query: { value, prevExist: 'false' }, signal })
-    return true
-  } catch (error) {
-    if (isApiError(error, 412)) return false
-    throw error
-  }
 }

@@ -6,10 +6,10 @@ import { buffer } from 'node:stream/consumers'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { applySteps } from '../../node-agent/cloud-config/apply.ts'
-import { readDaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
+import { type DaemonSettings, readDaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
 import type { Finding } from '../../node-agent/cloud-config/findings.ts'
 import { inspectHost } from '../../node-agent/cloud-config/host.ts'
-import { planCloudConfig } from '../../node-agent/cloud-config/plan.ts'
+import { type CommandStep, planCloudConfig } from '../../node-agent/cloud-config/plan.ts'
 import { readUserData, type UserDataRead } from '../../node-agent/cloud-config/read.ts'
 import { readRecord, sha256Of, writeRecord } from '../../node-agent/cloud-config/record.ts'
 import type { CloudConfig } from '../../node-agent/cloud-config/schema.ts'
@@ -20,10 +20,12 @@ import {
   type Source,
   SourceUnavailableError,
 } from '../../node-agent/cloud-config/sources.ts'
+import { type CommandOptions, runUnitCommands } from '../../node-agent/cloud-config/unit-commands.ts'
+import { installStandIns } from '../../node-agent/stand-ins/generator.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 import { describeFileError } from '../cli/terminal/failure.ts'
 import type { Io } from '../cli/terminal/io.ts'
-import { applyFleetSettings, FleetUnavailableError, validateDiscoveryUrl } from './cloud-config-fleet.ts'
+import { applyFleetSettings, FleetUnavailableError, hasAgent, validateDiscoveryUrl } from './cloud-config-fleet.ts'
 
 /** Rejects on errors. Warnings are only printed. */
 export async function validateCloudConfig(file: string, io: Io, { say: print }: CommandContext): Promise<void> {
@@ -38,6 +40,8 @@ export interface ApplyFlags {
   readonly url?: string
   readonly boot?: true
   readonly dataDir: string
+  /** In milliseconds. */
+  readonly unitTimeout: number
 }
 
 /** EX_TEMPFAIL from sysexits.h, which makes the service manager retry. */
@@ -55,7 +59,7 @@ export async function applyCloudConfig(
   try {
     const source = await loadSource(file, flags, io, session.signal)
     if (source === undefined) return await session.say('there is no cloud-config for this machine')
-    await applySource(source, flags.dataDir, session)
+    await applySource(source, flags, session)
   } catch (error) {
     const isForLater = error instanceof SourceUnavailableError || error instanceof FleetUnavailableError
     if (!isForLater || !flags.boot) throw error
@@ -74,7 +78,12 @@ async function loadSource(
   return file === undefined ? findSource('/', signal) : { name: file, bytes: await readUserDataFile(file, io) }
 }
 
-async function applySource({ name, bytes, metadata }: Source, dataDir: string, session: CommandContext): Promise<void> {
+async function applySource(
+  { name, bytes, metadata }: Source,
+  flags: ApplyFlags,
+  session: CommandContext,
+): Promise<void> {
+  const { dataDir, unitTimeout: timeoutMs } = flags
   const { say: print } = session
   const host = inspectHost('/')
   const read = readUserData(bytes, { host, discoveryFault: validateDiscoveryUrl })
@@ -91,18 +100,50 @@ async function applySource({ name, bytes, metadata }: Source, dataDir: string, s
     changes++
     return print(text)
   }
-  const files = await applySteps(steps, { root: '/', isRepeated, say: notify })
-  await writeRecord(dataDir, {
+  const { files, changed } = await applySteps(steps, { root: '/', say: notify })
+  const commands = steps.filter((step) => step.do === 'command')
+  const record = {
     source: name,
     sha256,
     bootID,
     files: Object.fromEntries(files),
     appliedAt: isRepeated ? before.appliedAt : new Date().toISOString(),
     ...(config.hostname !== undefined && { hostname: config.hostname }),
-  })
-  await applyFleetSettings(readDaemonSettings(config), { ...session, say: notify })
+  }
+  const issued = isRepeated ? (before.issued ?? commands.length) : 0
+  const onIssued = (count: number) => writeRecord(dataDir, { ...record, issued: count })
+  await onIssued(issued)
+  const progress = { changed, issued, onIssued, timeoutMs }
+  await startUnitsAndJoin(commands, readDaemonSettings(config), progress, { ...session, say: notify })
   if (read.is === 'script' && !isRepeated) await startScript(read.script, dataDir, notify)
   await print(changes === 0 ? `${name}: unchanged` : `${name}: applied`)
+}
+
+/**
+ * Joins the fleet just before the first command that needs it, as CoreOS did when it started etcd, or else after the
+ * last. If joining fails, the remaining commands still run before this rejects.
+ */
+async function startUnitsAndJoin(
+  commands: readonly CommandStep[],
+  settings: DaemonSettings,
+  progress: Pick<CommandOptions, 'changed' | 'issued' | 'onIssued' | 'timeoutMs'>,
+  session: CommandContext,
+): Promise<void> {
+  await installStandIns()
+  let joined: Promise<void> | undefined
+  const join = () => {
+    joined ??= applyFleetSettings(settings, session)
+    return joined
+  }
+  const joinFleet = () => join().then(hasAgent, () => false)
+  // Flotilla's own services may be listed after a unit that needs them, and change what the settings apply to.
+  const isOwnService = ({ unit }: CommandStep) => unit.startsWith('flotilla-')
+  const onIssued = (count: number) => {
+    if (commands.slice(count - 1, count).some(isOwnService)) joined = undefined
+    return progress.onIssued(count)
+  }
+  await runUnitCommands(commands, { ...session, ...progress, onIssued, joinFleet })
+  await join()
 }
 
 /** The file overrides the platform's metadata, except that SSH keys are merged. */

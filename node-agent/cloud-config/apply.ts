@@ -4,39 +4,36 @@ import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { run, runOrThrow } from '../../lib/os/command.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
+import { resolveOwner } from './accounts.ts'
 import { writeKeys } from './authorized-keys.ts'
 import { inspectHost } from './host.ts'
 import type { CommandStep, FileStep, Step } from './plan.ts'
 import { fingerprint } from './record.ts'
+import { systemctl } from './unit-commands.ts'
 
 export interface Target {
   /** `/`, or an offline root filesystem, in which nothing is started. */
   readonly root: string
-  /** The same file was already applied in this boot, so its restarts are not repeated. */
-  readonly isRepeated: boolean
   readonly say: (text: string) => Promise<void>
 }
 
-/** Fingerprints of the written files, by path. */
-type WrittenFiles = Map<string, string>
+interface Applied {
+  /** Fingerprints of the written files, by path. */
+  readonly files: ReadonlyMap<string, string>
+  /** The units whose files changed. */
+  readonly changed: ReadonlySet<string>
+}
 
 const SYSTEMCTL_TIMEOUT_MS = 60_000
 const DIRECTORY_MODE = 0o755
 
-/** Rejects at the first failing step. Earlier steps are not rolled back. */
-export async function applySteps(steps: readonly Step[], target: Target): Promise<WrittenFiles> {
-  const files: WrittenFiles = new Map()
+/** Applies all steps but the unit commands. Rejects at the first failing step; earlier steps are not rolled back. */
+export async function applySteps(steps: readonly Step[], target: Target): Promise<Applied> {
+  const files = new Map<string, string>()
   const changed = new Set<string>()
-  const isLive = target.root === '/'
   let mustReload = false
   for (const step of steps) {
-    if (step.do === 'command') {
-      if (!isLive) continue
-      if (mustReload) await systemctl('daemon-reload')
-      mustReload = false
-      await command(step, changed.has(step.unit), target)
-      continue
-    }
+    if (step.do === 'command') continue
     const done = await applyStep(step, target)
     if (step.do === 'file') files.set(step.path, fingerprint(step.content, step.mode))
     if (done === undefined) continue
@@ -45,8 +42,8 @@ export async function applySteps(steps: readonly Step[], target: Target): Promis
     changed.add(step.unit)
     mustReload ||= step.do !== 'enable' // enable reloads by itself
   }
-  if (mustReload && isLive) await systemctl('daemon-reload')
-  return files
+  if (mustReload && target.root === '/') await systemctl('daemon-reload')
+  return { files, changed }
 }
 
 /** Describes the change, or resolves with undefined if there was none. */
@@ -69,8 +66,6 @@ function applyStep(step: Exclude<Step, CommandStep>, { root }: Target): Promise<
   }
 }
 
-const systemctl = (...args: readonly string[]) => runOrThrow('systemctl', args, { timeoutMs: SYSTEMCTL_TIMEOUT_MS })
-
 async function setHostname(name: string, root: string): Promise<string | undefined> {
   const path = join(root, 'etc/hostname')
   const isCurrent = (await readFile(path, 'utf8').catch(() => '')).trim() === name
@@ -82,7 +77,7 @@ async function setHostname(name: string, root: string): Promise<string | undefin
 
 async function ensureUser(user: Extract<Step, { do: 'user' }>['user'], root: string): Promise<string | undefined> {
   const { name, passwd } = user
-  const isNew = !inspectHost(root).hasUser(name)
+  const isNew = inspectHost(root).account(name) === undefined
   if (isNew) await runOrThrow('useradd', [...useraddOptions(user), ...(root === '/' ? [] : ['--prefix', root]), name])
   if (passwd === undefined || (!isNew && (await readPasswordHash(name, root)) === passwd))
     return isNew ? `user ${name}: created` : undefined
@@ -92,15 +87,18 @@ async function ensureUser(user: Extract<Step, { do: 'user' }>['user'], root: str
 
 /** Password `*` disables password login but, unlike a locked account, allows SSH keys. */
 function useraddOptions(user: Extract<Step, { do: 'user' }>['user']): string[] {
+  const hasOwnGroup = !user.no_user_group && user.primary_group === undefined
+  // useradd rejects a group that it has yet to create.
+  const groups = (user.groups ?? []).filter((group) => !hasOwnGroup || group !== user.name)
   const named = (option: string, value: string | undefined) => (value === undefined ? [] : [option, value])
   return [
     ...['--password', '*', '--shell', user.shell ?? '/bin/bash'],
     ...named('--comment', user.gecos),
     ...named('--home-dir', user.homedir),
     ...named('--gid', user.primary_group),
-    ...named('--groups', user.groups?.length ? user.groups.join(',') : undefined),
+    ...named('--groups', groups.length > 0 ? groups.join(',') : undefined),
     user.no_create_home ? '--no-create-home' : '--create-home',
-    ...(user.no_user_group || user.primary_group !== undefined ? ['--no-user-group'] : ['--user-group']),
+    hasOwnGroup ? '--user-group' : '--no-user-group',
     ...(user.system ? ['--system'] : []),
     ...(user.no_log_init ? ['--no-log-init'] : []),
   ]
@@ -115,11 +113,7 @@ async function readPasswordHash(name: string, root: string): Promise<string | un
 }
 
 async function writeFile({ path, content, mode, owner = 'root' }: FileStep, root: string): Promise<string | undefined> {
-  const host = inspectHost(root)
-  const [user = '', group] = owner.split(':')
-  const account = user === '' ? { uid: 0, gid: 0 } : host.account(user)
-  const uid = account?.uid ?? 0
-  const gid = group === undefined ? 0 : group === '' ? (account?.gid ?? 0) : (host.gidOf(group) ?? 0)
+  const { uid, gid } = resolveOwner(owner, inspectHost(root))
   const file = await prepareFilePath(path, root)
   const present = await lstat(file).catch(() => undefined)
   if (present?.isDirectory()) throw new Error(`${path} is a directory on this machine: use another path`)
@@ -182,28 +176,4 @@ async function enable(
     timeoutMs: SYSTEMCTL_TIMEOUT_MS,
   })
   return `${unit}: enabled`
-}
-
-/**
- * Does not wait for the unit, which may be ordered after this service. Waits only for networkd, which other units need.
- */
-async function command(
-  { unit, command: verb }: CommandStep,
-  isChanged: boolean,
-  { isRepeated, say }: Target,
-): Promise<void> {
-  const shown = await systemctl('show', '--property', 'ActiveState,Type,Result,NeedDaemonReload', unit)
-  // An interrupted run may have written files without reloading.
-  if (/^NeedDaemonReload=yes$/m.test(shown)) await systemctl('daemon-reload')
-  if (isDone(verb, shown, isRepeated && !isChanged)) return
-  await systemctl(verb, ...(unit === 'systemd-networkd.service' ? [] : ['--no-block']), unit)
-  await say(`${unit}: ${verb}`)
-}
-
-function isDone(verb: CommandStep['command'], shown: string, isRepeated: boolean): boolean {
-  if (verb !== 'start' && verb !== 'stop') return isRepeated
-  const isUp = /^ActiveState=(active|activating|reloading)$/m.test(shown)
-  if (verb === 'stop') return !isUp
-  // A successful oneshot service has already run.
-  return isUp || (isRepeated && /^Type=oneshot$/m.test(shown) && /^Result=success$/m.test(shown))
 }

@@ -1,18 +1,32 @@
 /** Checks a cloud-config across fields and against its target machine. */
 import { ignoredSettings } from '../../crds/unit/ignored-settings.ts'
+import { CORE, groupOnHost, isId, needsCore } from './accounts.ts'
 import { decodeContent } from './content.ts'
-import { BUILT_IN_UNITS, ineffectiveSettings, isLabel, readMetadata, settingOf } from './daemon-settings.ts'
+import { ignoredParts, isReplaced } from './daemon-units.ts'
 import type { Findings } from './findings.ts'
+import { HOSTS, hasLocalhost } from './hosts-file.ts'
 import { permissionsWarning } from './permissions.ts'
 import type { Addresses } from './placeholders.ts'
-import { type CloudConfig, isNetworkFile } from './schema.ts'
+import { type CloudConfig, isNetworkFile, type Unit, type User } from './schema.ts'
 import type { SourceScalar } from './tree.ts'
+import { templateOf, unitDefinedBy } from './unit-files.ts'
+
+export interface Account {
+  readonly uid: number
+  readonly gid: number
+  readonly home: string
+  readonly shell: string
+  readonly gecos: string
+  /** The names of its primary and supplementary groups. */
+  readonly groups: readonly string[]
+}
 
 export interface Host {
   readonly addresses: Addresses
   /** By name or number. */
-  readonly hasUser: (name: string) => boolean
+  readonly account: (user: string) => Account | undefined
   readonly hasGroup: (name: string) => boolean
+  /** Stand-ins do not count. */
   readonly hasUnit: (name: string) => boolean
   readonly hasFolder: (path: string) => boolean
   readonly hasInterface: (name: string) => boolean
@@ -32,58 +46,61 @@ export function checkConfig(config: CloudConfig, checking: CheckContext): void {
   checkUsers(config, checking)
   checkFiles(config, checking)
   checkUnits(config, checking)
-  checkDaemonSections(config, checking)
 }
 
-function checkDaemonSections(
-  { coreos = {} }: CloudConfig,
-  { placeOf, findings, host, discoveryFault }: CheckContext,
-): void {
-  for (const [section, settings] of Object.entries(coreos)) {
-    const idle = Array.isArray(settings) ? undefined : ineffectiveSettings(section, settings ?? {})
-    if (idle) findings.warn(placeOf('coreos', section, idle.first), idle.message)
-  }
-  for (const section of ['etcd', 'etcd2'] as const) {
-    const url = settingOf(coreos, section, 'discovery')
-    const why = url === undefined ? undefined : discoveryFault?.(url)
-    if (why) findings.error(placeOf('coreos', section, 'discovery'), why)
-  }
-  const wanted = settingOf(coreos, 'flannel', 'interface')
-  if (wanted !== undefined && host && !host.hasInterface(wanted))
-    findings.error(
-      placeOf('coreos', 'flannel', 'interface'),
-      `there is no interface ${wanted} on this host: use an existing one`,
-    )
-  const group = settingOf(coreos, 'update', 'group')
-  if (group !== undefined && !isLabel(group))
-    findings.error(
-      placeOf('coreos', 'update', 'group'),
-      `${group} is not a valid label: use only letters, digits, - _ and .`,
-    )
-  const { wrong } = readMetadata(settingOf(coreos, 'fleet', 'metadata') ?? '')
-  if (wrong !== undefined)
-    findings.error(
-      placeOf('coreos', 'fleet', 'metadata'),
-      `${wrong} is not a valid machine label: write key=value, with only letters, digits, - _ and .`,
-    )
-}
+/** The users that the file creates, each with a group of the same name. */
+const declaredUsers = (config: CloudConfig): ReadonlySet<string | undefined> =>
+  new Set([...(config.users ?? []).map(({ name }) => name), ...(needsCore(config) ? [CORE] : [])])
 
-function checkUsers({ users = [] }: CloudConfig, { placeOf, findings, host }: CheckContext): void {
-  const named = new Set(users.map(({ name }) => name))
-  for (const [at, { name, groups = [], primary_group, no_create_home, ssh_authorized_keys: keys }] of users.entries()) {
+function checkUsers(config: CloudConfig, checking: CheckContext): void {
+  const { placeOf, findings } = checking
+  const declared = declaredUsers(config)
+  for (const [at, user] of (config.users ?? []).entries()) {
+    const { name, no_create_home, ssh_authorized_keys: keys } = user
     if (name === undefined) findings.error(placeOf('users', at), 'this user has no name: add name')
     if (no_create_home && keys)
       findings.error(
         placeOf('users', at, 'ssh_authorized_keys'),
         'keys are stored in the home directory: remove no_create_home',
       )
-    if (!host) continue
-    for (const [index, group] of groups.entries())
-      if (!host.hasGroup(group) && !named.has(group))
-        findings.error(placeOf('users', at, 'groups', index), missingAccountMessage('group', group))
-    if (primary_group !== undefined && !host.hasGroup(primary_group))
-      findings.error(placeOf('users', at, 'primary_group'), missingAccountMessage('group', primary_group))
+    checkUserOnHost(user, declared, (...path) => placeOf('users', at, ...path), checking)
   }
+}
+
+function checkUserOnHost(
+  user: User,
+  declared: ReadonlySet<string | undefined>,
+  place: OffsetLookup,
+  { findings, host }: CheckContext,
+): void {
+  if (!host) return
+  const { name, groups = [], primary_group } = user
+  const exists = (group: string) => host.hasGroup(group) || (group !== name && declared.has(group))
+  for (const [index, group] of groups.entries()) {
+    const [at, used] = [place('groups', index), groupOnHost(group, exists)]
+    if (group === name) continue // useradd creates this group
+    if (used === undefined) findings.warn(at, `this host has no group ${group}, so it is skipped`)
+    else if (used !== group) findings.warn(at, `this host has no group ${group}, so ${used} is used`)
+    else if (!exists(group)) findings.error(at, missingAccountMessage('group', group))
+  }
+  if (primary_group !== undefined && !exists(primary_group))
+    findings.error(place('primary_group'), missingAccountMessage('group', primary_group))
+  for (const key of unappliedKeys(user, host))
+    findings.warn(place(key), `the user ${name} already exists, so ${key} is ignored: run usermod`)
+}
+
+/** The settings in which an existing account differs from the file. */
+function unappliedKeys({ name = '', shell, homedir, gecos, primary_group, groups = [] }: User, host: Host): string[] {
+  const account = host.account(name)
+  if (account === undefined) return []
+  const lacks = (group: string) => host.hasGroup(group) && !account.groups.includes(group)
+  return Object.entries({
+    shell: shell !== undefined && shell !== account.shell,
+    homedir: homedir !== undefined && homedir !== account.home,
+    gecos: gecos !== undefined && gecos !== account.gecos,
+    primary_group: primary_group !== undefined && !isId(primary_group) && lacks(primary_group),
+    groups: groups.some((group) => !isId(group) && lacks(group)),
+  }).flatMap(([key, differs]) => (differs ? [key] : []))
 }
 
 const missingAccountMessage = (what: 'group' | 'user', name: string): string =>
@@ -91,62 +108,79 @@ const missingAccountMessage = (what: 'group' | 'user', name: string): string =>
 
 function checkFiles(config: CloudConfig, checking: CheckContext): void {
   const { placeOf, findings } = checking
+  const declared = declaredUsers(config)
   for (const [at, { path, content, encoding, permissions, owner }] of (config.write_files ?? []).entries()) {
     const place = (key: string) => placeOf('write_files', at, key)
     if (path === undefined) findings.error(placeOf('write_files', at), 'this file has no path: add path')
     if (path !== undefined && checking.host?.hasFolder(path))
       findings.error(place('path'), `${path} is a directory on this host: write the name of a file`)
-    if (path === '/etc/hosts' && config.manage_etc_hosts)
+    if (path === HOSTS && config.manage_etc_hosts)
       findings.warn(place('path'), 'manage_etc_hosts replaces this file: remove one of the two')
     const modeWarning = permissions && permissionsWarning(permissions)
     if (modeWarning) findings.warn(place('permissions'), modeWarning)
     try {
-      decodeContent(content, encoding)
+      const bytes = decodeContent(content, encoding)
+      if (path === HOSTS && !config.manage_etc_hosts && !hasLocalhost(bytes))
+        findings.warn(place('path'), 'localhost would stop resolving, so it is added: write 127.0.0.1 localhost')
     } catch (error) {
       findings.error(place('content'), (error as Error).message)
     }
-    if (owner !== undefined) checkOwner(config, owner, place('owner'), checking)
+    if (owner !== undefined) checkOwner(owner, declared, place('owner'), checking)
   }
 }
 
-function checkOwner(config: CloudConfig, owner: string, at: number, { findings, host }: CheckContext): void {
-  const [user = '', group = ''] = owner.split(':')
-  const declaredUsers = new Set(config.users?.map(({ name }) => name))
-  if (config.ssh_authorized_keys) declaredUsers.add('core')
+function checkOwner(
+  owner: string,
+  declared: ReadonlySet<string | undefined>,
+  at: number,
+  { findings, host }: CheckContext,
+): void {
   if (!host) return
-  if (user !== '' && !host.hasUser(user) && !declaredUsers.has(user))
-    findings.error(at, missingAccountMessage('user', user))
-  if (group !== '' && !host.hasGroup(group) && !declaredUsers.has(group))
-    findings.error(at, missingAccountMessage('group', group))
+  const [user = '', group = ''] = owner.split(':')
+  const isGiven = (name: string) => name === '' || isId(name) || declared.has(name)
+  if (!isGiven(user) && !host.account(user)) findings.error(at, missingAccountMessage('user', user))
+  if (!isGiven(group) && !host.hasGroup(group)) findings.error(at, missingAccountMessage('group', group))
 }
 
-function checkUnits({ coreos: { units = [] } = {} }: CloudConfig, checking: CheckContext): void {
+function checkUnits(config: CloudConfig, checking: CheckContext): void {
+  const { findings, host } = checking
+  const units = config.coreos?.units ?? []
+  const defined = new Set([
+    ...units.flatMap(({ name, content }) => (content ? [name] : [])),
+    ...(config.write_files ?? []).map(({ path = '' }) => unitDefinedBy(path)),
+  ])
+  const exists = (name: string) => !host || defined.has(name) || defined.has(templateOf(name)) || host.hasUnit(name)
   for (const [at, unit] of units.entries()) {
     const place = (...path: readonly PropertyKey[]) => checking.placeOf('coreos', 'units', at, ...path)
-    if (unit.name === undefined) checking.findings.error(place(), 'this unit has no name: add name')
-    else checkUnit({ ...unit, name: unit.name }, place, checking)
+    const { name } = unit
+    if (name === undefined) findings.error(place(), 'this unit has no name: add name')
+    else if (!isReplaced(config, name)) checkUnit({ ...unit, name }, exists(name), place, checking)
+    else
+      for (const { path, message } of ignoredParts(unit, host?.hasUnit(name) ?? false))
+        findings.warn(place(...path), message)
   }
 }
 
-type Unit = NonNullable<NonNullable<CloudConfig['coreos']>['units']>[number] & { readonly name: string }
 type OffsetLookup = CheckContext['placeOf']
 
 function checkUnit(
-  { name, content, command, enable, mask, drop_ins }: Unit,
+  { name, content, command, enable, mask, drop_ins }: Unit & { readonly name: string },
+  exists: boolean,
   place: OffsetLookup,
   checking: CheckContext,
 ): void {
-  const { findings, host } = checking
+  const { findings } = checking
   if (content) checkUnitText(name, content, checking)
   if (content && enable && !isNetworkFile(name) && !/^[ \t]*\[Install\]/m.test(content.text))
     findings.warn(place('enable'), 'nothing starts this unit at boot: add [Install] with WantedBy=multi-user.target')
+  if (mask && (content || enable))
+    findings.warn(place('mask'), 'a masked unit is neither written nor enabled: remove mask, or the other keys')
   checkDropIns(name, drop_ins, place, checking)
-  const isKnown = content || mask || isNetworkFile(name) || BUILT_IN_UNITS.includes(name) || host?.hasUnit(name)
-  if (host && !isKnown && (command ?? enable) !== undefined)
-    findings.error(
-      place(command ? 'command' : 'enable'),
-      `there is no unit ${name} on this host: add its content, or fix its name`,
-    )
+  if (exists || mask || isNetworkFile(name)) return
+  const missing = `there is no unit ${name} on this host`
+  if (enable || (command !== undefined && command !== 'stop'))
+    findings.error(place(command ? 'command' : 'enable'), `${missing}: add its content, or fix its name`)
+  else if (command === 'stop') findings.warn(place('command'), `${missing}, so there is nothing to stop`)
 }
 
 function checkDropIns(unit: string, dropIns: Unit['drop_ins'], place: OffsetLookup, checking: CheckContext): void {

@@ -2,7 +2,11 @@
  * Interprets the sections of the CoreOS daemons. Flotilla replaces etcd, fleet, flannel, locksmith and update-engine,
  * so their settings determine how the machine joins, its labels, and fleet-wide configuration. Pure.
  */
+import { isIP } from 'node:net'
+import { agentSettings, LISTEN_KEYS, startsFlannel } from './agent-settings.ts'
+import { isReplaced, isTurnedOff, networkIn, REBOOT_UNITS } from './daemon-units.ts'
 import type { CloudConfig } from './schema.ts'
+import { entriesOf } from './unit-files.ts'
 
 export interface DaemonSettings {
   /** The token URL with which the machine joins. */
@@ -16,6 +20,12 @@ export interface DaemonSettings {
   readonly reboots?: RebootSettings | undefined
   /** flannel's configuration, as JSON. */
   readonly network?: string | undefined
+  /** The file starts flanneld. */
+  readonly needsNetwork?: true | undefined
+  /** The update channel of the whole fleet. */
+  readonly channel?: { readonly url: string; readonly name: string } | undefined
+  /** By environment variable. */
+  readonly agent: Readonly<Record<string, string>>
 }
 
 export interface RebootSettings {
@@ -25,23 +35,14 @@ export interface RebootSettings {
 
 type CoreOS = NonNullable<CloudConfig['coreos']>
 
-/** CoreOS units that Flotilla replaces. They are neither written nor started. */
-export const BUILT_IN_UNITS = [
-  ...['etcd.service', 'etcd2.service', 'fleet.service', 'fleet.socket'],
-  ...['flanneld.service', 'locksmithd.service', 'update-engine.service'],
-]
-
-/** Masking or stopping either of these disables update reboots. */
-const REBOOT_UNITS = ['locksmithd.service', 'update-engine.service']
-
 /** The settings that Flotilla honors. */
 const EFFECTIVE: Readonly<Record<string, readonly string[]>> = {
-  etcd: ['discovery', 'name'],
-  etcd2: ['discovery', 'name'],
+  etcd: ['discovery', 'name', ...LISTEN_KEYS],
+  etcd2: ['discovery', 'name', ...LISTEN_KEYS],
   fleet: ['metadata', 'public_ip'],
   flannel: ['interface', 'public_ip'],
   locksmith: ['window_start', 'window_length'],
-  update: ['reboot_strategy', 'group'],
+  update: ['reboot_strategy', 'group', 'server'],
 }
 
 const REPLACEMENT_HINTS: Readonly<Record<string, string>> = {
@@ -72,36 +73,44 @@ export function settingOf(coreos: CoreOS, section: keyof CoreOS, key: string): s
   return value ? String(value) : undefined
 }
 
-export function readDaemonSettings({ coreos = {} }: CloudConfig): DaemonSettings {
+export function readDaemonSettings(config: CloudConfig): DaemonSettings {
+  const { coreos = {} } = config
   const of = (section: keyof CoreOS, key: string) => settingOf(coreos, section, key)
   const group = of('update', 'group')
+  const server = of('update', 'server')
+  const nameOrAddress = of('flannel', 'interface')
+  const isAddress = isIP(nameOrAddress ?? '') !== 0
   return {
     discovery: of('etcd2', 'discovery') ?? of('etcd', 'discovery'),
     name: of('etcd2', 'name') ?? of('etcd', 'name'),
-    address: of('fleet', 'public_ip') ?? of('flannel', 'public_ip'),
-    interface: of('flannel', 'interface'),
+    address: of('fleet', 'public_ip') ?? of('flannel', 'public_ip') ?? (isAddress ? nameOrAddress : undefined),
+    interface: isAddress ? undefined : nameOrAddress,
     labels: {
       ...readMetadata(of('fleet', 'metadata') ?? '').labels,
       ...(group && { [`${PREFIX}/update-group`]: group }),
     },
     reboots: rebootsOf(coreos),
-    network: networkOf(coreos),
+    network: networkOf(config),
+    needsNetwork: startsFlannel(config) || undefined,
+    channel: server === undefined || isOmahaUrl(server) ? undefined : { url: server, name: group ?? 'stable' },
+    agent: agentSettings(config),
   }
 }
+
+/** The update servers of CoreOS and Flatcar speak Omaha, and offer releases of those systems. */
+export const isOmahaUrl = (url: string): boolean => /\/v1\/update\/?$/.test(url)
 
 const PREFIX = 'flotilla.dev'
 
 function rebootsOf({ update = {}, locksmith = {}, units = [] }: CoreOS): RebootSettings | undefined {
-  const isOff = units.some(
-    ({ name = '', mask, command }) => REBOOT_UNITS.includes(name) && (mask || command === 'stop'),
-  )
+  const isOff = units.some((unit) => REBOOT_UNITS.includes(unit.name ?? '') && isTurnedOff(unit))
   const strategy = update.reboot_strategy ?? (isOff ? 'off' : undefined)
   const { window_start: start, window_length: length } = locksmith
   const window = start && length ? { start, length } : undefined
   return strategy || window ? { strategy, window } : undefined
 }
 
-/** Labels by which a machine requests fleet-wide reboot settings. */
+/** The strategy `off` keeps the machine from rebooting. The other values are for selectors. */
 export function rebootLabels({ strategy, window }: RebootSettings): Record<string, string> {
   return {
     ...(strategy && { [`${PREFIX}/reboot-strategy`]: strategy }),
@@ -109,14 +118,13 @@ export function rebootLabels({ strategy, window }: RebootSettings): Record<strin
   }
 }
 
-/** Extracts the configuration that a flanneld.service drop-in conventionally writes to etcd. */
-function networkOf({ units = [] }: CoreOS): string | undefined {
-  const texts = units.flatMap(({ name, content, drop_ins = [] }) =>
-    name === 'flanneld.service' ? [content, ...drop_ins.map((dropIn) => dropIn.content)] : [],
-  )
-  return texts.flatMap(
-    (each) => /\/coreos\.com\/network\/config\s+(['"])(\{.{0,2000}\})\1/.exec(each?.text ?? '')?.[2] ?? [],
-  )[0]
+/** Extracts the configuration that a unit, usually a drop-in of flanneld.service, writes to etcd. */
+function networkOf(config: CloudConfig): string | undefined {
+  if (!isReplaced(config, 'flanneld.service')) return undefined
+  return (config.coreos?.units ?? [])
+    .flatMap((unit) => [unit, ...(unit.drop_ins ?? [])])
+    .flatMap(({ content }) => entriesOf(content?.text ?? ''))
+    .flatMap(({ value }) => networkIn(value) ?? [])[0]
 }
 
 export const isLabel = (text: string): boolean => /^[a-z\d]([\w.-]{0,61}[a-z\d])?$/i.test(text)

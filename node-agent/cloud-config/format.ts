@@ -18,8 +18,12 @@ export function detectFormat(bytes: Buffer): UserData {
   if (unpacked === undefined)
     return unknown('the file begins like gzip data and cannot be decompressed: compress it again')
   if (unpacked.length > MAX_BYTES) return unknown(`the file has more than ${MAX_BYTES / 1024 / 1024} MiB`)
-  const text = textOf(unpacked)
-  if (text instanceof Error) return unknown(text.message)
+  const decoded = textOf(unpacked)
+  if (decoded instanceof Error) return unknown(decoded.message)
+  // A script with Unix line endings may contain carriage returns as data.
+  if (/^#![^\r\n]*(\n|$)/.test(decoded)) return { is: 'script', text: decoded }
+  // A document marker above the header becomes a comment, which preserves line numbers.
+  const text = decoded.replaceAll(/\r\n?/g, '\n').replace(/^---[ \t]*\n(?=#cloud-config)/, `${HEADER}\n`)
   if (text.trim() === '') return text.includes('\n') ? unknown(FIRST_LINE) : { is: 'empty' }
   if (text.startsWith('#!')) return { is: 'script', text }
   const [first = ''] = text.split('\n')

@@ -2,26 +2,16 @@
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { findExternalAddress } from '../../lib/os/external-address.ts'
-import type { Host } from './check.ts'
+import { isStandInText } from '../stand-ins/generator.ts'
+import type { Account, Host } from './check.ts'
 import { type Addresses, PLACEHOLDERS } from './placeholders.ts'
 import { type HostState, SUDOERS, variableOf } from './plan.ts'
-
-const UNIT_DIRECTORIES = [
-  ...['/etc/systemd/system', '/run/systemd/system', '/run/systemd/generator', '/usr/local/lib/systemd/system'],
-  ...['/usr/lib/systemd/system', '/lib/systemd/system', '/run/systemd/transient'],
-]
+import { templateOf, UNIT_DIRECTORIES } from './unit-files.ts'
 
 /** The groups that grant administrative access, where they exist. */
 const ADMIN_GROUPS = ['sudo', 'wheel', 'docker', 'systemd-journal']
 
-export interface Account {
-  readonly uid: number
-  readonly gid: number
-  readonly home: string
-}
-
 interface KnownHost extends Host, Pick<HostState, 'environment' | 'coreGroups'> {
-  readonly account: (user: string) => Account | undefined
   readonly gidOf: (group: string) => number | undefined
 }
 
@@ -33,7 +23,12 @@ export function inspectHost(root: string): KnownHost {
       .map((line) => line.split(':'))
   const account = (user: string): Account | undefined => {
     const found = lines('etc/passwd').find(([name, , uid]) => user !== '' && (name === user || uid === user))
-    return found && { uid: Number(found[2]), gid: Number(found[3]), home: found[5] || '/' }
+    if (found === undefined) return undefined
+    const [name = '', , uid, gid, gecos = '', home, shell = ''] = found
+    const groups = lines('etc/group').flatMap(([group = '', , id, members = '']) =>
+      id === gid || members.split(',').includes(name) ? [group] : [],
+    )
+    return { uid: Number(uid), gid: Number(gid), home: home || '/', shell, gecos, groups }
   }
   const gidOf = (group: string): number | undefined => {
     const found = lines('etc/group').find(([name, , gid]) => group !== '' && (name === group || gid === group))
@@ -47,14 +42,14 @@ export function inspectHost(root: string): KnownHost {
     environment,
     coreGroups: isCoreTheirs ? undefined : ADMIN_GROUPS.filter((group) => gidOf(group) !== undefined),
     addresses: addressesOf(environment, root === '/' ? findExternalAddress() : undefined),
-    hasUser: (name) => account(name) !== undefined,
     hasGroup: (name) => gidOf(name) !== undefined,
     hasFolder: (path) => statSync(join(root, path), { throwIfNoEntry: false })?.isDirectory() ?? false,
     hasInterface: (name) => root !== '/' || existsSync(join('/sys/class/net', name)),
     hasUnit: (name) =>
-      [name, name.replace(/^([^@]*@).*(?=\.)/, '$1')].some((file) =>
-        UNIT_DIRECTORIES.some((directory) => existsSync(join(root, directory, file))),
-      ),
+      [name, templateOf(name)].some((file) => {
+        const path = UNIT_DIRECTORIES.map((directory) => join(root, directory, file)).find(existsSync)
+        return path !== undefined && !isStandInText(textOf(path))
+      }),
   }
 }
 

@@ -1,9 +1,13 @@
 /** Plans the steps that apply a cloud-config, in the order that CoreOS uses. Pure. */
+import { STAND_INS } from '../stand-ins/generator.ts'
+import { CORE, groupOnHost, needsCore } from './accounts.ts'
 import { decodeContent } from './content.ts'
-import { BUILT_IN_UNITS } from './daemon-settings.ts'
+import { isReplaced, isTurnedOff } from './daemon-units.ts'
+import { HOSTS, managedHosts, withLocalhost } from './hosts-file.ts'
 import { parseMode } from './permissions.ts'
 import { type Addresses, PLACEHOLDERS } from './placeholders.ts'
-import { type CloudConfig, isNetworkFile } from './schema.ts'
+import { type CloudConfig, isNetworkFile, type Unit, type User } from './schema.ts'
+import { unitChangedBy } from './unit-files.ts'
 
 export interface FileStep {
   readonly do: 'file'
@@ -13,16 +17,14 @@ export interface FileStep {
   /** In chown syntax. Defaults to root. */
   readonly owner?: string | undefined
   /** The unit that the file belongs to. */
-  readonly unit?: string
+  readonly unit?: string | undefined
 }
-
-type User = NonNullable<CloudConfig['users']>[number]
-type Unit = NonNullable<NonNullable<CloudConfig['coreos']>['units']>[number]
 
 export interface CommandStep {
   readonly do: 'command'
   readonly unit: string
   readonly command: NonNullable<Unit['command']>
+  readonly isStandIn?: boolean
 }
 
 export type Step =
@@ -37,8 +39,6 @@ export type Step =
   | { readonly do: 'enable'; readonly unit: string; readonly runtime: boolean }
   | CommandStep
 
-/** The built-in administrator account of CoreOS. */
-const CORE = 'core'
 export const SUDOERS = '/etc/sudoers.d/core'
 const SUDOERS_MODE = 0o440
 const FILE_MODE = 0o644
@@ -50,21 +50,34 @@ export interface HostState {
   readonly environment: string
   /** The administrator groups of this host; undefined if `core` was not created by cloud-config. */
   readonly coreGroups?: readonly string[] | undefined
+  readonly hasGroup?: (name: string) => boolean
+  /** Stand-ins do not count. */
+  readonly hasUnit?: (name: string) => boolean
 }
 
 export function planCloudConfig(config: CloudConfig, known: HostState): Step[] {
-  const units = (config.coreos?.units ?? []).filter(({ name = '' }) => !BUILT_IN_UNITS.includes(name))
+  const all = config.coreos?.units ?? []
+  const units = all.filter(({ name }) => !isReplaced(config, name))
   const files = [...filesOf(config), ...hostsFile(config, known.hostname), ...oemFile(config)]
   const environment = files.some(({ path }) => path === ENVIRONMENT) ? [] : environmentFile(known)
   return deduplicateFiles([
     ...(config.hostname === undefined ? [] : [{ do: 'hostname' as const, name: config.hostname }]),
-    ...usersOf(config, known.coreGroups),
+    ...usersOf(config, known),
     ...files,
     ...environment,
     ...units.flatMap(unitFiles),
+    ...units.flatMap(enablementOf),
     ...networkRestart(units),
-    ...units.flatMap(commandOf),
+    ...all.flatMap((unit) => (isReplaced(config, unit.name) ? standInCommand(unit, known) : commandOf(unit))),
   ])
+}
+
+/** Every command only starts a stand-in: a restart would also restart the units that require it. */
+function standInCommand(unit: Unit, { hasUnit }: HostState): Step[] {
+  const { name = '', command } = unit
+  return STAND_INS.has(name) && command && !isTurnedOff(unit) && !hasUnit?.(name)
+    ? [{ do: 'command', unit: name, command: 'start', isStandIn: true }]
+    : []
 }
 
 /** The last entry for a path wins, so that the file is not rewritten on every run. */
@@ -78,10 +91,17 @@ function deduplicateFiles(steps: readonly Step[]): Step[] {
 }
 
 /** Top-level keys belong to `core`, in addition to its keys under `users`. */
-function usersOf({ users = [], ssh_authorized_keys: top }: CloudConfig, coreGroups: HostState['coreGroups']): Step[] {
-  const named = users.flatMap(({ name, ...user }) => (name === undefined ? [] : [{ ...user, name }]))
-  const isNamed = named.some(({ name }) => name === CORE)
-  const all = top === undefined || isNamed ? named : [...named, { name: CORE }]
+function usersOf(config: CloudConfig, { coreGroups, hasGroup = () => true }: HostState): Step[] {
+  const { users = [], ssh_authorized_keys: top } = config
+  const exists = (group: string) => hasGroup(group) || users.some(({ name }) => name === group)
+  const named = users.flatMap(({ name, groups, ...user }) =>
+    name === undefined ? [] : [{ ...user, name, groups: groups?.flatMap((group) => groupOnHost(group, exists) ?? []) }],
+  )
+  const isImplied = needsCore(config) && !named.some(({ name }) => name === CORE)
+  // `core` comes first if another user joins its group.
+  const isFirst = named.some(({ groups = [], primary_group }) => [primary_group, ...groups].includes(CORE))
+  const core = isImplied ? [{ name: CORE }] : []
+  const all = isFirst ? [...core, ...named] : [...named, ...core]
   const keysOf = ({ name, ssh_authorized_keys: own }: User): readonly string[] | undefined =>
     name === CORE && top !== undefined ? [...top, ...(own ?? [])] : own
   return [
@@ -111,9 +131,10 @@ function filesOf({ write_files: files = [] }: CloudConfig): FileStep[] {
     ({ path = '', content, encoding, permissions, owner }): FileStep => ({
       do: 'file',
       path,
-      content: decodeContent(content, encoding),
+      content: path === HOSTS ? withLocalhost(decodeContent(content, encoding)) : decodeContent(content, encoding),
       mode: permissions === undefined ? FILE_MODE : parseMode(permissions),
       owner,
+      unit: unitChangedBy(path),
     }),
   )
 }
@@ -123,7 +144,7 @@ function textFile(path: string, text: string, unit?: string): FileStep {
 }
 
 function hostsFile({ manage_etc_hosts: wanted, hostname }: CloudConfig, present: string): FileStep[] {
-  return wanted === undefined ? [] : [textFile('/etc/hosts', `127.0.0.1 ${hostname ?? present}\n`)]
+  return wanted === undefined ? [] : [textFile(HOSTS, managedHosts(hostname ?? present))]
 }
 
 function oemFile({ coreos: { oem = {} } = {} }: CloudConfig): FileStep[] {
@@ -148,7 +169,7 @@ function environmentFile({ addresses, environment }: { addresses: Addresses; env
 
 const systemdDirectory = (isRuntime = false): string => (isRuntime ? '/run/systemd' : '/etc/systemd')
 
-function unitFiles({ name = '', content, mask, runtime, enable, drop_ins = [] }: Unit): Step[] {
+function unitFiles({ name = '', content, mask, runtime, drop_ins = [] }: Unit): Step[] {
   const isNetwork = isNetworkFile(name)
   const path = `${systemdDirectory(runtime)}/${isNetwork ? 'network' : 'system'}/${name}`
   const dropIns = drop_ins.map(({ name: dropIn, content: text }) =>
@@ -159,8 +180,12 @@ function unitFiles({ name = '', content, mask, runtime, enable, drop_ins = [] }:
     ...(content !== undefined ? [textFile(path, content.text, name)] : []),
     ...(content === undefined && runtime ? [{ do: 'unmask' as const, unit: name, path }] : []),
     ...dropIns,
-    ...(enable && !isNetwork ? [{ do: 'enable' as const, unit: name, runtime: runtime ?? false }] : []),
   ]
+}
+
+/** Follows all unit files, because an instance may be listed before its template. */
+function enablementOf({ name = '', enable, mask, runtime = false }: Unit): Step[] {
+  return enable && !mask && !isNetworkFile(name) ? [{ do: 'enable', unit: name, runtime }] : []
 }
 
 function networkRestart(units: readonly Unit[]): Step[] {

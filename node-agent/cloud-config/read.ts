@@ -4,6 +4,7 @@ import { LineCounter } from 'yaml'
 import type * as z from 'zod'
 import { CONTROL, type Composed, composeDocuments } from '../../lib/encoding/yaml-documents.ts'
 import { type CheckContext, checkConfig } from './check.ts'
+import { checkDaemons } from './check-daemons.ts'
 import { type Finding, Findings, hasErrors } from './findings.ts'
 import { detectFormat, MAX_BYTES } from './format.ts'
 import { type Addresses, EXAMPLE_ADDRESSES, protectEscaped, substituteAddresses } from './placeholders.ts'
@@ -101,7 +102,8 @@ function readConfig(composed: Composed, addresses: Addresses, options: ReadOptio
     return nothing()
   }
   const config = validateTree(reader, tree, findings)
-  if (config) checkConfig(config, { placeOf: (...path) => reader.placeOf(tree, path), findings, ...options })
+  const checking: CheckContext = { placeOf: (...path) => reader.placeOf(tree, path), findings, ...options }
+  if (config) for (const check of [checkConfig, checkDaemons]) check(config, checking)
   const all = findings.all()
   return config && !hasErrors(all) ? { is: 'cloud-config', config, findings: all } : nothing()
 }

@@ -12,6 +12,8 @@ const CloudConfigRecord = z.object({
   sha256: z.string(),
   appliedAt: z.string(),
   bootID: z.string(),
+  /** How many unit commands were issued in that boot. Absent means all. */
+  issued: z.number().optional(),
   hostname: z.string().optional(),
   /** Path → fingerprint. */
   files: z.record(z.string(), z.string()),

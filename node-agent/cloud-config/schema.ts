@@ -177,3 +177,5 @@ export const CloudConfig = mappingOf({
   }).optional(),
 })
 export type CloudConfig = z.infer<typeof CloudConfig>
+export type User = z.infer<typeof User>
+export type Unit = z.infer<typeof Unit>

@@ -85,6 +85,7 @@ coreos:
   etcd:
     discovery: ${discovery}
     addr: $private_ipv4:4001
+    listen-client-urls: http://127.0.0.1:2379
     peer-addr: $private_ipv4:7001
   fleet:
     public-ip: $public_ipv4
@@ -95,7 +96,7 @@ coreos:
     id: lab
     version-id: 1.50
   units:
-    - name: etcd.service
+    - name: etcd2.service
       command: start
     - name: fleet.service
       command: start
@@ -149,7 +150,7 @@ const PASSWD = '/home/plain:/bin/bash\n/home/homeless:/bin/bash\n/usr/sbin:/usr/
 /** A command to run on the machine, and its expected output. */
 const AFTERWARDS: readonly (readonly [command: string, answer: string])[] = [
   ['hostname', 'web-7'],
-  ['cat /etc/hosts', '127.0.0.1 web-7'],
+  ['cat /etc/hosts', '127.0.0.1 localhost\n::1 localhost\n127.0.0.1 web-7'],
   ['id -nG anna', 'anna sudo'],
   ['grep ^anna: /etc/shadow | cut -d: -f2', '$6$salt$hash'],
   ['cat ~core/.ssh/authorized_keys', '# from cloud-config\nssh-ed25519 K1\n# end of cloud-config'],
@@ -167,6 +168,8 @@ const AFTERWARDS: readonly (readonly [command: string, answer: string])[] = [
   ['cat /var/lib/passed', 'once'],
   ['systemctl cat present | grep MORE', 'Environment=MORE=yes'],
   ['cat /var/lib/before-network /var/lib/10-none.network', 'inactive\n[Match]\nName=none0'],
+  ['systemctl is-active etcd2 fleet', 'active\nactive'],
+  ["bash -c '</dev/tcp/127.0.0.1/2379' && echo open", 'open'],
   ['ls /etc/systemd/system | grep -E "^(etcd|fleet|flannel)" || true', ''],
 ]
 

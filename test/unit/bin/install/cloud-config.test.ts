@@ -12,7 +12,10 @@ const test = suite('flotilla cloud-config')
 /** Returns all output lines, including the error. */
 async function validated(discovery: string): Promise<string[]> {
   const file = join(tempDir(), 'user-data')
-  writeFileSync(file, `#cloud-config\ncoreos:\n  etcd:\n    discovery: ${discovery}\n    addr: $private_ipv4:4001\n`)
+  writeFileSync(
+    file,
+    `#cloud-config\ncoreos:\n  etcd:\n    discovery: ${discovery}\n    peer-addr: $private_ipv4:7001\n`,
+  )
   const said: string[] = []
   const say = async (line: string) => void said.push(line)
   const { signal } = new AbortController()
@@ -25,7 +28,7 @@ async function validated(discovery: string): Promise<string[]> {
 test("a token's URL admits a machine", async () => {
   const hash = `sha256:${'0123456789abcdef'.repeat(4)}`
   assert.equal(await validated(`https://10.0.0.1:6443/#machine:abc123.0123456789abcdef:${hash}`), [
-    'FILE:5:11: warning: addr of etcd has no effect here: every machine already serves etcd clients at http://127.0.0.1:4001',
+    'FILE:5:16: warning: peer_addr of etcd has no effect here: every machine already serves etcd clients at http://127.0.0.1:4001',
     'FILE can be applied, with 1 warning',
   ])
 })

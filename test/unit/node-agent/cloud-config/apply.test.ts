@@ -42,15 +42,18 @@ function machine() {
   }
   for (const path of ['home/old', 'home/old/.ssh', 'home/old/.ssh/authorized_keys'])
     chownSync(join(root, path), 1500, 1500)
-  const apply = async (text: string | Buffer): Promise<string[]> => {
+  const apply = async (text: string | Buffer, warnings = 0): Promise<string[]> => {
     const said: string[] = []
     const host = inspectHost(root)
     const read = readUserData(Buffer.from(text as string), { host })
-    assert.equal(read.findings, [])
+    assert.equal(
+      read.findings.map(({ severity }) => severity),
+      Array(warnings).fill('warning'),
+    )
     if (read.is !== 'cloud-config') return said
     const say = async (line: string) => void said.push(line)
     const steps = planCloudConfig(read.config, { hostname: 'm1', ...host })
-    await applySteps(steps, { root, isRepeated: false, say })
+    await applySteps(steps, { root, say })
     return said
   }
   const at = (path: string) => join(root, path)
@@ -77,6 +80,8 @@ test('an empty cloud-config changes nothing', async () => {
 test('equivalent encodings and formats yield the same result', async () => {
   for (const text of [
     '#cloud-config\r\nwrite-files:\r\n- path: /a\r\n  content: |\r\n    one\r\n    two\r\n',
+    '#cloud-config\rwrite-files:\r- path: /a\r  content: |\r    one\r    two\r',
+    '---\r\n#cloud-config\r\n---\r\nwrite_files: [{path: /a, content: "one\\ntwo\\n"}]',
     '#cloud-config\n{"write_files": [{"path": "/a", "content": "one\\ntwo\\n"}]}',
     gzipSync('#cloud-config\nwrite_files: [{path: /a, content: "one\\ntwo\\n"}]\n'),
   ]) {
@@ -120,6 +125,20 @@ test('a file gets the specified owner, and its new directory belongs to root', a
   assert.equal([uid, gid, lstatSync(at('srv/new')).uid], [1500, 998, 0])
 })
 
+test('an owner may be numeric, or core on a host without that user', async () => {
+  const { apply, at } = machine()
+  await apply(`${FILE}  owner: "4711:4712"\n- {path: /b, owner: "core:core"}\n`)
+  const [numeric, named] = [lstatSync(at('srv/new/a')), lstatSync(at('b'))]
+  const core = inspectHost(at('')).account('core')
+  assert.equal([numeric.uid, numeric.gid, named.uid, named.gid], [4711, 4712, core?.uid, core?.gid])
+})
+
+test('localhost is added to a hosts file that lacks it', async () => {
+  const { apply, text } = machine()
+  await apply('#cloud-config\nwrite_files: [{path: /etc/hosts, content: "10.0.0.1 db # not localhost"}]', 1)
+  assert.is(text('etc/hosts'), '127.0.0.1 localhost\n::1 localhost\n10.0.0.1 db # not localhost')
+})
+
 test('a file replaces a symlink without changing its target', async () => {
   const { apply, at, text } = machine()
   mkdirSync(at('srv/new'), { recursive: true })
@@ -141,21 +160,24 @@ test('a directory that resolves outside the root is rejected', async () => {
 test('the hostname is read as a string, and /etc/hosts matches it', async () => {
   const { apply, text } = machine()
   await apply('#cloud-config\nhostname: 0123\nmanage_etc_hosts: localhost\n')
-  assert.equal([text('etc/hostname'), text('etc/hosts')], ['0123\n', '127.0.0.1 0123\n'])
+  assert.equal(
+    [text('etc/hostname'), text('etc/hosts')],
+    ['0123\n', '127.0.0.1 localhost\n::1 localhost\n127.0.0.1 0123\n'],
+  )
 })
 
 test('a new user has a home, a group and no password, and those that exist keep their shell', async () => {
   const { apply, line, at } = machine()
   const text =
     '#cloud-config\nusers:\n- name: a\n  groups: [sudo, docker]\n- name: b\n  no_create_home: true\n- name: old\n  passwd: $6$x$y\n  shell: /bin/zsh\n'
-  assert.equal(await apply(text), ['user a: created', 'user b: created', 'user old: password changed'])
+  assert.equal(await apply(text, 1), ['user a: created', 'user b: created', 'user old: password changed'])
   assert.match(line('etc/passwd', 'a') ?? '', /:\/home\/a:\/bin\/bash$/)
   assert.match(line('etc/shadow', 'a') ?? '', /^a:\*:/)
   assert.equal([existsSync(at('home/a')), existsSync(at('home/b'))], [true, false])
   assert.equal([line('etc/group', 'sudo'), line('etc/group', 'docker')], ['sudo:x:27:a', 'docker:x:998:a'])
   assert.match(line('etc/shadow', 'old') ?? '', /^old:\$6\$x\$y:/)
   assert.match(line('etc/passwd', 'old') ?? '', /:\/bin\/sh$/)
-  assert.equal(await apply(text), [])
+  assert.equal(await apply(text, 1), [])
 })
 
 test('top-level keys are added to those of core; managed keys are replaced and others kept', async () => {
@@ -199,6 +221,21 @@ test('units are written, enabled and masked', async () => {
   assert.is(readlinkSync(at('etc/systemd/system/a.service')), '/dev/null')
 })
 
+test('an instance may precede its template, and a unit may come from write_files', async () => {
+  const { apply, at } = machine()
+  await apply(`#cloud-config
+write_files:
+- path: /etc/systemd/system/b.service
+${CONTENT.replaceAll(/^ {2}/gm, '')}coreos:
+  units:
+  - {name: a@1.service, enable: true, command: start}
+  - {name: b.service, enable: true, command: start}
+  - name: a@.service
+${CONTENT}`)
+  for (const name of ['a@1', 'b'])
+    assert.ok(lstatSync(at(`etc/systemd/system/multi-user.target.wants/${name}.service`)).isSymbolicLink())
+})
+
 test('network files go to the directory of systemd-networkd', async () => {
   const { apply, text } = machine()
   await apply('#cloud-config\ncoreos:\n  units:\n  - name: 10-a.network\n    content: "[Match]"\n')
@@ -207,7 +244,7 @@ test('network files go to the directory of systemd-networkd', async () => {
 
 test('the OEM file is written only if it has an ID', async () => {
   const { apply, text, at } = machine()
-  await apply('#cloud-config\ncoreos:\n  oem:\n    name: A\n')
+  await apply('#cloud-config\ncoreos:\n  oem:\n    name: A\n', 1)
   assert.not.ok(existsSync(at('etc/oem-release')))
   await apply('#cloud-config\ncoreos:\n  oem:\n    id: a\n    version-id: 1.50\n')
   assert.is(text('etc/oem-release'), 'ID="a"\nVERSION_ID="1.50"\n')

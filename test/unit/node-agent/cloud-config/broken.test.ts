@@ -8,9 +8,10 @@ const test = suite('mistakes in cloud-configs')
 
 const HOST: Host = {
   addresses: { private_ipv4: '10.0.0.5' },
-  hasUser: (name) => name === 'root',
+  account: (name) =>
+    name === 'root' ? { uid: 0, gid: 0, home: '/root', shell: '/bin/sh', gecos: '', groups: ['root'] } : undefined,
   hasGroup: (name) => ['root', 'sudo'].includes(name),
-  hasUnit: (name) => name === 'docker.service',
+  hasUnit: (name) => ['docker.service', 'etcd.service'].includes(name),
   hasFolder: (path) => path === '/etc',
   hasInterface: (name) => name === 'eth0',
 }
@@ -98,7 +99,7 @@ const FILES: readonly Row[] = [
 
 const REST: readonly Row[] = [
   ['users:\n- gecos: a', 3, /no name/],
-  ['coreos:\n  locksmith:\n    window_start: 25:00', 4, /0 to 23/],
+  ['coreos:\n  locksmith:\n    window_start: 25:00\n    window_length: 1h', 4, /0 to 23/],
   ['coreos:\n  units:\n  - name: a', 4, /suffix such as \.service/],
   ['coreos:\n  units:\n  - name: b.service\n    command: start', 5, /no unit b\.service/],
   ['hostname: a$public_ipv6', 2, /\$public_ipv6 is not known: write COREOS_PUBLIC_IPV6=/],
@@ -108,7 +109,7 @@ const REST: readonly Row[] = [
     /ExecStart=\?/,
   ],
   ['users:\n- name: a\n  no_create_home: true\n  ssh_authorized_keys: [K]', 5, /home directory/],
-  ['coreos:\n  update:\n    group: a b', 4, /not a valid label/],
+  ['coreos:\n  update:\n    group: a b\n    server: https://a.example', 4, /not a valid label/],
   ['coreos:\n  fleet:\n    metadata: a=b,c', 4, /c is not a valid machine label/],
   ['coreos:\n  units:\n  - name: a.service\n    enable: true\n    content: "[Service]"', 5, /\[Install\]/],
   ['write_files:\n- path: /etc', 3, /is a directory/],
@@ -117,7 +118,29 @@ const REST: readonly Row[] = [
   ['write_files:\n- path: /a/../b', 3, /write the resolved path/],
 ]
 
-const WITH_HEADER = [...SYNTAX, ...KEYS, ...TYPES, ...FILES, ...REST].map(
+const withUnit = (entry: string): string => `coreos:\n  units:\n  - ${entry}`
+
+const IGNORED: readonly Row[] = [
+  ['coreos:\n  locksmith: {window-start: "Sun 04:00"}', 3, /window_length is missing/],
+  ['coreos:\n  locksmith: {window-length: 1h}', 3, /window_start is missing/],
+  ['coreos:\n  update: {group: beta}', 3, /only labels the machine/],
+  ['coreos:\n  update: {server: "https://a.example/v1/update/"}', 3, /Omaha/],
+  ['coreos:\n  update: {server: a.example}', 3, /not an HTTP or HTTPS URL/],
+  ['coreos:\n  etcd2: {listen-client-urls: "https://0.0.0.0:2379"}', 3, /plain HTTP/],
+  ['coreos:\n  etcd: {name: a}\n  etcd2: {name: b}', 3, /etcd2\.name overrides/],
+  ['users:\n- name: root\n  groups: [sudo]', 4, /already exists, so groups is ignored/],
+  ['users:\n- name: a\n  groups: [wheel]', 4, /so sudo is used/],
+  ['users:\n- name: a\n  groups: [rkt]', 4, /so it is skipped/],
+  [withUnit('{name: etcd.service, command: start}'), 4, /has its own etcd\.service/],
+  [withUnit('{name: fleet.service, mask: true}'), 4, /cannot be stopped or masked/],
+  [withUnit('{name: fleet.socket, content: "[Socket]"}'), 4, /content is ignored/],
+  [withUnit('{name: etcd2.service, content: "[Service]\\nExecStart=/usr/bin/etcd2"}'), 4, /content is ignored/],
+  [withUnit('{name: fleet.service, drop-ins: [{name: a.conf, content: "[Service]\\nNice=1"}]}'), 4, /Nice= is ignored/],
+  [withUnit('{name: a.service, mask: true, content: "[Service]"}'), 4, /neither written nor enabled/],
+  [withUnit('{name: b.service, command: stop}'), 4, /nothing to stop/],
+]
+
+const WITH_HEADER = [...IGNORED, ...SYNTAX, ...KEYS, ...TYPES, ...FILES, ...REST].map(
   ([text, line, says]): Row => [`#cloud-config\n${text}\n`, line, says],
 )
 

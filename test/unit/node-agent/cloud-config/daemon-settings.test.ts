@@ -19,6 +19,8 @@ function configOf(sections: string) {
 
 const URL = 'https://10.0.0.1:6443/#machine:abc123.0123456789abcdef:sha256:0123'
 
+const BOTH_PORTS = '127.0.0.1:4001,127.0.0.1:2379'
+
 const ROWS: readonly (readonly [sections: string, parts: Partial<DaemonSettings>])[] = [
   [`etcd:\n  discovery: ${URL}`, { discovery: URL }],
   [`etcd2:\n  name: n\n  discovery: ${URL}`, { discovery: URL, name: 'n' }],
@@ -29,7 +31,21 @@ const ROWS: readonly (readonly [sections: string, parts: Partial<DaemonSettings>
   ],
   ['flannel:\n  interface: eth0', { interface: 'eth0' }],
   ['update:\n  reboot-strategy: off', { reboots: { strategy: 'off', window: undefined } }],
-  ['update:\n  group: beta', { labels: { 'flotilla.dev/update-group': 'beta' } }],
+  [
+    'update:\n  group: beta\n  server: https://a.example/os',
+    { labels: { 'flotilla.dev/update-group': 'beta' }, channel: { url: 'https://a.example/os', name: 'beta' } },
+  ],
+  ['flannel:\n  interface: $private_ipv4', { address: '192.0.2.1' }],
+  ['etcd:\n  addr: $private_ipv4:4001', { agent: { FLOTILLA_ETCD_V2_BRIDGE_PORTS: '4001' } }],
+  [
+    'etcd2:\n  listen-client-urls: http://0.0.0.0:2379,http://localhost:4001',
+    { agent: { FLOTILLA_ETCD_V2_LISTEN: BOTH_PORTS, FLOTILLA_ETCD_V2_BRIDGE_PORTS: '2379' } },
+  ],
+  ['units:\n- {name: etcd2.service, enable: true}', { agent: { FLOTILLA_ETCD_V2_LISTEN: BOTH_PORTS } }],
+  [
+    'units:\n- {name: flanneld.service, enable: true}',
+    { needsNetwork: true, agent: { FLOTILLA_DOCKER_OVERLAY: 'true', FLOTILLA_ETCD_V2_BRIDGE_PORTS: '' } },
+  ],
   ['units:\n- name: locksmithd.service\n  mask: true', { reboots: { strategy: 'off', window: undefined } }],
   [
     'locksmith:\n  window_start: Thu 04:00\n  window_length: 1h30m',
@@ -46,19 +62,17 @@ for (const [sections, wanted] of ROWS)
     const { config, findings } = configOf(sections)
     const parts = readDaemonSettings(config)
     const given = Object.fromEntries(Object.entries(parts).filter(([, value]) => value !== undefined))
-    assert.equal(given, { labels: {}, ...wanted })
+    assert.equal(given, { labels: {}, agent: {}, ...wanted })
     assert.equal(findings, [])
     const steps = planCloudConfig(config, { hostname: 'm1', addresses: {}, environment: '' })
     assert.equal(steps, [], 'nothing of the daemons themselves is written or started')
   })
 
 test('ineffective settings are reported once per section', () => {
-  const { findings } = configOf(
-    'etcd:\n  name: a\n  addr: 10.0.0.5:4001\n  peer-addr: 10.0.0.5:7001\nfleet:\n  verbosity: 1',
-  )
+  const { findings } = configOf('etcd:\n  name: a\n  cors: a\n  peer-addr: 10.0.0.5:7001\nfleet:\n  verbosity: 1')
   assert.match(
     findings.join('\n'),
-    /^5: addr, peer_addr of etcd have no effect here: .*\n8: verbosity of fleet has no effect here: .*$/,
+    /^5: cors, peer_addr of etcd have no effect here: .*\n8: verbosity of fleet has no effect here: .*$/,
   )
 })
 

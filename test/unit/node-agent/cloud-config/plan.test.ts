@@ -39,10 +39,22 @@ hostname: h
 `)
   assert.equal(steps, [
     ...['hostname h', 'user u', 'user core', 'keys core: K', 'file /f', 'file /etc/hosts'],
-    ...['unmask /run/systemd/system/a.service', 'file /run/systemd/system/a.service.d/1.conf', 'enable a.service'],
+    ...['unmask /run/systemd/system/a.service', 'file /run/systemd/system/a.service.d/1.conf'],
     ...['mask /etc/systemd/system/b.service', 'file /etc/systemd/network/c.network'],
-    ...['restart systemd-networkd.service', 'restart a.service'],
+    ...['enable a.service', 'restart systemd-networkd.service', 'restart a.service'],
   ])
+})
+
+test('a daemon without content starts its stand-in, and one with its own content is an ordinary unit', () => {
+  const text = `coreos:
+  units:
+  - {name: etcd2.service, command: restart, enable: true}
+  - {name: locksmithd.service, command: start}
+  - {name: etcd.service, command: start, content: "[Service]\\nExecStart=/opt/etcd"}
+`
+  const own = ['file /etc/systemd/system/etcd.service', 'start etcd.service']
+  assert.equal(planned(text), [own[0], 'start etcd2.service', own[1]])
+  assert.equal(planned(text, { hasUnit: () => true }), own)
 })
 
 test('known addresses are written to /etc/environment unless the cloud-config writes it', () => {

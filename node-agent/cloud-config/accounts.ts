@@ -1,0 +1,72 @@
+/** The users and groups that a file can assume, as on CoreOS, and the owners of files. Pure. */
+import type { CloudConfig } from './schema.ts'
+import { entriesOf } from './unit-files.ts'
+
+/** The built-in administrator account of CoreOS. */
+export const CORE = 'core'
+
+/** Whether the file relies on `core` without necessarily listing it under `users`. */
+export function needsCore({ ssh_authorized_keys, users = [], write_files = [], coreos }: CloudConfig): boolean {
+  const texts = [
+    ...(coreos?.units ?? []).flatMap((unit) => [unit, ...(unit.drop_ins ?? [])]),
+    ...write_files.filter(({ path }) => path?.includes('/systemd/')),
+  ].flatMap(({ content }) => content?.text ?? [])
+  return (
+    ssh_authorized_keys !== undefined ||
+    users.some(({ groups, primary_group }) => primary_group === CORE || groups?.includes(CORE)) ||
+    write_files.some(({ owner, path }) => owner?.split(':').includes(CORE) || path?.startsWith(`/home/${CORE}/`)) ||
+    texts.flatMap(entriesOf).some(({ key, value }) => /^(Socket)?(User|Group)$/.test(key) && value === CORE)
+  )
+}
+
+/** Groups that every CoreOS host has. A host that lacks one does not have the software that it controls. */
+export const COREOS_GROUPS = [
+  'docker',
+  'etcd',
+  'fleet',
+  'portage',
+  'rkt',
+  'rkt-admin',
+  'sudo',
+  'systemd-journal',
+  'wheel',
+]
+
+const EQUIVALENT_GROUPS: ReadonlyMap<string, string> = new Map([
+  ['wheel', 'sudo'],
+  ['sudo', 'wheel'],
+])
+
+/** The host's group for a supplementary group. Undefined for a CoreOS group that has no equivalent. */
+export function groupOnHost(group: string, hasGroup: (name: string) => boolean): string | undefined {
+  if (hasGroup(group) || !COREOS_GROUPS.includes(group)) return group
+  const other = EQUIVALENT_GROUPS.get(group)
+  return other !== undefined && hasGroup(other) ? other : undefined
+}
+
+const MAX_ID = 2 ** 32 - 2
+
+/** A numeric ID needs no account, as with chown. */
+export const isId = (text: string): boolean => /^\d{1,10}$/.test(text) && Number(text) <= MAX_ID
+
+interface Ids {
+  readonly uid: number
+  readonly gid: number
+}
+
+interface Accounts {
+  readonly account: (user: string) => Ids | undefined
+  readonly gidOf: (group: string) => number | undefined
+}
+
+/** Resolves `USER`, `USER:`, `USER:GROUP` or `:GROUP`. An omitted part is root. Throws for an unknown name. */
+export function resolveOwner(owner: string, { account, gidOf }: Accounts): Ids {
+  const [user = '', group] = owner.split(':')
+  const idOf = (name: string, found: number | undefined): number => {
+    if (found === undefined && !isId(name)) throw new Error(`cannot set the owner ${owner}: ${name} does not exist`)
+    return found ?? Number(name)
+  }
+  const uid = user === '' ? 0 : idOf(user, account(user)?.uid)
+  if (group === undefined) return { uid, gid: 0 }
+  return { uid, gid: group === '' ? (account(user)?.gid ?? 0) : idOf(group, gidOf(group)) }
+}

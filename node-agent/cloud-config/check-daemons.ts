@@ -1,0 +1,90 @@
+/** Checks the sections of the CoreOS daemons, and warns about each setting that is not applied. */
+import { isIP } from 'node:net'
+import { clientAddresses } from './agent-settings.ts'
+import type { CheckContext } from './check.ts'
+import { ineffectiveSettings, isLabel, isOmahaUrl, readMetadata, settingOf } from './daemon-settings.ts'
+import type { CloudConfig } from './schema.ts'
+
+export function checkDaemons(config: CloudConfig, checking: CheckContext): void {
+  checkDaemonSections(config, checking)
+  checkIncompleteSections(config, checking)
+  checkUpdateServer(config, checking)
+  for (const { section, key, text, served } of clientAddresses(config))
+    if (served === undefined)
+      checking.findings.warn(
+        checking.placeOf('coreos', section, key),
+        `${text} is ignored: the agent serves etcd clients over plain HTTP on ports 4001 and 2379 only`,
+      )
+}
+
+function checkUpdateServer({ coreos: { update = {} } = {} }: CloudConfig, { placeOf, findings }: CheckContext): void {
+  const { server, group } = update
+  const place = (key: string) => placeOf('coreos', 'update', key)
+  const advice = 'set server to the URL of a directory from "flotilla os publish"'
+  if (!server) {
+    if (group) findings.warn(place('group'), `without server, group only labels the machine: ${advice}`)
+  } else if (isOmahaUrl(server)) findings.warn(place('server'), `an Omaha server has no effect here: ${advice}`)
+  else if (!/^https?:\/\//.test(server) || !URL.canParse(server))
+    findings.error(place('server'), `${server} is not an HTTP or HTTPS URL: ${advice}`)
+  else if (group?.includes('_'))
+    findings.error(place('group'), `${group} is not a valid channel name: replace _ with -`)
+}
+
+/** Warns about settings that are ignored because another one is missing or takes precedence. */
+function checkIncompleteSections({ coreos = {} }: CloudConfig, { placeOf, findings }: CheckContext): void {
+  const { locksmith: { window_start: start, window_length: length } = {}, oem = {} } = coreos
+  if (start !== undefined && length === undefined)
+    findings.error(placeOf('coreos', 'locksmith', 'window_start'), 'window_length is missing: add it, for example 1h')
+  if (start === undefined && length !== undefined)
+    findings.error(
+      placeOf('coreos', 'locksmith', 'window_length'),
+      'window_start is missing: add it, for example Sun 04:00',
+    )
+  if (!oem.id && Object.keys(oem).length > 0)
+    findings.warn(placeOf('coreos', 'oem'), 'oem is ignored without an id: add id')
+  for (const [winner, loser, key] of OVERRIDES) {
+    const [used, ignored] = [settingOf(coreos, winner, key), settingOf(coreos, loser, key)]
+    if (used !== undefined && ignored !== undefined && used !== ignored)
+      findings.warn(placeOf('coreos', loser, key), `${winner}.${key} overrides this setting: remove one of the two`)
+  }
+}
+
+const OVERRIDES = [
+  ['etcd2', 'etcd', 'discovery'],
+  ['etcd2', 'etcd', 'name'],
+  ['fleet', 'flannel', 'public_ip'],
+] as const
+
+function checkDaemonSections(
+  { coreos = {} }: CloudConfig,
+  { placeOf, findings, host, discoveryFault }: CheckContext,
+): void {
+  for (const [section, settings] of Object.entries(coreos)) {
+    const idle = Array.isArray(settings) ? undefined : ineffectiveSettings(section, settings ?? {})
+    if (idle) findings.warn(placeOf('coreos', section, idle.first), idle.message)
+  }
+  for (const section of ['etcd', 'etcd2'] as const) {
+    const url = settingOf(coreos, section, 'discovery')
+    const why = url === undefined ? undefined : discoveryFault?.(url)
+    if (why) findings.error(placeOf('coreos', section, 'discovery'), why)
+  }
+  const wanted = settingOf(coreos, 'flannel', 'interface')
+  const createsInterfaces = coreos.units?.some(({ name }) => /\.(netdev|link)$/.test(name ?? ''))
+  if (wanted !== undefined && !isIP(wanted) && !createsInterfaces && host && !host.hasInterface(wanted))
+    findings.error(
+      placeOf('coreos', 'flannel', 'interface'),
+      `there is no interface ${wanted} on this host: use an existing one`,
+    )
+  const group = settingOf(coreos, 'update', 'group')
+  if (group !== undefined && !isLabel(group))
+    findings.error(
+      placeOf('coreos', 'update', 'group'),
+      `${group} is not a valid label: use only letters, digits, - _ and .`,
+    )
+  const { wrong } = readMetadata(settingOf(coreos, 'fleet', 'metadata') ?? '')
+  if (wrong !== undefined)
+    findings.error(
+      placeOf('coreos', 'fleet', 'metadata'),
+      `${wrong} is not a valid machine label: write key=value, with only letters, digits, - _ and .`,
+    )
+}
