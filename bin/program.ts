@@ -27,7 +27,7 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
   'Inspect and troubleshoot:': ['status', 'why', 'journal', 'top', 'exec'],
   'Maintain machines:': ['cordon', 'uncordon', 'drain', 'reboot', 'update', 'machine'],
-  'Set up hosts:': ['install', 'uninstall', 'token', 'join', 'cloud-config'],
+  'Set up hosts:': ['install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
   'Access and security:': ['user', 'certs', 'authority', 'secrets'],
   'Storage and backup:': ['backup', 'restore', 'cluster'],
   'Coordinate through etcd v2:': ['lock', 'elect', 'discovery'],
