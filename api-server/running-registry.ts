@@ -1,9 +1,12 @@
-/** Starts the registry and its background loops: the store watch, CRDs, migrations, RBAC and Event expiry. */
+/** Starts the registry and its background loops: the store watch, CRDs, migrations, RBAC, quotas and Event expiry. */
 import type { Logger } from 'pino'
 import { KINDS } from '../crds/index.ts'
 import { startAdmission } from './admission/index.ts'
 import type { Authorizer } from './auth/rbac/authorizer.ts'
+import { WebhookClient } from './backends/webhook-client.ts'
 import { runEventExpiry } from './controllers/event-expiry.ts'
+import { runQuotaStatus } from './controllers/quota-status.ts'
+import { createWebhookConverter } from './custom/conversion-webhook.ts'
 import { createCustomKinds, withDefinitions } from './custom/index.ts'
 import type { HealthCheck } from './http/routes/non-resource-routes.ts'
 import { grantAnnouncedNames } from './legacy/etcd-v2/announced/migration.ts'
@@ -22,6 +25,7 @@ export type Cleanup = () => Promise<unknown>
 export interface RunningRegistry {
   readonly registry: Registry
   readonly authorizer: Authorizer
+  readonly webhooks: WebhookClient
   readonly people: UserEventRecorder
   readonly checks: readonly HealthCheck[]
   /** Resolves with the cause if the store watch fails. The caches are then stale until a restart. */
@@ -34,6 +38,8 @@ export interface RunningRegistry {
 export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup[]): Promise<RunningRegistry> {
   const feed = new Feed(store, withDefinitions(KINDS), log)
   const registry = new Registry(store, feed)
+  const webhooks = new WebhookClient()
+  registry.conversion.webhook = createWebhookConverter(registry, webhooks)
   const custom = createCustomKinds(registry, log)
   const stop = new AbortController()
   let failing: string | undefined
@@ -52,16 +58,17 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
   const loops: Promise<unknown>[] = [following]
   cleanups.push(() => {
     stop.abort()
+    webhooks.close()
     return Promise.all(loops)
   })
   await ensureNamespaces(registry)
   await allocateStoredServiceAddresses(registry, log)
   loops.push((await startMigration(registry, PAUSE_STORED_POLICIES, log, stop.signal)).ended)
   loops.push((await startMigration(registry, grantAnnouncedNames(registry), log, stop.signal)).ended)
-  loops.push((await startAdmission(registry, log, stop.signal)).ended)
   const rbac = await startRbac(registry, log, stop.signal)
+  loops.push((await startAdmission({ registry, authorizer: rbac.authorizer, webhooks }, log, stop.signal)).ended)
   loops.push(rbac.ended, custom.run(stop.signal), runEventExpiry(registry, log, stop.signal))
-  loops.push(runNamespaceController(registry, log, stop.signal))
+  loops.push(runNamespaceController(registry, log, stop.signal), runQuotaStatus(registry, log, stop.signal))
   const userEvents = createUserEventRecorder(registry, log)
   registry.witness = userEvents.saw
   loops.push(userEvents.run(stop.signal))
@@ -73,5 +80,5 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
   const close = () => {
     closing = true
   }
-  return { registry, authorizer: rbac.authorizer, people: userEvents, checks, failed, closing: close }
+  return { registry, authorizer: rbac.authorizer, webhooks, people: userEvents, checks, failed, closing: close }
 }

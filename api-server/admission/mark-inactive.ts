@@ -1,10 +1,14 @@
 /** The migration that keeps a newly enforced kind of policy from taking effect on upgrade. */
 import { INACTIVE, isInactive } from '../../crds/kind/inactive.ts'
-import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Migration } from '../migrations/migration.ts'
 
 /** Annotates the stored objects of `kind` that `hasPolicy` selects as inactive, once. */
-export function markInactive(name: string, kind: Kind, hasPolicy: (object: ApiObject) => boolean): Migration {
+export function markInactive(
+  name: string,
+  kind: Migration['kind'],
+  hasPolicy: (object: ApiObject) => boolean,
+): Migration {
   return {
     name,
     kind,

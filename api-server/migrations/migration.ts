@@ -14,7 +14,7 @@ import type { Compare } from '../store/store.ts'
 export interface Migration {
   /** Names the marker key. It must never change once released. */
   readonly name: string
-  readonly kind: Kind
+  readonly kind: Kind | readonly Kind[]
   /** The migrated object, or undefined if it needs no change. Pure and idempotent: a crash repeats the migration. */
   migrate(object: ApiObject): ApiObject | undefined
 }
@@ -57,15 +57,15 @@ export async function startMigration(
 }
 
 async function migrateAll(registry: Registry, migration: Migration, log: Logger): Promise<void> {
-  const { kind } = migration
   const pending: Compare = { key: `/once/${migration.name}`, modified: 0n }
   const isComplete = (await registry.store.get(pending.key)).kv !== undefined
   // The cache must include the writes of other servers: the objects to migrate, or their finished migration.
   await registry.fresh.ensure()
   if (isComplete) return
-  for (const { namespace, name } of [...registry.feed.cache(kind).entries.from('')])
-    if (await migrateOne(registry, migration, { kind, namespace, name }, pending))
-      log.info({ migration: migration.name, kind: kind.kind, namespace, object: name }, 'migrated a stored object')
+  for (const kind of [migration.kind].flat())
+    for (const { namespace, name } of [...registry.feed.cache(kind).entries.from('')])
+      if (await migrateOne(registry, migration, { kind, namespace, name }, pending))
+        log.info({ migration: migration.name, kind: kind.kind, namespace, object: name }, 'migrated a stored object')
   const value = Buffer.from(new Date().toISOString())
   await registry.store.txn({ compare: [pending], operations: [{ do: 'put', key: pending.key, value }] })
   await registry.fresh.ensure()

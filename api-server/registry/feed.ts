@@ -34,6 +34,8 @@ export class Feed {
   readonly #store: Store
   readonly #log: Logger
   readonly kinds: ServedKinds
+  /** Called with `<namespace or ->/<name>` after an object of any kind has changed. Must not throw. */
+  onChange: ((key: string, kind: Kind) => void) | undefined
   readonly #caches = new Map<string, KindCache>()
   /** By storage prefix, which a kind shares with its other versions and its views. */
   readonly #readers = new Map<string, KindCache[]>()
@@ -221,6 +223,7 @@ export class Feed {
       for (const cache of place.caches)
         if (type === 'put') cache.put(place.key, kv.value, kv.modified)
         else cache.remove(place.key, kv.modified)
+      if (place.caches[0]) this.onChange?.(place.key, place.caches[0].kind)
     }
     const last = batch.at(-1)
     if (last !== undefined) this.#advance(last.kv.modified)

@@ -42,11 +42,12 @@ export class KindCache {
   }
 
   /**
-   * Takes over the watchers of `before` after a CRD change. If the selectable fields differ, the watches are closed
-   * instead, and clients resume from their last resourceVersion.
+   * Takes over the watchers of `before` after a CRD change. If the selectable fields or the conversion strategy
+   * differ, the watches are closed instead, and clients resume from their last resourceVersion.
    */
   succeeding(before: KindCache): this {
-    if (isDeepStrictEqual(selectablePaths(before.kind), selectablePaths(this.kind))) this.#watchers = before.#watchers
+    const traits = (kind: Kind) => [selectablePaths(kind), kind.needsWebhook]
+    if (isDeepStrictEqual(traits(before.kind), traits(this.kind))) this.#watchers = before.#watchers
     else before.#watchers.end()
     return this
   }
@@ -90,6 +91,13 @@ export class KindCache {
       return this.#makeEntry(key, bytes, version, storedAs)
     if (view) return this.#makeEntry(key, projectBytes(view, bytes), version)
     return this.#makeEntry(key, structure ? this.#asStructured(structure, bytes, version) : bytes, version)
+  }
+
+  /** The entry for `object`, which a webhook converted from the version that `from` is stored in. */
+  convertedEntry(from: Entry, object: ApiObject): Entry {
+    this.kind.structure?.prune(object)
+    this.kind.structure?.fillDefaults(object)
+    return this.#makeEntry(from.key, this.encoding.render(this.encoding.encode(object), from.version), from.version)
   }
 
   /** Prunes and defaults the object according to the current CRD schema. */

@@ -12,8 +12,17 @@ import { CustomResourceDefinition } from '../../crds/index.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind/kind.ts'
 import { snapshotBytes } from '../store/snapshot/file.ts'
 import { type Compare, MAX_OPERATIONS, type Operation, type Store, type Transaction } from '../store/store.ts'
-import { type AdmissionPlugin, type AdmittedWrite, createAdmission, rejection } from './admission.ts'
+import {
+  type AdmissionPlugin,
+  type AdmissionTarget,
+  admitWrite,
+  type Commit,
+  createAdmission,
+  rejection,
+  selectPlugins,
+} from './admission.ts'
 import { allocate, releaseAllocations } from './allocation.ts'
+import { Conversion, contentVersion, isInStorageVersion, needsConversion } from './conversion.ts'
 import {
   checkPreconditions,
   finalizersFor,
@@ -24,6 +33,7 @@ import {
   resolveGracePeriod,
 } from './deletion.ts'
 import {
+  createEncoding,
   type Entry,
   managedFieldsOf,
   type ObjectLocation,
@@ -39,7 +49,6 @@ import { AS_APPLIED, recordOwnership, takeManagedFields } from './managed-fields
 import { checkObjectSize } from './object-size.ts'
 import { isNoOp, prepareCreate, prepareUpdate, type Subresource, updateGeneration } from './prepare.ts'
 import { resolveReferences } from './related-objects.ts'
-import { type Admitted, admit } from './validate.ts'
 import { createThroughView, deleteThroughView, hasView, isView, updateThroughView } from './view-writes.ts'
 import type { DeleteOptions, WriteObserver, WriteOptions, WriteResult } from './writes.ts'
 
@@ -47,11 +56,14 @@ export type { ObjectLocation }
 
 /** Attempts for an unconditional write before it fails with a conflict. */
 const MAX_ATTEMPTS = 16
+/** Writes that call a webhook are not serialized, so they also race with each other. */
+const MAX_UNQUEUED_ATTEMPTS = 64
 
 export class Registry {
   readonly feed: Feed
   readonly store: Store
   readonly fresh: CacheSync
+  readonly conversion: Conversion
   witness: WriteObserver | undefined
   plugins: readonly AdmissionPlugin[] = []
   readonly #queue = new KeyedQueue()
@@ -60,6 +72,7 @@ export class Registry {
     this.store = store
     this.feed = feed
     this.fresh = new CacheSync(store, feed)
+    this.conversion = new Conversion(feed)
   }
 
   find({ kind, namespace, name }: ObjectLocation): Entry | undefined {
@@ -79,46 +92,41 @@ export class Registry {
     options: WriteOptions = {},
   ): Promise<WriteResult> {
     if (hasView(kind)) return createThroughView(this, kind, namespace, input, options)
-    const now = new Date()
+    const stamp = { uid: randomUUID(), now: new Date() }
     const given = takeManagedFields(input.metadata)
-    prepareCreate(kind, input, { uid: randomUUID(), now })
-    const refusal = kind.join && (await resolveReferences(this, kind, namespace, input))
-    if (refusal !== undefined) throw rejection(kind, input, refusal)
-    if (options.author) kind.authored?.(input, options.author)
-    const { object, warnings } = await this.#admit({ kind, namespace, previous: undefined }, input, options)
+    const prepare = async (object: ApiObject) => {
+      prepareCreate(kind, object, stamp)
+      const refusal = kind.join && (await resolveReferences(this, kind, namespace, object))
+      if (refusal !== undefined) throw rejection(kind, object, refusal)
+      if (options.author) kind.authored?.(object, options.author)
+      return object
+    }
+    await prepare(input)
+    const target: AdmissionTarget = { operation: 'CREATE', kind, namespace, name: undefined, options }
+    const admission = createAdmission(selectPlugins(this.plugins, target), target, { previous: undefined, prepare })
+    const { object, warnings } = await admitWrite(admission, target, input, undefined)
     const place = { kind, namespace, name: object.metadata.name }
     if (this.find(place)) await this.#rejectExisting(place)
-    recordOwnership(
-      options.ownership,
-      { kind, before: undefined, after: object, held: () => undefined, given, now },
-      false,
-    )
+    const write = { kind, before: undefined, after: object, held: () => undefined, given, now: stamp.now }
+    recordOwnership(options.ownership, write, false)
     if (options.dryRun) {
       const given = await allocate(this, place, object)
+      await admission?.commit(object, DRY_RUN)
       return { warnings, ...this.#render(place, this.#encode(kind, given.object), undefined) }
     }
-    return this.#serialize(place, async () => {
+    return this.#serialize(place, NO_PLUGINS, async () => {
       if (this.find(place)) throw alreadyExists(kind, place.name)
       const given = await allocate(this, place, object)
       const stored = this.#encode(kind, given.object)
       checkObjectSize(stored)
+      const value = needsConversion(kind) ? await this.#toStorage(kind, given.object) : stored
       const compare = [...definitionGuard(this.feed, kind), ...given.compare]
-      const version = await this.#commit(place, stored, 0n, { ...given, compare })
+      const commit = this.#committer(place, value, 0n, { ...given, compare })
+      const version = await (admission ? admission.commit(object, commit) : commit())
       if (version === null) return undefined
-      this.#notify(options, { kind, before: undefined, after: object })
+      this.#notify(options, write)
       return { warnings, ...this.#written(place, stored, version) }
     })
-  }
-
-  /** Validates a create or an update of the spec, between the mutating and the validating admission plugins. */
-  async #admit(write: AdmittedWrite, input: ApiObject, options: WriteOptions): Promise<Admitted> {
-    const { kind, previous } = write
-    const admission = createAdmission(this.plugins, write, options)
-    if (admission) await admission.run('mutate', input)
-    const { object, warnings } = admit(kind, input, options.asNew ? undefined : previous, options)
-    if (previous === undefined) options.guard?.(object, object)
-    if (admission) await admission.run('validate', object)
-    return { object, warnings: [...(admission?.warnings ?? []), ...warnings, ...(kind.warn?.(object, previous) ?? [])] }
   }
 
   /** Throws 409, unless another server has just deleted the object. */
@@ -136,50 +144,58 @@ export class Registry {
     options: WriteOptions = {},
   ): Promise<WriteResult> {
     if (isView(place)) return updateThroughView(this, place, change, options)
-    return this.#serialize(place, () => this.#tryUpdate(place, change, subresource, options))
+    const { kind, namespace, name } = place
+    const target = { operation: 'UPDATE', kind, namespace, name, part: subresource, options } as const
+    const plugins = selectPlugins(this.plugins, target)
+    return this.#serialize(place, plugins, () => this.#tryUpdate(target, change, plugins))
   }
 
   /**
-   * Serializes writes per object and retries `attempt` while it returns undefined, after a race with another server.
+   * Serializes writes per object and retries `attempt` while it returns undefined, after a race with another writer. A
+   * write that waits for a webhook bypasses the queue, where it would delay the others, such as a machine's heartbeat.
    */
-  #serialize(place: ObjectLocation, attempt: () => Promise<WriteResult | undefined>): Promise<WriteResult> {
-    const { kind, namespace, name } = place
-    return this.#queue.take(storeKey(kind, namespace, name), async () => {
-      for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
+  #serialize(
+    { kind, namespace, name }: ObjectLocation,
+    plugins: readonly AdmissionPlugin[],
+    attempt: () => Promise<WriteResult | undefined>,
+  ): Promise<WriteResult> {
+    const isRemote = plugins.some((plugin) => plugin.isRemote)
+    const run = async () => {
+      for (let left = isRemote ? MAX_UNQUEUED_ATTEMPTS : MAX_ATTEMPTS; left > 0; left--) {
         const written = await this.fresh.retryIfBehind(attempt)
         if (written !== undefined) return written
       }
       throw conflict(kind, name)
-    })
+    }
+    return isRemote ? run() : this.#queue.take(storeKey(kind, namespace, name), run)
   }
 
   /** Returns undefined after a conflict, once the cache has the newer version. */
   async #tryUpdate(
-    place: ObjectLocation,
+    place: AdmissionTarget & ObjectLocation & { readonly part: Subresource },
     change: (current: ApiObject) => ApiObject,
-    subresource: Subresource,
-    options: WriteOptions,
+    plugins: readonly AdmissionPlugin[],
   ): Promise<WriteResult | undefined> {
-    const { kind, namespace, name } = place
-    const entry = this.get(place)
+    const { kind, name, part: subresource, options } = place
+    const cached = this.get(place)
+    const entry = cached.storedAs === undefined ? cached : await this.conversion.entry(kind, cached)
     const current = objectOf(entry)
     options.guard?.(current)
     const changed = change(parseWithLazyManagedFields(entry))
     const expected = changed.metadata.resourceVersion
     if (expected && expected !== String(entry.version)) throw conflict(kind, name)
     const given = takeManagedFields(changed.metadata)
-    const prepared = prepareUpdate(kind, current, changed, subresource)
+    const prepare = (object: ApiObject) => prepareUpdate(kind, current, object, subresource)
     const held = () => managedFieldsOf(entry)
     const managedFields = { stored: held, applied: appliedFields(options, given) }
-    const { object, warnings } =
-      subresource === undefined
-        ? await this.#admit({ kind, namespace, previous: current, managedFields }, prepared, options)
-        : admit(kind, prepared, options.asNew ? undefined : current, options)
+    const admission = createAdmission(plugins, place, { previous: current, managedFields, prepare })
+    const { object, warnings } = await admitWrite(admission, place, prepare(changed), current)
     if (subresource === undefined) updateGeneration(kind, current, object)
     const write = { kind, before: current, after: object, held, given, now: new Date() }
     const isSame = recordOwnership(options.ownership, write, isNoOp(current, object))
     const allocated = await allocate(this, place, isSame ? withManagedFieldsFrom(entry, object) : object, current)
-    if (isSame && allocated.isWhole) return { bytes: entry.bytes, name, warnings }
+    // Rewriting an unchanged object is how clients migrate it to a new storage version.
+    if (isSame && allocated.isWhole && isInStorageVersion(kind, cached)) return { bytes: entry.bytes, name, warnings }
     options.guard?.(current, object)
     const stored = this.#encode(kind, allocated.object)
     if (isReadyForRemoval(object)) {
@@ -187,10 +203,12 @@ export class Registry {
       if (isRemoved) this.#notify(options, write)
       return isRemoved ? { warnings, gone: isRemoved, ...this.#render(place, stored, entry.version) } : undefined
     }
-    const removesFinalizer = (object.metadata.finalizers?.length ?? 0) < (current.metadata.finalizers?.length ?? 0)
+    const removesFinalizer = finalizerCount(object) < finalizerCount(current)
     checkObjectSize(stored, { before: entry.bytes, isStatus: subresource === 'status', removesFinalizer })
+    const value = needsConversion(kind) ? await this.#toStorage(kind, allocated.object) : stored
+    const commit = options.dryRun ? DRY_RUN : this.#committer(place, value, entry.version, allocated)
+    const version = await (admission ? admission.commit(object, commit) : commit())
     if (options.dryRun) return { warnings, ...this.#render(place, stored, entry.version) }
-    const version = await this.#commit(place, stored, entry.version, allocated)
     if (version === null) {
       if (expected) throw conflict(kind, name)
       return undefined
@@ -205,12 +223,16 @@ export class Registry {
    */
   async delete(place: ObjectLocation, options: DeleteOptions = {}): Promise<WriteResult> {
     if (isView(place)) return deleteThroughView(this, place, options)
-    return this.#serialize(place, async () => {
+    const target: AdmissionTarget = { operation: 'DELETE', ...place, options }
+    const plugins = selectPlugins(this.plugins, target)
+    return this.#serialize(place, plugins, async () => {
       const entry = this.get(place)
       const object = objectOf(entry)
+      // A deletion changes only metadata, so it works without the conversion webhook.
+      if (entry.storedAs !== undefined) object.apiVersion = entry.storedAs
       options.guard?.(object)
       checkPreconditions(place.kind, object, options.preconditions)
-      const admission = createAdmission(this.plugins, { ...place, previous: object }, options)
+      const admission = createAdmission(plugins, target, { previous: object })
       if (admission) await admission.run('validateDelete', object)
       const graceSeconds = resolveGracePeriod(place.kind, object, options.graceSeconds)
       const finalizers = finalizersFor(place.kind, object, options.propagation)
@@ -235,10 +257,14 @@ export class Registry {
     marked: ApiObject | undefined,
     { dryRun }: DeleteOptions,
   ): Promise<WriteResult | undefined> {
-    if (marked === undefined) return { bytes: entry.bytes, name: place.name, warnings: [] }
-    const stored = this.#encode(place.kind, withManagedFieldsFrom(entry, marked))
-    const version = dryRun ? entry.version : await this.#commit(place, stored, entry.version)
-    return version === null ? undefined : { warnings: [], ...this.#render(place, stored, version) }
+    const { kind, name } = place
+    const apiVersion = contentVersion(kind, entry)
+    const { encode, render } = apiVersion
+      ? createEncoding({ ...kind, apiVersion, storedAs: apiVersion })
+      : this.feed.cache(kind).encoding
+    const stored = encode(withManagedFieldsFrom(entry, marked ?? objectOf(entry)))
+    const version = dryRun || !marked ? entry.version : await this.#committer(place, stored, entry.version)()
+    return version === null ? undefined : { warnings: [], name, bytes: render(stored, version) }
   }
 
   /** Removes the key. Returns false if the object was modified concurrently. */
@@ -263,10 +289,17 @@ export class Registry {
     return this.feed.cache(kind).encoding.encode(object)
   }
 
+  async #toStorage(kind: Kind, object: ApiObject): Promise<Buffer> {
+    const value = this.#encode(kind, await this.conversion.toStorage(kind, object))
+    checkObjectSize(value)
+    return value
+  }
+
   /** The response to a committed write. Reuses the cache's buffer if it is still current. */
   #written(place: ObjectLocation, stored: Buffer, version: bigint): { bytes: Buffer; name: string } {
     const entry = this.find(place)
-    return entry?.version === version ? { bytes: entry.bytes, name: place.name } : this.#render(place, stored, version)
+    const isCurrent = entry?.version === version && entry.storedAs === undefined
+    return isCurrent ? { bytes: entry.bytes, name: place.name } : this.#render(place, stored, version)
   }
 
   /** Renders `stored` for a response, without a resourceVersion if it has none yet. */
@@ -281,14 +314,13 @@ export class Registry {
     }
   }
 
-  #commit(
-    place: ObjectLocation,
-    value: Buffer,
-    expected: bigint,
-    also: Transaction = EMPTY_TRANSACTION,
-  ): Promise<bigint | null> {
+  #committer(place: ObjectLocation, value: Buffer, expected: bigint, own: Transaction = EMPTY_TRANSACTION): Commit {
     const key = storeKey(place.kind, place.namespace, place.name)
-    return this.#txn([{ key, modified: expected }, ...also.compare], [{ do: 'put', key, value }, ...also.operations])
+    return (also = EMPTY_TRANSACTION) =>
+      this.#txn(
+        [{ key, modified: expected }, ...own.compare, ...also.compare],
+        [{ do: 'put', key, value }, ...own.operations, ...also.operations],
+      )
   }
 
   /**
@@ -314,11 +346,17 @@ export class Registry {
   }
 }
 
+function finalizerCount({ metadata }: ApiObject): number {
+  return metadata.finalizers?.length ?? 0
+}
+
 function appliedFields({ ownership }: WriteOptions, given: unknown): unknown {
   return ownership === AS_APPLIED ? given : undefined
 }
 
 const DEFINITION = CustomResourceDefinition as Kind
+const NO_PLUGINS: readonly AdmissionPlugin[] = []
+const DRY_RUN: Commit = async () => 0n
 const NO_COMPARES: readonly Compare[] = []
 const EMPTY_TRANSACTION: Transaction = { compare: NO_COMPARES, operations: [] }
 

@@ -38,7 +38,7 @@ export async function createThroughView(
   const { of } = kind.view
   const emptySource = { apiVersion: of.apiVersion, kind: of.kind, metadata: object.metadata }
   const source = kind.view.absorb(emptySource, object)
-  const written = await registry.create(of, namespace, source, { ...options, strayFields: [] })
+  const written = await registry.create(of, namespace, source, { ...options, strayFields: [], via: kind })
   const allWarnings = [...warnings, ...written.warnings]
   return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings: allWarnings }
 }
@@ -61,9 +61,10 @@ export async function updateThroughView(
     return kind.view.absorb(source, admitted.object)
   }
   const written = await registry
-    .update({ kind: kind.view.of, ...place }, changeSource, undefined, options)
+    .update({ kind: kind.view.of, ...place }, changeSource, undefined, { ...options, via: kind })
     .catch((error: unknown) => rethrowAsView(kind, place.name, error))
-  return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings }
+  const allWarnings = [...new Set([...warnings, ...written.warnings])]
+  return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings: allWarnings }
 }
 
 /** Like `Registry.delete`: deletes the underlying object. */
@@ -74,7 +75,7 @@ export async function deleteThroughView(
 ): Promise<WriteResult> {
   registry.get({ kind, ...place })
   const written = await registry
-    .delete({ kind: kind.view.of, ...place }, options)
+    .delete({ kind: kind.view.of, ...place }, { ...options, via: kind })
     .catch((error: unknown) => rethrowAsView(kind, place.name, error))
   return { ...written, bytes: projectBytes(kind.view, written.bytes) }
 }

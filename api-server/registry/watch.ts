@@ -1,6 +1,7 @@
 /** Watches deliver history and then live events, without gaps or repeats. */
 import type { Kind } from '../../crds/kind/kind.ts'
 import { CompactedError, type Event, prefixRange } from '../store/store.ts'
+import { ChangeConverter } from './change-converter.ts'
 import { Change, eventLine, type Format } from './changes.ts'
 import { compileFilter, type Entry, type Filter, kindPrefix } from './entry.ts'
 import { expired } from './errors.ts'
@@ -11,8 +12,12 @@ export interface WatchOptions extends Filter {
   /** Send changes after this version. If undefined, first send all existing objects as ADDED. */
   readonly after: bigint | undefined
   readonly format: Format
+  /** The format shows only metadata, which is the same in all versions of a custom resource. */
+  readonly isMetadataOnly?: boolean
   /** Called when the kind is no longer served. */
   readonly ended?: () => void
+  /** Called if an object cannot be converted. No events follow. */
+  readonly failed?: (error: unknown) => void
 }
 
 export interface Subscription {
@@ -20,6 +25,8 @@ export interface Subscription {
   readonly initial: Iterable<Buffer>
   /** Version that `initial` brings the watcher to. */
   readonly version: bigint
+  /** Set if events wait for a conversion webhook: the version up to which all have been sent. */
+  readonly sentVersion?: () => bigint
   cancel(): void
 }
 
@@ -37,7 +44,9 @@ export async function watch(
   send: (line: Buffer, version: bigint) => void,
 ): Promise<Subscription> {
   const renderer = new EventRenderer(options.format, compileFilter(kind, options))
-  const backlog = new Backlog(registry, renderer)
+  const converter =
+    kind.needsWebhook && !options.isMetadataOnly ? new ChangeConverter(registry, kind, options) : undefined
+  const backlog = new Backlog(registry, renderer, converter)
   let { after } = options
   // The final check and the subscription happen synchronously, so no event is lost or repeated between them.
   let cache = registry.feed.cache(kind)
@@ -45,18 +54,30 @@ export async function watch(
     after = await backlog.read(cache, after)
     cache = registry.feed.cache(kind) // a CRD change replaces the cache
   }
-  const initial =
-    after === undefined
-      ? renderer.everything(cache, options.namespace)
-      : [...backlog.lines, ...renderer.linesOf(cache.since(after) ?? [])]
   const reached = registry.feed.revision
   const version = options.after !== undefined && options.after > reached ? options.after : reached
   const deliver = (change: Change): void => {
     const line = change.version > version ? renderer.lineFor(change) : undefined
     if (line) send(line, change.version)
   }
-  const watcher = { deliver, end: () => options.ended?.() }
-  return { initial, version, cancel: cache.watchers.add(watcher, options.fields) }
+  const end = () => options.ended?.()
+  const recent = after === undefined ? undefined : (cache.since(after) ?? [])
+  if (converter === undefined) {
+    const initial = recent
+      ? [...backlog.lines, ...renderer.linesOf(recent)]
+      : renderer.everything(cache, options.namespace)
+    return { initial, version, cancel: cache.watchers.add({ deliver, end }, options.fields) }
+  }
+  const first = recent ?? [...cache.entries.from('')].map((entry) => new Change(entry.version, entry, undefined))
+  const cancel = converter.subscribe(cache, end)
+  try {
+    const initial = [...backlog.lines, ...renderer.linesOf(await converter.convert(first))]
+    converter.start(deliver)
+    return { initial, version, cancel, sentVersion: () => converter.sentVersion }
+  } catch (error) {
+    cancel()
+    throw error
+  }
 }
 
 /** Renders one watcher's events in order, because the first may use a longer format. */
@@ -106,9 +127,11 @@ class Backlog {
   readonly lines: Buffer[] = []
   readonly #registry: Registry
   readonly #renderer: EventRenderer
+  readonly #converter: ChangeConverter | undefined
   #bytes = 0
 
-  constructor(registry: Registry, renderer: EventRenderer) {
+  constructor(registry: Registry, renderer: EventRenderer, converter: ChangeConverter | undefined) {
+    this.#converter = converter
     this.#registry = registry
     this.#renderer = renderer
   }
@@ -117,7 +140,7 @@ class Backlog {
   async read(cache: KindCache, after: bigint): Promise<bigint> {
     const until = cache.oldestVersion
     for await (const changes of history(this.#registry, cache, after, until))
-      for (const line of this.#renderer.linesOf(changes)) {
+      for (const line of this.#renderer.linesOf((await this.#converter?.convert(changes)) ?? changes)) {
         this.#bytes += line.length
         if (this.#bytes > MAX_BACKLOG_BYTES) throw tooOld(after, this.#registry.feed.revision)
         this.lines.push(line)

@@ -1,23 +1,29 @@
 /** Options and results of registry writes. */
-import type { ApiObject, Author, Change } from '../../crds/kind/kind.ts'
+import type { ApiObject, Author, Change, Kind } from '../../crds/kind/kind.ts'
 import type { Preconditions, Propagation } from './deletion.ts'
 import type { Ownership } from './managed-fields/ownership.ts'
 import type { Strictness } from './validate.ts'
 
-export interface WriteOptions extends Strictness {
+/** How a request reached the registry. */
+interface Origin {
+  /** The requesting user; undefined for the server itself. */
+  readonly author?: Author | undefined
+  /** The subresource of the request, which determines the mutable fields. */
+  readonly by?: string | undefined
+  /** The kind of the request, if it is a view of the kind that is written. */
+  readonly via?: Kind
+  /** Receives the audit annotations of admission plugins. */
+  readonly annotate?: ((key: string, value: string) => void) | undefined
+}
+
+export interface WriteOptions extends Strictness, Origin {
   readonly dryRun?: boolean
   /** Validates the object as if it were new. The caller is responsible for immutable fields. */
   readonly asNew?: boolean
-  /** The subresource through which the spec is written, which determines the mutable fields. */
-  readonly by?: string | undefined
   /** Computes managedFields; defaults to the server's own field manager. */
   readonly ownership?: Ownership
   /** Rejects by throwing. Called with the current object, and again with the result. */
   readonly guard?: ((current: ApiObject, next?: ApiObject) => void) | undefined
-  /** The requesting user; undefined for the server itself. */
-  readonly author?: Author | undefined
-  /** Receives the audit annotations of admission plugins. */
-  readonly annotate?: ((key: string, value: string) => void) | undefined
 }
 
 export interface WriteResult {
@@ -28,7 +34,7 @@ export interface WriteResult {
   readonly gone?: boolean
 }
 
-export interface DeleteOptions {
+export interface DeleteOptions extends Origin {
   readonly dryRun?: boolean
   readonly preconditions?: Preconditions
   /** The grace period, for kinds with graceful deletion; 0 deletes immediately. */
@@ -36,7 +42,6 @@ export interface DeleteOptions {
   /** Defaults to the policy in the object's finalizers, otherwise Background. */
   readonly propagation?: Propagation | undefined
   readonly guard?: ((current: ApiObject) => void) | undefined
-  readonly author?: Author | undefined
 }
 
 /** Called after each committed write that has an author. Must not throw. */

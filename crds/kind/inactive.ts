@@ -8,6 +8,6 @@ export function isInactive({ annotations }: Pick<Metadata, 'annotations'>): bool
 }
 
 /** The command that activates an object; `object` is written as kubectl takes it, such as `namespace/shop`. */
-export function activationCommand(object: string): string {
-  return `kubectl annotate ${object} ${INACTIVE}-`
+export function activationCommand(object: string, namespace?: string): string {
+  return `kubectl annotate ${namespace === undefined ? '' : `-n ${namespace} `}${object} ${INACTIVE}-`
 }

@@ -307,7 +307,7 @@ export interface Kind<Shape extends z.ZodRawShape = z.ZodRawShape> extends Omit<
   readonly storedAs: string
   /** The definition is being deleted, so no new objects are accepted. */
   readonly isEnding?: boolean
-  /** Converting between versions requires a webhook, which Flotilla does not call. */
+  /** Converting between versions requires the CRD's conversion webhook. */
   readonly needsWebhook?: boolean
   /** The warning sent to clients that use this version. */
   readonly deprecation?: string

@@ -1,10 +1,8 @@
-/**
- * Admission webhooks and policies. They are stored so that install manifests apply, but never evaluated. Every write
- * returns a warning, because users may rely on them to reject requests.
- */
+/** Admission webhooks and policies. The API server also checks that their expressions compile. */
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, Violation } from '../kind/kind.ts'
 import { LabelSelector } from '../kind/metadata.ts'
+import { checkBindingDetails, checkPolicyDetails, checkRule, checkWebhookDetails } from './admission-rules.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE } from './shared/columns.ts'
 import { atomic, atomicList, keyedList } from './shared/lists.ts'
@@ -22,8 +20,6 @@ const shared = {
   scope: 'Cluster',
   generation: true,
 } as const
-const WEBHOOKS_NOT_CALLED =
-  'is stored, but NOT ENFORCED: its webhooks are never called, so they cannot reject or modify requests'
 
 const rule = { apiGroups: Texts, apiVersions: Texts, operations: Texts, resources: Texts, scope: text }
 const MatchConditions = keyedList(z.strictObject({ name: z.string(), expression: z.string() }), 'name').optional()
@@ -66,8 +62,7 @@ export const MutatingWebhookConfiguration = defineBuiltIn({
   ...shared,
   kind: 'MutatingWebhookConfiguration',
   plural: 'mutatingwebhookconfigurations',
-  description: 'Webhooks that modify objects during admission. Stored, but not enforced.',
-  storedOnly: WEBHOOKS_NOT_CALLED,
+  description: 'Webhooks that modify objects during admission.',
   fields: { webhooks: keyedList(z.strictObject({ ...webhook, reinvocationPolicy: text }), 'name').optional() },
   columns: WEBHOOK_COLUMNS,
   complete: (object) => {
@@ -75,18 +70,19 @@ export const MutatingWebhookConfiguration = defineBuiltIn({
     for (const one of recordsAt(object, 'webhooks')) fill(one, { reinvocationPolicy: 'Never' })
   },
   check: checkWebhooks,
+  ratcheted: checkWebhookDetails,
 })
 
 export const ValidatingWebhookConfiguration = defineBuiltIn({
   ...shared,
   kind: 'ValidatingWebhookConfiguration',
   plural: 'validatingwebhookconfigurations',
-  description: 'Webhooks that validate objects during admission. Stored, but not enforced.',
-  storedOnly: WEBHOOKS_NOT_CALLED,
+  description: 'Webhooks that validate objects during admission.',
   fields: { webhooks: keyedList(z.strictObject(webhook), 'name').optional() },
   columns: WEBHOOK_COLUMNS,
   complete: completeWebhooks,
   check: checkWebhooks,
+  ratcheted: checkWebhookDetails,
 })
 
 function completeWebhooks(object: ApiObject): void {
@@ -135,20 +131,6 @@ function checkWebhook(one: Json, path: Path): Violation[] {
   return violations
 }
 
-const OPERATIONS = ['*', 'CONNECT', 'CREATE', 'DELETE', 'UPDATE']
-
-function checkRule(rule: Json, path: Path): Violation[] {
-  const violations = ['operations', 'apiGroups', 'apiVersions', 'resources']
-    .filter((field) => !Array.isArray(rule[field]) || rule[field].length === 0)
-    .map((field) => required(...path, field))
-  const operations = Array.isArray(rule.operations) ? rule.operations : []
-  return [
-    ...violations,
-    ...operations.flatMap((operation, at) => oneOf([...path, 'operations', at], operation, OPERATIONS)),
-    ...oneOf([...path, 'scope'], rule.scope, ['*', 'Cluster', 'Namespaced']),
-  ]
-}
-
 const ResourceRules = atomicList(atomic(z.strictObject({ ...rule, resourceNames: Texts }))).optional()
 const MatchResources = atomic(
   z.strictObject({ ...selectors, resourceRules: ResourceRules, excludeResourceRules: ResourceRules }),
@@ -165,8 +147,7 @@ export const ValidatingAdmissionPolicy = defineBuiltIn({
   kind: 'ValidatingAdmissionPolicy',
   plural: 'validatingadmissionpolicies',
   status: true,
-  description: 'Rules that validate objects during admission. Stored, but not enforced.',
-  storedOnly: 'is stored, but NOT ENFORCED: it does not reject any request',
+  description: 'Rules that validate objects during admission.',
   fields: {
     spec: z.strictObject({
       paramKind: atomic(z.strictObject({ apiVersion: text, kind: text })).optional(),
@@ -216,6 +197,7 @@ export const ValidatingAdmissionPolicy = defineBuiltIn({
     fill(recordAt(object, 'spec'), { failurePolicy: 'Fail' })
     completeMatch(recordAt(recordAt(object, 'spec'), 'matchConstraints'))
   },
+  ratcheted: checkPolicyDetails,
   check: (object) => {
     const spec = recordAt(object, 'spec') ?? {}
     const isEmpty = recordsAt(spec, 'validations').length + recordsAt(spec, 'auditAnnotations').length === 0
@@ -232,8 +214,7 @@ export const ValidatingAdmissionPolicyBinding = defineBuiltIn({
   ...shared,
   kind: 'ValidatingAdmissionPolicyBinding',
   plural: 'validatingadmissionpolicybindings',
-  description: 'Binds an admission policy to resources. Stored, but not enforced.',
-  storedOnly: 'is stored, but NOT ENFORCED: its policy does not reject any request',
+  description: 'Binds an admission policy to resources.',
   fields: {
     spec: z.strictObject({
       policyName: text,
@@ -264,6 +245,7 @@ export const ValidatingAdmissionPolicyBinding = defineBuiltIn({
     AGE,
   ],
   complete: (object) => completeMatch(recordAt(recordAt(object, 'spec'), 'matchResources')),
+  ratcheted: checkBindingDetails,
   check: ({ spec }) => {
     const { policyName, validationActions } = recordAt({ spec }, 'spec') ?? {}
     const actions = Array.isArray(validationActions) ? validationActions : []

@@ -64,7 +64,6 @@ export const CustomResourceDefinition = defineBuiltIn({
   generation: true,
   unconditionalUpdate: false,
   description: 'Adds a kind to the API.',
-  warn: warnAboutConversion,
   fields: {
     spec: z.strictObject({
       group: z.string(),
@@ -129,15 +128,6 @@ function checkConversion({ strategy, webhook }: Record<string, unknown>): Violat
     ...oneOf([...path, 'strategy'], strategy, ['None', 'Webhook']),
     ...(webhook === undefined ? [] : [{ path: [...path, 'webhook'], message, reason: 'FieldValueForbidden' as const }]),
   ]
-}
-
-/** With one version there is nothing to convert. */
-function warnAboutConversion(object: ApiObject): string[] {
-  const spec = recordAt(object, 'spec')
-  const versions = recordsAt(spec, 'versions')
-  const stored = versions.find(({ storage }) => storage === true)?.name
-  if (versions.length < 2 || recordAt(spec, 'conversion')?.strategy !== 'Webhook') return []
-  return [`conversion webhooks are not called; use version ${String(stored)}, in which objects are stored`]
 }
 
 function checkGroup(group: unknown): Violation[] {

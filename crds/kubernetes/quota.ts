@@ -6,6 +6,7 @@ import { Quantity, StringMap } from '../kind/metadata.ts'
 import { quantityNumber } from '../kind/quantity.ts'
 import { checkLabels } from './label-rules.ts'
 import { PodToleration } from './pod/placement.ts'
+import { checkLimitDetails, checkQuotaDetails, warnAboutQuota } from './quota-rules.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, CREATED_AT } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
@@ -23,8 +24,7 @@ export const ResourceQuota = defineBuiltIn({
   scope: 'Namespaced',
   status: true,
   answersDeleted: true,
-  description: 'Limits on the total resource usage of a namespace. Stored, but not enforced.',
-  storedOnly: 'is stored, but NOT ENFORCED: the namespace can exceed it',
+  description: 'Limits on the total resource usage of a namespace.',
   fields: {
     spec: z
       .strictObject({
@@ -66,6 +66,8 @@ export const ResourceQuota = defineBuiltIn({
     object.status ??= {}
   },
   check: (object) => checkAmounts(recordAt(recordAt(object, 'spec'), 'hard'), ['spec', 'hard']),
+  ratcheted: checkQuotaDetails,
+  warn: warnAboutQuota,
 })
 
 /** `cpu: 1/4, pods: 0/10` */
@@ -94,9 +96,7 @@ export const LimitRange = defineBuiltIn({
   plural: 'limitranges',
   shortNames: ['limits'],
   scope: 'Namespaced',
-  description:
-    'Resource defaults and bounds for each pod, container or claim in a namespace. Stored, but not enforced.',
-  storedOnly: 'is stored, but NOT ENFORCED: its defaults and limits are not applied to pods',
+  description: 'Resource defaults and bounds for each pod, container or claim in a namespace.',
   fields: {
     spec: z
       .strictObject({
@@ -127,6 +127,7 @@ export const LimitRange = defineBuiltIn({
     recordsAt(recordAt(object, 'spec'), 'limits').flatMap((limit, at) =>
       BOUNDS.flatMap((bound) => checkAmounts(recordAt(limit, bound), ['spec', 'limits', at, bound])),
     ),
+  ratcheted: checkLimitDetails,
 })
 
 /** Higher values are reserved for the system classes. */
@@ -166,12 +167,6 @@ export const PriorityClass = defineBuiltIn({
   ],
   complete: (object) => fill(object, { preemptionPolicy: 'PreemptLowerPriority' }),
   join: onlyDefault,
-  warn: (object, previous) =>
-    previous || object.preemptionPolicy === 'Never'
-      ? []
-      : [
-          'preemption is not supported: pods of this class are scheduled first, but running pods are not evicted for them',
-        ],
   check: (object, previous) => {
     const violations = oneOf(['preemptionPolicy'], object.preemptionPolicy, ['Never', 'PreemptLowerPriority'])
     const message = `maximum allowed value of a user defined priority is ${MAX_PRIORITY}`

@@ -1,6 +1,7 @@
 /** The routes of all resources, including `metrics.k8s.io`. Handlers are generic, so a new kind needs no new route. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { HISTORY } from '../../../crds/machine/resource-metrics.ts'
+import { admitConnect } from '../../admission/unstored-requests.ts'
 import type { UserEventRecorder } from '../../people/index.ts'
 import { definitionTerminating, methodNotAllowed } from '../../registry/errors.ts'
 import { limitsFor } from '../body-limits.ts'
@@ -15,7 +16,7 @@ import { bind } from '../subresources/binding.ts'
 import { evict } from '../subresources/eviction.ts'
 import { createToken } from '../subresources/token-request.ts'
 import { patch } from './patch.ts'
-import { get, list, watch, withoutConversion } from './read.ts'
+import { get, list, watch } from './read.ts'
 import { create, remove, removeAll, update } from './write.ts'
 
 const HANDLERS: Readonly<Record<Verb, (call: Call) => Promise<void> | void>> = {
@@ -94,12 +95,13 @@ function planResource(
 }
 
 async function forwardToAgent(
-  { proxy, people }: ResourceOptions,
+  { proxy, people, resources }: ResourceOptions,
   { target, query }: Plan,
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<void> {
   const author = authorOf({ request })
+  await admitConnect(resources.registry, target, query, author)
   await proxy.forward(target, query, request.method, author?.user ?? '', reply)
   if (author && target.subresource === 'action' && reply.raw.statusCode === 200)
     people.acted(author, target.name ?? '', query.get('do') ?? '')
@@ -114,9 +116,8 @@ async function serveResource(
   const { kind, subresource } = plan.target
   if (kind.deprecation) reply.raw.setHeader('warning', warningHeaders([kind.deprecation]).warning ?? [])
   const handle = SUBRESOURCE_HANDLERS.get(subresource) ?? HANDLERS[verb]
-  const target = withoutConversion(deps.registry, verb, plan.target, request.headers.accept)
   const { registry, access, accountTokens, streams, load, foretell } = deps
-  const { query, guard } = plan
+  const { target, query, guard } = plan
   // Listed explicitly: spreading both objects takes V8 longer than reading the body.
   await handle({ registry, access, accountTokens, streams, load, foretell, target, query, guard, request, reply })
 }

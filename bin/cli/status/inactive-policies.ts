@@ -1,31 +1,51 @@
 /** Policies that an upgrade marked inactive, for `flotilla status`. */
 
 import { activationCommand, isInactive } from '../../../crds/kind/inactive.ts'
+import type { Kind, Metadata } from '../../../crds/kind/kind.ts'
+import { FORMERLY_STORED_ONLY } from '../../../crds/kubernetes/formerly-stored-only.ts'
+import { Namespace } from '../../../crds/kubernetes/namespace.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { listObjects } from '../client/objects.ts'
-import { NAMESPACES } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
 
 export interface InactivePolicy {
   /** `namespace/shop` */
   readonly object: string
+  readonly namespace?: string
   readonly text: string
   /** The command that activates it. */
   readonly activate: string
 }
 
-/** Empty for a user who may not list namespaces. */
+/** Omits the kinds that the user may not list. */
 export async function inactivePolicies({ api, signal }: Pick<Session, 'api' | 'signal'>): Promise<InactivePolicy[]> {
-  const { items } = await listObjects(api, NAMESPACES, { signal }).catch((error: unknown) => {
-    if (isApiError(error, 403)) return { items: [] }
-    throw error
-  })
-  return items.flatMap(({ metadata }) => {
-    const level = metadata.labels?.[ENFORCE_LABEL]
-    if (level === undefined || !isInactive(metadata)) return []
-    const object = `namespace/${metadata.name}`
-    const text = `Pod Security level "${level}" is inactive: violations only cause warnings`
-    return [{ object, text, activate: activationCommand(object) }]
-  })
+  const listInactive = async (kind: Kind) => {
+    const type = { ...kind, versions: [kind.version], namespaced: kind.scope === 'Namespaced' }
+    const { items } = await listObjects(api, type, { signal }).catch((error: unknown) => {
+      if (isApiError(error, 403) || isApiError(error, 404)) return { items: [] }
+      throw error
+    })
+    return items
+      .filter(({ metadata }) => isInactive(metadata))
+      .flatMap(({ metadata }) => describe(kind, metadata) ?? [])
+  }
+  return (await Promise.all([Namespace, ...FORMERLY_STORED_ONLY].map(listInactive))).flat()
+}
+
+function describe(kind: Kind, { name, namespace, labels }: Metadata): InactivePolicy | undefined {
+  const object = `${kind.singular}/${name}`
+  const activate = activationCommand(object, namespace)
+  if (kind.key !== Namespace.key) {
+    const where = namespace === undefined ? '' : ` in namespace ${namespace}`
+    return {
+      object,
+      ...(namespace && { namespace }),
+      text: `inactive${where}: it is stored, but has no effect`,
+      activate,
+    }
+  }
+  const level = labels?.[ENFORCE_LABEL]
+  if (level === undefined) return undefined
+  return { object, text: `Pod Security level "${level}" is inactive: violations only cause warnings`, activate }
 }

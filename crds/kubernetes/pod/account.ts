@@ -43,6 +43,8 @@ function addToken(pod: Json, name: string): void {
   if (without.length === 0) return
   for (const container of without)
     addTo(container, 'volumeMounts', { name, readOnly: true, mountPath: TOKEN_MOUNT_PATH })
+  // Admission runs again after a webhook has added a container.
+  if (recordsAt(pod, 'volumes').some((volume) => volume.name === name)) return
   const sources = [
     { serviceAccountToken: { expirationSeconds: TOKEN_SECONDS, path: 'token' } },
     { configMap: { name: 'kube-root-ca.crt', items: [{ key: 'ca.crt', path: 'ca.crt' }] } },

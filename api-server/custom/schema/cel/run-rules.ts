@@ -100,7 +100,7 @@ function checkRule(
 }
 
 /** Rule and object are user input, so any exception becomes a validation error. */
-function attempt(program: Program, context: Record<string, unknown>): { result?: unknown; error?: string } {
+export function attempt(program: Program, context: Record<string, unknown>): { result?: unknown; error?: string } {
   try {
     return { result: program.run(context) }
   } catch (error) {
@@ -109,11 +109,16 @@ function attempt(program: Program, context: Record<string, unknown>): { result?:
   }
 }
 
-function formatEvaluationError(error: string, { rule }: CompiledRule): string {
-  const description = error
+/** Translates cel-js' message to its cel-go equivalent. */
+export function describeEvaluationError(error: string): string {
+  return error
     .replace(/^No such key: index out of bounds, index (-?\d+) .*$/s, 'index out of bounds: $1')
     .replace(/^No such key/, 'no such key')
     .replace(/^Unknown variable/, 'no such attribute(s)')
+}
+
+function formatEvaluationError(error: string, { rule }: CompiledRule): string {
+  const description = describeEvaluationError(error)
   const name = ruleName(rule)
   return description.startsWith('no such overload') || description.startsWith('found no matching overload')
     ? `'${description}': call arguments did not match a supported operator, function or macro signature for rule: ${name}`

@@ -1,0 +1,65 @@
+/** Exact arithmetic on resource quantities, in billionths of a unit. */
+import { canonicalQuantity } from '../../../crds/kind/quantity.ts'
+import { recordAt, recordsAt } from '../../../crds/kubernetes/shared/built-in.ts'
+
+export type Amounts = Map<string, bigint>
+type Json = Record<string, unknown>
+
+export const ONE = 1_000_000_000n
+const DECIMAL = ['n', 'u', 'm', '', 'k', 'M', 'G', 'T', 'P', 'E']
+const BINARY = ['', 'Ki', 'Mi', 'Gi', 'Ti', 'Pi', 'Ei']
+const CANONICAL = /^(\d{1,1200})(?:e(-?\d{1,4})|([a-zA-Z]{0,2}))$/
+/** Stands for a quantity that cannot be parsed, so that it exceeds every limit. */
+const HUGE = 10n ** 60n
+
+/** Negative quantities count as zero. */
+export function amountOf(quantity: unknown): bigint {
+  const text = String(canonicalQuantity(quantity ?? 0))
+  const [, digits, exponent, suffix = ''] = CANONICAL.exec(text) ?? []
+  if (digits === undefined) return text.startsWith('-') ? 0n : HUGE
+  if (suffix.endsWith('i')) return BigInt(digits) * 1024n ** BigInt(Math.max(0, BINARY.indexOf(suffix))) * ONE
+  const power = exponent === undefined ? 3 * DECIMAL.indexOf(suffix) : Number(exponent) + 9
+  return BigInt(digits) * 10n ** BigInt(Math.max(0, power))
+}
+
+/** Bytes get a binary suffix if that is shorter than the decimal one. */
+export function formatAmount(resource: string, amount: bigint): string {
+  const decimal = String(canonicalQuantity(`${amount}n`))
+  if (!/memory|storage|hugepages/.test(resource) || amount % (1024n * ONE) !== 0n) return decimal
+  const binary = String(canonicalQuantity(`${amount / (1024n * ONE)}Ki`))
+  return binary.length <= decimal.length ? binary : decimal
+}
+
+export function amountsOf(quantities: Json | undefined): Amounts {
+  return new Map(Object.entries(quantities ?? {}).map(([name, quantity]) => [name, amountOf(quantity)]))
+}
+
+function sum(a: Amounts, b: Amounts): Amounts {
+  return new Map([...a, ...[...b].map(([name, amount]) => [name, amount + (a.get(name) ?? 0n)] as const)])
+}
+
+function larger(a: Amounts, b: Amounts): Amounts {
+  return new Map([...a, ...[...b].filter(([name, amount]) => amount >= (a.get(name) ?? 0n))])
+}
+
+/** The most that a pod's containers need at one time. Sidecars keep running beside the containers that follow them. */
+export function podAmounts(spec: Json | undefined, field: 'requests' | 'limits'): Amounts {
+  const own = (container: Json) => amountsOf(recordAt(recordAt(container, 'resources'), field))
+  let sidecars: Amounts = new Map()
+  let peak: Amounts = new Map()
+  for (const container of recordsAt(spec, 'initContainers')) {
+    const running = sum(sidecars, own(container))
+    if (container.restartPolicy === 'Always') sidecars = running
+    peak = larger(peak, running)
+  }
+  return larger(peak, recordsAt(spec, 'containers').map(own).reduce(sum, sidecars))
+}
+
+/** Like `podAmounts`, plus the RuntimeClass's overhead. A resource without a limit stays without one. */
+export function podAmountsWithOverhead(spec: Json | undefined, field: 'requests' | 'limits'): Amounts {
+  const amounts = podAmounts(spec, field)
+  const overhead = [...amountsOf(recordAt(spec, 'overhead'))].filter(
+    ([name]) => field === 'requests' || amounts.has(name),
+  )
+  return sum(amounts, new Map(overhead))
+}

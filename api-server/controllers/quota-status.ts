@@ -1,0 +1,72 @@
+/**
+ * Keeps `status.hard` and `status.used` of ResourceQuotas current, including those of inactive ones. Admission does not
+ * depend on them. Every server runs this loop, because only the watch cache holds the objects of every kind.
+ */
+import { setTimeout as delay } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
+import type { Logger } from 'pino'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { ResourceQuota } from '../../crds/kubernetes/quota.ts'
+import { recordAt } from '../../crds/kubernetes/shared/built-in.ts'
+import { createQueue } from '../../lib/controller/queue.ts'
+import { formatAmount } from '../admission/quota/amounts.ts'
+import { parseQuota, quotaNamespace, totalUsage } from '../admission/quota/usage.ts'
+import { objectOf } from '../registry/entry.ts'
+import { ignoreStatus } from '../registry/errors.ts'
+import type { Registry } from '../registry/registry.ts'
+
+/** Batches the changes of a busy namespace. */
+const DEBOUNCE_MS = 200
+/** A terminating pod is released without a write when its grace period ends. */
+const RESYNC_MS = 30_000
+
+export async function runQuotaStatus(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
+  const { feed } = registry
+  const { entries } = feed.cache(ResourceQuota)
+  const queue = createQueue()
+  const quotasIn = (namespace: string) => [...entries.from('', `${namespace}/`)]
+  feed.onChange = (key, kind) => {
+    if (entries.size === 0) return
+    const namespace = quotaNamespace(kind, key.slice(0, key.indexOf('/'))) ?? '-'
+    if (quotasIn(namespace).length > 0) queue.add(namespace, { afterMs: DEBOUNCE_MS })
+  }
+  const resync = async () => {
+    while (!signal.aborted) {
+      for (const { namespace = '' } of entries.from('')) queue.add(namespace)
+      await delay(RESYNC_MS, undefined, { signal }).catch(() => undefined)
+    }
+  }
+  const resyncing = resync()
+  for (let namespace = await queue.take(signal); namespace !== undefined; namespace = await queue.take(signal)) {
+    try {
+      for (const entry of quotasIn(namespace)) await updateStatus(registry, objectOf(entry))
+      queue.forget(namespace)
+    } catch (error) {
+      log.warn({ err: error, namespace }, 'failed to update the status of a ResourceQuota, will retry')
+      queue.retry(namespace)
+    }
+    queue.done(namespace)
+  }
+  feed.onChange = undefined
+  queue.clear()
+  await resyncing
+}
+
+async function updateStatus(registry: Registry, stored: ApiObject): Promise<void> {
+  const { name, namespace = '' } = stored.metadata
+  const statusOf = (object: ApiObject) => {
+    const quota = parseQuota(object)
+    if (quota.hard.size === 0) return {}
+    const used = [...totalUsage(registry.feed, namespace, quota, [...quota.hard.keys()], Date.now())]
+    return {
+      hard: recordAt(object.spec, 'hard'),
+      used: Object.fromEntries(used.map(([resource, amount]) => [resource, formatAmount(resource, amount)])),
+    }
+  }
+  if (isDeepStrictEqual(statusOf(stored), stored.status)) return
+  const change = ({ metadata: { resourceVersion: _version, ...metadata }, ...rest }: ApiObject) => {
+    const current = { ...rest, metadata } as ApiObject
+    return { ...current, status: statusOf(current) }
+  }
+  await registry.update({ kind: ResourceQuota, namespace, name }, change, 'status').catch(ignoreStatus(404))
+}
