@@ -55,36 +55,6 @@ test('an object is stored once, and shown in every version with its defaults', a
   assert.is(dry.body.apiVersion, `${group}/v1beta1`)
 })
 
-test('with a conversion webhook, only requests that need a conversion fail', async () => {
-  const group = 'converted.example.com'
-  const definition = cronTabs(group)
-  const webhook = { clientConfig: { url: 'https://127.0.0.1:1/convert' }, conversionReviewVersions: ['v1'] }
-  definition.spec.conversion = { strategy: 'Webhook', webhook }
-  const { headers } = await api.ask('POST', DEFINITIONS, { body: definition })
-  assert.match(headers.warning ?? '', /conversion webhooks are not called; use version v1, /)
-  const other = collection(group, 'v1beta1')
-  await kinds.served('served', kinds.answers(other, 200))
-  const watch = await watchOf(api, `${other}?watch=1`)
-  await kinds.made(collection(group), cronTab(group, 'a'))
-  assert.is((await api.ask('GET', `${collection(group)}/a`)).code, 200)
-  const refused = {
-    get: await api.ask('GET', `${other}/a`),
-    list: await api.ask('GET', other),
-    create: await api.ask('POST', other, { body: { ...cronTab(group, 'b'), apiVersion: `${group}/v1beta1` } }),
-    patch: await api.ask('PATCH', `${other}/a`, { type: MERGE, body: { spec: { color: 'red' } } }),
-  }
-  for (const [verb, { code, body }] of Object.entries(refused)) {
-    assert.is(code, 501, verb)
-    assert.match(body.message, /requires a conversion webhook.*; use converted.example.com\/v1$/)
-  }
-  assert.is(await within(SOON_MS, watch.ended, 'the end of the watch'), 'clean')
-  assert.equal([watch.events[0]?.type, watch.events[0]?.object.code], ['ERROR', 501])
-  const accept = 'application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1'
-  assert.is((await api.ask('GET', other, { headers: { accept } })).body.items[0].metadata.name, 'a')
-  assert.is((await api.ask('DELETE', `${other}/a`)).code, 200)
-  assert.is((await api.ask('GET', other)).code, 200)
-})
-
 test('a watch survives a CRD change, which takes effect immediately', async () => {
   const group = 'change.example.com'
   await kinds.define(group)

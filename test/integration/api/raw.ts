@@ -60,7 +60,8 @@ export interface Api extends AsyncDisposable {
 
 export interface ApiOptions {
   readonly limits?: Partial<Limits>
-  readonly store?: 'embedded' | 'memory'
+  readonly store?: 'embedded' | 'etcd' | 'memory'
+  readonly etcd?: { readonly endpoints: readonly string[] }
   readonly dataDir?: string
   readonly legacyListen?: string
 }

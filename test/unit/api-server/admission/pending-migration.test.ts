@@ -2,6 +2,7 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startAdmission } from '../../../../api-server/admission/index.ts'
+import { WebhookClient } from '../../../../api-server/backends/webhook-client.ts'
 import { objectOf } from '../../../../api-server/registry/entry.ts'
 import { UnavailableError } from '../../../../api-server/store/store.ts'
 import { isInactive } from '../../../../crds/kind/inactive.ts'
@@ -27,7 +28,12 @@ test('if the store failed at startup, the first write completes the migration be
     const txn = store.txn.bind(store)
     store.txn = () => Promise.reject(new UnavailableError('the disk is full'))
     // The aborted signal rules out the background retry.
-    await startAdmission(registry, pino({ level: 'silent' }), AbortSignal.abort())
+    const authorizer = { decide: () => ({ allowed: true, reason: '' }) }
+    await startAdmission(
+      { registry, authorizer, webhooks: new WebhookClient() },
+      pino({ level: 'silent' }),
+      AbortSignal.abort(),
+    )
     store.txn = txn
     const spec = { containers: [{ name: 'c', image: 'app:1' }] }
     await registry.create(Pod as Kind, 'old', {
