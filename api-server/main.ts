@@ -128,6 +128,7 @@ async function assemble(
   const running = await startRegistry(store, log, cleanups)
   await applyPendingCaRotation({ registry: running.registry, pki, log })
   const backends = await connectAgents(running.registry, pki, log, cleanups)
+  running.webhooks.dialer = backends.dialer
   const issuers = createIssuers(options, pki)
   const audit = await openAudit(options, cleanups)
   const services = { ...createServices(options, running, audit, metrics, issuers), secretKeys: store.secretKeys }
