@@ -3,9 +3,10 @@
  * because an accept in one table does not override a drop in another.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { DNS_ADDRESS } from '../../crds/subnet/service-range.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
 import type { Mesh } from './mesh.ts'
-import { BRIDGE, PROBE_LINK, reservedAddresses } from './names.ts'
+import { BRIDGE, DOCKER_BRIDGE, PROBE_LINK, reservedAddresses } from './names.ts'
 import { MASQUERADE_MARK, type Ranges } from './rules.ts'
 
 const COMMENT = '-m comment --comment flotilla'
@@ -118,10 +119,12 @@ function planTrailingRules(chains: Chains, name: string, matches: readonly strin
 }
 
 /** Local pods reach their machine. Other machines and their pods reach its gateway address, where its units are. */
-function inputRules({ own, all }: Ranges, peers: readonly string[]): string[] {
+function inputRules({ own, all, docker }: Ranges, peers: readonly string[]): string[] {
   const toGateway = `-m conntrack --ctorigdst ${reservedAddresses(own).gateway}`
   const sources = [...all, ...peers.toSorted()]
-  return [`-i ${BRIDGE}`, `-i ${PROBE_LINK}`, ...sources.map((source) => `-s ${source} ${toGateway}`)]
+  // Docker's DNS setting also applies to its user-defined networks.
+  const containers = docker === undefined ? [] : [`-s ${docker} -i ${DOCKER_BRIDGE}`, `-d ${DNS_ADDRESS} -i br-+`]
+  return [`-i ${BRIDGE}`, `-i ${PROBE_LINK}`, ...containers, ...sources.map((source) => `-s ${source} ${toGateway}`)]
 }
 
 function fromNetwork({ own, all }: Ranges): string[] {

@@ -16,6 +16,7 @@ import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { lastKnown } from '../last-known.ts'
 import { createWaker } from '../waker.ts'
 import { createWarnOnce } from '../warn-once.ts'
+import { createDockerOverlay, type OverlayState } from './docker/index.ts'
 import { createProbe, type ProbeOptions } from './probe/index.ts'
 import type { NetworkState } from './probe/verdict.ts'
 import { createReconciler, type OwnRange } from './reconciler.ts'
@@ -34,6 +35,8 @@ export interface NetworkOptions extends Pick<ProbeOptions, 'leaseDurationMs' | '
   readonly address?: string | undefined
   /** Tears the network down on stop. */
   readonly isTemporary?: boolean | undefined
+  /** Puts Docker's default bridge into the machine's range. */
+  readonly dockerOverlay?: boolean | undefined
   /** How long to wait for the API server before using the checkpoint. Default 5,000. */
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
@@ -44,13 +47,16 @@ export interface NetworkOptions extends Pick<ProbeOptions, 'leaseDurationMs' | '
 export interface MachineNetwork extends Runnable {
   /** Undefined until the machine has a range, or if the fleet has no pod network. */
   own(): OwnRange | undefined
+  /** Resolves once no restart of Docker is imminent. Call it before starting a container. */
+  dockerSettled(): Promise<void>
+  isDockerSettled(): boolean
   /** The ranges of the whole pod network. */
   ranges(): readonly Ipv4Range[]
   /** The public addresses of the network's machines, by name. */
   machines(): ReadonlyMap<string, string>
   /** True shortly after startup, while a range may still be assigned. */
   isAwaited(): boolean
-  /** Calls `listener` when `own` or `isAwaited` changes. Returns the unsubscribe function. */
+  /** Calls `listener` when `own`, `isAwaited` or `isDockerSettled` changes. Returns the unsubscribe function. */
   subscribe(listener: () => void): () => void
   /** The nftables table, which also holds the elements of Services. */
   readonly table: Pick<Table, 'keepElements'>
@@ -78,6 +84,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   let copied: readonly Subnet[] | undefined
   let isSynced = false
   const subnets = () => (isSynced ? informer.list() : (copied ?? []))
+  const isAbsent = () => isSynced && informer.list().length === 0
   const monitorFanOut = createMonitorFanOut(table)
   const synced = informer.ready.then(() => {
     isSynced = true
@@ -94,6 +101,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     onOwn: () => {
       notify()
       probe.wake()
+      overlay.wake()
     },
     onKernelChange: waker.wake,
   })
@@ -104,10 +112,18 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     onVerdict: status.setProbe,
     onMiss: waker.wake,
   })
+  const overlay = createDockerOverlay({
+    ...options,
+    target: () => reconciler.own() ?? (isAbsent() ? 'none' : undefined),
+    onState: (state) => {
+      status.setDocker(state)
+      notify()
+    },
+  })
   const round = createRound(status.setSetup, reconciler.round)
   const start = async (signal: AbortSignal): Promise<void> => {
     const following = informer.start(signal)
-    const probing = probe.start(signal)
+    const others = [probe.start(signal), overlay.start(signal)]
     void sleep(systemClock, 2 * serverWaitMs, signal).then(settle)
     copied = await copies.read()
     // Without a checkpoint there is nothing to fall back on, so wait for the API server.
@@ -115,26 +131,28 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     while (!signal.aborted) {
       const begunMs = systemClock.monotonicMs()
       const afterMs = await round(signal)
-      if (isSynced && informer.list().length === 0) settle()
+      if (isAbsent()) {
+        settle()
+        overlay.wake()
+      }
       const tookMs = systemClock.monotonicMs() - begunMs
       await waker.wait(afterMs, signal)
       await sleep(systemClock, Math.max(COALESCE_MS, tookMs), signal)
     }
-    await Promise.all([following, probing])
+    await Promise.all([following, ...others])
     await reconciler.stop()
   }
-  const machines = () => machinesIn(subnets())
-  const { own, ranges } = reconciler
-  const { reportPolicyError } = status
   return {
     name: 'network',
     start,
-    own,
-    ranges,
-    reportPolicyError,
+    own: reconciler.own,
+    ranges: reconciler.ranges,
+    dockerSettled: overlay.settled,
+    isDockerSettled: overlay.isSettled,
+    reportPolicyError: status.reportPolicyError,
     table,
     subnets,
-    machines,
+    machines: () => machinesIn(subnets()),
     hearRules: monitorFanOut.add,
     ...listeners,
   }
@@ -181,25 +199,40 @@ function createListeners() {
   }
 }
 
-/** Combines the states of the setup, the NetworkPolicies and the probe, and reports each change once. */
+/** Combines the states of the setup, the NetworkPolicies, the probe and Docker, and reports each change once. */
 function createStatus({ log, onState }: NetworkOptions) {
   const parts: Partial<Record<'setup' | 'policies' | 'probe', NetworkState | undefined>> = {}
   let reported: NetworkState | undefined
-  const set = (part: keyof typeof parts) => (value: NetworkState | undefined) => {
-    parts[part] = value
+  let docker: OverlayState | undefined
+  const update = (): void => {
     const { setup, policies, probe } = parts
     // A complete setup is not enough: the machine is ready only once the probe has succeeded.
-    const state = setup?.isReady ? (policies ?? probe ?? reported) : setup
+    const state = setup?.isReady ? (policies ?? withDocker(probe, docker) ?? reported) : setup
     if (isDeepStrictEqual(state, reported)) return
     reported = state
     if (state) log[state.isReady ? 'info' : 'warn']({ reason: state.reason, state: state.message }, 'network')
     onState(state)
   }
+  const set = (part: keyof typeof parts) => (value: NetworkState | undefined) => {
+    parts[part] = value
+    update()
+  }
+  const setDocker = (state: OverlayState | undefined): void => {
+    docker = state
+    update()
+  }
   const reportPolicyError = (error: unknown): void => {
     const message = `cannot enforce NetworkPolicies: ${reasonOf(error)}`
     set('policies')(error === undefined ? undefined : { isReady: false, reason: 'PoliciesNotEnforced', message })
   }
-  return { setSetup: set('setup'), setProbe: set('probe'), reportPolicyError }
+  return { setSetup: set('setup'), setProbe: set('probe'), setDocker, reportPolicyError }
+}
+
+/** Readiness waits for an imminent restart of Docker. Pods work whether or not its default bridge has joined. */
+function withDocker(probe: NetworkState | undefined, docker: OverlayState | undefined): NetworkState | undefined {
+  if (!probe?.isReady) return probe
+  if (docker?.reason) return { isReady: true, reason: docker.reason, message: `${probe.message}; ${docker.message}` }
+  return docker && probe
 }
 
 /** The returned function runs one round, and resolves with how long to wait for the next. */

@@ -6,7 +6,7 @@ import { type Ipv4Range, parseEnclosingRange, parseRange } from '../../crds/subn
 import { run, runOrThrow, toolEnv } from '../../lib/os/command.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { Route, Uplink, UsedRange } from './mesh.ts'
-import { BRIDGE, isPodNetworkLink } from './names.ts'
+import { BRIDGE, DOCKER_BRIDGE, isPodNetworkLink } from './names.ts'
 import { ALIAS, type ObservedDevice, type ObservedNetwork, PROTOCOL, type Steps } from './plan.ts'
 
 export interface Kernel extends ObservedNetwork {
@@ -164,9 +164,10 @@ export async function allowForwarding(): Promise<void> {
 const SETTINGS = '/proc/sys/net/ipv4/conf'
 
 /** Sets `route_localnet` on the pod network's links. The `guard` chain drops packets addressed directly to loopback. */
-export async function allowLoopback(isAllowed: boolean): Promise<void> {
+export async function allowLoopback(isAllowed: boolean, withDocker = false): Promise<void> {
+  const isOurs = (link: string) => isPodNetworkLink(link) || (withDocker && link === DOCKER_BRIDGE)
   const wanted = isAllowed ? '1' : '0'
-  for (const link of (await readdir(SETTINGS)).filter(isPodNetworkLink)) {
+  for (const link of (await readdir(SETTINGS)).filter(isOurs)) {
     const file = `${SETTINGS}/${link}/route_localnet`
     const now = await readFile(file, 'utf8').catch(() => wanted) // the link has gone
     if (now.trim() !== wanted) await writeFile(file, wanted)
@@ -209,7 +210,7 @@ export async function followKernel(
 }
 
 /** Resolves when the monitor exits or fails to start. That is not an error: its events are only hints. */
-function follow(
+export function follow(
   [file, ...args]: readonly [string, ...string[]],
   onLine: (line: string) => void,
   signal: AbortSignal,

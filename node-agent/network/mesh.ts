@@ -78,14 +78,22 @@ export interface MeshInput {
   readonly uplink: Uplink
   /** The VTEP's MAC address; see `vtepMac`. */
   readonly mac: string
+  /** See `Ranges`. */
+  readonly docker?: string | undefined
 }
 
 export function buildMesh(input: MeshInput): Mesh {
-  const { network, own, leases, uplink } = input
+  const { network, own, leases, uplink, docker } = input
   const all = network.ranges.map((range) => rangeText(range))
   const { type, directRouting } = network.backend
   const isTunneled = type === 'vxlan' && !directRouting
-  const ranges = { own: rangeText(own.range), all, isMasqueraded: type !== 'alloc', isTunneled }
+  const ranges = {
+    own: rangeText(own.range),
+    all,
+    isMasqueraded: type !== 'alloc',
+    isTunneled,
+    ...(docker && { docker }),
+  }
   if (!ranges.isMasqueraded) return { ...NO_MESH, ranges }
   const peers = leases.filter(({ subnet }) => subnet !== own.subnet && subnet.spec.publicIP !== uplink.address)
   const mesh = { routes: new Map<string, Route>(), neighbours: new Map(), forwarding: new Map(), unreachable: [] }

@@ -8,6 +8,11 @@ export const POLICIES_TABLE = 'ip flotilla-policies'
 /** The pod bridge. Every address on it belongs to the pod network. */
 export const BRIDGE = 'flotilla-pods'
 
+/** Docker's default bridge, which may have a part of the machine's range; see docker/settings.ts. */
+export const DOCKER_BRIDGE = 'docker0'
+/** Docker's own bridges: the default one and those of user-defined networks. */
+export const isDockerBridge = (name: string): boolean => /^(?:docker0|br-[0-9a-f]{12})$/.test(name)
+
 /** The machine's end of the link to the probe's namespace. Network managers leave links named veth* alone. */
 export const PROBE_LINK = 'vethflotilla'
 /** The UDP port on which the probe answers inside its namespace, and of its Service address. */

@@ -1,7 +1,7 @@
 /** One round of the machine's network: observe the kernel, plan, apply. Running it twice changes nothing. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { type Ipv4Range, rangeText } from '../../crds/subnet/ipv4-range.ts'
+import { contains, type Ipv4Range, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
 import {
   gatewayOf,
@@ -13,12 +13,13 @@ import {
 import { type Lock, tryLock } from '../../lib/os/socket-lock.ts'
 import type { LastKnown } from '../last-known.ts'
 import type { WarnOnce } from '../warn-once.ts'
+import { splitRange } from './docker/settings.ts'
 import { syncAcceptRules } from './firewall.ts'
 import { syncTrustedZone } from './firewalld.ts'
 import { allowForwarding, apply, followKernel, type Kernel, observe } from './kernel.ts'
 import { acquireLease, type LeaseDeps, leaseOf, releaseLeases, specChange, statusChange } from './lease.ts'
 import { buildMesh, findRangeConflict, type Mesh, mtuOf, tunnelOf, type Uplink, vtepMac } from './mesh.ts'
-import { reservedAddresses } from './names.ts'
+import { DOCKER_BRIDGE, reservedAddresses } from './names.ts'
 import { findDeviceConflict, plan } from './plan.ts'
 import type { ProbeTarget } from './probe/peers.ts'
 import type { NetworkState } from './probe/verdict.ts'
@@ -33,12 +34,15 @@ export interface OwnRange {
   /** 10.244.34.1 */
   readonly gateway: string
   readonly mtu: number
+  /** The part of the range that Docker's default bridge has, or is going to have. */
+  readonly docker?: string
 }
 
 export interface ReconcilerDeps extends LeaseDeps {
   readonly machineID: string
   readonly address?: string | undefined
   readonly isTemporary?: boolean | undefined
+  readonly dockerOverlay?: boolean | undefined
   readonly log: Logger
   readonly complain: WarnOnce
   readonly copies: LastKnown<readonly Readonly<Subnet>[]>
@@ -171,23 +175,29 @@ interface Joined {
 async function joinNetwork({ deps, read, network, ...round }: Round, signal: AbortSignal): Promise<Joined | undefined> {
   const { machineName, machineID, address } = deps
   const kernel = await observe(tunnelOf(network).name, address)
-  const uplink = uplinkOf(network, kernel)
-  const mac = vtepMac(machineName, machineID)
-  const ends = { publicIP: uplink.address, vtepMAC: mac }
   const before = round.before ?? parseSubnetEnvRange(await readSubnetEnv())
   const lease = leaseOf(read, machineName, before)
+  const ownRange = lease?.range ?? parseRange(before ?? '')
+  const bridge = kernel.used.find(({ link, range }) => link === DOCKER_BRIDGE && ownRange && contains(ownRange, range))
+  // With the overlay, Docker's bridge is about to leave any other range.
+  const used = kernel.used.filter((each) => each !== bridge && !(deps.dockerOverlay && each.link === DOCKER_BRIDGE))
+  const uplink = uplinkOf(network, { ...kernel, used })
+  const mac = vtepMac(machineName, machineID)
+  const ends = { publicIP: uplink.address, vtepMAC: mac }
   if (lease === undefined) {
     await acquireLease(deps, ends, before, signal)
     return undefined
   }
-  const mesh = buildMesh({ network, own: lease, leases: read.leases, uplink, mac })
+  const range = rangeText(lease.range)
+  const shared = bridge?.range ?? (deps.dockerOverlay ? splitRange(range)?.docker : undefined)
+  const docker = shared && rangeText(shared)
+  const mesh = buildMesh({ network, own: lease, leases: read.leases, uplink, mac, docker })
   await program(deps, mesh, kernel)
   const mtu = mtuOf(network, uplink)
   const isMasqueraded = mesh.ranges?.isMasqueraded === true
   await writeSubnetEnv(subnetEnvText({ network: network.range, own: lease.range, mtu, isMasqueraded }))
-  const range = rangeText(lease.range)
   return {
-    own: { range, gateway: gatewayOf(lease.range), mtu },
+    own: { range, gateway: gatewayOf(lease.range), mtu, ...(docker && { docker }) },
     state: stateOf(range, mesh),
     probeTarget: { range, mtu, isRouted: isMasqueraded, ...peersOf(network, lease, read.leases, mesh) },
     report: (signal) => report(deps, lease, specChange(lease, network, ends), signal),

@@ -7,7 +7,7 @@
  */
 import { rangeText } from '../../crds/subnet/ipv4-range.ts'
 import { DNS_ADDRESS, SERVICE_RANGE } from '../../crds/subnet/service-range.ts'
-import { BRIDGE, PROBE_LINK, PROBE_PORT, reservedAddresses } from './names.ts'
+import { BRIDGE, DOCKER_BRIDGE, PROBE_LINK, PROBE_PORT, reservedAddresses } from './names.ts'
 
 /** The pod network settings that the rules depend on. */
 export interface Ranges {
@@ -19,6 +19,8 @@ export interface Ranges {
   readonly isMasqueraded: boolean
   /** Pod traffic from other machines arrives only through the tunnel. */
   readonly isTunneled: boolean
+  /** The part of `own` on Docker's default bridge, if any. */
+  readonly docker?: string | undefined
 }
 
 export const TABLE = 'ip flotilla'
@@ -111,6 +113,7 @@ ${chain('guard', [
   // Pod traffic may be translated to a loopback listener, but must not address loopback directly.
   'type filter hook prerouting priority -300; policy accept;',
   'iifname != "lo" ip daddr 127.0.0.0/8 drop',
+  ...fromDocker(ranges),
   ...(ranges.isTunneled ? [antiSpoofing(ranges)] : []),
 ])}
 ${chain('inward', [
@@ -119,6 +122,7 @@ ${chain('inward', [
   'iifname "lo" accept',
   'iifname "flannel.*" accept',
   `iifname "${BRIDGE}" accept`,
+  ...fromDocker(ranges),
   `${FRONT} @hidden goto no`,
 ])}
 ${chain('no', ['meta l4proto tcp reject with tcp reset', 'reject'])}
@@ -126,6 +130,10 @@ ${chain('forw', ['type filter hook forward priority -1; policy accept;', ...REFU
 ${chain('hostout', ['type filter hook output priority 0; policy accept;', 'oifname "lo" accept', ...REFUSE])}
 }
 `
+}
+
+function fromDocker({ docker }: Ranges): string[] {
+  return docker === undefined ? [] : [`iifname "${DOCKER_BRIDGE}" ip saddr ${docker} accept`]
 }
 
 /** Host firewalls are configured to trust pod addresses, so the machine's neighbors must not be able to spoof them. */

@@ -2,6 +2,7 @@
 
 import { removeDnsAddress } from '../dns/address.ts'
 import { lastKnown } from '../last-known.ts'
+import { daemonFile } from './docker/daemon.ts'
 import { syncAcceptRules } from './firewall.ts'
 import { syncTrustedZone } from './firewalld.ts'
 import { allowLoopback, apply, observe } from './kernel.ts'
@@ -30,6 +31,7 @@ export async function leaveNetwork(dataDir: string): Promise<boolean> {
   const copies = lastKnown(dataDir, SUBNETS_FILE, () => 0)
   if ((await copies.read()) === undefined) return false
   await tearDownNetwork(createTable())
+  await daemonFile(dataDir).restore()
   await copies.remove()
   return true
 }

@@ -56,7 +56,8 @@ export interface ReconcilerOptions {
   readonly dataDir: string
   readonly address: () => string
   /** The machine's range of the pod network. Without one, only static and host-network pods run. */
-  readonly network: Pick<MachineNetwork, 'own' | 'isAwaited' | 'subscribe'>
+  readonly network: Pick<MachineNetwork, 'own' | 'isAwaited' | 'subscribe'> &
+    Partial<Pick<MachineNetwork, 'dockerSettled'>>
   readonly services: Pick<MachineServices, 'inNamespace'>
   /** If absent, NetworkPolicies are not enforced. */
   readonly policies?: Pick<Policies, 'guard'>
@@ -336,6 +337,7 @@ function createTools(
 /** Concurrent callers share one check or creation of the network. */
 function createNetworkEnsurer(engine: Engine, network: ReconcilerOptions['network']): StepTools['network'] {
   const keep = async () => {
+    await network.dockerSettled?.()
     const own = network.own()
     if (own === undefined) return DEFAULT_DOCKER_NETWORK
     await ensureNetwork(engine, own)

@@ -21,7 +21,7 @@ import type { DnsState } from '../dns/name-servers.ts'
 import type { MachineNetwork, OwnRange } from '../network/index.ts'
 import { allowLoopback } from '../network/kernel.ts'
 import type { Elements } from '../network/listing.ts'
-import { isPodNetworkLink } from '../network/names.ts'
+import { isDockerBridge, isPodNetworkLink } from '../network/names.ts'
 import { createWaker, type Waker } from '../waker.ts'
 import { createWarnOnce, type WarnOnce } from '../warn-once.ts'
 import { createBridge } from './bridge.ts'
@@ -152,7 +152,10 @@ function createProxier({ client, machineName, network }: ServicesOptions, warnOn
       return buildElements(fronts, there)
     })
     if (after === undefined) return RETRY.firstMs // the network is about to create the table, or has just removed it
-    await allowLoopback(place.units.some(({ endpoint }) => isLoopback(endpoint)))
+    await allowLoopback(
+      place.units.some(({ endpoint }) => isLoopback(endpoint)),
+      own.docker !== undefined,
+    )
     await bridge
       .keepOpen(before, after)
       .catch((error: unknown) =>
@@ -187,17 +190,12 @@ function buildMachineContext(
   return { ...machine, units: unitsOf(slices, unitPorts, machine, listensAt) }
 }
 
-/** Docker's own bridges. Their containers can reach the machine's other addresses anyway. */
-const DOCKER_BRIDGES = /^(?:docker0|br-[0-9a-f]{12})$/
-
-/** `outside` holds the addresses of external interfaces. */
+/** `outside` holds the addresses of external interfaces. Containers on Docker's bridges can reach those anyway. */
 function localAddresses(): { readonly outside: string[]; readonly all: string[] } {
   const found = Object.entries(networkInterfaces()).flatMap(([link, entries = []]) =>
     entries.filter(({ family }) => family === 'IPv4').map((entry) => ({ ...entry, link })),
   )
-  const outside = found.filter(
-    ({ link, internal }) => !internal && !isPodNetworkLink(link) && !DOCKER_BRIDGES.test(link),
-  )
+  const outside = found.filter(({ link, internal }) => !internal && !isPodNetworkLink(link) && !isDockerBridge(link))
   // An external IP on `lo` is the usual way to accept traffic that is routed to the machine, so it may be captured.
   const all = found.filter(({ internal }) => !internal)
   return { outside: outside.map(({ address }) => address), all: all.map(({ address }) => address) }
