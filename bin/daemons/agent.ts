@@ -7,7 +7,7 @@ import { claimsToBeMachine, MACHINES_GROUP, machineUser } from '../../api-server
 import { type ApiClient, connect } from '../../lib/client/client.ts'
 import { knownServers, serverOf } from '../../lib/client/known-servers.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
-import type { EtcdV2Settings } from '../../node-agent/etcd-v2-forward/forward.ts'
+import type { LegacySettings } from '../../node-agent/etcd-v2-forward/listeners.ts'
 import { certificateRenewal, type Renewal } from '../../node-agent/machine/certificate.ts'
 import { runAgent } from '../../node-agent/main.ts'
 import { parseAllowedSysctls } from '../../node-agent/pods/sandbox/sysctls.ts'
@@ -15,7 +15,7 @@ import type { ServeSettings } from '../../node-agent/serve/server.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
 import { checkCertificateValidity, loadKubeconfig, updateKubeconfigCa } from '../cli/client/kubeconfig.ts'
 import { createLog, openDataDir, stopSignal } from './daemon.ts'
-import type { LeaseDurationFlag } from './flags.ts'
+import { CONFIG_DIR, type LeaseDurationFlag } from './flags.ts'
 import { machineNameFor } from './machine-name.ts'
 
 export interface AgentFlags extends LeaseDurationFlag {
@@ -25,6 +25,9 @@ export interface AgentFlags extends LeaseDurationFlag {
   readonly driver: 'auto' | 'system' | 'user' | 'process'
   readonly listen: string
   readonly etcdV2Listen: string
+  readonly etcdV2BridgePorts?: readonly number[]
+  readonly dockerOverlay?: boolean
+  readonly fleetSocket?: string
   readonly allowedHosts?: readonly string[]
   readonly address?: string
   readonly manifests: string
@@ -48,11 +51,12 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const name = flags.name ?? machineNameFor(kubeconfig)
   const tls = certificateOf(kubeconfig)
   const serve = tls && { ...parseListenAddress(flags.listen), tls }
-  const etcdV2 = tls && resolveEtcdV2Settings(servers.list, flags, tls)
+  const legacy = tls && resolveLegacySettings(servers.list, flags, tls)
   if (serve === undefined)
     log.warn('the kubeconfig has no certificate for this machine; logs, exec and etcd v2 are disabled')
   const { driver, reason } = await openUnitDriver({ kind: flags.driver, dataDir, log })
   log.info({ name, driver: driver.kind, reason }, 'agent starts')
+  const fleetSocket = flags.fleetSocket ?? (driver.kind === 'system' ? '/run/fleet.sock' : undefined)
   const client = connect({ kubeconfig, servers: servers.list, userAgent: 'flotilla-agent' })
   const renewal = createRenewal({ client, name, kubeconfig, path: flags.kubeconfig, tls, log })
   try {
@@ -68,8 +72,9 @@ export async function agent(flags: AgentFlags): Promise<void> {
       leaseDurationMs: flags.leaseDuration,
       allowedUnsafeSysctls,
       evictionHard: flags.evictionHard,
+      ...(flags.dockerOverlay && { dockerOverlay: true }),
       ...(serve && { serve }),
-      ...(etcdV2 && { etcdV2 }),
+      ...(legacy && { etcdV2: { ...legacy, fleetSocket } }),
       ...(renewal && { renewal }),
       ...(address !== undefined && { address }),
     })
@@ -108,14 +113,15 @@ function certificateOf(kubeconfig: KubeConfig): ServeSettings['tls'] | undefined
   return { cert, key, ca }
 }
 
-function resolveEtcdV2Settings(
+function resolveLegacySettings(
   servers: ServerList,
-  { etcdV2Listen, allowedHosts = [] }: AgentFlags,
+  { etcdV2Listen, etcdV2BridgePorts, dockerOverlay, allowedHosts = [] }: AgentFlags,
   tls: ServeSettings['tls'],
-): EtcdV2Settings | undefined {
+): LegacySettings {
   const addresses = etcdV2Listen.split(',').filter((text) => text.trim() !== '')
-  if (addresses.length === 0) return undefined
-  return { listen: addresses.map((text) => parseListenAddress(text.trim())), servers, tls, allowedHosts }
+  const listen = addresses.map((text) => parseListenAddress(text.trim()))
+  const bridgePorts = etcdV2BridgePorts ?? (dockerOverlay && listen.length > 0 ? [4001] : [])
+  return { listen, bridgePorts, serverSettings: join(CONFIG_DIR, 'server.env'), servers, tls, allowedHosts }
 }
 
 /** Parses `127.0.0.1:4001` or `[::1]:4001`. */

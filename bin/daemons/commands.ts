@@ -147,6 +147,18 @@ function addControllers(program: Command): void {
     })
 }
 
+function parsePorts(text: string): number[] {
+  const ports = text.split(',').flatMap((word) => (word.trim() === '' ? [] : Number(word)))
+  if (ports.every((port) => Number.isInteger(port) && port > 0 && port <= 65_535)) return ports
+  throw new InvalidArgumentError('Expected ports separated by commas, such as 4001,2379.')
+}
+
+function parseBoolean(text: string): boolean {
+  if (!['true', 'false', ''].includes(text))
+    throw new InvalidArgumentError('Expected true or false. Put a server address before this option.')
+  return text === 'true'
+}
+
 /** All agent options except --kubeconfig and --data-dir. */
 export const agentOptions = () => [
   new Option('--name <name>', "the machine's name (default: the host name)").env('FLOTILLA_NAME'),
@@ -159,10 +171,27 @@ export const agentOptions = () => [
     .default('0.0.0.0:10250'),
   new Option(
     '--etcd-v2-listen <host:port>',
-    "comma-separated addresses of the local etcd v2 proxy, such as the container bridge's; empty disables it",
+    'comma-separated addresses of the local etcd v2 proxy, open to all who can reach them; empty disables it',
   )
     .env('FLOTILLA_ETCD_V2_LISTEN')
     .default('127.0.0.1:4001'),
+  new Option(
+    '--etcd-v2-bridge-ports <ports>',
+    'ports on which local "docker run" containers and opted-in pods reach etcd v2, such as 4001,2379; empty disables it (default: 4001 with --docker-overlay)',
+  )
+    .env('FLOTILLA_ETCD_V2_BRIDGE_PORTS')
+    .argParser(parsePorts),
+  new Option(
+    '--docker-overlay [boolean]',
+    'put "docker run" containers into the pod network; edits /etc/docker/daemon.json and restarts Docker once it runs no containers',
+  )
+    .env('FLOTILLA_DOCKER_OVERLAY')
+    .argParser(parseBoolean)
+    .preset('true'),
+  new Option(
+    '--fleet-socket <path>',
+    'socket for fleetctl, see "flotilla fleet-socket"; empty disables it (default: /run/fleet.sock with the system driver)',
+  ).env('FLOTILLA_FLEET_SOCKET'),
   allowedHostsOption(),
   new Option('--address <ip>', 'address at which others reach this machine (default: its first external address)').env(
     'FLOTILLA_ADDRESS',

@@ -1,95 +1,40 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
+/**
+ * Serves the etcd v2 API over plain HTTP, as on CoreOS hosts, and forwards requests to the API servers over TLS with the
+ * machine's certificate. The socket for fleetctl forwards in the same way.
+ */
+import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import { Agent } from 'node:https'
-import type { AddressInfo } from 'node:net'
+import type { AddressInfo, Socket } from 'node:net'
 import { posix } from 'node:path'
-import type { Logger } from 'pino'
 import type { ServerList } from '../../lib/client/server-list.ts'
-import type { Runnable } from '../../lib/controller/runnable.ts'
 import { LENIENT, manageConnections, serializeRequests } from '../../lib/http/lenient/connections.ts'
 import { createPlainServer } from '../../lib/http/serve.ts'
-import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
-import type { OwnTls, Renewal } from '../machine/certificate.ts'
+import type { OwnTls } from '../machine/certificate.ts'
 import { listen } from '../serve/listen.ts'
-import { type RelayLimits, refuseCaller, relay, sendNotFound, type Upstreams } from './relay.ts'
+import { type RelayLimits, refuseCaller, relay, sendNotFound, sendUnavailable, type Upstreams } from './relay.ts'
 
-/** The agent's etcd v2 listeners. An address in use does not prevent the agent from running. */
-
-export interface EtcdV2Settings extends Pick<ForwardOptions, 'allowedHosts' | 'tls' | 'followTls'> {
-  /** The addresses for local clients. Several are needed to serve containers as well. */
-  readonly listen: readonly { readonly host: string; readonly port: number }[]
-  readonly servers: ServerList
-}
-
-interface EtcdV2Options extends EtcdV2Settings {
-  readonly log: Logger
-  /** Delay before retrying an unavailable address. Defaults to 10,000. */
-  readonly retryMs?: number
-}
-
-const RETRY_MS = 10_000
-
-export function etcdV2Forwards(options: EtcdV2Options): Runnable[] {
-  const { listen, log, retryMs = RETRY_MS, ...shared } = options
-  return listen.map((address) => listener({ ...address, ...shared }, log, retryMs))
-}
-
-function listener(options: ForwardOptions, log: Logger, retryMs: number): Runnable {
-  const { host, port } = options
-  return {
-    name: `etcd v2 on ${host}:${port}`,
-    start: async (signal) => {
-      const forward = await openWithRetries(options, { log, retryMs, signal })
-      await aborted(signal)
-      await forward?.close()
-    },
-  }
-}
-
-interface Retrying {
-  readonly log: Logger
-  readonly retryMs: number
-  readonly signal: AbortSignal
-}
-
-/** The address may be in use, or its bridge may come up later. Returns undefined if `signal` aborts first. */
-async function openWithRetries(
-  options: ForwardOptions,
-  { log, retryMs, signal }: Retrying,
-): Promise<Forward | undefined> {
-  const { host, port } = options
-  let lastLogged = ''
-  while (!signal.aborted) {
-    try {
-      const forward = await forwardEtcdV2(options)
-      log.info({ host, port: forward.port }, 'serving etcd v2')
-      return forward
-    } catch (error) {
-      const why = (error as NodeJS.ErrnoException).code ?? String(error)
-      if (why !== lastLogged) log.warn({ host, port, err: error }, 'cannot listen for etcd v2 clients; retrying')
-      lastLogged = why
-    }
-    await sleep(systemClock, retryMs, signal)
-  }
-  return undefined
-}
-
-/**
- * Serves the etcd v2 API over plain HTTP on 127.0.0.1:4001, as on CoreOS hosts, and forwards requests to the API
- * servers over TLS with the machine's certificate.
- */
-
-interface ForwardOptions {
-  readonly host: string
-  /** 0 is any free port. */
-  readonly port: number
+export interface Upstream {
   readonly servers: ServerList
   /** PEM: the machine's certificate and key, and the CA for verifying servers. */
   readonly tls: OwnTls
-  /** Subscribes to renewals of `tls`. */
-  readonly followTls?: Renewal['follow']
   readonly limits?: Partial<ForwardLimits>
+  /** The latest renewal of `tls`, if any. */
+  readonly renewedTls?: () => OwnTls | undefined
+}
+
+/**
+ * Called with the address of each new connection; undefined closes it. The returned function is called for each
+ * request, and resolves with the reason to deny it, if any.
+ */
+export type Guard = (address: string) => (() => Promise<string | undefined>) | undefined
+
+export interface ForwardOptions extends Upstream {
+  readonly host: string
+  /** 0 is any free port. */
+  readonly port: number
   /** Additional host names that local clients may use. */
   readonly allowedHosts?: readonly string[]
+  readonly guard?: Guard | undefined
 }
 
 export interface ForwardLimits extends RelayLimits {
@@ -103,13 +48,36 @@ export interface Forward {
   close(): Promise<void>
 }
 
+/** The paths and error formats of a legacy API. */
+export interface RelayedApi extends Pick<Upstreams['api'], 'name' | 'sendUnavailable'> {
+  /** Whether a raw request target (path and query) may be forwarded. */
+  isForwarded(target: string): boolean
+  refuse(response: ServerResponse, cause: string): void
+  sendNotFound(response: ServerResponse): void
+}
+
+const ETCD_V2: RelayedApi = { name: 'etcd-v2', isForwarded, refuse: refuseCaller, sendNotFound, sendUnavailable }
+
 const LIMITS: ForwardLimits = { connections: 1_024, connectMs: 2_000, headMs: 15_000 }
 /** Shorter than the servers' idle timeout, so that a server does not close a connection that is about to be reused. */
 const IDLE_UPSTREAM_MS = 4_000
 const MAX_IDLE_UPSTREAM = 32
+
 /** Resolves once listening. Rejects with the system error if the address is unavailable. */
 export async function forwardEtcdV2(options: ForwardOptions): Promise<Forward> {
-  const { host, port, servers, tls, allowedHosts = [] } = options
+  const { host, port, allowedHosts = [] } = options
+  const { server, close } = createRelayServer(ETCD_V2, { ...options, allowedHosts: [host, ...allowedHosts] })
+  await listen(server, host, port)
+  return { port: (server.address() as AddressInfo).port, close }
+}
+
+interface RelayOptions extends Upstream, Pick<ForwardOptions, 'guard'> {
+  readonly allowedHosts: readonly string[] | 'any'
+}
+
+/** The server is not listening yet, and can listen again after `close`. */
+export function createRelayServer(api: RelayedApi, options: RelayOptions): { server: Server; close(): Promise<void> } {
+  const { servers, tls, allowedHosts, guard } = options
   const { connections, ...limits } = { ...LIMITS, ...options.limits }
   const agent = new Agent({
     ...tls,
@@ -119,35 +87,40 @@ export async function forwardEtcdV2(options: ForwardOptions): Promise<Forward> {
     // No TLS session resumption: every connection must present the current certificate.
     maxCachedSessions: 0,
   })
-  options.followTls?.((renewed) => Object.assign(agent.options, renewed))
+  const checks = new WeakMap<Socket, ReturnType<Guard>>()
+  const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+    const denial = guard && (await checks.get(request.socket)?.().catch(cannotCheck))
+    if (!denial && api.isForwarded(request.url ?? '')) {
+      Object.assign(agent.options, options.renewedTls?.())
+      return relay(request, response, { servers, agent, limits, api })
+    }
+    request.resume()
+    if (denial) api.refuse(response, denial)
+    else api.sendNotFound(response)
+  }
   const server = createPlainServer(LENIENT, {
-    allowedHosts: [host, ...allowedHosts],
-    serve: serializeRequests((request, response) => void serve(request, response, { servers, agent, limits })),
-    refuse: refuseCaller,
+    allowedHosts,
+    // Node may refuse to send a request that the parser accepted.
+    serve: serializeRequests((request, response) => void serve(request, response).catch(() => response.destroy())),
+    refuse: api.refuse,
   })
   const open = manageConnections(server, { max: connections })
-  await listen(server, host, port)
-  return {
-    port: (server.address() as AddressInfo).port,
-    close: async () => {
-      const closed = new Promise((resolve) => server.close(resolve))
-      open.destroy()
-      await closed
-      agent.destroy()
-    },
+  if (guard)
+    server.on('connection', (socket: Socket) => {
+      const check = guard(socket.remoteAddress ?? '')
+      if (check) checks.set(socket, check)
+      else socket.destroy()
+    })
+  const close = async (): Promise<void> => {
+    const closed = new Promise((resolve) => server.close(resolve))
+    open.destroy()
+    await closed
+    agent.destroy()
   }
+  return { server, close }
 }
 
-/** Never rejects. */
-async function serve(request: IncomingMessage, response: ServerResponse, upstreams: Upstreams): Promise<void> {
-  if (isForwarded(request.url ?? '')) {
-    // Node may refuse to send a request that the parser accepted.
-    await relay(request, response, upstreams).catch(() => response.destroy())
-    return
-  }
-  request.resume()
-  sendNotFound(response)
-}
+const cannotCheck = ({ message }: Error): string => `cannot check the client's permission: ${message}`
 
 /**
  * The allowlist covers only the paths that legacy etcd clients use. The agent's certificate grants more than callers of
@@ -167,14 +140,15 @@ const FLEET_LOCK: ReadonlySet<string> = new Set(['/fleetlock/v1/pre-reboot', '/f
 export function isForwarded(target: string): boolean {
   const [raw = ''] = target.split('?', 1)
   if (PROBES.has(raw) || FLEET_LOCK.has(raw) || DISCOVERY.test(raw)) return true
-  if (!isBelowV2(raw)) return false
-  const decoded = decode(raw)
-  // Reject paths that leave /v2 after decoding or normalization.
-  return decoded === undefined || isBelowV2(posix.normalize(decoded))
+  return isBelow('/v2', raw)
 }
 
-function isBelowV2(path: string): boolean {
-  return path === '/v2' || path.startsWith('/v2/')
+/** Whether the path of `target` is below `base`, and stays there after decoding and normalization. */
+export function isBelow(base: string, target: string): boolean {
+  const [raw = ''] = target.split('?', 1)
+  const isInside = (path: string) => path === base || path.startsWith(`${base}/`)
+  const decoded = decode(raw)
+  return isInside(raw) && (decoded === undefined || isInside(posix.normalize(decoded)))
 }
 
 /** Undefined for an invalid escape, which the server rejects with etcd's error. */
@@ -182,3 +156,5 @@ function decode(raw: string): string | undefined {
   if (/%(?![0-9a-fA-F]{2})/.test(raw)) return undefined
   return raw.replace(/%[0-9a-fA-F]{2}/g, (hex) => String.fromCharCode(Number.parseInt(hex.slice(1), 16)))
 }
+
+export { type LegacySettings as EtcdV2Settings, legacyListeners as etcdV2Forwards } from './listeners.ts'

@@ -16,6 +16,11 @@ export interface Upstreams {
   /** Holds the client certificate and CA, and pools idle connections. */
   readonly agent: Agent
   readonly limits: RelayLimits
+  readonly api: {
+    /** Tells the server which API the client addressed. */
+    readonly name: 'etcd-v2' | 'fleet-v1'
+    sendUnavailable(response: ServerResponse, path: string, cause: string): void
+  }
 }
 
 export interface RelayLimits {
@@ -38,7 +43,7 @@ export async function relay(request: IncomingMessage, response: ServerResponse, 
   const cause = failures.length === 0 ? 'no API server is known' : failures.join('; ')
   // The unread rest of the body would be parsed as the next request.
   if (!request.complete) response.setHeader('Connection', 'close')
-  sendUnavailable(response, request.url ?? '', cause)
+  upstreams.api.sendUnavailable(response, request.url ?? '', cause)
 }
 
 /** Retries once, since the server may have closed an idle connection just as it was reused. */
@@ -133,9 +138,9 @@ function startAttempt(request: IncomingMessage, server: ServerAddress, upstreams
 function openRequest(
   { method, url, rawHeaders }: IncomingMessage,
   { host, port, serverName = isIP(host) ? '' : host }: ServerAddress,
-  { agent }: Upstreams,
+  { agent, api }: Upstreams,
 ): ClientRequest {
-  const own = { 'x-forwarded-proto': 'http', 'x-flotilla-door': 'etcd-v2' }
+  const own = { 'x-forwarded-proto': 'http', 'x-flotilla-door': api.name }
   return open({
     agent,
     host,
@@ -262,7 +267,7 @@ function pairs(raw: RawHeaders): [string, string][] {
 /** etcd's error code for temporary unavailability. With status 503, clients try their next endpoint. */
 const RAFT_INTERNAL_ERROR = 300
 
-function sendUnavailable(response: ServerResponse, path: string, cause: string): void {
+export function sendUnavailable(response: ServerResponse, path: string, cause: string): void {
   const isHealth = path.startsWith('/health')
   const body = { errorCode: RAFT_INTERNAL_ERROR, message: 'Raft Internal Error', cause, index: 0 }
   if (!isHealth) response.setHeader('X-Etcd-Index', '0')
@@ -285,6 +290,6 @@ function sendText(response: ServerResponse, code: number, text: string): void {
   send(response, code, 'text/plain; charset=utf-8', text)
 }
 
-function send(response: ServerResponse, code: number, type: string, text: string): void {
+export function send(response: ServerResponse, code: number, type: string, text: string): void {
   response.writeHead(code, { 'Content-Type': type, 'Content-Length': Buffer.byteLength(text) }).end(text)
 }

@@ -16,6 +16,7 @@ import {
   errorBody,
   FleetApiError,
   toFleetApiError,
+  UNIT,
 } from './call.ts'
 import { DISCOVERY } from './discovery.ts'
 import { listMachines, patchMachines } from './machines.ts'
@@ -42,6 +43,7 @@ export function createFleetV1Api({ registry, authorizer, log }: FleetV1Options):
   const stops = createStops()
   const serve = async (request: IncomingMessage, identity: Identity): Promise<Answer> => {
     const target = parseTarget(request.url ?? '/')
+    if (request.headers['x-flotilla-door'] === 'fleet-v1') checkSocketEnabled(authorizer, identity)
     const route = routeOf(target.path, request.method ?? 'GET')
     const demand = createPermissionCheck(authorizer, identity)
     // Makes writes acknowledged by other servers visible.
@@ -64,6 +66,16 @@ export function createFleetV1Api({ registry, authorizer, log }: FleetV1Options):
         .catch((error: unknown) => fail(request, response, error, log))
     },
   }
+}
+
+/** A machine's own permissions cover some requests, but its socket serves none until an administrator enables it. */
+function checkSocketEnabled(authorizer: Authorizer, identity: Identity): void {
+  const decision = authorizer.decide(identity, { verb: 'create', group: UNIT.group, resource: UNIT.plural })
+  if (decision.allowed && decision.condition === undefined) return
+  throw new FleetApiError(
+    403,
+    'fleetctl is disabled on machines, because it grants root on all of them; an administrator can run "flotilla fleet-socket enable"',
+  )
 }
 
 interface Target {

@@ -1,8 +1,8 @@
-import { lstat, rm } from 'node:fs/promises'
+import { once } from 'node:events'
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
-import { createConnection } from 'node:net'
 import { LENIENT, manageConnections, serializeRequests } from '../../../lib/http/lenient/connections.ts'
 import { createPlainServer } from '../../../lib/http/serve.ts'
+import { listenOnSocket } from '../../../lib/os/unix-socket.ts'
 import type { Identity } from '../../auth/identity.ts'
 import { BASES, type FleetV1Api } from './api.ts'
 import { errorBody } from './call.ts'
@@ -21,9 +21,6 @@ export interface FleetV1Listener {
 }
 
 const MAX_CONNECTIONS = 5_000
-const PROBE_MS = 1_000
-/** Yields mode 0660. */
-const SOCKET_UMASK = 0o117
 
 /**
  * `allowedHosts` lists additional Host header values to accept. Rejects with the system error if the address cannot be
@@ -40,49 +37,14 @@ export async function listenFleetV1(
     refuse,
   })
   const connections = manageConnections(server, { max: MAX_CONNECTIONS })
-  if ('socket' in at) await removeDeadSocket(at.socket)
-  await bind(server, at)
+  if ('socket' in at) await listenOnSocket(server, at.socket, 0o660)
+  else await once(server.listen(at), 'listening')
   return { url: urlOf(server, at), close: () => connections.close() }
 }
 
 function refuse(response: ServerResponse, message: string): void {
   const body = errorBody({ code: 403, message })
   response.writeHead(403, { 'Content-Type': 'application/json', 'Content-Length': Buffer.byteLength(body) }).end(body)
-}
-
-function bind(server: Server, at: ListenAt): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject)
-    const done = () => resolve()
-    if (!('socket' in at)) {
-      server.listen(at, done)
-      return
-    }
-    // The umask makes the socket have its final permissions from the moment it is created.
-    const before = process.umask(SOCKET_UMASK)
-    server.listen(at.socket, done)
-    process.umask(before)
-  })
-}
-
-/** Removes a stale socket left by a killed server. Other file types are not touched. */
-async function removeDeadSocket(path: string): Promise<void> {
-  const found = await lstat(path).catch(() => undefined) // missing or inaccessible; binding reports any error
-  if (found?.isSocket() && (await probe(path)) === 'ECONNREFUSED') await rm(path, { force: true })
-}
-
-/** Returns the connection error, or undefined if the connection succeeds or times out. */
-function probe(path: string): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const socket = createConnection(path)
-    const end = (code: string | undefined) => {
-      socket.destroy()
-      resolve(code)
-    }
-    socket.setTimeout(PROBE_MS, () => end(undefined))
-    socket.once('connect', () => end(undefined))
-    socket.once('error', ({ code }: NodeJS.ErrnoException) => end(code))
-  })
 }
 
 function urlOf(server: Server, at: ListenAt): string {

@@ -1,6 +1,7 @@
-/** Commands built on the etcd v2 API: locks, leader election and cluster discovery. */
+/** Commands for the legacy APIs: locks, leader election, cluster discovery and the socket for fleetctl. */
 import { type Command, Option } from 'commander'
-import { withExamples } from '../client/session.ts'
+import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
+import { processIo } from '../terminal/io.ts'
 import { DEFAULT_ENDPOINT, endpointsFromEnvironment, endpointsOption } from './endpoints.ts'
 import type { LockFlags } from './lock/hold.ts'
 
@@ -8,6 +9,24 @@ export function addEtcdV2Commands(program: Command): void {
   addLock(program)
   addElect(program)
   addDiscovery(program)
+  addFleetSocket(program)
+}
+
+function addFleetSocket(program: Command): void {
+  const load = () => import('./fleet-socket.ts')
+  const socket = program
+    .command('fleet-socket')
+    .summary('allow or deny fleetctl on every machine')
+    .description(
+      'Every machine serves fleetctl on /run/fleet.sock, for root and the user core. It is disabled by default, because it lets those users of any machine run units as root on all machines.',
+    )
+  withKubeconfig(
+    socket.command('enable').description('allow fleetctl; grants root on all machines to each machine'),
+  ).action((options) => runClient(processIo, options, async (session) => (await load()).enableFleetSocket(session)))
+  withKubeconfig(socket.command('disable').description('deny fleetctl; units keep running')).action((options) =>
+    runClient(processIo, options, async (session) => (await load()).disableFleetSocket(session)),
+  )
+  withExamples(socket, ['flotilla fleet-socket enable', 'fleetctl list-machines          then, on any machine'])
 }
 
 function addLock(program: Command): void {

@@ -11,7 +11,8 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { knownServers } from '../../../lib/client/known-servers.ts'
 import { createServerList, type ServerAddress } from '../../../lib/client/server-list.ts'
-import { etcdV2Forwards, type Forward, forwardEtcdV2 } from '../../../node-agent/etcd-v2-forward/forward.ts'
+import { type Forward, forwardEtcdV2 } from '../../../node-agent/etcd-v2-forward/forward.ts'
+import { legacyListeners } from '../../../node-agent/etcd-v2-forward/listeners.ts'
 import { runProcess } from '../../support/process.ts'
 import { type Product, startProduct } from '../../support/product.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
@@ -132,7 +133,7 @@ test('an address in use causes only a warning, and is bound once it is free', as
   const said: string[] = []
   const heard = pino({ level: 'warn' }, { write: (line) => void said.push(line) })
   const options = { listen: [{ host: '127.0.0.1', port }], servers: createServerList([server()]), tls: certificate() }
-  const parts = etcdV2Forwards({ ...options, log: heard, retryMs: 20 })
+  const parts = legacyListeners({ ...options, log: heard, retryMs: 20 })
   const stop = new AbortController()
   const running = Promise.all(parts.map((part) => part.start(stop.signal)))
   await until(() => said.length > 0, { what: 'the warning' })
