@@ -4,14 +4,12 @@
  */
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, Metadata, ObjectOf } from '../kind/kind.ts'
-import { Quantity, StringMap } from '../kind/metadata.ts'
-import { canonicalQuantity } from '../kind/quantity.ts'
 import { Machine } from '../machine/machine.ts'
-import { architecture, type Labels, nodeLabels, wellKnownLabels } from './node-labels.ts'
+import { type Labels, nodeLabels, wellKnownLabels } from './node-labels.ts'
+import { absorbStatus, checkStatus, ignoredStatusFields, NodeStatus, projectStatus } from './node-status.ts'
 import { defineBuiltIn, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, NONE, textOr } from './shared/columns.ts'
-import { atomicList, keyedList } from './shared/lists.ts'
-import { CoreConditions } from './shared/references.ts'
+import { atomicList } from './shared/lists.ts'
 import { oneOf } from './shared/violations.ts'
 
 const Taint = z.strictObject({
@@ -19,19 +17,6 @@ const Taint = z.strictObject({
   value: z.string().optional(),
   effect: z.string(),
   timeAdded: z.string().optional(),
-})
-
-const Info = z.strictObject({
-  machineID: z.string(),
-  systemUUID: z.string(),
-  bootID: z.string(),
-  kernelVersion: z.string(),
-  osImage: z.string(),
-  containerRuntimeVersion: z.string(),
-  kubeletVersion: z.string().describe("The agent's version."),
-  kubeProxyVersion: z.string(),
-  operatingSystem: z.string(),
-  architecture: z.string(),
 })
 
 const UNKNOWN = '<unknown>'
@@ -72,11 +57,11 @@ export const Node = defineBuiltIn({
   plural: 'nodes',
   shortNames: ['no'],
   scope: 'Cluster',
-  description: 'A view of a Machine for Kubernetes tools. Nodes cannot be created; the agent registers the Machine.',
-  verbs: ['delete', 'deletecollection', 'get', 'list', 'patch', 'update', 'watch'],
+  description: 'A view of a Machine for Kubernetes tools.',
+  status: true,
   subresources: [{ name: 'proxy', group: '', version: 'v1', kind: 'NodeProxyOptions', verbs: ['get'] }],
   selectableFields: ['spec.unschedulable'],
-  view: { of: Machine as unknown as Kind, project: projectNode, absorb: absorbNode },
+  view: { of: Machine as unknown as Kind, creates: true, project: projectNode, absorb: absorbNode },
   fields: {
     spec: z
       .strictObject({
@@ -90,28 +75,33 @@ export const Node = defineBuiltIn({
         podCIDR: z.string().optional(),
         podCIDRs: atomicList(z.string()).optional(),
         providerID: z.string().optional(),
+        externalID: z.string().optional(),
+        configSource: z.record(z.string(), z.unknown()).optional(),
       })
       .optional(),
-    status: z
-      .strictObject({
-        addresses: keyedList(z.strictObject({ type: z.string(), address: z.string() }), 'type').optional(),
-        capacity: z.record(z.string(), Quantity).optional(),
-        allocatable: z.record(z.string(), Quantity).optional(),
-        conditions: CoreConditions.optional(),
-        daemonEndpoints: z.strictObject({ kubeletEndpoint: z.strictObject({ Port: z.int() }).optional() }).optional(),
-        nodeInfo: Info.optional(),
-        images: atomicList(z.record(z.string(), z.unknown())).optional(),
-        config: StringMap.optional(),
-      })
-      .optional(),
+    status: NodeStatus.optional(),
   },
   columns: NODE_COLUMNS,
-  check: (object) =>
-    recordsAt(recordAt(object, 'spec'), 'taints').flatMap(({ effect }, at) =>
+  check: (object) => [
+    ...recordsAt(recordAt(object, 'spec'), 'taints').flatMap(({ effect }, at) =>
       oneOf(['spec', 'taints', at, 'effect'], effect, ['NoExecute', 'NoSchedule', 'PreferNoSchedule']),
     ),
+    ...checkStatus(object),
+  ],
+  warn: warnAboutNode,
 })
 export type Node = ObjectOf<typeof Node>
+
+function warnAboutNode(node: ApiObject, previous: ApiObject | undefined): string[] {
+  const { unschedulable: _unschedulable, taints: _taints, ...unstored } = recordAt(node, 'spec') ?? {}
+  const ofSpec = Object.keys(unstored).map((field) => `spec.${field}: ignored, because a Machine has no such field`)
+  if (previous === undefined)
+    return [...ofSpec, `node ${node.metadata.name} is not ready until a machine joins the fleet with this name`]
+  const ofStatus = ignoredStatusFields(node, previous).map(
+    (field) => `${field}: the change is ignored; only conditions and extended resources can be written`,
+  )
+  return [...ofSpec, ...ofStatus]
+}
 
 export function projectNode(source: ApiObject): ApiObject {
   const machine = source as unknown as Machine
@@ -124,17 +114,7 @@ export function projectNode(source: ApiObject): ApiObject {
       ...(spec?.unschedulable && { unschedulable: true }),
       ...(spec?.taints?.length && { taints: spec.taints }),
     },
-    status: {
-      ...(status.addresses && { addresses: status.addresses }),
-      capacity: asText(status.capacity),
-      allocatable: asText(status.allocatable ?? status.capacity),
-      conditions: (status.conditions ?? []).map(({ observedGeneration: _generation, ...condition }) => ({
-        ...condition,
-        lastHeartbeatTime: condition.lastTransitionTime,
-      })),
-      ...(status.agent && { daemonEndpoints: { kubeletEndpoint: { Port: status.agent.port } } }),
-      nodeInfo: info(machine),
-    },
+    status: projectStatus(status),
   }
 }
 
@@ -143,29 +123,7 @@ function projectMetadata(machine: Machine): Metadata {
   return { ...metadata, labels: nodeLabels(machine) }
 }
 
-function info({ status = {} }: Machine): Record<string, string> {
-  return {
-    machineID: status.machineID ?? '',
-    systemUUID: status.machineID ?? '',
-    bootID: status.bootID ?? '',
-    kernelVersion: status.kernelVersion ?? '',
-    osImage: status.osImage ?? '',
-    containerRuntimeVersion: '',
-    kubeletVersion: status.agentVersion ?? '',
-    kubeProxyVersion: '',
-    operatingSystem: 'linux',
-    architecture: architecture(status.architecture ?? ''),
-  }
-}
-
-/** Go clients read quantities only from strings. */
-function asText(quantities: Readonly<Record<string, string | number>> = {}): Labels {
-  return Object.fromEntries(
-    Object.entries(quantities).map(([name, amount]) => [name, String(canonicalQuantity(amount))]),
-  )
-}
-
-/** Copies labels, annotations, finalizers, cordon and taints to the Machine. Only the agent writes the status. */
+/** Copies labels, annotations, finalizers, cordon, taints and the writable part of the status to the Machine. */
 export function absorbNode(source: ApiObject, node: ApiObject): ApiObject {
   const machine = source as unknown as Machine
   const { labels, annotations, finalizers, resourceVersion, ...metadata } = machine.metadata
@@ -183,6 +141,7 @@ export function absorbNode(source: ApiObject, node: ApiObject): ApiObject {
     },
     // Adding an empty spec would cause a needless write.
     ...((machine.spec !== undefined || Object.keys(spec).length > 0) && { spec }),
+    ...(node.status !== undefined && { status: absorbStatus(machine, (node as Node).status) }),
   }
 }
 

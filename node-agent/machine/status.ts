@@ -74,12 +74,18 @@ export function statusChange(
     ...(seen.update?.slots && { updateSlots: seen.update.slots }),
   }
   const changed = Object.entries(desired).filter(
-    ([field, value]) => !isDeepStrictEqual(value, before[field as keyof Status]),
+    ([field, value]) => !isReported(field, value, before[field as keyof Status]),
   )
   if (changed.length === 0) return undefined
   return Object.fromEntries(
     changed.map(([field, value]) => [field, field === 'update' ? replacementPatch(before.update, value) : value]),
   )
+}
+
+/** The resource lists may also contain extended resources, which clients write through the Node. */
+function isReported(field: string, desired: unknown, stored: unknown): boolean {
+  const isShared = (field === 'capacity' || field === 'allocatable') && isFields(desired) && isFields(stored)
+  return isDeepStrictEqual(isShared ? { ...stored, ...desired } : desired, stored)
 }
 
 /** Builds a merge patch that replaces the whole value. */

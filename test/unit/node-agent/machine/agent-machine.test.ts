@@ -37,6 +37,13 @@ test('an unchanged status is not written again', () => {
   assert.is(statusChange({ ...bare, status }, machineFacts, new Date('2027-01-01T00:00:00Z')), undefined)
 })
 
+test('an extended resource in the status causes no write', () => {
+  const { capacity, allocatable, ...rest } = statusChange(bare, machineFacts, NOW) ?? {}
+  const gpus = { 'example.com/gpu': '1' }
+  const status = { ...rest, capacity: { ...capacity, ...gpus }, allocatable: { ...allocatable, ...gpus } }
+  assert.is(statusChange({ ...bare, status }, machineFacts, NOW), undefined)
+})
+
 test('only changed fields are written', () => {
   const status = statusChange(bare, machineFacts, NOW) ?? {}
   const changed = statusChange({ ...bare, status }, { ...machineFacts, facts: { ...facts, bootID: 'c' } }, NOW)
