@@ -3,7 +3,13 @@ import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.ts'
 import { CountOrPercent, LabelSelector, StringMap } from '../kind/metadata.ts'
-import { PodTemplate, PodTemplateSpec, SELECTOR_COLUMN, TEMPLATE_COLUMNS } from './pod/template.ts'
+import {
+  PodTemplate,
+  PodTemplateSpec,
+  SELECTOR_COLUMN,
+  TEMPLATE_COLUMNS,
+  warnAboutPodTemplate,
+} from './pod/template.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, labelsText } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
@@ -24,7 +30,13 @@ import {
 const count = z.int().optional()
 const Amount = CountOrPercent.optional()
 const Selector = atomic(LabelSelector)
-const shared = { scope: 'Namespaced', status: true, generation: true, ratcheted: checkWorkloadFields } as const
+const shared = {
+  scope: 'Namespaced',
+  status: true,
+  generation: true,
+  ratcheted: checkWorkloadFields,
+  warn: warnAboutPodTemplate,
+} as const
 const apps = { ...shared, group: 'apps', version: 'v1', categories: ['all'] } as const
 const scale = {
   specReplicasPath: '.spec.replicas',
@@ -299,7 +311,7 @@ export const ControllerRevision = defineBuiltIn({
   plural: 'controllerrevisions',
   scope: 'Namespaced',
   description: 'One revision of the template of a StatefulSet or DaemonSet.',
-  fields: { data: z.unknown().optional(), revision: z.int() },
+  fields: { data: z.unknown().meta({ nullable: true }).optional(), revision: z.int() },
   columns: [
     {
       name: 'Controller',

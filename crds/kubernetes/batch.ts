@@ -5,7 +5,14 @@ import { age } from '../kind/age.ts'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.ts'
 import { LabelSelector, ObjectMeta } from '../kind/metadata.ts'
 import { isTimeZone, parseSchedule } from './cron-schedule.ts'
-import { checkTemplate, completeTemplate, PodTemplateSpec, SELECTOR_COLUMN, TEMPLATE_COLUMNS } from './pod/template.ts'
+import {
+  checkTemplate,
+  completeTemplate,
+  PodTemplateSpec,
+  SELECTOR_COLUMN,
+  TEMPLATE_COLUMNS,
+  warnAboutPodTemplate,
+} from './pod/template.ts'
 import { defineBuiltIn, fill, isRecord, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, NONE } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
@@ -108,6 +115,7 @@ export const Job = defineBuiltIn({
   complete: completeJob,
   check: checkJob,
   ratcheted: checkWorkloadFields,
+  warn: warnAboutPodTemplate,
 })
 
 export const CronJob = defineBuiltIn({
@@ -175,6 +183,7 @@ export const CronJob = defineBuiltIn({
     completeTemplate(recordAt(template, 'spec'))
   },
   ratcheted: checkWorkloadFields,
+  warn: warnAboutPodTemplate,
   check: (object, previous) => {
     const spec = recordAt(object, 'spec') ?? {}
     const template = recordAt(recordAt(recordAt(spec, 'jobTemplate'), 'spec'), 'template')

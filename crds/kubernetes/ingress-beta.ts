@@ -9,7 +9,11 @@ import { PortNumberOrName } from './shared/references.ts'
 type Json = Record<string, unknown>
 
 const text = z.string().optional()
-const Backend = z.strictObject({ serviceName: text, servicePort: PortNumberOrName.optional() })
+const Backend = z.strictObject({
+  serviceName: text,
+  servicePort: PortNumberOrName.optional(),
+  resource: z.strictObject({ apiGroup: text, kind: z.string(), name: z.string() }).optional(),
+})
 
 export const IngressBeta = defineBuiltIn({
   group: 'extensions',
@@ -72,12 +76,14 @@ function withBackends(spec: Json, convert: (backend: Json) => Json): Json {
 }
 
 function olderBackend(backend: Json): Json {
+  if (backend.resource) return { resource: backend.resource }
   const service = recordAt(backend, 'service')
   const { name, number } = recordAt(service, 'port') ?? {}
   return { serviceName: service?.name, servicePort: name ?? number }
 }
 
-function newerBackend({ serviceName, servicePort }: Json): Json {
+function newerBackend({ serviceName, servicePort, resource }: Json): Json {
+  if (resource) return { resource }
   const port = typeof servicePort === 'number' ? { number: servicePort } : { name: servicePort }
   return { service: { name: serviceName ?? '', port } }
 }

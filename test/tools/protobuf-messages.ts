@@ -27,6 +27,7 @@ interface Source {
 
 const SOURCES: readonly Source[] = [
   ...GROUP_VERSIONS.map((path) => ({ directory: goPackage(API_TYPES, `api/${path}`) })),
+  { directory: goPackage(API_TYPES, 'api/batch/v1beta1'), kinds: ['CronJob'] },
   { directory: goPackage(API_TYPES, 'api/extensions/v1beta1'), kinds: ['Ingress'] },
   { directory: goPackage(API_TYPES, 'api/policy/v1beta1'), kinds: ['Eviction'] },
   {

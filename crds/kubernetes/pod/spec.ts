@@ -20,6 +20,7 @@ import {
 } from './container.ts'
 import { Affinity, checkTolerations, PodToleration, SpreadConstraint } from './placement.ts'
 import { PodSecurityContext } from './security.ts'
+import { driverVolumeSources, Unsupported } from './unsupported.ts'
 
 const KeyToPath = z.strictObject({ key: z.string(), path: z.string(), mode: z.int().optional() })
 const Items = atomicList(KeyToPath).optional()
@@ -38,9 +39,9 @@ const Projection = z.strictObject({
   serviceAccountToken: z
     .strictObject({ audience: z.string().optional(), expirationSeconds: z.int().default(3600), path: z.string() })
     .optional(),
+  clusterTrustBundle: Unsupported,
 })
 
-/** Cloud provider volume types are omitted, and are therefore reported as unknown fields. */
 const volumeSources = {
   emptyDir: z
     .strictObject({ medium: z.string().optional(), sizeLimit: Quantity.optional() })
@@ -75,6 +76,7 @@ const volumeSources = {
       nodePublishSecretRef: LocalObjectReference.optional(),
     })
     .optional(),
+  ...driverVolumeSources,
 }
 const VOLUME_SOURCES = Object.keys(volumeSources)
 
@@ -149,6 +151,7 @@ export const PodSpec = z.strictObject({
     }),
     'name',
   ).optional(),
+  resources: Unsupported,
   ...placement,
   ...identity,
   ...network,

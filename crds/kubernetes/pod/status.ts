@@ -38,6 +38,29 @@ const ContainerStatus = z.strictObject({
   containerID: z.string().optional(),
   resources: Resources.optional(),
   allocatedResources: z.record(z.string(), Quantity).optional(),
+  allocatedResourcesStatus: keyedList(
+    z.strictObject({
+      name: z.string(),
+      resources: atomicList(z.strictObject({ resourceID: z.string(), health: z.string().optional() })).optional(),
+    }),
+    'name',
+  ).optional(),
+  volumeMounts: keyedList(
+    z.strictObject({
+      name: z.string(),
+      mountPath: z.string(),
+      readOnly: z.boolean().optional(),
+      recursiveReadOnly: z.string().optional(),
+    }),
+    'mountPath',
+  ).optional(),
+  user: z
+    .strictObject({
+      linux: z
+        .strictObject({ uid: z.int(), gid: z.int(), supplementalGroups: atomicList(z.int()).optional() })
+        .optional(),
+    })
+    .optional(),
 })
 const Statuses = atomicList(ContainerStatus).optional()
 
@@ -57,6 +80,10 @@ export const PodStatus = z.strictObject({
   initContainerStatuses: Statuses,
   containerStatuses: Statuses,
   ephemeralContainerStatuses: Statuses,
+  resourceClaimStatuses: keyedList(
+    z.strictObject({ name: z.string(), resourceClaimName: z.string().optional() }),
+    'name',
+  ).optional(),
   observedGeneration: z.int().optional(),
 })
 export type PodStatus = z.output<typeof PodStatus>
@@ -199,4 +226,11 @@ export function qosClass(spec: Json): string {
     return amounts(one, 'limits').every((limit, at) => limit > 0 && limit === requests[at])
   })
   return isFixed ? 'Guaranteed' : 'Burstable'
+}
+
+/** Sets the condition that a binding implies. */
+export function markScheduled(pod: ApiObject, now: Date): void {
+  const others = statuses(pod, 'conditions').filter(({ type }) => type !== 'PodScheduled')
+  const scheduled = { type: 'PodScheduled', status: 'True', lastTransitionTime: `${now.toISOString().slice(0, 19)}Z` }
+  pod.status = { ...recordAt(pod, 'status'), conditions: [...others, scheduled] }
 }

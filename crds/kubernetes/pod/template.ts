@@ -9,7 +9,8 @@ import { labelsText, selectorText } from '../shared/columns.ts'
 import { unsupported } from '../shared/violations.ts'
 import { refuseEphemeral } from './ephemeral.ts'
 import { checkPodFields } from './field-rules.ts'
-import { checkPodSpec, checkQuantities, completePodSpec, PodSpec } from './spec.ts'
+import { checkPodSpec, checkQuantities, completePodSpec, PodSpec, warnAboutVolume } from './spec.ts'
+import { warnAboutUnsupported } from './unsupported.ts'
 
 type Json = Record<string, unknown>
 type Path = Violation['path']
@@ -90,6 +91,13 @@ export function checkTemplateFields(object: ApiObject): Violation[] {
     ...violation,
     path: [...at, ...violation.path],
   }))
+}
+
+/** Reports at apply what the pods of a template would be warned about. */
+export function warnAboutPodTemplate(object: ApiObject): string[] {
+  const spec = templateOf(object)?.spec
+  const warnings = [...recordsAt(spec, 'volumes').flatMap(warnAboutVolume), ...warnAboutUnsupported(spec)]
+  return warnings.map((warning) => `${templatePath(object.kind)?.join('.')}.${warning}`)
 }
 
 export const TEMPLATE_COLUMNS: readonly Column[] = [
