@@ -31,12 +31,15 @@ interface Token {
   readonly v: 'flotilla.dev/v1'
   readonly rv: string
   readonly start: string
+  /** The number of objects from `start` on, if the first page counted them. */
+  readonly remaining?: number | undefined
 }
 
 export async function list(registry: Registry, kind: Kind, options: ListOptions): Promise<List> {
   const token = options.continueToken ? decodeToken(options.continueToken) : undefined
   if (options.version !== undefined) await waitForRevision(registry, options.version)
-  const version = token ? BigInt(token.rv) : options.exact ? options.version : undefined
+  const isResumed = token?.rv === LATEST
+  const version = isResumed ? undefined : token ? BigInt(token.rv) : options.exact ? options.version : undefined
   if (version !== undefined && version > registry.feed.revision) throw badToken()
   const cache = registry.feed.cache(kind)
   const query = { filter: compileFilter(kind, options), start: token?.start ?? '', prefix: namespacePrefix(options) }
@@ -44,9 +47,11 @@ export async function list(registry: Registry, kind: Kind, options: ListOptions)
   // No object of this kind has changed since, so the cache is the state at that version.
   if (version === undefined || cache.since(version)?.length === 0) {
     const newest = version ?? registry.feed.revision
-    return toPage(take(cache.entries.from(query.start, query.prefix), query.filter, wanted), newest, options, cache)
+    const taken = take(cache.entries.from(query.start, query.prefix), query.filter, wanted)
+    return toPage(taken, newest, options, () => token?.remaining ?? count(cache, query))
   }
-  return toPage(await listAtRevision(registry, kind, query, { version, wanted }), version, options)
+  const taken = await listAtRevision(registry, kind, query, { version, wanted })
+  return toPage(taken, version, options, () => token?.remaining)
 }
 
 interface Query {
@@ -66,6 +71,13 @@ function take(entries: Iterable<Entry>, filter: Query['filter'], wanted: number)
   return taken
 }
 
+function count({ entries }: KindCache, { start, prefix }: Query): number {
+  if (start === '' && prefix === '') return entries.size
+  let found = 0
+  for (const _entry of entries.from(start, prefix)) found++
+  return found
+}
+
 /** Reads the state at an older version from the store, yielding to the event loop between pages. */
 async function listAtRevision(
   { store, feed }: Registry,
@@ -80,7 +92,7 @@ async function listAtRevision(
   for (let from = root + (start < prefix ? prefix : start); ; ) {
     const { items, more } = await store
       .list({ start: from, end }, { at: version, limit: STORE_PAGE })
-      .catch(throwIfCompacted)
+      .catch((error) => throwIfCompacted(error, start))
     const entries = items.map(({ key, value, modified }) => cache.entry(key.slice(root.length), value, modified))
     taken.push(...take(entries, filter, wanted - taken.length))
     const last = items.at(-1)
@@ -90,26 +102,33 @@ async function listAtRevision(
   }
 }
 
-function throwIfCompacted(error: unknown): never {
+/** The version of a token that continues an expired list at the current state. */
+const LATEST = '0'
+
+function throwIfCompacted(error: unknown, start: string): never {
   if (!(error instanceof CompactedError)) throw error
-  throw expired(
-    'The provided continue parameter is too old to display a consistent list result. You can start a new list without the continue parameter.',
-  )
+  const message =
+    'The provided continue parameter is too old to display a consistent list result. You can start a new list without the continue parameter.'
+  if (start === '') throw expired(message)
+  const token = encodeToken({ v: 'flotilla.dev/v1', rv: LATEST, start })
+  const resume = 'To get the remaining objects in their current state, use the continue token of this response.'
+  throw expired(`${message} ${resume}`, token)
 }
 
-/** `taken` has one entry more than the limit if another page follows. */
-function toPage(taken: readonly Entry[], version: bigint, options: ListOptions, cache?: KindCache): List {
-  const { limit, continueToken, namespace, labels, fields } = options
+/** `taken` has one entry more than the limit if another page follows. `total` counts this page and the later ones. */
+function toPage(taken: readonly Entry[], version: bigint, options: ListOptions, total: () => number | undefined): List {
+  const { limit, labels, fields } = options
   const next = limit ? taken[limit] : undefined
   if (next === undefined) return { version, entries: taken }
   const entries = taken.slice(0, limit)
-  // The remaining count is reported only for the first page of an unfiltered list.
-  const countable = cache && !labels?.length && !fields?.length && !namespace && !continueToken
+  // As in Kubernetes, a list with a selector is not counted.
+  const all = labels?.length || fields?.length ? undefined : total()
+  const remaining = all === undefined ? undefined : all - entries.length
   return {
     version,
     entries,
-    continueToken: encodeToken({ v: 'flotilla.dev/v1', rv: String(version), start: next.key }),
-    ...(countable && { remaining: cache.entries.size - entries.length }),
+    continueToken: encodeToken({ v: 'flotilla.dev/v1', rv: String(version), start: next.key, remaining }),
+    ...(remaining !== undefined && { remaining }),
   }
 }
 
@@ -129,9 +148,9 @@ function encodeToken(token: Token): string {
 function decodeToken(text: string): Token {
   try {
     const token = JSON.parse(Buffer.from(text, 'base64url').toString()) as Token
-    const { v, rv, start } = token
-    if (v === 'flotilla.dev/v1' && typeof rv === 'string' && /^\d{1,19}$/.test(rv) && typeof start === 'string')
-      return token
+    const { v, rv, start, remaining = 0 } = token
+    const hasVersion = typeof rv === 'string' && /^\d{1,19}$/.test(rv)
+    if (v === 'flotilla.dev/v1' && hasVersion && typeof start === 'string' && Number.isInteger(remaining)) return token
   } catch {
     // All malformed tokens get the same error below.
   }

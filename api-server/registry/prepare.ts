@@ -7,7 +7,8 @@ import { schemaOf } from '../../crds/kind/json-schema.ts'
 import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
 import { ObjectMeta } from '../../crds/kind/metadata.ts'
 import { dropNulls } from '../../crds/kubernetes/shared/built-in.ts'
-import { toDecodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'
+import { keepStoredZeros, toDecodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'
+import { Machine } from '../../crds/machine/machine.ts'
 import { badRequest, type Cause, conflict, DecodeError, invalid } from './errors.ts'
 import { generateObjectName } from './names.ts'
 
@@ -106,8 +107,10 @@ export function prepareUpdate(kind: Kind, current: ApiObject, next: ApiObject, s
   normalize(kind, next)
   if (subresource === 'status') {
     const { status: _status, ...rest } = current
-    return next.status === undefined ? (rest as ApiObject) : { ...(rest as ApiObject), status: next.status }
+    const object = { ...rest, metadata: metadataAfterStatusWrite(kind, current.metadata, next.metadata) } as ApiObject
+    return next.status === undefined ? object : { ...object, status: next.status }
   }
+  if (kind.builtIn) keepStoredZeros(next, current)
   const { metadata } = next
   if (metadata.uid && metadata.uid !== current.metadata.uid)
     throw conflict(
@@ -124,6 +127,26 @@ export function prepareUpdate(kind: Kind, current: ApiObject, next: ApiObject, s
   kind.complete?.(next, current)
   checkFinalizers(kind, current, next)
   return next
+}
+
+/** Their labels select Services or security policies, which the permission to write a status must not change. */
+const PROTECTED_LABELS: ReadonlySet<string> = new Set(['Deployment', 'Namespace', 'Pod'])
+
+/** The metadata that a write to the status subresource can change. */
+export function statusMetadataFields({ builtIn, kind, key }: Kind): readonly ('annotations' | 'labels')[] {
+  // A write to the status of a Node arrives as one to its Machine.
+  if (!builtIn && key !== Machine.key) return []
+  return PROTECTED_LABELS.has(kind) ? ['annotations'] : ['annotations', 'labels']
+}
+
+function metadataAfterStatusWrite(kind: Kind, current: Metadata, sent: Metadata): Metadata {
+  const metadata = { ...current }
+  for (const field of statusMetadataFields(kind)) {
+    const value = sent[field]
+    if (value !== undefined && !isDeepStrictEqual(value, {})) metadata[field] = value
+    else if (metadata[field] !== undefined) delete metadata[field]
+  }
+  return metadata
 }
 
 /**

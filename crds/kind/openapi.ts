@@ -8,7 +8,7 @@ import { ObjectMeta } from './metadata.ts'
 
 const META = 'io.k8s.apimachinery.pkg.apis.meta.v1'
 const ENVELOPE = {
-  apiVersion: { type: 'string', description: 'Versioned schema of this representation of the object.' },
+  apiVersion: { type: 'string', description: 'APIVersion defines the API group and version of the object.' },
   kind: { type: 'string', description: 'The REST resource that this object represents.' },
 }
 
@@ -24,7 +24,7 @@ export function schemaName(kind: Kind): string {
 /** Schemas of `kinds` and their lists; `refPrefix` is `#/components/schemas/` (v3) or `#/definitions/` (v2). */
 export function schemas(kinds: readonly Kind[], refPrefix: string): Record<string, JsonSchema> {
   const all: Record<string, JsonSchema> = {
-    [`${META}.ObjectMeta`]: { ...structuralSchema(ObjectMeta), description: 'Metadata that every object has.' },
+    [`${META}.ObjectMeta`]: metadataSchema(),
     [`${META}.ListMeta`]: {
       type: 'object',
       description: 'Metadata of a list.',
@@ -39,6 +39,33 @@ export function schemas(kinds: readonly Kind[], refPrefix: string): Record<strin
   return all
 }
 
+const METADATA_FIELDS: Readonly<Record<string, string>> = {
+  name: 'Name of the object, unique for its kind and namespace. It cannot be changed.',
+  generateName: 'Prefix from which the server generates a name, if name is empty.',
+  namespace: 'Namespace of the object. Empty for cluster-scoped kinds.',
+  selfLink: 'Deprecated. The server ignores it.',
+  uid: 'Identifier that distinguishes the object from earlier ones with the same name. Set by the server.',
+  resourceVersion: 'Changes with every write. An update that includes it fails if the object has changed since.',
+  generation: 'Increases when the desired state changes. Set by the server.',
+  creationTimestamp: 'CreationTimestamp is a timestamp in RFC 3339 format that the server sets at creation.',
+  deletionTimestamp: 'Time after which the object is removed, once it has no finalizers. Set by a deletion.',
+  deletionGracePeriodSeconds: 'Time that the object was given to terminate. Set by a deletion.',
+  labels: 'Keys and values that selectors match.',
+  annotations: 'Keys and values for tools. They cannot be selected.',
+  finalizers: 'Names of the cleanup steps that must finish before a deleted object is removed.',
+  ownerReferences: 'Owners of the object. It is garbage collected when all of them are deleted.',
+  managedFields: 'The fields that each client has set, for server-side apply.',
+}
+
+function metadataSchema(): JsonSchema {
+  const schema = structuralSchema(ObjectMeta)
+  const properties = Object.entries(schema.properties ?? {}).map(([name, field]) => [
+    name,
+    { ...field, description: METADATA_FIELDS[name] },
+  ])
+  return { ...schema, description: 'Metadata that every object has.', properties: Object.fromEntries(properties) }
+}
+
 function ofKind(kind: Kind, refPrefix: string): Record<string, JsonSchema> {
   const { properties, required } = fieldSchemas(kind)
   const name = schemaName(kind)
@@ -51,7 +78,7 @@ function ofKind(kind: Kind, refPrefix: string): Record<string, JsonSchema> {
       ...(required.length > 0 && { required }),
       properties: {
         ...ENVELOPE,
-        metadata: { $ref: `${refPrefix}${META}.ObjectMeta`, description: 'Standard object metadata.' },
+        metadata: { $ref: `${refPrefix}${META}.ObjectMeta`, description: "Standard object's metadata." },
         ...properties,
       },
       'x-kubernetes-group-version-kind': identity(kind.kind),
@@ -127,11 +154,22 @@ export type OpenApiV2 = Readonly<{
 
 /** The Swagger 2 document, before protobuf. */
 export function openApiV2(kinds: readonly Kind[]): OpenApiV2 {
+  const definitions = schemas(kinds, '#/definitions/')
+  // Swagger 2 clients reject fields that are not listed, so a kind that allows any field lists none.
+  for (const kind of kinds.filter((one) => PRESERVE in openRoot(one))) {
+    const {
+      properties: _properties,
+      required: _required,
+      [PRESERVE]: _open,
+      ...rest
+    } = definitions[schemaName(kind)] ?? {}
+    definitions[schemaName(kind)] = rest
+  }
   return {
     swagger: '2.0',
     info: { title: 'Flotilla', version: 'v1' },
     paths: Object.assign({}, ...kinds.map(dryRunPath)) as Record<string, unknown>,
-    definitions: schemas(kinds, '#/definitions/'),
+    definitions,
   }
 }
 

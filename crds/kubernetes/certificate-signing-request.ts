@@ -24,7 +24,7 @@ const APPROVAL: Subresource = {
   within: 'status',
   writes: (current, sent) => {
     const conditions = recordsAt(recordAt(sent, 'status'), 'conditions')
-    return { ...current, status: { ...recordAt(current, 'status'), conditions } }
+    return { ...current, metadata: sent.metadata, status: { ...recordAt(current, 'status'), conditions } }
   },
 }
 

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { age } from '../kind/age.ts'
 import type { ApiObject, Kind, ObjectOf, Violation } from '../kind/kind.ts'
@@ -150,7 +151,10 @@ const FORMER = ['deprecatedSource', 'deprecatedFirstTimestamp', 'deprecatedLastT
 function checkRecorded(event: ApiObject): Violation[] {
   return [
     ...NEEDED.filter((field) => !event[field]).map((field) => required(field)),
-    ...FORMER.filter((field) => event[field]).map((field) => ({ path: [field], message: 'needs to be unset' })),
+    ...FORMER.filter((field) => event[field] && !isDeepStrictEqual(event[field], {})).map((field) => ({
+      path: [field],
+      message: 'needs to be unset',
+    })),
     ...oneOf(['type'], event.type, ['Normal', 'Warning']),
   ]
 }

@@ -144,7 +144,10 @@ async function update({ call, options, request }: Applying): Promise<AppliedPatc
   const change = (live: ApiObject): ApiObject => applyTo(live, request())
   const part = target.subresource === 'status' ? 'status' : undefined
   try {
-    return { code: 200, written: await registry.update(objectRefOf(call), change, part, { ...options, guard }) }
+    return {
+      code: 200,
+      written: await registry.update(objectRefOf(call), change, part, { ...options, guard, by: part }),
+    }
   } catch (error) {
     if (target.subresource === undefined && isA(error, 'NotFound')) return undefined
     throw error

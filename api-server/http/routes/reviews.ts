@@ -10,7 +10,7 @@ import type { PolicyRule } from '../../auth/rbac/policy.ts'
 import { badRequest, invalidPart, methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import { decodeBody, mediaTypeOf } from '../body.ts'
 import type { Access } from '../filters/access.ts'
-import { sendBytes } from '../reply.ts'
+import { mediaRanges, notAcceptable, sendBytes } from '../reply.ts'
 import type { Caller } from '../request.ts'
 import { authorizeUnrouted } from '../server/not-found.ts'
 import { addRoute } from '../server/route.ts'
@@ -31,7 +31,7 @@ export async function reviewRoutes(app: FastifyInstance, { access }: { readonly 
 
 const PATH = /^\/apis\/(authorization\.k8s\.io|authentication\.k8s\.io)\/v1(?:\/namespaces\/([^/]+))?\/([a-z]+)$/
 
-/** Authorizes a review request. Returns undefined if `path` names no review. Throws 401, 403 or 405. */
+/** Authorizes a review request. Returns undefined if `path` names no review. Throws 401, 403, 405 or 406. */
 export function planReview(access: Access, path: string, request: IncomingMessage): Review | undefined {
   const [, group, namespace, plural] = PATH.exec(path) ?? []
   const kind = REVIEW_KINDS.find((one) => one.group === group && one.plural === plural)
@@ -43,6 +43,7 @@ export function planReview(access: Access, path: string, request: IncomingMessag
     resource: kind.plural,
     namespace,
   })
+  requireObjectForm(request.headers.accept)
   return async (bytes) => {
     const { value } = await decodeBody(bytes, mediaTypeOf(request.headers['content-type']), kind.kind)
     const body = parseBody(kind, value)
@@ -52,6 +53,13 @@ export function planReview(access: Access, path: string, request: IncomingMessag
     const meta = { ...metadata, creationTimestamp: null, ...(namespace !== undefined && { namespace }) }
     return { kind: kind.kind, apiVersion: `${kind.group}/v1`, metadata: meta, ...(spec && { spec }), status }
   }
+}
+
+/** A review has no Table or metadata form. Throws 406 if the client accepts nothing else. */
+function requireObjectForm(accept: string | undefined): void {
+  if (!accept?.includes('as=')) return
+  const ranges = mediaRanges(accept)
+  if (ranges.every(({ parameters }) => parameters.some((one) => one.startsWith('as=')))) throw notAcceptable()
 }
 
 interface ReviewRequest {

@@ -7,6 +7,7 @@ import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { canonicalJson, parseJson } from '../../../lib/encoding/json.ts'
 import { badRequest, type Cause, StatusError } from '../errors.ts'
 import { define } from '../patch/merge.ts'
+import { statusMetadataFields } from '../prepare.ts'
 import { allFields, type Comparison, compare, fieldsOf, isEmptyComparison } from './compare.ts'
 import {
   below,
@@ -54,7 +55,7 @@ export interface ApplyRequest {
   readonly time: string
 }
 
-/** The part of an applied object that takes effect: only the status through `status`, otherwise everything else. */
+/** The part of an applied object that takes effect: the status and some metadata through `status`, otherwise the rest. */
 export function configurationOf(kind: Kind, object: ApiObject, subresource: string | undefined): ApiObject {
   const { apiVersion, kind: type, metadata, status, ...rest } = object
   if (subresource !== 'status') return kind.status ? { apiVersion, kind: type, metadata, ...rest } : object
@@ -64,6 +65,9 @@ export function configurationOf(kind: Kind, object: ApiObject, subresource: stri
     ...(namespace && { namespace }),
     ...(uid && { uid }),
     ...(resourceVersion && { resourceVersion }),
+    ...Object.fromEntries(
+      statusMetadataFields(kind).flatMap((field) => (metadata[field] ? [[field, metadata[field]]] : [])),
+    ),
   }
   return { apiVersion, kind: type, metadata: identity, ...(status !== undefined && { status }) }
 }

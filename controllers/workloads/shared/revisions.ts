@@ -1,6 +1,7 @@
 /** The template history of a DaemonSet or StatefulSet: the ControllerRevisions that `kubectl rollout history` and `undo` read. */
 import { ControllerRevision, type DaemonSet, type StatefulSet } from '../../../crds/kubernetes/index.ts'
 import type { Draft } from '../../../lib/client/client.ts'
+import { canonicalJson, parseJson } from '../../../lib/encoding/json.ts'
 import { ownerReference } from '../../owner-references.ts'
 import type { Context } from './controller.ts'
 import { bySelector, type Ownership, type Source, type Write } from './dependents.ts'
@@ -35,7 +36,7 @@ export function planHistory(set: Owner, revisions: readonly Revision[], inUse: R
   const current = sorted.findLast((each) => isSameTemplate(revisionTemplate(each), template))
   const hash =
     current?.metadata.labels?.[REVISION_HASH] ??
-    computeHash(revisionData(normalizeTemplate(template)), set.status?.collisionCount)
+    computeHash(withoutNulls(restorePatch(normalizeTemplate(template))), set.status?.collisionCount)
   const unused = sorted.filter(
     (each) =>
       each !== current && !each.metadata.deletionTimestamp && !inUse.has(each.metadata.labels?.[REVISION_HASH] ?? ''),
@@ -90,13 +91,17 @@ function newRevision(set: Owner, hash: string, revision: number): Draft<typeof C
       annotations,
       ownerReferences: [ownerReference(set)],
     },
-    data: revisionData(set.spec.template),
+    // kubectl compares these bytes with Go's encoding of the patch, which has sorted keys.
+    data: parseJson(canonicalJson(restorePatch(set.spec.template))),
     revision,
   }
 }
 
-/** The strategic merge patch that restores the template. Nulls are dropped, as the API server drops them. */
-function revisionData(template: PodTemplate): unknown {
-  const patch = { spec: { template: { ...template, $patch: 'replace' } } }
-  return JSON.parse(JSON.stringify(patch, (_, member) => member ?? undefined))
+/** The strategic merge patch that restores the template. */
+function restorePatch(template: PodTemplate): unknown {
+  return { spec: { template: { ...template, $patch: 'replace' } } }
+}
+
+function withoutNulls(value: unknown): unknown {
+  return JSON.parse(JSON.stringify(value, (_, member) => member ?? undefined))
 }

@@ -18,9 +18,10 @@ export function defineBuiltIn<const Shape extends z.ZodRawShape>(options: BuiltI
 
 /**
  * Removes null fields, which mean absent in Go types and in non-nullable custom resource fields. Templates emit them
- * for empty values. In a map or list of strings, null becomes the empty string.
+ * for empty values. In a map or list of strings, null becomes the empty string. Nullable raw JSON is left as it is.
  */
 export function dropNulls(value: unknown, schema: JsonSchema = {}): void {
+  if (schema.nullable && schema['x-kubernetes-preserve-unknown-fields']) return
   if (Array.isArray(value)) for (const [at, element] of value.entries()) settle(value, at, element, schema.items)
   else if (isRecord(value)) {
     const { properties = {}, additionalProperties: free } = schema

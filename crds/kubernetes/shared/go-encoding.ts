@@ -153,3 +153,39 @@ function isEmpty(map: Record<string, unknown>): boolean {
   for (const _key in map) return false
   return true
 }
+
+/** The fields of a spec that Go cannot leave out and that have no default here, by the name of their parent. */
+const NEVER_ABSENT: ReadonlyMap<string, string> = new Map([
+  ['resourceFieldRef', 'divisor'],
+  ['jobTemplate', 'metadata'],
+  ['volumeClaimTemplate', 'metadata'],
+])
+
+function isZero(value: unknown): boolean {
+  if (isRecord(value)) return Object.values(value).every((member) => member === null)
+  return value === undefined || value === '0'
+}
+
+/**
+ * A Go client that writes back an object adds or removes zero values. Restores their stored form in `sent`, so that
+ * such a write changes no immutable field and starts no rollout.
+ */
+export function keepStoredZeros(sent: ApiObject, stored: ApiObject): void {
+  for (const field of ['spec', 'template']) restoreZeros(sent[field], stored[field])
+}
+
+function restoreZeros(sent: unknown, stored: unknown): void {
+  if (sent === stored) return
+  if (Array.isArray(sent) && Array.isArray(stored))
+    for (const [at, element] of sent.entries()) restoreZeros(element, stored[at])
+  if (!isRecord(sent) || !isRecord(stored)) return
+  for (const field of Object.keys(sent)) {
+    const [inner, before] = [sent[field], Object.hasOwn(stored, field) ? stored[field] : undefined]
+    const zeroField = NEVER_ABSENT.get(field)
+    if (zeroField && isRecord(inner) && isRecord(before) && isZero(inner[zeroField]) && isZero(before[zeroField])) {
+      if (before[zeroField] === undefined) delete inner[zeroField]
+      else inner[zeroField] = structuredClone(before[zeroField])
+    }
+    restoreZeros(inner, before)
+  }
+}

@@ -21,7 +21,7 @@ export const LocalObjectReference = atomic(z.strictObject({ name: z.string().def
 /** Unlike in Flotilla's kinds, the timestamps and the reason are optional. */
 export const CoreConditions = keyedList(
   z.strictObject({
-    type: z.string().min(1),
+    type: z.string(),
     status: z.string(),
     reason: z.string().optional(),
     message: z.string().optional(),
