@@ -30,7 +30,7 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Set up hosts:': ['install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
   'Access and security:': ['user', 'certs', 'authority', 'secrets'],
   'Storage and backup:': ['backup', 'restore', 'cluster'],
-  'Coordinate through etcd v2:': ['lock', 'elect', 'discovery'],
+  'Use the etcd v2 and fleet APIs:': ['lock', 'elect', 'discovery', 'fleet-socket'],
   'Run a single component:': ['server', 'controllers', 'agent', 'names'],
 }
 const OTHER_GROUP = 'Other commands:'

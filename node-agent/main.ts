@@ -15,7 +15,7 @@ import { DEFAULT_LEASE_DURATION_MS } from '../lib/time/timeouts.ts'
 import packageFile from '../package.json' with { type: 'json' }
 import { cloudConfigWatch } from './cloud-config/record.ts'
 import type { DnsState } from './dns/name-servers.ts'
-import { type EtcdV2Settings, etcdV2Forwards } from './etcd-v2-forward/forward.ts'
+import { type LegacySettings, legacyListeners } from './etcd-v2-forward/listeners.ts'
 import { machineLoad } from './load/index.ts'
 import type { Renewal } from './machine/certificate.ts'
 import { type Facts, readEpoch, readFacts } from './machine/facts.ts'
@@ -54,8 +54,10 @@ interface AgentOptions {
   readonly renewal?: Renewal
   /** The server list that `client` uses, kept up to date. Without it the agent uses a single server. */
   readonly servers?: KnownServers
-  /** Local plain-HTTP etcd v2 listeners that forward to the API servers. Disabled by default. */
-  readonly etcdV2?: EtcdV2Settings
+  /** Local listeners for etcd v2, and for fleetctl, that forward to the API servers. Disabled by default. */
+  readonly etcdV2?: LegacySettings
+  /** Puts `docker run` containers into the pod network. */
+  readonly dockerOverlay?: boolean | undefined
   /** The static manifest directory. Defaults to `<dataDir>/manifests`. */
   readonly manifests?: string
   readonly log: Logger
@@ -130,7 +132,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   })
   const work = [network, services, policies, pressure, own, units, pods, updates]
   const parts = [
-    ...createAuxiliaryRunnables(options),
+    ...createAuxiliaryRunnables(options, manager),
     ...(await openStandIns(options, network)),
     events,
     beat,
@@ -227,12 +229,13 @@ function createServicesRunnable(
   return servicesRunnable({ ...options, machineName: options.name, network, hasNamesService, onNames })
 }
 
-function createAuxiliaryRunnables({ client, servers, etcdV2, renewal, log }: AgentOptions): Runnable[] {
-  const followTls = renewal && { followTls: renewal.follow }
+function createAuxiliaryRunnables(options: AgentOptions, manager: SubsystemState): Runnable[] {
+  const { client, servers, etcdV2, renewal, log } = options
+  const machine = { client, address: () => manager.hostAddress, pods: () => manager.pods, log }
   return [
     ...(servers ? [servers.follow(client)] : []),
     ...(renewal ? [renewal] : []),
-    ...(etcdV2 ? etcdV2Forwards({ ...etcdV2, ...followTls, log }) : []),
+    ...(etcdV2 ? legacyListeners({ ...etcdV2, followTls: renewal?.follow, machine, log }) : []),
   ]
 }
 
