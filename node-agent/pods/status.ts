@@ -150,10 +150,16 @@ function waitingReason(view: PodView, container: PodContainer): string {
   return isInit || !isInitialized(view) ? 'PodInitializing' : 'ContainerCreating'
 }
 
-function isInitialized({ pod: { spec }, observed }: PodView): boolean {
+function isInitialized(view: PodView): boolean {
+  return incompleteInitContainers(view).length === 0
+}
+
+/** None once an app container has started, because the pod then stays initialized. */
+function incompleteInitContainers({ pod: { spec }, observed }: PodView): string[] {
   const runsOf = ({ name }: PodContainer) => observed.containers.get(name) ?? []
   const isDone = (one: PodContainer) => (isSidecar(one) ? isRunning : hasSucceeded)(runsOf(one)[0])
-  return (spec.initContainers ?? []).every(isDone) || spec.containers.flatMap(runsOf).some(hasStarted)
+  if (spec.containers.flatMap(runsOf).some(hasStarted)) return []
+  return (spec.initContainers ?? []).filter((one) => !isDone(one)).map(({ name }) => name)
 }
 
 function terminated({ lastWords }: PodView, ended: EngineContainer): NonNullable<ContainerState['terminated']> {
@@ -195,7 +201,7 @@ function conditionsOf(
     buildCondition('PodScheduled', true, why),
     buildCondition('Initialized', isInitialized(view), {
       reason: 'ContainersNotInitialized',
-      message: 'containers with incomplete status',
+      message: `containers with incomplete status: [${incompleteInitContainers(view).join(' ')}]`,
     }),
     buildCondition('ContainersReady', areReady, why),
     buildCondition('Ready', isReady, areReady ? { reason: 'ReadinessGatesNotReady', message: '' } : why),

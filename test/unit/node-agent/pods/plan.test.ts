@@ -322,6 +322,12 @@ test('init containers wait with PodInitializing', () => {
   assert.is(status.initContainerStatuses?.[0]?.state?.waiting?.reason, 'PodInitializing')
 })
 
+test('the Initialized condition names the init containers that have not completed', () => {
+  const given = { spec: { initContainers: init('a', 'b', 'c') }, seen: [SANDBOX, ended('a')] }
+  const { conditions } = computePodStatus(view(given), { address: '10.0.0.1' })
+  assert.is(conditions?.find(({ type }) => type === 'Initialized')?.message, 'containers with incomplete status: [b c]')
+})
+
 test('restartCount rises when the new container starts, not when it is created', () => {
   const countOf = (state: EngineContainer['state']) =>
     computePodStatus(view({ seen: [SANDBOX, ended('web', 1), { name: 'web', attempt: 1, state }] }), {
