@@ -29,7 +29,7 @@ interface StandInOptions {
   readonly log: Logger
 }
 
-type Network = Pick<MachineNetwork, 'own' | 'subscribe'>
+type Network = Pick<MachineNetwork, 'own' | 'isDockerSettled' | 'subscribe'>
 
 const PROBE_TIMEOUT_MS = 5_000
 const PROBE_RETRY = { firstMs: 250, maxMs: 2_000 }
@@ -65,7 +65,7 @@ async function reportReadiness(
       if (!(await sleep(systemClock, backoff.nextMs(), signal))) return
     mark(subsystem, true)
   }
-  const markNetwork = (): void => mark('network', network?.own() !== undefined)
+  const markNetwork = (): void => mark('network', network?.own() !== undefined && network.isDockerSettled())
   markNetwork()
   const unsubscribe = network?.subscribe(markNetwork)
   const listener = etcdV2?.listen[0]
