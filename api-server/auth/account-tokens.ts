@@ -3,7 +3,7 @@
  * checks are slow. The ServiceAccount and the bound object are looked up on every use, so deleting either revokes the
  * token.
  */
-import { createHash, createPublicKey, type KeyObject, randomUUID } from 'node:crypto'
+import { createHash, createPublicKey, type JsonWebKey, type KeyObject, randomUUID } from 'node:crypto'
 import { InvalidTokenError } from './bearer.ts'
 import { AUTHENTICATED_GROUP, type Credential } from './identity.ts'
 import { serviceAccountGroups } from './rbac/policy.ts'
@@ -28,8 +28,8 @@ export interface KubernetesClaim {
 
 export interface TokenClaims {
   readonly aud: readonly string[]
-  /** Unix time in seconds. */
-  readonly exp: number
+  /** Unix time in seconds. Absent in the token of a Secret. */
+  readonly exp?: number
   readonly jti: string
   readonly 'kubernetes.io': KubernetesClaim
 }
@@ -42,11 +42,15 @@ export interface TokenTerms {
 
 export interface AccountTokens {
   sign(holder: KubernetesClaim, terms: TokenTerms): Promise<string>
+  /** The token is valid until the Secret or the ServiceAccount in `holder` is deleted. */
+  signForSecret(holder: KubernetesClaim, issuedMs: number): Promise<string>
+  /** The keys that verify tokens. */
+  publicKeys(): readonly (JsonWebKey & { readonly kid: string })[]
   /** Synchronous for a cached token. Rejects with `InvalidTokenError`. */
   read(token: string, nowMs: number): TokenClaims | Promise<TokenClaims>
 }
 
-const ALGORITHM = 'ES256'
+export const ALGORITHM = 'ES256'
 /** Tolerated clock skew, as in Kubernetes. */
 const LEEWAY_SECONDS = 60
 /** Also matches unsigned tokens. */
@@ -54,7 +58,7 @@ const JWT = /^[\w-]+\.[\w-]+\.[\w-]*$/
 
 export const isJwt = (token: string): boolean => JWT.test(token)
 
-const expiryMs = ({ exp }: TokenClaims): number => (exp + LEEWAY_SECONDS) * 1000
+const expiryMs = ({ exp = Number.POSITIVE_INFINITY }: TokenClaims): number => (exp + LEEWAY_SECONDS) * 1000
 
 /** The first key signs, and all keys verify. `signingKeys` must return the same array until the keys change. */
 export function createAccountTokens(signingKeys: () => readonly KeyObject[]): AccountTokens {
@@ -70,37 +74,60 @@ export function createAccountTokens(signingKeys: () => readonly KeyObject[]): Ac
       issuer: API_AUDIENCE,
       clockTolerance: LEEWAY_SECONDS,
       currentDate: new Date(nowMs),
-      requiredClaims: ['exp', 'kubernetes.io'],
+      requiredClaims: ['kubernetes.io'],
     }
     const { payload } = await jwtVerify<TokenClaims>(token, keyOf, options).catch((error: unknown) => {
       throw toInvalidTokenError(error)
     })
+    if (payload.exp === undefined && !payload['kubernetes.io'].secret)
+      throw refuse(`the token has no expiry; ${RENEW_HINT}`)
     remembered.set(token, payload, expiryMs(payload))
     return payload
   }
 
+  const sign = async (holder: KubernetesClaim, issuedMs: number, more: Record<string, unknown>): Promise<string> => {
+    const { SignJWT } = await import('jose/jwt/sign')
+    const [{ privateKey, kid }] = opened()
+    const iat = Math.floor(issuedMs / 1000)
+    const sub = userOf(holder.namespace, holder.serviceaccount.name)
+    const claims = { ...more, iat, iss: API_AUDIENCE, jti: randomUUID(), 'kubernetes.io': holder, nbf: iat, sub }
+    return new SignJWT(claims).setProtectedHeader({ alg: ALGORITHM, kid }).sign(privateKey)
+  }
+
   return {
-    sign: async (holder, { audiences, issuedMs, seconds }) => {
-      const { SignJWT } = await import('jose/jwt/sign')
-      const [{ privateKey, kid }] = opened()
-      const iat = Math.floor(issuedMs / 1000)
-      const { namespace, serviceaccount } = holder
-      const claims = {
-        aud: [...audiences],
-        exp: iat + seconds,
-        iat,
-        iss: API_AUDIENCE,
-        jti: randomUUID(),
-        'kubernetes.io': holder,
-        nbf: iat,
-        sub: userOf(namespace, serviceaccount.name),
-      }
-      return new SignJWT(claims).setProtectedHeader({ alg: ALGORITHM, kid }).sign(privateKey)
-    },
+    sign: (holder, { audiences, issuedMs, seconds }) =>
+      sign(holder, issuedMs, { aud: [...audiences], exp: Math.floor(issuedMs / 1000) + seconds }),
+    signForSecret: (holder, issuedMs) =>
+      sign(holder, issuedMs, {
+        aud: [API_AUDIENCE],
+        // Tools such as Vault read these claims from the token of a Secret.
+        'kubernetes.io/serviceaccount/namespace': holder.namespace,
+        'kubernetes.io/serviceaccount/secret.name': holder.secret?.name,
+        'kubernetes.io/serviceaccount/service-account.name': holder.serviceaccount.name,
+        'kubernetes.io/serviceaccount/service-account.uid': holder.serviceaccount.uid,
+      }),
+    publicKeys: () =>
+      opened().map(({ publicKey, kid }) => ({
+        use: 'sig',
+        kid,
+        alg: ALGORITHM,
+        ...publicKey.export({ format: 'jwk' }),
+      })),
     read: (token, nowMs) => {
       opened()
       return remembered.get(token, nowMs) ?? check(token, nowMs)
     },
+  }
+}
+
+/** Reads a token without verifying it. Returns undefined unless it looks like a ServiceAccount token. */
+export function peekToken(token: string): { readonly kid: unknown; readonly holder: KubernetesClaim } | undefined {
+  try {
+    const [header, claims] = token.split('.', 2).map((part) => JSON.parse(Buffer.from(part, 'base64url').toString()))
+    const holder: KubernetesClaim = claims['kubernetes.io']
+    return holder.serviceaccount.name ? { kid: header.kid, holder } : undefined
+  } catch {
+    return undefined
   }
 }
 

@@ -12,9 +12,13 @@ const SCALAR_BYTES = 32
 /** Longer than a scalar, to avoid modulo bias. */
 const DERIVED_BYTES = 48
 
-/** Deterministically derives an ECDSA P-256 key from a PEM CA key. */
 export function tokenKeyOf(authorityKey: string): KeyObject {
-  const derived = derivedBytes(authorityKey, PURPOSE, DERIVED_BYTES)
+  return derivedKey(authorityKey, PURPOSE)
+}
+
+/** Deterministically derives an ECDSA P-256 key from a PEM key. */
+export function derivedKey(privateKey: string, purpose: string): KeyObject {
+  const derived = derivedBytes(privateKey, purpose, DERIVED_BYTES)
   const number = (BigInt(`0x${derived.toString('hex')}`) % (ORDER - 1n)) + 1n
   const scalar = Buffer.from(number.toString(16).padStart(2 * SCALAR_BYTES, '0'), 'hex')
   const pair = createECDH('prime256v1')

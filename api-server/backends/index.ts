@@ -1,5 +1,6 @@
-/** The server's connections to agents and, through them, to workloads. */
+/** The server's connections to agents and, through them, to workloads and extension servers. */
 import type { Logger } from 'pino'
+import { type Aggregator, startAggregator } from '../aggregation/index.ts'
 import { API_SERVER_USER } from '../auth/identity.ts'
 import type { Pki } from '../auth/pki.ts'
 import { type AgentProxy, createAgentProxy } from '../http/subresources/agent-proxy.ts'
@@ -10,6 +11,7 @@ import { type BackendDialer, createBackendDialer } from './dialer.ts'
 export interface Backends {
   readonly proxy: AgentProxy
   readonly dialer: BackendDialer
+  readonly aggregator: Aggregator
 }
 
 /** Keeps the client certificate that agents accept renewed. */
@@ -22,5 +24,8 @@ export async function connectAgents(registry: Registry, pki: Pki, log: Logger, c
   cleanups.push(pki.keepRenewed(renew, log))
   const proxy = createAgentProxy(registry, () => ({ ...client, ca: pki.caCertificate }))
   cleanups.push(async () => proxy.end())
-  return { proxy, dialer: createBackendDialer(registry, proxy) }
+  const dialer = createBackendDialer(registry, proxy)
+  const aggregator = await startAggregator(registry, pki, dialer, log)
+  cleanups.push(aggregator.close)
+  return { proxy, dialer, aggregator }
 }

@@ -58,7 +58,8 @@ function fits(kind: Kind, namespace: string | undefined, name: string | undefine
   return kind.scope === 'Cluster' ? namespace === undefined : namespace !== undefined || name === undefined
 }
 
-function decodeSegment(segment: string): string {
+/** Throws 400. */
+export function decodeSegment(segment: string): string {
   const text = segment.includes('%') ? decodeStrictly(segment) : segment
   const problem = checkPathSegment(text)
   if (problem) throw badRequest(`invalid path segment ${JSON.stringify(text)}: ${problem}`)

@@ -82,6 +82,20 @@ export async function ensureDefaultServiceAccounts(registry: Registry): Promise<
   }
 }
 
+/** The outcome of one pass over the objects that other servers hold in a namespace. */
+export interface ExternalContent {
+  /** Counts by qualified resource. */
+  readonly remaining: ReadonlyMap<string, number>
+  readonly failures: readonly string[]
+}
+
+const externalContent = new WeakMap<Registry, (namespace: string) => Promise<ExternalContent>>()
+
+/** A terminating namespace is removed only once `remove` reports nothing. */
+export function setExternalContent(registry: Registry, remove: (namespace: string) => Promise<ExternalContent>): void {
+  externalContent.set(registry, remove)
+}
+
 const DELETE_CONCURRENCY = 64
 
 /** Empties every namespace that is being deleted, and removes those that are empty. */
@@ -94,7 +108,9 @@ async function emptyNamespace(registry: Registry, namespace: string): Promise<vo
   const caches = [...registry.feed.collections].filter(({ kind }) => kind.scope === 'Namespaced')
   const failures: string[] = []
   for (const cache of caches) await deleteAll(registry, cache, namespace, failures)
-  const left = remaining(caches, namespace)
+  const external = await externalContent.get(registry)?.(namespace)
+  failures.push(...(external?.failures ?? []))
+  const left = remaining(caches, namespace, external)
   const isEmpty = left.resources.size === 0 && failures.length === 0
   const explain = (current: ApiObject): ApiObject => ({
     ...current,
@@ -118,8 +134,8 @@ async function deleteAll(registry: Registry, { kind, entries }: KindCache, names
     await Promise.all(all.slice(at, at + DELETE_CONCURRENCY).map(remove))
 }
 
-function remaining(caches: readonly KindCache[], namespace: string): Remaining {
-  const resources = new Map<string, number>()
+function remaining(caches: readonly KindCache[], namespace: string, external: ExternalContent | undefined): Remaining {
+  const resources = new Map(external?.remaining)
   const finalizers = new Map<string, number>()
   const count = (counts: Map<string, number>, key: string) => counts.set(key, (counts.get(key) ?? 0) + 1)
   for (const { kind, entries } of caches)

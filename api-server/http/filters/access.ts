@@ -187,7 +187,7 @@ function attributesOf(
 /**
  * A request that selects one name is authorized as that object, so that a rule with resourceNames allows watching it.
  */
-function selectedName(query: URLSearchParams): string | undefined {
+export function selectedName(query: URLSearchParams): string | undefined {
   const selector = query.size === 0 ? null : query.get('fieldSelector')
   return selector ? /(?:^|,)metadata\.name==?([^,=!]+)(?:,|$)/.exec(selector)?.[1] : undefined
 }

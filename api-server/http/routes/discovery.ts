@@ -1,6 +1,9 @@
 /** Aggregated and legacy discovery documents, rendered once for each set of served kinds. */
 import { createHash } from 'node:crypto'
 import type { Kind, KindOptions, Subresource, Verb } from '../../../crds/kind/kind.ts'
+import type { Extension } from '../../aggregation/extension.ts'
+import { compareVersions } from '../../registry/served-kinds.ts'
+import { type DiscoveredVersion, discoveredVersion } from './extension-discovery.ts'
 
 const AGGREGATED = 'apidiscovery.k8s.io'
 /** Paths that `/` lists in addition to the discovery paths. */
@@ -33,16 +36,20 @@ export interface Document {
 /** The document for a discovery path, or undefined. `accept` chooses between the two forms of `/api` and `/apis`. */
 export type Discovery = (path: string, accept: string | undefined) => Document | undefined
 
-export function createDiscovery(kinds: readonly Discoverable[], serverAddress: string): Discovery {
+export function createDiscovery(
+  kinds: readonly Discoverable[],
+  serverAddress: string,
+  extensions: readonly Extension[] = [],
+): Discovery {
   const legacy = new Map<string, Document>()
   const groups = groupBy(kinds)
-  for (const [group, members] of groups) {
+  for (const [group, members] of groups)
     for (const version of versionsOf(members))
       legacy.set(pathOf(group, version), plain(resourceList(group, version, members)))
-    if (group !== '')
-      legacy.set(`/apis/${group}`, plain({ kind: 'APIGroup', apiVersion: 'v1', ...groupEntry(group, members) }))
-  }
-  const named = [...groups].filter(([group]) => group !== '')
+  const discovered = discoverGroups(groups, extensions)
+  const named = [...discovered].filter(([group]) => group !== '')
+  for (const [group, versions] of named)
+    legacy.set(`/apis/${group}`, plain({ kind: 'APIGroup', apiVersion: 'v1', ...groupEntry(group, versions) }))
   legacy.set(
     '/api',
     plain({
@@ -56,12 +63,12 @@ export function createDiscovery(kinds: readonly Discoverable[], serverAddress: s
     plain({
       kind: 'APIGroupList',
       apiVersion: 'v1',
-      groups: named.map(([group, members]) => groupEntry(group, members)),
+      groups: named.map(([group, versions]) => groupEntry(group, versions)),
     }),
   )
   legacy.set('/', plain({ paths: [...legacy.keys(), ...OTHER_PATHS].sort() }))
   const aggregated = new Map([
-    ['/api', discoveryList([['', groups.get('') ?? []]])],
+    ['/api', discoveryList([['', discovered.get('') ?? []]])],
     ['/apis', discoveryList(named)],
   ])
   return (path, accept) => {
@@ -69,6 +76,36 @@ export function createDiscovery(kinds: readonly Discoverable[], serverAddress: s
     const list = version && aggregated.get(path)
     return list ? list(version) : legacy.get(path)
   }
+}
+
+/** The priority of a CRD's versions in Kubernetes. */
+const LOCAL_VERSION_PRIORITY = 100
+
+/** The versions of each group, the preferred one first. An aggregated version replaces a local one of the same name. */
+function discoverGroups(
+  groups: ReadonlyMap<string, readonly Discoverable[]>,
+  extensions: readonly Extension[],
+): Map<string, readonly DiscoveredVersion[]> {
+  const discovered = new Map<string, readonly DiscoveredVersion[]>()
+  for (const [group, members] of groups) {
+    const resourcesOf = (version: string) => members.filter((kind) => kind.version === version).map(aggregatedResource)
+    discovered.set(
+      group,
+      versionsOf(members).map((version) => ({ version, freshness: 'Current', resources: resourcesOf(version) })),
+    )
+  }
+  const ranked = extensions.toSorted((a, b) => b.groupPriority - a.groupPriority || (a.group < b.group ? -1 : 1))
+  for (const group of new Set(ranked.map((one) => one.group))) {
+    const own = new Map(extensions.filter((one) => one.group === group).map((one) => [one.version, one]))
+    const priorityOf = ({ version }: DiscoveredVersion) => own.get(version)?.versionPriority ?? LOCAL_VERSION_PRIORITY
+    const local = (discovered.get(group) ?? []).filter(({ version }) => !own.has(version))
+    const versions = [...local, ...[...own.values()].map(discoveredVersion)]
+    discovered.set(
+      group,
+      versions.sort((a, b) => priorityOf(b) - priorityOf(a) || compareVersions(a.version, b.version)),
+    )
+  }
+  return discovered
 }
 
 function groupBy(kinds: readonly Discoverable[]): Map<string, Discoverable[]> {
@@ -103,8 +140,8 @@ function plain(value: unknown): Document {
   return document(value, 'application/json')
 }
 
-function groupEntry(group: string, members: readonly Discoverable[]): Record<string, unknown> {
-  const versions = versionsOf(members).map((version) => ({ groupVersion: `${group}/${version}`, version }))
+function groupEntry(group: string, discovered: readonly DiscoveredVersion[]): Record<string, unknown> {
+  const versions = discovered.map(({ version }) => ({ groupVersion: `${group}/${version}`, version }))
   return { name: group, versions, preferredVersion: versions[0] }
 }
 
@@ -160,15 +197,11 @@ function storageVersionHash({ group, kind, version, storedAs = version }: Discov
 
 /** Each version of aggregated discovery needs its own document, because the body contains its apiVersion. */
 function discoveryList(
-  groups: readonly (readonly [string, readonly Discoverable[]])[],
+  groups: readonly (readonly [string, readonly DiscoveredVersion[]])[],
 ): (version: 'v2' | 'v2beta1') => Document {
-  const items = groups.map(([group, members]) => ({
+  const items = groups.map(([group, versions]) => ({
     metadata: { ...(group !== '' && { name: group }), creationTimestamp: null },
-    versions: versionsOf(members).map((version) => ({
-      version,
-      freshness: 'Current',
-      resources: members.filter((kind) => kind.version === version).map(aggregatedResource),
-    })),
+    versions,
   }))
   const build = (version: string) =>
     document(

@@ -1,6 +1,9 @@
 /** The read-only non-resource endpoints: discovery, OpenAPI, version, metrics and health, in kube-apiserver's formats. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
+import type { Kind } from '../../../crds/kind/kind.ts'
 import { METRICS_CONTENT_TYPE } from '../../../lib/controller/metrics.ts'
+import type { Extension } from '../../aggregation/extension.ts'
+import type { Aggregator } from '../../aggregation/index.ts'
 import { noSuchPath } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { CACHE_CONTROL, JSON_TYPE, mediaRanges, sendBytes } from '../reply.ts'
@@ -10,10 +13,27 @@ import { createDiscovery } from './discovery.ts'
 import { createOpenApi, OPENAPI_V2_PROTOBUF, type OpenApi } from './openapi.ts'
 import { REVIEW_KINDS } from './reviews.ts'
 
-type KindsOption = Pick<Registry['feed'], 'kinds'>
+interface KindsOption extends Pick<Registry['feed'], 'kinds'> {
+  readonly aggregator: Pick<Aggregator, 'extensions'>
+}
 
-export async function discoveryRoutes(app: FastifyInstance, { kinds }: KindsOption) {
-  const discovery = kinds.derived((all) => createDiscovery([...all, ...REVIEW_KINDS], 'flotilla'))
+/** Memoizes `compute` until the kinds or the aggregated APIs change. */
+function derived<T>(
+  { kinds, aggregator }: KindsOption,
+  compute: (all: readonly Kind[], extensions: readonly Extension[]) => T,
+): () => T {
+  let last: { readonly all: unknown; readonly extensions: unknown; readonly value: T } | undefined
+  return () => {
+    const [all, extensions] = [kinds.all, aggregator.extensions()]
+    if (last?.all !== all || last.extensions !== extensions) last = { all, extensions, value: compute(all, extensions) }
+    return last.value
+  }
+}
+
+export async function discoveryRoutes(app: FastifyInstance, options: KindsOption) {
+  const discovery = derived(options, (all, extensions) =>
+    createDiscovery([...all, ...REVIEW_KINDS], 'flotilla', extensions),
+  )
   const serve = ({ path, headers }: FastifyRequest, reply: FastifyReply): void => {
     const document = discovery()(path, headers.accept)
     if (document === undefined) throw noSuchPath()
@@ -24,10 +44,11 @@ export async function discoveryRoutes(app: FastifyInstance, { kinds }: KindsOpti
     addRoute(app, { url, serve })
 }
 
-export async function openApiRoutes(app: FastifyInstance, { kinds }: KindsOption) {
-  const openApi = createOpenApi(kinds)
+export async function openApiRoutes(app: FastifyInstance, options: KindsOption) {
+  const openApi = createOpenApi(options.kinds)
+  const index = derived(options, (_, extensions) => withExtensions(openApi.index(), extensions))
   addRoute(app, { url: '/openapi/v2', serve: (request, reply) => sendOpenApiV2(openApi, request, reply) })
-  addRoute(app, { url: '/openapi/v3', serve: (_, reply) => sendBytes(reply, 200, openApi.index()) })
+  addRoute(app, { url: '/openapi/v3', serve: (_, reply) => sendBytes(reply, 200, index()) })
   addRoute(app, {
     url: '/openapi/v3/*',
     serve: ({ path }, reply) => {
@@ -36,6 +57,17 @@ export async function openApiRoutes(app: FastifyInstance, { kinds }: KindsOption
       sendBytes(reply, 200, body)
     },
   })
+}
+
+/** The documents themselves are relayed. */
+function withExtensions(index: string, extensions: readonly Extension[]): string {
+  const { paths } = JSON.parse(index) as { readonly paths: Record<string, unknown> }
+  for (const { group, version, observed } of extensions) {
+    const path = `apis/${group}/${version}`
+    if (observed?.openApiQuery === undefined) delete paths[path]
+    else paths[path] = { serverRelativeURL: `/openapi/v3/${path}${observed.openApiQuery}` }
+  }
+  return JSON.stringify({ paths })
 }
 
 /** Sends protobuf if the client prefers it. kubectl cannot read this document as JSON. */

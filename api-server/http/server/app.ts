@@ -20,9 +20,12 @@ import type { TokenIssuers } from '../filters/token-authenticator.ts'
 import { createEffectPredictor } from '../handlers/dry-run-effects.ts'
 import { resourceRoutes } from '../handlers/resources.ts'
 import { WatchStreams } from '../handlers/watches.ts'
+import { createAggregatedRelays } from '../relay/aggregated.ts'
 import { createProxyRelays } from '../relay/proxies.ts'
+import type { FindRelay } from '../relay/relay.ts'
 import { Backups, backupRoutes } from '../routes/backup.ts'
 import { type ControlPlane, controlPlaneRoutes } from '../routes/control-plane.ts'
+import { issuerRoutes } from '../routes/issuer.ts'
 import { type LegacyApi, legacyRoutes } from '../routes/legacy-routes.ts'
 import {
   discoveryRoutes,
@@ -67,13 +70,15 @@ export interface Services {
 }
 
 export function createApp(options: AppOptions): FastifyInstance {
-  const { registry, services, issuers, proxy, log, legacyApis = [] } = options
+  const { registry, services, issuers, proxy, aggregator, log, legacyApis = [] } = options
   const { kinds } = registry.feed
   const limits = { ...LIMITS, ...options.limits }
   const recorder = new RequestRecorder(services)
   const inFlight = new InFlight()
   const access = createAccess(registry, services.authorizer, issuers)
-  const findRelay = createProxyRelays(registry, options)
+  const [findProxy, findAggregated] = [createProxyRelays(registry, options), createAggregatedRelays(aggregator)]
+  const findRelay: FindRelay = (request, path, query) =>
+    findProxy(request, path, query) ?? findAggregated(request, path, query)
   const backups = new Backups(registry)
   const streams = new WatchStreams()
   const resources: ResourceDeps = {
@@ -102,8 +107,9 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(healthRoutes, { checks: services.checks })
   app.register(versionRoutes)
   app.register(metricsRoutes, { metrics: services.metrics })
-  app.register(discoveryRoutes, { kinds })
-  app.register(openApiRoutes, { kinds })
+  app.register(discoveryRoutes, { kinds, aggregator })
+  app.register(openApiRoutes, { kinds, aggregator })
+  app.register(issuerRoutes, { accounts: issuers.accounts })
   app.register(backupRoutes, { backups, access })
   app.register(secretKeysRoutes, { keys: services.secretKeys, access })
   app.register(controlPlaneRoutes, { plane: services.controlPlane, access, log })

@@ -1,7 +1,7 @@
 /** Puts a listener of the test process behind a Service, as the declared port of a unit on a real agent. */
 import { once } from 'node:events'
 import type { AddressInfo, Server } from 'node:net'
-import { EndpointSlice, Service, Unit } from '../../../crds/index.ts'
+import { APIService, EndpointSlice, Service, Unit } from '../../../crds/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { until } from '../../support/until.ts'
 
@@ -41,4 +41,26 @@ export async function createService(
     endpoints: [{ addresses: ['192.0.2.1'], ...(targetRef && { targetRef }) }],
   }
   await client.create(EndpointSlice, slice as unknown as EndpointSlice, place)
+}
+
+/** Registers version v1 of `group`, served by the Service `default/SERVICE`. */
+export async function registerApi(
+  client: ApiClient,
+  group: string,
+  service: string,
+  more: Partial<APIService['spec']>,
+  annotations: Record<string, string> = {},
+): Promise<void> {
+  const priorities = { groupPriorityMinimum: 100, versionPriority: 10 }
+  const spec = { group, version: 'v1', service: { ...IN_DEFAULT, name: service }, ...priorities, ...more }
+  await client.create(APIService, { metadata: { name: `v1.${group}`, annotations }, spec })
+}
+
+export async function waitForReason(client: ApiClient, name: string, reason: string): Promise<void> {
+  const hasReason = async () => {
+    const [condition] = (await client.get(APIService, name)).status?.conditions ?? []
+    if (condition?.reason !== reason) throw new Error(JSON.stringify(condition))
+    return true
+  }
+  await until(hasReason, { what: `${name} to report ${reason}`, timeoutMs: 60_000 })
 }

@@ -1,0 +1,95 @@
+/** API aggregation: the group versions that APIServices delegate to extension servers. */
+import type { Logger } from 'pino'
+import { APIService, EndpointSlice } from '../../crds/index.ts'
+import { isInactive } from '../../crds/kind/inactive.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
+import type { Pki } from '../auth/pki.ts'
+import type { BackendDialer } from '../backends/dialer.ts'
+import { SERVICE_NAME_LABEL } from '../backends/endpoints.ts'
+import { type Entry, objectOf } from '../registry/entry.ts'
+import { setExternalContent } from '../registry/namespaces.ts'
+import type { Registry } from '../registry/registry.ts'
+import { publishAuthenticationConfig } from './authentication-config.ts'
+import { type Extension, type ExtensionDeps, type Follower, follow } from './extension.ts'
+import { createFrontProxy } from './front-proxy.ts'
+import { deleteContent } from './namespace-content.ts'
+
+export interface Aggregator {
+  /** Returns the same array until an APIService or its observation changes. */
+  extensions(): readonly Extension[]
+  close(): Promise<void>
+}
+
+export async function startAggregator(
+  registry: Registry,
+  pki: Pki,
+  dialer: BackendDialer,
+  log: Logger,
+): Promise<Aggregator> {
+  const stopping = new AbortController()
+  const frontProxy = createFrontProxy(pki)
+  let known: readonly Extension[] | undefined
+  const onChange = (): void => {
+    known = undefined
+  }
+  const followers = new Followers({ registry, dialer, frontProxy, log, onChange })
+  const extensions = () => (known ??= followers.all().flatMap(({ extension }) => extension ?? []))
+  const onSlice = (slice: Entry): void => {
+    for (const { extension, wake } of followers.all()) {
+      const { namespace, name } = extension?.service ?? {}
+      if (namespace === slice.namespace && name === slice.labels?.[SERVICE_NAME_LABEL]) wake()
+    }
+  }
+  const cancels = [
+    onEntries(registry, APIService as Kind, ({ name }) => followers.update(name)),
+    onEntries(registry, EndpointSlice as Kind, onSlice),
+  ]
+  for (const { name } of registry.feed.cache(APIService as Kind).entries.from('')) followers.update(name)
+  setExternalContent(registry, (namespace) => deleteContent(extensions(), namespace, stopping.signal))
+  const { ended } = await publishAuthenticationConfig({ registry, pki, frontProxy, log }, stopping.signal)
+  return {
+    extensions,
+    close: async () => {
+      for (const cancel of cancels) cancel()
+      stopping.abort()
+      await Promise.all([ended, followers.stop()])
+    },
+  }
+}
+
+/** Calls `listener` with each created, changed or deleted entry. Returns a cancel function. */
+function onEntries(registry: Registry, kind: Kind, listener: (entry: Entry) => void): () => void {
+  return registry.feed
+    .cache(kind)
+    .watchers.add({ deliver: ({ entry, previous }) => listener((entry ?? previous) as Entry) }, undefined)
+}
+
+/** One follower for each APIService, replaced when its spec changes. */
+class Followers {
+  readonly #deps: ExtensionDeps
+  readonly #byName = new Map<string, Follower & { readonly signature: string | undefined }>()
+
+  constructor(deps: ExtensionDeps) {
+    this.#deps = deps
+  }
+
+  all(): Follower[] {
+    return [...this.#byName.values()]
+  }
+
+  update(name: string): void {
+    const entry = this.#deps.registry.find({ kind: APIService as Kind, namespace: undefined, name })
+    const object = entry && (objectOf(entry) as Readonly<APIService>)
+    const signature = object && JSON.stringify([object.metadata.uid, isInactive(object.metadata), object.spec])
+    const before = this.#byName.get(name)
+    if (before?.signature === signature) return
+    void before?.stop()
+    if (object) this.#byName.set(name, { ...follow(this.#deps, object), signature })
+    else this.#byName.delete(name)
+    this.#deps.onChange()
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.all().map(({ stop }) => stop()))
+  }
+}

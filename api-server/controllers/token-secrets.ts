@@ -1,0 +1,119 @@
+/**
+ * Fills Secrets of type `kubernetes.io/service-account-token` with a token that does not expire, the CA bundle and the
+ * namespace, and deletes them with their ServiceAccount. It runs in the API server, which holds the signing keys.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { Logger } from 'pino'
+import { Secret, ServiceAccount } from '../../crds/index.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { type AccountTokens, type KubernetesClaim, peekToken } from '../auth/account-tokens.ts'
+import type { Pki } from '../auth/pki.ts'
+import { isDeleting } from '../registry/deletion.ts'
+import { compileFilter, type Entry, objectOf } from '../registry/entry.ts'
+import { ignoreStatus } from '../registry/errors.ts'
+import type { Registry } from '../registry/registry.ts'
+
+const SECRET = Secret as Kind
+const ACCOUNT = ServiceAccount as Kind
+const OF_TYPE = [{ path: 'type', value: 'kubernetes.io/service-account-token', equal: true }]
+const ACCOUNT_NAME = 'kubernetes.io/service-account.name'
+const ACCOUNT_UID = 'kubernetes.io/service-account.uid'
+/** The interval of retries, and of checks for a CA rotation. */
+const RESYNC_MS = 5_000
+
+interface Deps {
+  readonly registry: Registry
+  readonly pki: Pick<Pki, 'caCertificate'>
+  readonly accounts: AccountTokens
+  readonly log: Logger
+}
+
+/** Runs until the returned function is called. */
+export function startTokenSecrets(deps: Deps): () => Promise<void> {
+  const { registry, pki, log } = deps
+  const secrets = registry.feed.cache(SECRET)
+  const isToken = compileFilter(SECRET, { fields: OF_TYPE }) ?? (() => true)
+  const tokensIn = (prefix: string) => [...secrets.entries.from('', prefix)].filter(isToken)
+  /** Secret keys. True if the CA bundle must be replaced. */
+  const due = new Map<string, boolean>()
+  let [isStopped, pause] = [false, new AbortController()]
+  const enqueue = (entries: readonly Entry[], hasNewCa = false): void => {
+    for (const { key } of entries) due.set(key, hasNewCa || due.get(key) === true)
+    if (entries.length > 0) pause.abort()
+  }
+  const cancels = [
+    secrets.watchers.add({ deliver: ({ entry }) => enqueue(entry && isToken(entry) ? [entry] : []) }, undefined),
+    registry.feed
+      .cache(ACCOUNT)
+      .watchers.add(
+        { deliver: ({ entry, previous }) => enqueue(tokensIn(`${(entry ?? previous)?.namespace}/`)) },
+        undefined,
+      ),
+  ]
+  const run = async (): Promise<void> => {
+    for (let ca = ''; !isStopped; await sleep(systemClock, RESYNC_MS, pause.signal)) {
+      if (ca !== pki.caCertificate) enqueue(tokensIn(''), true)
+      ca = pki.caCertificate
+      pause = new AbortController()
+      for (const [key, hasNewCa] of [...due]) {
+        const entry = secrets.entries.get(key)
+        due.delete(key)
+        if (entry === undefined || isStopped) continue
+        await reconcile(deps, entry, hasNewCa).catch((err: unknown) => {
+          due.set(key, hasNewCa)
+          log.warn({ err, secret: key }, 'failed to update a ServiceAccount token Secret, will retry')
+        })
+      }
+    }
+  }
+  const running = run()
+  return () => {
+    for (const cancel of cancels) cancel()
+    isStopped = true
+    pause.abort()
+    return running
+  }
+}
+
+const encode = (text: string): string => Buffer.from(text).toString('base64')
+
+async function reconcile({ registry, pki, accounts }: Deps, entry: Entry, hasNewCa: boolean): Promise<void> {
+  const secret = objectOf(entry) as Readonly<Secret>
+  const { name, namespace = '', uid = '', annotations = {}, resourceVersion } = secret.metadata
+  const place = { kind: SECRET, namespace, name }
+  const findAccount = (name: string) => {
+    const found = registry.find({ kind: ACCOUNT, namespace, name })
+    return found && { name, uid: objectOf(found).metadata.uid ?? '' }
+  }
+  const stored = secret.data ?? {}
+  const token = peekToken(Buffer.from(stored.token ?? '', 'base64').toString())
+  // A token that the user supplied is left alone.
+  const issuedFor = token?.holder.secret?.uid === uid ? token.holder.serviceaccount : undefined
+  if (issuedFor && findAccount(issuedFor.name)?.uid !== issuedFor.uid)
+    return registry.delete(place, { preconditions: { uid } }).then(() => undefined, ignoreStatus(404, 409))
+  const account = findAccount(annotations[ACCOUNT_NAME] ?? '')
+  if (account === undefined || secret.immutable || isDeleting(entry)) return
+  if ((annotations[ACCOUNT_UID] || account.uid) !== account.uid) return
+  const isKeyRetired = issuedFor && !accounts.publicKeys().some(({ kid }) => kid === token?.kid)
+  const holder: KubernetesClaim = { namespace, serviceaccount: account, secret: { name, uid } }
+  const data = {
+    ...stored,
+    // Servers at different stages of a CA rotation must not keep overwriting each other's bundle.
+    'ca.crt': (!hasNewCa && stored['ca.crt']) || encode(pki.caCertificate),
+    namespace: stored.namespace || encode(namespace),
+    token: (!isKeyRetired && stored.token) || encode(await accounts.signForSecret(holder, Date.now())),
+  }
+  if (isDeepStrictEqual(data, stored) && annotations[ACCOUNT_UID]) return
+  const fill = ({ metadata, ...rest }: ApiObject): ApiObject => ({
+    ...rest,
+    metadata: {
+      ...metadata,
+      ...(resourceVersion && { resourceVersion }),
+      annotations: { ...annotations, [ACCOUNT_UID]: account.uid },
+    },
+    data,
+  })
+  // A conflict means that the Secret has changed, and is due again.
+  await registry.update(place, fill, undefined).catch(ignoreStatus(404, 409))
+}
