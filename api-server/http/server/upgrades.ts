@@ -2,11 +2,12 @@
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type { Logger } from 'pino'
+import { admitConnect } from '../../admission/unstored-requests.ts'
 import { noSuchPath } from '../../registry/errors.ts'
 import type { Call, ResourceDeps } from '../call.ts'
 import { nextRequestId } from '../filters/audit.ts'
 import type { RequestRecorder } from '../filters/request-recorder.ts'
-import { watchInto, withoutConversion } from '../handlers/read.ts'
+import { watchInto } from '../handlers/read.ts'
 import { acceptWebSocket, isWebSocket } from '../handlers/watches.ts'
 import { type FindRelay, relayUpgrade } from '../relay/relay.ts'
 import { parseResourcePath, RequestRecord, splitUrl, trimTrailingSlashes, type Verb, verbOf } from '../request.ts'
@@ -72,6 +73,7 @@ async function dispatch(
   Object.assign(record, { target, verb, id: nextRequestId() })
   record.caller = access.caller(request)
   access.authorize(request, verb, target, query)
+  if (isSession) await admitConnect(registry, target, query, record.caller.identity)
   if (isSession) await proxy.upgrade(target, query, ...connection)
   else await watchOverSocket(deps, { target, query }, ...connection)
   return 101
@@ -83,8 +85,5 @@ async function watchOverSocket(
   request: IncomingMessage,
   ...connection: [socket: Duplex, head: Buffer]
 ): Promise<void> {
-  const served = withoutConversion(registry, 'watch', target, undefined)
-  await watchInto({ registry, streams, query, target: served }, undefined, () =>
-    acceptWebSocket(request, ...connection),
-  )
+  await watchInto({ registry, streams, query, target }, undefined, () => acceptWebSocket(request, ...connection))
 }

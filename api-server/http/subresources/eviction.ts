@@ -15,6 +15,7 @@ import {
   UNITS_NAMESPACE,
   withBudgetStatus,
 } from '../../../lib/fleet/disruption.ts'
+import { admitPayload } from '../../admission/unstored-requests.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import { badRequest, StatusError } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
@@ -22,7 +23,7 @@ import { createRelatedLookup } from '../../registry/related-objects.ts'
 import { decodeBody, mediaTypeOf } from '../body.ts'
 import { authorOf, type Call, objectRefOf } from '../call.ts'
 import { evictMirror } from '../handlers/mirrors.ts'
-import { SUCCESS } from '../handlers/write.ts'
+import { requesterOf, SUCCESS } from '../handlers/write.ts'
 import { parseDeleteOptions } from '../parameters.ts'
 import { sendStatus } from '../reply.ts'
 
@@ -33,9 +34,11 @@ export async function evict(call: Call): Promise<void> {
   const place = objectRefOf(call)
   checkEviction(value, place.name)
   const options = parseDeleteOptions(query, value.deleteOptions ?? {})
+  const eviction = { apiVersion: 'policy/v1', ...value, kind: 'Eviction' }
+  await admitPayload(registry, call.target, eviction, { ...requesterOf(call), dryRun: options.dryRun === true })
   if (!(await evictMirror(call, options.dryRun === true))) {
     await reserveDisruption(registry, objectOf(registry.get(place)), options.dryRun === true)
-    await registry.delete(place, { ...options, guard, author: authorOf(call) })
+    await registry.delete(place, { ...options, guard, by: 'eviction', author: authorOf(call) })
   }
   sendStatus(reply, { ...SUCCESS, code: 201 })
 }

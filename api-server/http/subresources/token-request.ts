@@ -2,6 +2,7 @@
 import * as z from 'zod'
 import { Pod, Secret, ServiceAccount } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { admitPayload } from '../../admission/unstored-requests.ts'
 import { API_AUDIENCE, type KubernetesClaim } from '../../auth/account-tokens.ts'
 import { machineOf } from '../../auth/identity.ts'
 import { objectOf } from '../../registry/entry.ts'
@@ -9,7 +10,7 @@ import { badRequest, conflict, forbidden, invalidPart, invalidValue } from '../.
 import { timestamp } from '../../registry/prepare.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { decodeBody, mediaTypeOf } from '../body.ts'
-import { type Call, objectRefOf } from '../call.ts'
+import { authorOf, type Call, objectRefOf } from '../call.ts'
 import { sendBytes } from '../reply.ts'
 
 const GROUP = 'authentication.k8s.io'
@@ -54,6 +55,13 @@ export async function createToken(call: Call): Promise<void> {
   const machine = machineOf(call.access.caller(request.raw).identity)
   if (machine !== undefined) requireOwnPod(registry, account, bound, machine)
   const holder = { namespace, serviceaccount: { name, uid }, ...(bound && boundTo(registry, account, bound)) }
+  const review = {
+    apiVersion: API_VERSION,
+    kind: KIND,
+    metadata: { name, namespace },
+    spec: { ...spec, audiences, expirationSeconds: seconds },
+  }
+  await admitPayload(registry, call.target, review, { author: authorOf(call) })
   const issuedMs = Date.now()
   const token = await accountTokens.sign(holder, { audiences, issuedMs, seconds })
   const answer = {
