@@ -1,7 +1,7 @@
 /** `POST pods/NAME/binding`: assigns an unscheduled pod to a machine. */
 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { isRecord } from '../../../crds/kubernetes/shared/built-in.ts'
+import { recordAt, recordsAt } from '../../../crds/kubernetes/shared/built-in.ts'
 import { badRequest, StatusError } from '../../registry/errors.ts'
 import { decodeBody, mediaTypeOf } from '../body.ts'
 import { authorOf, type Call, objectRefOf } from '../call.ts'
@@ -12,11 +12,10 @@ import { sendStatus } from '../reply.ts'
 export async function bind(call: Call): Promise<void> {
   const { registry, request, query, guard, reply } = call
   const { value } = await decodeBody(request.body, mediaTypeOf(request.headers['content-type']), 'Binding')
-  const target = isRecord(value) && isRecord(value.target) ? value.target : {}
-  const machine = target.name
+  const machine = recordAt(value, 'target')?.name
   if (typeof machine !== 'string' || machine === '') throw badRequest('target.name: Required value: the machine')
   const { dryRun } = parseWrite(query, 'CreateOptions')
-  await registry.update(objectRefOf(call), (pod) => bound(pod, machine), undefined, {
+  await registry.update(objectRefOf(call), (pod) => bound(pod, machine, recordAt(value, 'metadata') ?? {}), undefined, {
     guard,
     dryRun,
     by: 'binding',
@@ -25,7 +24,8 @@ export async function bind(call: Call): Promise<void> {
   sendStatus(reply, { ...SUCCESS, code: 201 })
 }
 
-function bound(pod: ApiObject, machine: string): ApiObject {
+/** The binding's UID and resourceVersion are preconditions, and its annotations are copied to the pod. */
+function bound(pod: ApiObject, machine: string, binding: Record<string, unknown>): ApiObject {
   const { nodeName } = pod.spec as { nodeName?: string }
   const refuse = (why: string) =>
     new StatusError(
@@ -33,7 +33,12 @@ function bound(pod: ApiObject, machine: string): ApiObject {
       'Conflict',
       `Operation cannot be fulfilled on pods/binding "${pod.metadata.name}": pod ${pod.metadata.name} ${why}`,
     )
+  for (const field of ['uid', 'resourceVersion'] as const)
+    if (binding[field] && binding[field] !== pod.metadata[field])
+      throw refuse(`has the ${field} ${pod.metadata[field]}, which differs from the binding's`)
   if (pod.metadata.deletionTimestamp) throw refuse('is being deleted, cannot be assigned to a host')
   if (nodeName) throw refuse(`is already assigned to node "${nodeName}"`)
-  return { ...pod, spec: { ...(pod.spec as object), nodeName: machine } }
+  if (recordsAt(pod.spec, 'schedulingGates').length > 0) throw refuse('has non-empty .spec.schedulingGates')
+  const annotations = { ...pod.metadata.annotations, ...recordAt(binding, 'annotations') } as Record<string, string>
+  return { ...pod, metadata: { ...pod.metadata, annotations }, spec: { ...(pod.spec as object), nodeName: machine } }
 }

@@ -18,7 +18,8 @@ import {
   PodSpec,
   warnAboutVolume,
 } from './spec.ts'
-import { POD_COLUMNS, PodStatus, qosClass } from './status.ts'
+import { markScheduled, POD_COLUMNS, PodStatus, qosClass } from './status.ts'
+import { warnAboutUnsupported } from './unsupported.ts'
 
 type Json = Record<string, unknown>
 
@@ -91,6 +92,7 @@ function completePod(object: ApiObject, previous: ApiObject | undefined): void {
     keepEphemeral(spec, before)
     applyAppArmorAnnotations(object, previous)
   }
+  if (before && !before.nodeName && recordAt(object, 'spec')?.nodeName) markScheduled(object, new Date())
   object.status ??= { phase: 'Pending', qosClass: isRecord(spec) ? qosClass(spec) : 'BestEffort' }
 }
 
@@ -111,7 +113,7 @@ function warnAboutPod({ spec }: ApiObject): string[] {
   const ofContainers = CONTAINER_LISTS.flatMap((list) =>
     recordsAt(spec, list).flatMap((container, at) => warnAboutContainer(container, `spec.${list}[${at}]`)),
   )
-  return [...ofContainers, ...recordsAt(spec, 'volumes').flatMap(warnAboutVolume)]
+  return [...ofContainers, ...recordsAt(spec, 'volumes').flatMap(warnAboutVolume), ...warnAboutUnsupported(spec)]
 }
 
 const REFUSED =
