@@ -14,6 +14,7 @@ import {
   CustomResourceDefinition,
   EndpointSlice,
   Event,
+  FLOW_CONTROL,
   IngressBeta,
   Lease,
   Namespace,
@@ -66,6 +67,7 @@ export const CORE_KINDS: readonly Kind[] = [
   ...STORAGE_CLASSES,
   ...NETWORK,
   ...ADMISSION,
+  ...FLOW_CONTROL,
   APIService,
   IngressBeta,
 ]
