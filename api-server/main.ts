@@ -27,6 +27,7 @@ import {
 } from './controllers/announce.ts'
 import { startReachabilityProbes } from './controllers/reach.ts'
 import { startRootCaPublisher } from './controllers/root-ca-publisher.ts'
+import { startTokenSecrets } from './controllers/token-secrets.ts'
 import { type AuditLog, type AuditOptions, openAuditLog } from './http/filters/audit.ts'
 import { type OldCaClients, trackOldCaClients } from './http/filters/old-ca-clients.ts'
 import { createPriority } from './http/filters/priority.ts'
@@ -152,6 +153,7 @@ async function assemble(
   const url = urls[0] ?? ''
   cleanups.push(startSigner(running.registry, pki, log), startReachabilityProbes(running.registry, pki, log))
   cleanups.push(startRootCaPublisher(running.registry, pki, log))
+  cleanups.push(startTokenSecrets({ ...running, ...issuers, pki, log }))
   cleanups.push(await announce(options, running.registry, pki, addresses, urls))
   cleanups.push(async () => running.closing())
   const kubeconfigPath = await maintainCredentials(options, pki, at(advertiseHost, url), cleanups)
