@@ -19,6 +19,7 @@ import { mergeType, strategicPatch } from '../../api-server/registry/patch/strat
 import { parseFieldSelector, parseLabelSelector } from '../../api-server/registry/selectors.ts'
 import { parseSinceMs } from '../../bin/cli/journal/since.ts'
 import { parseManifests } from '../../bin/cli/objects/manifest-text.ts'
+import { parseBootstrapUrl } from '../../bin/install/bootstrap/url.ts'
 import { ConfigMap } from '../../crds/index.ts'
 import { parseDurationMs } from '../../crds/kind/duration.ts'
 import { compileGlob } from '../../crds/kind/glob.ts'
@@ -161,6 +162,7 @@ const PARSERS: Readonly<Record<string, Parser>> = {
   durations: { tokens: NUMBERS, examples: [['', '0', '!']], parse: parseDurationMs },
   'systemd time spans': { tokens: NUMBERS, examples: [['', '0', '!']], parse: parseTimeSpanMs },
   '--since': { tokens: [...NUMBERS, ' ago', ':'], parse: (text) => parseSinceMs(text, 0) },
+  'bootstrap URLs': { tokens: ['flotilla://peers/', '#bootstrap:', '1', ':', ',', ' '], parse: parseBootstrapUrl },
   'cron schedules': { tokens: ['@every ', '* * * * ', '*', '1', ',', '-', '/', '1s', '.', ' '], parse: parseSchedule },
   globs: { tokens: ['*', '?', 'a', '[', ']', '-', '\\'], parse: (text) => compileGlob(text)('a'.repeat(255)) },
   'unit files': {
