@@ -86,6 +86,7 @@ const PROBES = {
   chromium: { holds: command('chromium'), lacking: 'chromium is not installed' },
   docker: { holds: command('dockerd'), lacking: 'dockerd is not installed' },
   etcd: { holds: command('etcd'), lacking: 'etcd is not installed' },
+  helm: { holds: command('helm'), lacking: 'helm is not installed' },
   namespaces: {
     holds: () => succeeds('unshare', '--mount', '--net', '--pid', '--uts', '--ipc', '--fork', 'true'),
     lacking: 'the kernel grants no mount, network and PID namespaces',
