@@ -20,7 +20,9 @@ function parseUnitTimeout(text: string): number {
 }
 
 export function addCloudConfigCommands(program: Command, io: Io = processIo): void {
-  const cloudConfig = program.command('cloud-config').description('provision a machine from a cloud-config file')
+  const cloudConfig = program
+    .command('cloud-config')
+    .description('provision a machine from a cloud-config, Ignition or Butane file')
   const validate = cloudConfig
     .command('validate')
     .description('check a cloud-config and report each error with its line number')
@@ -28,7 +30,7 @@ export function addCloudConfigCommands(program: Command, io: Io = processIo): vo
     .action((file: string) =>
       runLocalCommand(io, async (session) => (await load()).validateCloudConfig(file, io, session)),
     )
-  withExamples(validate, ['flotilla cloud-config validate user-data'])
+  withExamples(validate, ['flotilla cloud-config validate user-data', 'flotilla cloud-config validate config.bu'])
   const apply = cloudConfig
     .command('apply')
     .description('apply a cloud-config to this machine; an invalid file changes nothing')
@@ -47,6 +49,7 @@ export function addCloudConfigCommands(program: Command, io: Io = processIo): vo
     )
   withExamples(apply, [
     'flotilla cloud-config apply user-data',
+    'flotilla cloud-config apply config.ign',
     'flotilla cloud-config apply --url http://10.0.0.1/user-data',
   ])
 }

@@ -13,6 +13,8 @@ import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 import { CONFIG_DIR } from '../daemons/flags.ts'
 import { machineNameFor, machineNameOfHost } from '../daemons/machine-name.ts'
+import { BootstrapFailedError, startBootstrap, waitForBootstrap } from './bootstrap/service.ts'
+import { isBootstrapUrl, parseBootstrapUrl, plainDiscoveryRefusal } from './bootstrap/url.ts'
 import { createFleetDefaults, warnAboutFleetDefaults } from './cloud-config-defaults.ts'
 import { type InstallContext, installAgent, installServer, writeSettings } from './install.ts'
 import { join } from './join.ts'
@@ -30,20 +32,27 @@ const IS_IDLE = '! systemctl --quiet is-active "flotilla-exec-*"'
 const RESTART_WHEN_IDLE = `until ${IS_IDLE} && sleep 3 && ${IS_IDLE}; do sleep 1; done; systemctl try-restart ${AGENT}`
 const SERVER_TIMEOUT_MS = 60_000
 
-/** Checks the syntax of a join URL. Returns the problem, if any. */
+/** Checks the syntax of a join or bootstrap URL. Returns the problem, if any. */
 export function validateDiscoveryUrl(url: string): string | undefined {
-  const make = 'use the URL that "flotilla token create --url" prints'
-  if (!isJoinUrl(url)) return `a machine cannot join a fleet with this discovery URL: ${make}`
+  const isBootstrap = isBootstrapUrl(url)
+  if (!isBootstrap && !isJoinUrl(url)) return plainDiscoveryRefusal(url)
   try {
-    parseJoinCredentials({ server: url })
+    if (isBootstrap) parseBootstrapUrl(url)
+    else parseJoinCredentials({ server: url })
     return undefined
   } catch (error) {
-    return `${(error as Error).message}: ${make}`
+    const { message } = error as Error
+    return isBootstrap ? message : `${message}: use the URL that "flotilla token create --url" prints`
   }
 }
 
+export interface FleetContext extends CommandContext {
+  /** How long to wait for the other hosts of a bootstrap URL. */
+  readonly timeoutMs: number
+}
+
 /** Idempotent. Rejects with `FleetUnavailableError` if a required server request fails. */
-export async function applyFleetSettings(parts: DaemonSettings, session: CommandContext): Promise<void> {
+export async function applyFleetSettings(parts: DaemonSettings, session: FleetContext): Promise<void> {
   try {
     await joinFleet(parts, session)
     if (await hasServer(session.signal)) await withApi(ADMINISTRATOR, (api) => createFleetDefaults(api, parts, session))
@@ -55,7 +64,7 @@ export async function applyFleetSettings(parts: DaemonSettings, session: Command
         'labels not applied because this host has not joined a fleet: apply this file again after joining',
       )
   } catch (cause) {
-    if (session.signal.aborted) throw cause
+    if (session.signal.aborted || cause instanceof BootstrapFailedError) throw cause
     throw new FleetUnavailableError((cause as Error).message, { cause })
   }
 }
@@ -80,11 +89,18 @@ async function hasServer(signal: AbortSignal): Promise<boolean> {
   return true
 }
 
-async function joinFleet(parts: DaemonSettings, session: CommandContext): Promise<void> {
+async function joinFleet(parts: DaemonSettings, session: FleetContext): Promise<void> {
   const { discovery, name, interface: named } = parts
   const address = parts.address ?? (named === undefined ? undefined : addressOf(named))
   await configureAgent({ ...parts.agent, ...(address !== undefined && { FLOTILLA_ADDRESS: address }) }, session)
   if (discovery === undefined) return
+  if (isBootstrapUrl(discovery)) {
+    await startBootstrap({ url: discovery, name: name && machineNameOfHost(name), address }, session)
+    if (await waitForBootstrap(discovery, session, session.timeoutMs)) return
+    throw new Error(
+      'the fleet has not formed yet: flotilla-bootstrap.service keeps waiting for the other hosts, and the file must be applied again afterward',
+    )
+  }
   const invitation = parseJoinCredentials({ server: discovery })
   if (invitation.asServer) return joinAsServer(invitation, name, session)
   // A member keeps its name even if the host was renamed; a new name would require joining again.

@@ -9,10 +9,17 @@ import { applySteps } from '../../node-agent/cloud-config/apply.ts'
 import { type DaemonSettings, readDaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
 import type { Finding } from '../../node-agent/cloud-config/findings.ts'
 import { inspectHost } from '../../node-agent/cloud-config/host.ts'
+import { download } from '../../node-agent/cloud-config/ignition/resources.ts'
 import { type CommandStep, planCloudConfig } from '../../node-agent/cloud-config/plan.ts'
 import { readUserData, type UserDataRead } from '../../node-agent/cloud-config/read.ts'
-import { readRecord, sha256Of, writeRecord } from '../../node-agent/cloud-config/record.ts'
-import type { CloudConfig } from '../../node-agent/cloud-config/schema.ts'
+import {
+  isIgnitionApplied,
+  readRecord,
+  recordIgnition,
+  sha256Of,
+  writeRecord,
+} from '../../node-agent/cloud-config/record.ts'
+import type { Provisioning } from '../../node-agent/cloud-config/schema.ts'
 import {
   fetchSource,
   findSource,
@@ -20,7 +27,7 @@ import {
   type Source,
   SourceUnavailableError,
 } from '../../node-agent/cloud-config/sources.ts'
-import { type CommandOptions, runUnitCommands } from '../../node-agent/cloud-config/unit-commands.ts'
+import { activateUnits, type CommandOptions, runUnitCommands } from '../../node-agent/cloud-config/unit-commands.ts'
 import { installStandIns } from '../../node-agent/stand-ins/generator.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 import { describeFileError } from '../cli/terminal/failure.ts'
@@ -59,7 +66,14 @@ export async function applyCloudConfig(
   try {
     const source = await loadSource(file, flags, io, session.signal)
     if (source === undefined) return await session.say('there is no cloud-config for this machine')
-    await applySource(source, flags, session)
+    // As on Flatcar, an Ignition config applies once. Only its labels may be outstanding, if the host joined later.
+    const isApplied = flags.boot && (await isIgnitionApplied(flags.dataDir, sha256Of(source.bytes)))
+    if (!isApplied) return await applySource(source, flags, session)
+    await applyFleetSettings(readDaemonSettings(withMetadata(readUserData(source.bytes))), {
+      ...session,
+      timeoutMs: flags.unitTimeout,
+    })
+    await session.say(`${source.name}: already applied`)
   } catch (error) {
     const isForLater = error instanceof SourceUnavailableError || error instanceof FleetUnavailableError
     if (!isForLater || !flags.boot) throw error
@@ -78,6 +92,18 @@ async function loadSource(
   return file === undefined ? findSource('/', signal) : { name: file, bytes: await readUserDataFile(file, io) }
 }
 
+/** Prints the findings and rejects on errors. Downloads come first, so that a failed one changes nothing. */
+async function readChecked({ name, bytes }: Source, session: CommandContext): Promise<UserDataRead> {
+  const options = { host: inspectHost('/'), discoveryFault: validateDiscoveryUrl }
+  const first = readUserData(bytes, options)
+  const remote = first.is === 'ignition' ? first.remote : []
+  const read =
+    remote.length === 0 ? first : readUserData(bytes, { ...options, downloads: await download(remote, session) })
+  for (const finding of read.findings) await session.say(formatFinding(name, finding))
+  refuseErrors(name, read.findings)
+  return read
+}
+
 async function applySource(
   { name, bytes, metadata }: Source,
   flags: ApplyFlags,
@@ -85,16 +111,13 @@ async function applySource(
 ): Promise<void> {
   const { dataDir, unitTimeout: timeoutMs } = flags
   const { say: print } = session
-  const host = inspectHost('/')
-  const read = readUserData(bytes, { host, discoveryFault: validateDiscoveryUrl })
-  for (const finding of read.findings) await print(formatFinding(name, finding))
-  refuseErrors(name, read.findings)
+  const read = await readChecked({ name, bytes }, session)
   const config = withMetadata(read, metadata)
   const sha256 = sha256Of(bytes)
   const bootID = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
   const before = await readRecord(dataDir)
   const isRepeated = before?.sha256 === sha256 && before.bootID === bootID
-  const steps = planCloudConfig(config, { hostname: hostname(), ...host })
+  const steps = planCloudConfig(config, { hostname: hostname(), ...inspectHost('/') })
   let changes = 0
   const notify = (text: string) => {
     changes++
@@ -114,7 +137,15 @@ async function applySource(
   const onIssued = (count: number) => writeRecord(dataDir, { ...record, issued: count })
   await onIssued(issued)
   const progress = { changed, issued, onIssued, timeoutMs }
-  await startUnitsAndJoin(commands, readDaemonSettings(config), progress, { ...session, say: notify })
+  const finishIgnition = async () => {
+    if (read.is !== 'ignition' || session.signal.aborted) return
+    if (changed.size > 0 || !(await isIgnitionApplied(dataDir, sha256)))
+      await activateUnits(config.activated ?? [], notify)
+    await recordIgnition(dataDir, sha256)
+  }
+  await startUnitsAndJoin(commands, readDaemonSettings(config), progress, { ...session, say: notify }).finally(
+    finishIgnition,
+  )
   if (read.is === 'script' && !isRepeated) await startScript(read.script, dataDir, notify)
   await print(changes === 0 ? `${name}: unchanged` : `${name}: applied`)
 }
@@ -132,10 +163,11 @@ async function startUnitsAndJoin(
   await installStandIns()
   let joined: Promise<void> | undefined
   const join = () => {
-    joined ??= applyFleetSettings(settings, session)
+    joined ??= applyFleetSettings(settings, { ...session, timeoutMs: progress.timeoutMs })
     return joined
   }
-  const joinFleet = () => join().then(hasAgent, () => false)
+  // The last line reports a failure.
+  const joinFleet = () => join().then(hasAgent, hasAgent)
   // Flotilla's own services may be listed after a unit that needs them, and change what the settings apply to.
   const isOwnService = ({ unit }: CommandStep) => unit.startsWith('flotilla-')
   const onIssued = (count: number) => {
@@ -147,8 +179,8 @@ async function startUnitsAndJoin(
 }
 
 /** The file overrides the platform's metadata, except that SSH keys are merged. */
-function withMetadata(read: UserDataRead, { hostname: name, keys = [] }: Partial<Metadata> = {}): CloudConfig {
-  const config = read.is === 'cloud-config' ? read.config : {}
+function withMetadata(read: UserDataRead, { hostname: name, keys = [] }: Partial<Metadata> = {}): Provisioning {
+  const config = 'config' in read ? read.config : {}
   const all = [...keys, ...(config.ssh_authorized_keys ?? [])]
   return {
     ...(name !== undefined && { hostname: name }),

@@ -1,12 +1,19 @@
 /** The users and groups that a file can assume, as on CoreOS, and the owners of files. Pure. */
-import type { CloudConfig } from './schema.ts'
+import type { Provisioning, User } from './schema.ts'
 import { entriesOf } from './unit-files.ts'
 
 /** The built-in administrator account of CoreOS. */
 export const CORE = 'core'
 
 /** Whether the file relies on `core` without necessarily listing it under `users`. */
-export function needsCore({ ssh_authorized_keys, users = [], write_files = [], coreos }: CloudConfig): boolean {
+export function needsCore({
+  ssh_authorized_keys,
+  users = [],
+  write_files = [],
+  directories = [],
+  links = [],
+  coreos,
+}: Provisioning): boolean {
   const texts = [
     ...(coreos?.units ?? []).flatMap((unit) => [unit, ...(unit.drop_ins ?? [])]),
     ...write_files.filter(({ path }) => path?.includes('/systemd/')),
@@ -14,7 +21,9 @@ export function needsCore({ ssh_authorized_keys, users = [], write_files = [], c
   return (
     ssh_authorized_keys !== undefined ||
     users.some(({ groups, primary_group }) => primary_group === CORE || groups?.includes(CORE)) ||
-    write_files.some(({ owner, path }) => owner?.split(':').includes(CORE) || path?.startsWith(`/home/${CORE}/`)) ||
+    [...write_files, ...directories, ...links].some(
+      ({ owner, path }) => owner?.split(':').includes(CORE) || path?.includes(`/home/${CORE}/`),
+    ) ||
     texts.flatMap(entriesOf).some(({ key, value }) => /^(Socket)?(User|Group)$/.test(key) && value === CORE)
   )
 }
@@ -69,4 +78,32 @@ export function resolveOwner(owner: string, { account, gidOf }: Accounts): Ids {
   const uid = user === '' ? 0 : idOf(user, account(user)?.uid)
   if (group === undefined) return { uid, gid: 0 }
   return { uid, gid: group === '' ? (account(user)?.gid ?? 0) : idOf(group, gidOf(group)) }
+}
+
+export interface Account {
+  readonly uid: number
+  readonly gid: number
+  readonly home: string
+  readonly shell: string
+  readonly gecos: string
+  /** The names of its primary and supplementary groups. */
+  readonly groups: readonly string[]
+}
+
+/** The settings in which an existing account differs from the file. */
+export function unappliedKeys(
+  { name = '', uid, shell, homedir, gecos, primary_group, groups = [] }: User,
+  host: { readonly account: (user: string) => Account | undefined; readonly hasGroup: (name: string) => boolean },
+): string[] {
+  const account = host.account(name)
+  if (account === undefined) return []
+  const lacks = (group: string) => host.hasGroup(group) && !account.groups.includes(group)
+  return Object.entries({
+    uid: uid !== undefined && Number(uid) !== account.uid,
+    shell: shell !== undefined && shell !== account.shell,
+    homedir: homedir !== undefined && homedir !== account.home,
+    gecos: gecos !== undefined && gecos !== account.gecos,
+    primary_group: primary_group !== undefined && !isId(primary_group) && lacks(primary_group),
+    groups: groups.some((group) => !isId(group) && lacks(group)),
+  }).flatMap(([key, differs]) => (differs ? [key] : []))
 }

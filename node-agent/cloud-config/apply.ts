@@ -1,14 +1,16 @@
 /** Applies a cloud-config plan. Each step is idempotent and skipped if the machine already matches. */
-import { chmod, lstat, mkdir, readFile, readlink, realpath, rm, symlink } from 'node:fs/promises'
+import { readFile, readlink, rm, symlink } from 'node:fs/promises'
 import { hostname } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { run, runOrThrow } from '../../lib/os/command.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
-import { resolveOwner } from './accounts.ts'
+import { unappliedKeys } from './accounts.ts'
 import { writeKeys } from './authorized-keys.ts'
+import { ensureDirectory, ensureLink, prepareFilePath, writeFile } from './filesystem.ts'
 import { inspectHost } from './host.ts'
-import type { CommandStep, FileStep, Step } from './plan.ts'
+import type { CommandStep, Step } from './plan.ts'
 import { fingerprint } from './record.ts'
+import type { GroupStep } from './schema.ts'
 import { systemctl } from './unit-commands.ts'
 
 export interface Target {
@@ -25,7 +27,6 @@ interface Applied {
 }
 
 const SYSTEMCTL_TIMEOUT_MS = 60_000
-const DIRECTORY_MODE = 0o755
 
 /** Applies all steps but the unit commands. Rejects at the first failing step; earlier steps are not rolled back. */
 export async function applySteps(steps: readonly Step[], target: Target): Promise<Applied> {
@@ -51,6 +52,14 @@ function applyStep(step: Exclude<Step, CommandStep>, { root }: Target): Promise<
   switch (step.do) {
     case 'hostname':
       return setHostname(step.name, root)
+    case 'group':
+      return ensureGroup(step, root)
+    case 'directory':
+      return ensureDirectory(step, root)
+    case 'link':
+      return ensureLink(step, root)
+    case 'disable':
+      return disable(step.unit, root)
     case 'user':
       return ensureUser(step.user, root)
     case 'keys':
@@ -75,23 +84,53 @@ async function setHostname(name: string, root: string): Promise<string | undefin
   return `hostname: ${name}`
 }
 
-async function ensureUser(user: Extract<Step, { do: 'user' }>['user'], root: string): Promise<string | undefined> {
+const prefixOption = (root: string): string[] => (root === '/' ? [] : ['--prefix', root])
+const named = (option: string, value: string | undefined) => (value === undefined ? [] : [option, value])
+
+async function ensureGroup({ name, gid, system }: GroupStep, root: string): Promise<string | undefined> {
+  if (inspectHost(root).hasGroup(name)) return undefined
+  await runOrThrow('groupadd', [...named('--gid', gid), ...(system ? ['--system'] : []), ...prefixOption(root), name])
+  return `group ${name}: created`
+}
+
+type User = Extract<Step, { do: 'user' }>['user']
+
+async function ensureUser(user: User, root: string): Promise<string | undefined> {
   const { name, passwd } = user
-  const isNew = inspectHost(root).account(name) === undefined
-  if (isNew) await runOrThrow('useradd', [...useraddOptions(user), ...(root === '/' ? [] : ['--prefix', root]), name])
-  if (passwd === undefined || (!isNew && (await readPasswordHash(name, root)) === passwd))
-    return isNew ? `user ${name}: created` : undefined
-  await runOrThrow('chpasswd', ['-e', ...(root === '/' ? [] : ['-R', root])], { input: `${name}:${passwd}\n` })
-  return `user ${name}: ${isNew ? 'created' : 'password changed'}`
+  const host = inspectHost(root)
+  const isNew = host.account(name) === undefined
+  // useradd refuses to create the user's group if it exists.
+  const given = user.primary_group === name ? undefined : user.primary_group
+  const primary_group = given ?? (!user.no_user_group && host.hasGroup(name) ? name : undefined)
+  if (isNew) await runOrThrow('useradd', [...useraddOptions({ ...user, primary_group }), ...prefixOption(root), name])
+  const updates = user.updatesAccount ? unappliedKeys(user, host).flatMap((key) => usermodOption(user, key)) : []
+  const isUpdated = !isNew && updates.length > 0
+  if (isUpdated) await runOrThrow('usermod', [...updates, ...prefixOption(root), name])
+  const hasNewPassword = passwd !== undefined && (isNew || (await readPasswordHash(name, root)) !== passwd)
+  if (hasNewPassword)
+    await runOrThrow('chpasswd', ['-e', ...(root === '/' ? [] : ['-R', root])], { input: `${name}:${passwd}\n` })
+  if (isNew || isUpdated) return `user ${name}: ${isNew ? 'created' : 'changed'}`
+  return hasNewPassword ? `user ${name}: password changed` : undefined
+}
+
+/** Empty for the ID and the home directory, whose change would orphan the user's files. */
+function usermodOption({ shell, gecos, primary_group, groups = [] }: User, key: string): string[] {
+  const options: Readonly<Record<string, string[]>> = {
+    shell: named('--shell', shell),
+    gecos: named('--comment', gecos),
+    primary_group: named('--gid', primary_group),
+    groups: ['--append', '--groups', groups.join(',')],
+  }
+  return options[key] ?? []
 }
 
 /** Password `*` disables password login but, unlike a locked account, allows SSH keys. */
-function useraddOptions(user: Extract<Step, { do: 'user' }>['user']): string[] {
+function useraddOptions(user: User): string[] {
   const hasOwnGroup = !user.no_user_group && user.primary_group === undefined
   // useradd rejects a group that it has yet to create.
   const groups = (user.groups ?? []).filter((group) => !hasOwnGroup || group !== user.name)
-  const named = (option: string, value: string | undefined) => (value === undefined ? [] : [option, value])
   return [
+    ...named('--uid', user.uid),
     ...['--password', '*', '--shell', user.shell ?? '/bin/bash'],
     ...named('--comment', user.gecos),
     ...named('--home-dir', user.homedir),
@@ -112,41 +151,6 @@ async function readPasswordHash(name: string, root: string): Promise<string | un
     ?.split(':')[1]
 }
 
-async function writeFile({ path, content, mode, owner = 'root' }: FileStep, root: string): Promise<string | undefined> {
-  const { uid, gid } = resolveOwner(owner, inspectHost(root))
-  const file = await prepareFilePath(path, root)
-  const present = await lstat(file).catch(() => undefined)
-  if (present?.isDirectory()) throw new Error(`${path} is a directory on this machine: use another path`)
-  const isSame = present?.isFile() && (present.mode & 0o7777) === mode && present.uid === uid && present.gid === gid
-  if (isSame && (await readFile(file)).equals(content)) return undefined
-  await writeDurable(file, content, mode, { uid, gid })
-  return `${path}: written`
-}
-
-/** Creates missing parent directories and resolves their symlinks, which must stay inside `root`. */
-async function prepareFilePath(path: string, root: string): Promise<string> {
-  const file = join(root, path)
-  const parts = dirname(path)
-    .split('/')
-    .filter((part) => part !== '')
-  let directory = root
-  for (const part of parts) {
-    directory = join(directory, part)
-    const isNew = await mkdir(directory, { mode: DIRECTORY_MODE }).then(
-      () => true,
-      (error: NodeJS.ErrnoException) => {
-        if (error.code !== 'EEXIST') throw error
-        return false
-      },
-    )
-    if (isNew) await chmod(directory, DIRECTORY_MODE) // the umask may have cleared bits
-  }
-  const [real, realRoot] = [await realpath(directory), await realpath(root)]
-  if (realRoot !== '/' && real !== realRoot && !real.startsWith(`${realRoot}/`))
-    throw new Error(`${path} resolves outside ${root} through a symlink: fix the link`)
-  return join(real, file.slice(dirname(file).length))
-}
-
 const DEV_NULL = '/dev/null'
 
 async function mask(path: string, root: string): Promise<string | undefined> {
@@ -162,6 +166,13 @@ async function unmask(path: string, root: string): Promise<string | undefined> {
   if ((await readlink(file).catch(() => '')) !== DEV_NULL) return undefined
   await rm(file, { force: true })
   return `${path}: no longer masked`
+}
+
+async function disable(unit: string, root: string): Promise<string | undefined> {
+  const where = root === '/' ? [] : ['--root', root]
+  if (!/^enabled$/m.test((await run('systemctl', [...where, 'is-enabled', unit])).stdout)) return undefined
+  await systemctl(...where, 'disable', unit)
+  return `${unit}: disabled`
 }
 
 async function enable(

@@ -1,24 +1,25 @@
 /** Checks a cloud-config across fields and against its target machine. */
 import { ignoredSettings } from '../../crds/unit/ignored-settings.ts'
-import { CORE, groupOnHost, isId, needsCore } from './accounts.ts'
+import { type Account, CORE, groupOnHost, isId, needsCore, unappliedKeys } from './accounts.ts'
 import { decodeContent } from './content.ts'
 import { ignoredParts, isReplaced } from './daemon-units.ts'
 import type { Findings } from './findings.ts'
 import { HOSTS, hasLocalhost } from './hosts-file.ts'
 import { permissionsWarning } from './permissions.ts'
 import type { Addresses } from './placeholders.ts'
-import { type CloudConfig, isNetworkFile, type Unit, type User } from './schema.ts'
+import { isNetworkFile, type Provisioning, type Unit, type User } from './schema.ts'
 import type { SourceScalar } from './tree.ts'
 import { templateOf, unitDefinedBy } from './unit-files.ts'
 
-export interface Account {
+/** What the host has at a path, without following a symlink. */
+export interface Entry {
+  readonly is: 'file' | 'directory' | 'link'
+  readonly mode: number
   readonly uid: number
   readonly gid: number
-  readonly home: string
-  readonly shell: string
-  readonly gecos: string
-  /** The names of its primary and supplementary groups. */
-  readonly groups: readonly string[]
+  readonly inode: number
+  readonly target: string | undefined
+  readonly read: () => Buffer
 }
 
 export interface Host {
@@ -28,6 +29,8 @@ export interface Host {
   readonly hasGroup: (name: string) => boolean
   /** Stand-ins do not count. */
   readonly hasUnit: (name: string) => boolean
+  readonly gidOf: (group: string) => number | undefined
+  readonly entry: (path: string) => Entry | undefined
   readonly hasFolder: (path: string) => boolean
   readonly hasInterface: (name: string) => boolean
 }
@@ -42,19 +45,19 @@ export interface CheckContext {
   readonly discoveryFault?: ((url: string) => string | undefined) | undefined
 }
 
-export function checkConfig(config: CloudConfig, checking: CheckContext): void {
+export function checkConfig(config: Provisioning, checking: CheckContext): void {
   checkUsers(config, checking)
   checkFiles(config, checking)
   checkUnits(config, checking)
 }
 
 /** The users that the file creates, each with a group of the same name. */
-const declaredUsers = (config: CloudConfig): ReadonlySet<string | undefined> =>
+const declaredUsers = (config: Provisioning): ReadonlySet<string | undefined> =>
   new Set([...(config.users ?? []).map(({ name }) => name), ...(needsCore(config) ? [CORE] : [])])
 
-function checkUsers(config: CloudConfig, checking: CheckContext): void {
+function checkUsers(config: Provisioning, checking: CheckContext): void {
   const { placeOf, findings } = checking
-  const declared = declaredUsers(config)
+  const declared = new Set([...declaredUsers(config), ...(config.groups ?? []).map(({ name }) => name)])
   for (const [at, user] of (config.users ?? []).entries()) {
     const { name, no_create_home, ssh_authorized_keys: keys } = user
     if (name === undefined) findings.error(placeOf('users', at), 'this user has no name: add name')
@@ -83,32 +86,20 @@ function checkUserOnHost(
     else if (used !== group) findings.warn(at, `this host has no group ${group}, so ${used} is used`)
     else if (!exists(group)) findings.error(at, missingAccountMessage('group', group))
   }
-  if (primary_group !== undefined && !exists(primary_group))
+  if (primary_group !== undefined && primary_group !== name && !exists(primary_group))
     findings.error(place('primary_group'), missingAccountMessage('group', primary_group))
-  for (const key of unappliedKeys(user, host))
+  if (user.uid !== undefined && host.account(user.uid) && !host.account(name ?? ''))
+    findings.error(place('uid'), `another user on this host has the ID ${user.uid}: choose a different one`)
+  const isIgnored = (key: string) => !user.updatesAccount || key === 'uid' || key === 'homedir'
+  for (const key of unappliedKeys(user, host).filter(isIgnored))
     findings.warn(place(key), `the user ${name} already exists, so ${key} is ignored: run usermod`)
-}
-
-/** The settings in which an existing account differs from the file. */
-function unappliedKeys({ name = '', shell, homedir, gecos, primary_group, groups = [] }: User, host: Host): string[] {
-  const account = host.account(name)
-  if (account === undefined) return []
-  const lacks = (group: string) => host.hasGroup(group) && !account.groups.includes(group)
-  return Object.entries({
-    shell: shell !== undefined && shell !== account.shell,
-    homedir: homedir !== undefined && homedir !== account.home,
-    gecos: gecos !== undefined && gecos !== account.gecos,
-    primary_group: primary_group !== undefined && !isId(primary_group) && lacks(primary_group),
-    groups: groups.some((group) => !isId(group) && lacks(group)),
-  }).flatMap(([key, differs]) => (differs ? [key] : []))
 }
 
 const missingAccountMessage = (what: 'group' | 'user', name: string): string =>
   `there is no such ${what} on this host: ${what === 'user' ? `add ${name} under users, or use an existing one` : `replace ${name} with an existing one`}`
 
-function checkFiles(config: CloudConfig, checking: CheckContext): void {
+function checkFiles(config: Provisioning, checking: CheckContext): void {
   const { placeOf, findings } = checking
-  const declared = declaredUsers(config)
   for (const [at, { path, content, encoding, permissions, owner }] of (config.write_files ?? []).entries()) {
     const place = (key: string) => placeOf('write_files', at, key)
     if (path === undefined) findings.error(placeOf('write_files', at), 'this file has no path: add path')
@@ -125,32 +116,34 @@ function checkFiles(config: CloudConfig, checking: CheckContext): void {
     } catch (error) {
       findings.error(place('content'), (error as Error).message)
     }
-    if (owner !== undefined) checkOwner(owner, declared, place('owner'), checking)
+    if (owner !== undefined) checkOwner(config, owner, place('owner'), checking)
   }
 }
 
-function checkOwner(
-  owner: string,
-  declared: ReadonlySet<string | undefined>,
-  at: number,
-  { findings, host }: CheckContext,
-): void {
+export function checkOwner(config: Provisioning, owner: string, at: number, { findings, host }: CheckContext): void {
   if (!host) return
   const [user = '', group = ''] = owner.split(':')
-  const isGiven = (name: string) => name === '' || isId(name) || declared.has(name)
+  const isGiven = (name: string) =>
+    name === '' || name === CORE || isId(name) || config.users?.some((each) => each.name === name)
   if (!isGiven(user) && !host.account(user)) findings.error(at, missingAccountMessage('user', user))
-  if (!isGiven(group) && !host.hasGroup(group)) findings.error(at, missingAccountMessage('group', group))
+  if (!isGiven(group) && !host.hasGroup(group) && !config.groups?.some(({ name }) => name === group))
+    findings.error(at, missingAccountMessage('group', group))
 }
 
-function checkUnits(config: CloudConfig, checking: CheckContext): void {
-  const { findings, host } = checking
-  const units = config.coreos?.units ?? []
+/** Returns a test for whether a unit will exist once the files are written. Without a host, every unit does. */
+export function unitLookup(config: Provisioning, host: Host | undefined): (name: string) => boolean {
+  const { coreos: { units = [] } = {}, write_files = [], links = [] } = config
   const defined = new Set([
     ...units.flatMap(({ name, content }) => (content ? [name] : [])),
-    ...(config.write_files ?? []).map(({ path = '' }) => unitDefinedBy(path)),
+    ...[...write_files, ...links].map(({ path = '' }) => unitDefinedBy(path)),
   ])
-  const exists = (name: string) => !host || defined.has(name) || defined.has(templateOf(name)) || host.hasUnit(name)
-  for (const [at, unit] of units.entries()) {
+  return (name) => !host || defined.has(name) || defined.has(templateOf(name)) || host.hasUnit(name)
+}
+
+function checkUnits(config: Provisioning, checking: CheckContext): void {
+  const { findings, host } = checking
+  const exists = unitLookup(config, host)
+  for (const [at, unit] of (config.coreos?.units ?? []).entries()) {
     const place = (...path: readonly PropertyKey[]) => checking.placeOf('coreos', 'units', at, ...path)
     const { name } = unit
     if (name === undefined) findings.error(place(), 'this unit has no name: add name')

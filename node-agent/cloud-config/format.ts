@@ -1,4 +1,4 @@
-/** Detects the format of user data from its first line. */
+/** Detects the format of user data from its first line, or from the keys that mark Ignition and Butane. */
 import { gunzipSync } from 'node:zlib'
 import { decodeText } from '../../lib/encoding/text-encoding.ts'
 
@@ -7,7 +7,7 @@ const HEADER = '#cloud-config'
 export const MAX_BYTES = 16 * 1024 * 1024
 
 type UserData =
-  | { readonly is: 'cloud-config' | 'script'; readonly text: string }
+  | { readonly is: 'cloud-config' | 'ignition' | 'script'; readonly text: string }
   | { readonly is: 'empty' }
   /** `column` is 1-based, on the first line. */
   | { readonly is: 'unknown'; readonly column: number; readonly why: string }
@@ -26,12 +26,23 @@ export function detectFormat(bytes: Buffer): UserData {
   const text = decoded.replaceAll(/\r\n?/g, '\n').replace(/^---[ \t]*\n(?=#cloud-config)/, `${HEADER}\n`)
   if (text.trim() === '') return text.includes('\n') ? unknown(FIRST_LINE) : { is: 'empty' }
   if (text.startsWith('#!')) return { is: 'script', text }
+  if (isIgnition(text)) return { is: 'ignition', text }
+  if (!text.startsWith(HEADER) && /^(passwd|storage|systemd):/m.test(text)) return unknown(NO_VARIANT)
   const [first = ''] = text.split('\n')
   if (first.trimEnd() === HEADER && first.startsWith(HEADER)) return { is: 'cloud-config', text }
   return unknown(whyUnknown(first), first.startsWith(HEADER) ? HEADER.length + 1 : 1)
 }
 
 const FIRST_LINE = `the first line must be ${HEADER}`
+
+const NO_VARIANT =
+  'this looks like Butane without a variant, or a Container Linux Config: begin with "variant: flatcar" and "version: 1.0.0"'
+
+/** Includes Butane, even below a #cloud-config line, which is only a comment there. */
+function isIgnition(text: string): boolean {
+  if (text.trimStart().startsWith('{')) return /"(ignition|ignitionVersion|variant)"\s*:/.test(text)
+  return /^["']?variant["']?:/m.test(text) && !/^(coreos|write[-_]files):/m.test(text)
+}
 
 function unknown(why: string, column = 1): UserData {
   return { is: 'unknown', column, why }
@@ -68,7 +79,7 @@ const HEADER_HINTS: readonly (readonly [RegExp, string])[] = [
   [/^#cloud-config-archive/, 'archives are not supported: write one cloud-config'],
   [/^(content-type|mime-version|from|received):/i, 'MIME multipart is not supported: write one cloud-config'],
   [/^##\s*template:/, 'templates are not rendered here: render this one first, and begin with #cloud-config'],
-  [/^\s*\{/, `the file is JSON, perhaps of Ignition, which is not supported: ${FIRST_LINE}, and JSON may follow it`],
+  [/^\s*\{/, `the file is JSON without the key "ignition": ${FIRST_LINE}, and JSON may follow it`],
 ]
 
 function whyUnknown(first: string): string {

@@ -1,9 +1,10 @@
 /** Inspects the users, groups, units and addresses of the target machine or root filesystem. */
-import { existsSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, lstatSync, readFileSync, readlinkSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { findExternalAddress } from '../../lib/os/external-address.ts'
 import { isStandInText } from '../stand-ins/generator.ts'
-import type { Account, Host } from './check.ts'
+import type { Account } from './accounts.ts'
+import type { Entry, Host } from './check.ts'
 import { type Addresses, PLACEHOLDERS } from './placeholders.ts'
 import { type HostState, SUDOERS, variableOf } from './plan.ts'
 import { templateOf, UNIT_DIRECTORIES } from './unit-files.ts'
@@ -11,9 +12,7 @@ import { templateOf, UNIT_DIRECTORIES } from './unit-files.ts'
 /** The groups that grant administrative access, where they exist. */
 const ADMIN_GROUPS = ['sudo', 'wheel', 'docker', 'systemd-journal']
 
-interface KnownHost extends Host, Pick<HostState, 'environment' | 'coreGroups'> {
-  readonly gidOf: (group: string) => number | undefined
-}
+type KnownHost = Host & Pick<HostState, 'environment' | 'coreGroups'>
 
 /** Accounts are read on each lookup, since applying the plan adds users. */
 export function inspectHost(root: string): KnownHost {
@@ -43,6 +42,7 @@ export function inspectHost(root: string): KnownHost {
     coreGroups: isCoreTheirs ? undefined : ADMIN_GROUPS.filter((group) => gidOf(group) !== undefined),
     addresses: addressesOf(environment, root === '/' ? findExternalAddress() : undefined),
     hasGroup: (name) => gidOf(name) !== undefined,
+    entry: (path) => entryAt(join(root, path)),
     hasFolder: (path) => statSync(join(root, path), { throwIfNoEntry: false })?.isDirectory() ?? false,
     hasInterface: (name) => root !== '/' || existsSync(join('/sys/class/net', name)),
     hasUnit: (name) =>
@@ -51,6 +51,16 @@ export function inspectHost(root: string): KnownHost {
         return path !== undefined && !isStandInText(textOf(path))
       }),
   }
+}
+
+function entryAt(path: string): Entry | undefined {
+  const stats = lstatSync(path, { throwIfNoEntry: false })
+  if (stats === undefined) return undefined
+  const is = stats.isSymbolicLink() ? 'link' : stats.isDirectory() ? 'directory' : 'file'
+  const target = is === 'link' ? readlinkSync(path) : undefined
+  // Reading a device or a pipe could block.
+  const read = () => (stats.isFile() ? readFileSync(path) : Buffer.alloc(0))
+  return { is, mode: stats.mode & 0o7777, uid: stats.uid, gid: stats.gid, inode: stats.ino, target, read }
 }
 
 /** /etc/environment takes precedence over the detected address of the outbound interface. */

@@ -6,7 +6,15 @@ import { isReplaced, isTurnedOff } from './daemon-units.ts'
 import { HOSTS, managedHosts, withLocalhost } from './hosts-file.ts'
 import { parseMode } from './permissions.ts'
 import { type Addresses, PLACEHOLDERS } from './placeholders.ts'
-import { type CloudConfig, isNetworkFile, type Unit, type User } from './schema.ts'
+import {
+  type DirectoryStep,
+  type GroupStep,
+  isNetworkFile,
+  type LinkStep,
+  type Provisioning,
+  type Unit,
+  type User,
+} from './schema.ts'
 import { unitChangedBy } from './unit-files.ts'
 
 export interface FileStep {
@@ -32,9 +40,12 @@ export type Step =
   | { readonly do: 'user'; readonly user: User & { readonly name: string } }
   /** Replaces the managed keys. */
   | { readonly do: 'keys'; readonly user: string; readonly keys: readonly string[] }
+  | GroupStep
   | FileStep
+  | DirectoryStep
+  | LinkStep
+  | { readonly do: 'disable'; readonly unit: string }
   | { readonly do: 'mask'; readonly unit: string; readonly path: string }
-  /** Removes a runtime mask. */
   | { readonly do: 'unmask'; readonly unit: string; readonly path: string }
   | { readonly do: 'enable'; readonly unit: string; readonly runtime: boolean }
   | CommandStep
@@ -55,22 +66,34 @@ export interface HostState {
   readonly hasUnit?: (name: string) => boolean
 }
 
-export function planCloudConfig(config: CloudConfig, known: HostState): Step[] {
+export function planCloudConfig(config: Provisioning, known: HostState): Step[] {
   const all = config.coreos?.units ?? []
   const units = all.filter(({ name }) => !isReplaced(config, name))
   const files = [...filesOf(config), ...hostsFile(config, known.hostname), ...oemFile(config)]
+  const links = (config.links ?? []).map((link) => ({ ...link, unit: unitChangedBy(link.path) }))
   const environment = files.some(({ path }) => path === ENVIRONMENT) ? [] : environmentFile(known)
   return deduplicateFiles([
     ...(config.hostname === undefined ? [] : [{ do: 'hostname' as const, name: config.hostname }]),
+    ...(config.groups ?? []),
     ...usersOf(config, known),
+    ...parentsFirst([...(config.directories ?? []), ...links.filter(({ isHard }) => !isHard)]),
     ...files,
+    ...links.filter(({ isHard }) => isHard),
+    ...(config.unmasked ?? []).map(
+      (unit): Step => ({ do: 'unmask', unit, path: `${systemdDirectory()}/system/${unit}` }),
+    ),
     ...environment,
     ...units.flatMap(unitFiles),
     ...units.flatMap(enablementOf),
+    ...(config.disabled ?? []).map((unit): Step => ({ do: 'disable', unit })),
     ...networkRestart(units),
     ...all.flatMap((unit) => (isReplaced(config, unit.name) ? standInCommand(unit, known) : commandOf(unit))),
   ])
 }
+
+/** Directories and symlinks precede files, whose paths may lead through them. */
+const parentsFirst = (steps: readonly (DirectoryStep | LinkStep)[]): Step[] =>
+  steps.toSorted((a, b) => a.path.split('/').length - b.path.split('/').length)
 
 /** Every command only starts a stand-in: a restart would also restart the units that require it. */
 function standInCommand(unit: Unit, { hasUnit }: HostState): Step[] {
@@ -91,9 +114,10 @@ function deduplicateFiles(steps: readonly Step[]): Step[] {
 }
 
 /** Top-level keys belong to `core`, in addition to its keys under `users`. */
-function usersOf(config: CloudConfig, { coreGroups, hasGroup = () => true }: HostState): Step[] {
+function usersOf(config: Provisioning, { coreGroups, hasGroup = () => true }: HostState): Step[] {
   const { users = [], ssh_authorized_keys: top } = config
-  const exists = (group: string) => hasGroup(group) || users.some(({ name }) => name === group)
+  const exists = (group: string) =>
+    hasGroup(group) || [...users, ...(config.groups ?? [])].some(({ name }) => name === group)
   const named = users.flatMap(({ name, groups, ...user }) =>
     name === undefined ? [] : [{ ...user, name, groups: groups?.flatMap((group) => groupOnHost(group, exists) ?? []) }],
   )
@@ -126,7 +150,7 @@ function administrator(user: User & { readonly name: string }, groups: readonly 
   ]
 }
 
-function filesOf({ write_files: files = [] }: CloudConfig): FileStep[] {
+function filesOf({ write_files: files = [] }: Provisioning): FileStep[] {
   return files.map(
     ({ path = '', content, encoding, permissions, owner }): FileStep => ({
       do: 'file',
@@ -143,11 +167,11 @@ function textFile(path: string, text: string, unit?: string): FileStep {
   return { do: 'file', path, content: Buffer.from(text), mode: FILE_MODE, ...(unit === undefined ? {} : { unit }) }
 }
 
-function hostsFile({ manage_etc_hosts: wanted, hostname }: CloudConfig, present: string): FileStep[] {
+function hostsFile({ manage_etc_hosts: wanted, hostname }: Provisioning, present: string): FileStep[] {
   return wanted === undefined ? [] : [textFile(HOSTS, managedHosts(hostname ?? present))]
 }
 
-function oemFile({ coreos: { oem = {} } = {} }: CloudConfig): FileStep[] {
+function oemFile({ coreos: { oem = {} } = {} }: Provisioning): FileStep[] {
   if (!oem.id) return []
   const lines = Object.entries(oem).map(([key, value]) => `${key.toUpperCase()}=${JSON.stringify(value)}\n`)
   return [textFile('/etc/oem-release', lines.join(''))]

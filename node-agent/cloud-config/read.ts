@@ -7,20 +7,25 @@ import { type CheckContext, checkConfig } from './check.ts'
 import { checkDaemons } from './check-daemons.ts'
 import { type Finding, Findings, hasErrors } from './findings.ts'
 import { detectFormat, MAX_BYTES } from './format.ts'
+import { type Downloads, remoteResources } from './ignition/resources.ts'
+import { Ignition, type Resource } from './ignition/schema.ts'
+import { translateIgnition } from './ignition/translate.ts'
 import { type Addresses, EXAMPLE_ADDRESSES, protectEscaped, substituteAddresses } from './placeholders.ts'
-import { CloudConfig } from './schema.ts'
+import { CloudConfig, type Provisioning } from './schema.ts'
 import { firstSyntaxError } from './syntax-errors.ts'
-import { isMapping, type Mapping, type Tree, TreeReader } from './tree.ts'
-import { explainUnknown } from './unknown-keys.ts'
+import { isMapping, type Mapping, SourceScalar, type Tree, TreeReader } from './tree.ts'
+import { explainMisspelled, explainUnknown } from './unknown-keys.ts'
 
 export type UserDataRead = { readonly findings: readonly Finding[] } & (
   | { readonly is: 'cloud-config'; readonly config: CloudConfig }
+  /** Includes Butane. Files whose contents are `remote` are empty until the file is read with their downloads. */
+  | { readonly is: 'ignition'; readonly config: Provisioning; readonly remote: readonly Resource[] }
   | { readonly is: 'script'; readonly script: string }
   /** Nothing to apply. `findings` has the reasons, or is empty for an empty file. */
   | { readonly is: 'nothing' }
 )
 
-type ReadOptions = Pick<CheckContext, 'host' | 'discoveryFault'>
+type ReadOptions = Pick<CheckContext, 'host' | 'discoveryFault'> & { readonly downloads?: Downloads }
 
 /** Without a host, uses example addresses and does not check that users and units exist. */
 export function readUserData(bytes: Buffer, options: ReadOptions = {}): UserDataRead {
@@ -34,8 +39,15 @@ export function readUserData(bytes: Buffer, options: ReadOptions = {}): UserData
   if (data.is === 'script') return readScript(data.text, addresses)
   const control = CONTROL.exec(data.text)
   if (control) return { is: 'nothing', findings: [controlCharacter(data.text, control)] }
-  const composed = compose(data.text)
-  return 'documents' in composed ? readConfig(composed, addresses, options) : { is: 'nothing', findings: [composed] }
+  const composed = compose(data.is === 'ignition' ? data.text : protectEscaped(data.text))
+  if (!('documents' in composed)) return { is: 'nothing', findings: [composed] }
+  const findings = findingsIn(composed.lines)
+  const read =
+    data.is === 'ignition'
+      ? readIgnition(composed, findings, options)
+      : readConfig(composed, findings, addresses, options)
+  const all = findings.all()
+  return read && !hasErrors(all) ? { ...read, findings: all } : { is: 'nothing', findings: all }
 }
 
 const BUDGET = { tokens: Number.POSITIVE_INFINITY, marks: 10_000, characters: MAX_BYTES }
@@ -43,7 +55,7 @@ const BUDGET = { tokens: Number.POSITIVE_INFINITY, marks: 10_000, characters: MA
 /** Returns a finding if the text exceeds a parser limit, such as the nesting depth. */
 function compose(text: string): Composed | Finding {
   try {
-    return composeDocuments(protectEscaped(text), BUDGET)
+    return composeDocuments(text, BUDGET)
   } catch (error) {
     return { severity: 'error', line: 1, column: 1, message: (error as Error).message }
   }
@@ -76,13 +88,47 @@ function readScript(written: string, addresses: Addresses): UserDataRead {
 const unknownAddress = (name: string): string =>
   `the address for $${name} is not known: write COREOS_${name.toUpperCase()}=ADDRESS into /etc/environment`
 
-function readConfig(composed: Composed, addresses: Addresses, options: ReadOptions): UserDataRead {
-  const findings = findingsIn(composed.lines)
-  const nothing = (): UserDataRead => ({ is: 'nothing', findings: findings.all() })
+function readConfig(composed: Composed, findings: Findings, addresses: Addresses, options: ReadOptions) {
+  const fillIn = (text: string, at: number) =>
+    substituteAddresses(text, addresses, (name) =>
+      findings.error(placeholderAt(composed.text, name, at), unknownAddress(name)),
+    )
+  const reader = new TreeReader(findings, fillIn, (key) => key.replaceAll('-', '_'))
+  const tree = readTree(composed, reader, findings)
+  const config = tree && validateTree(CloudConfig, { reader, tree, findings, explain: explainUnknown })
+  if (!tree || !config) return undefined
+  const checking: CheckContext = { placeOf: (...path) => reader.placeOf(tree, path), findings, ...options }
+  checkConfig(config, checking)
+  checkDaemons(config, checking)
+  return { is: 'cloud-config' as const, config }
+}
+
+/** Ignition has no address placeholders. */
+function readIgnition(composed: Composed, findings: Findings, options: ReadOptions) {
+  const toSnakeCase = (key: string) => key.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
+  const reader = new TreeReader(findings, (text) => text, toSnakeCase)
+  const tree = readTree(composed, reader, findings)
+  if (!tree) return undefined
+  const placeOf: CheckContext['placeOf'] = (...path) => reader.placeOf(tree, path)
+  const version =
+    isMapping(tree.ignition) && tree.ignition.version instanceof SourceScalar ? tree.ignition.version.text : ''
+  if (!('variant' in tree) && !/^3\.\d+\.\d+(-experimental)?$/.test(version)) {
+    const problem = version === '' ? 'ignition.version is missing' : `Ignition ${version} is not supported`
+    findings.error(placeOf('ignition', 'version'), `${problem}: write the config for version 3.0.0 or later`)
+    return undefined
+  }
+  const ignition = validateTree(Ignition, { reader, tree, findings, explain: explainMisspelled })
+  if (!ignition) return undefined
+  const config = translateIgnition(ignition, { placeOf, findings, ...options })
+  return { is: 'ignition' as const, config, remote: remoteResources(ignition) }
+}
+
+/** Undefined after an error. */
+function readTree(composed: Composed, reader: TreeReader, findings: Findings): Mapping | undefined {
   const syntaxError = firstSyntaxError(composed)
   if (syntaxError) {
     findings.error(syntaxError.at, syntaxError.message)
-    return nothing()
+    return undefined
   }
   const [document, second] = composed.documents
   if (second)
@@ -90,22 +136,10 @@ function readConfig(composed: Composed, addresses: Addresses, options: ReadOptio
       startOf(composed, second.range[0]),
       'a second document begins here, and only the first is read: join them',
     )
-  if (document === undefined) return { is: 'cloud-config', config: {}, findings: [] }
-  const reader = new TreeReader(findings, (text, at) =>
-    substituteAddresses(text, addresses, (name) =>
-      findings.error(placeholderAt(composed.text, name, at), unknownAddress(name)),
-    ),
-  )
-  const tree = reader.read(document.contents) ?? Object.create(null)
-  if (!isMapping(tree)) {
-    findings.error(reader.placeOf(tree, []), notMappingMessage(tree))
-    return nothing()
-  }
-  const config = validateTree(reader, tree, findings)
-  const checking: CheckContext = { placeOf: (...path) => reader.placeOf(tree, path), findings, ...options }
-  if (config) for (const check of [checkConfig, checkDaemons]) check(config, checking)
-  const all = findings.all()
-  return config && !hasErrors(all) ? { is: 'cloud-config', config, findings: all } : nothing()
+  const tree: Tree = reader.read(document?.contents) ?? Object.create(null)
+  if (isMapping(tree)) return tree
+  findings.error(reader.placeOf(tree, []), notMappingMessage(tree))
+  return undefined
 }
 
 /** The offset of the `---` that starts the document. */
@@ -122,32 +156,38 @@ function notMappingMessage(tree: Tree): string {
   return 'expected keys such as hostname: here; is a space missing after the colon?'
 }
 
+interface Validation {
+  readonly reader: TreeReader
+  readonly tree: Mapping
+  readonly findings: Findings
+  readonly explain: typeof explainUnknown
+}
+
 /** Unknown keys are reported and removed, so that they do not mask other errors. */
-function validateTree(reader: TreeReader, tree: Mapping, findings: Findings): CloudConfig | undefined {
-  const { error } = CloudConfig.safeParse(tree)
-  for (const issue of error?.issues ?? []) {
-    if (issue.code === 'unrecognized_keys') dropUnknown(reader, tree, issue, findings)
+function validateTree<T>(schema: z.ZodType<T>, validation: Validation): T | undefined {
+  const { reader, tree, findings } = validation
+  for (const issue of schema.safeParse(tree).error?.issues ?? []) {
+    if (issue.code === 'unrecognized_keys') dropUnknown(schema, issue, validation)
     else findings.error(reader.placeOf(tree, issue.path), issue.message)
   }
-  return CloudConfig.safeParse(tree).data
+  return schema.safeParse(tree).data
 }
 
 function dropUnknown(
-  reader: TreeReader,
-  tree: Mapping,
+  schema: z.ZodType,
   { path, keys }: z.core.$ZodIssueUnrecognizedKeys,
-  findings: Findings,
+  { reader, tree, findings, explain }: Validation,
 ): void {
   const holder = path.reduce<unknown>((value, key) => (value as Record<PropertyKey, unknown>)[key], tree) as Mapping
   const section = path.filter((key) => typeof key === 'string').join('.')
   for (const key of keys) {
-    findings.warn(reader.keyOf(holder, key), explainUnknown(section, key, allowedKeys(path)))
+    findings.warn(reader.keyOf(holder, key), explain(section, key, allowedKeys(schema, path)))
     delete holder[key]
   }
 }
 
-function allowedKeys(path: readonly PropertyKey[]): string[] {
-  let schema: unknown = CloudConfig
+function allowedKeys(root: z.ZodType, path: readonly PropertyKey[]): string[] {
+  let schema: unknown = root
   for (const key of [...path, undefined]) {
     schema = unwrapSchema(schema)
     if (key === undefined) break

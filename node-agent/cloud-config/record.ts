@@ -85,3 +85,14 @@ export function cloudConfigWatch(
     return { source, sha256, appliedAt, drifted: drifted.slice(0, MAX_DRIFT_ENTRIES) }
   }
 }
+
+/** Separate from the record, which a cloud-config that one of the units applies would replace. */
+const ignitionPath = (dataDir: string): string => join(dataDir, 'ignition.sha256')
+
+/** Whether the Ignition config with this digest has been applied completely. */
+export async function isIgnitionApplied(dataDir: string, sha256: string): Promise<boolean> {
+  return (await readFile(ignitionPath(dataDir), 'utf8').catch(() => '')).trim() === sha256
+}
+
+export const recordIgnition = (dataDir: string, sha256: string): Promise<void> =>
+  writeDurable(ignitionPath(dataDir), `${sha256}\n`, 0o600)

@@ -5,11 +5,19 @@ import { validateWindow } from '../../crds/update-policy/reboot-windows.ts'
 import { permissionsError } from './permissions.ts'
 import { checked, flag, listOf, mappingOf, oneOf, settings, text, written } from './values.ts'
 
+export function validateUserName(name: string): string | undefined {
+  return /^[a-z_][\w.-]{0,31}$/i.test(name) ? undefined : `"${name}" is not a valid user name: use letters and digits`
+}
+
+export function validateHostname(name: string): string | undefined {
+  return /^[a-z\d]([a-z\d.-]{0,62}[a-z\d])?$/i.test(name)
+    ? undefined
+    : `"${name}" is not a valid host name: use at most 64 letters, digits, - and .`
+}
+
 const User = mappingOf(
   {
-    name: checked((name) =>
-      /^[a-z_][\w.-]{0,31}$/i.test(name) ? undefined : `"${name}" is not a valid user name: use letters and digits`,
-    ).optional(),
+    name: checked(validateUserName).optional(),
     passwd: text.optional(),
     gecos: text.optional(),
     homedir: text.optional(),
@@ -38,7 +46,7 @@ const File = mappingOf({
   encoding: oneOf(ENCODINGS, { 'text/plain': 'leave it out', plain: 'leave it out', text: 'leave it out' }).optional(),
 })
 
-function validatePath(path: string): string | undefined {
+export function validatePath(path: string): string | undefined {
   if (!path.startsWith('/')) return `${path} is relative: begin it with /`
   if (path.split('/').includes('..')) return `${path} contains ..: write the resolved path`
   if (path.endsWith('/')) return `${path} is a directory: write the name of a file in it`
@@ -73,12 +81,12 @@ const Unit = mappingOf(
 
 export const isNetworkFile = (name: string): boolean => /^[^/]+\.(network|netdev|link)$/.test(name)
 
-function validateUnitName(name: string): string | undefined {
+export function validateUnitName(name: string): string | undefined {
   const why = isNetworkFile(name) ? undefined : checkUnitName(name)
   return why && `${why}: give "${name}" its full name, with a suffix such as .service`
 }
 
-function validateDropInName(name: string): string | undefined {
+export function validateDropInName(name: string): string | undefined {
   return /^[^/]+\.conf$/.test(name) ? undefined : `systemd ignores the drop-in "${name}": its name must end in .conf`
 }
 
@@ -153,11 +161,7 @@ const Update = mappingOf({
 const Oem = mappingOf(settings({ text: 'id name version_id home_url bug_report_url' }))
 
 export const CloudConfig = mappingOf({
-  hostname: checked((name) =>
-    /^[a-z\d]([a-z\d.-]{0,62}[a-z\d])?$/i.test(name)
-      ? undefined
-      : `"${name}" is not a valid host name: use at most 64 letters, digits, - and .`,
-  ).optional(),
+  hostname: checked(validateHostname).optional(),
   ssh_authorized_keys: listOf(text).optional(),
   users: listOf(User).optional(),
   write_files: listOf(File).optional(),
@@ -177,5 +181,48 @@ export const CloudConfig = mappingOf({
   }).optional(),
 })
 export type CloudConfig = z.infer<typeof CloudConfig>
-export type User = z.infer<typeof User>
 export type Unit = z.infer<typeof Unit>
+
+export type User = z.infer<typeof User> & {
+  readonly uid?: string | undefined
+  /** An existing account also gets the shell, comment and groups, as with Ignition. */
+  readonly updatesAccount?: boolean
+}
+
+export interface GroupStep {
+  readonly do: 'group'
+  readonly name: string
+  readonly gid?: string | undefined
+  readonly system?: boolean | undefined
+}
+
+export interface DirectoryStep {
+  readonly do: 'directory'
+  readonly path: string
+  readonly mode?: number | undefined
+  /** In chown syntax. */
+  readonly owner?: string | undefined
+}
+
+export interface LinkStep {
+  readonly do: 'link'
+  readonly path: string
+  /** Absolute for a hard link. */
+  readonly target: string
+  readonly isHard: boolean
+  readonly owner?: string | undefined
+  /** The unit that the link belongs to. */
+  readonly unit?: string | undefined
+}
+
+/** A cloud-config, extended by what only Ignition can express. */
+export interface Provisioning extends Omit<CloudConfig, 'users'> {
+  readonly users?: User[] | undefined
+  readonly groups?: readonly GroupStep[]
+  readonly directories?: readonly DirectoryStep[]
+  readonly links?: readonly LinkStep[]
+  readonly disabled?: readonly string[]
+  readonly unmasked?: readonly string[]
+  /** Units that start together after the unit commands, as they would at boot. */
+  readonly activated?: readonly string[]
+}

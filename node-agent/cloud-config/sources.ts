@@ -43,16 +43,22 @@ export function urlFromKernelCommandLine(commandLine: string): string | undefine
   return found.at(-1)
 }
 
+interface FetchOptions {
+  readonly headers?: Readonly<Record<string, string>>
+  readonly maxBytes?: number
+  readonly timeoutMs?: number
+}
+
 /** Rejects with SourceUnavailableError if a retry may succeed. */
-export async function fetchSource(url: string, signal: AbortSignal): Promise<Source> {
+export async function fetchSource(url: string, signal: AbortSignal, options: FetchOptions = {}): Promise<Source> {
+  const { headers = {}, maxBytes = MAX_BYTES, timeoutMs = FETCH_TIMEOUT_MS } = options
   if (!/^https?:\/\//.test(url) || !URL.canParse(url))
     throw new Error(`${url} is not a valid cloud-config URL: it must begin with http:// or https://`)
-  const bytes = await withDeadline(signal, FETCH_TIMEOUT_MS, async (deadline) => {
-    const response = await fetch(url, { signal: deadline })
+  const bytes = await withDeadline(signal, timeoutMs, async (deadline) => {
+    const response = await fetch(url, { headers, signal: deadline })
     if (response.status >= 500) throw new Error(`the server returned ${response.status}`)
-    if (!response.ok)
-      throw new RangeError(`${url} returned ${response.status}: check that the cloud-config is at this URL`)
-    return boundedBody(response, url)
+    if (!response.ok) throw new RangeError(`${url} returned ${response.status}: check that the file is at this URL`)
+    return boundedBody(response, url, maxBytes)
   }).catch((cause: Error) => {
     if (signal.aborted || cause instanceof RangeError) throw cause
     const why = cause.cause instanceof Error ? cause.cause.message : cause.message
@@ -61,12 +67,12 @@ export async function fetchSource(url: string, signal: AbortSignal): Promise<Sou
   return { name: url, bytes }
 }
 
-async function boundedBody({ body }: Response, url: string): Promise<Buffer> {
+async function boundedBody({ body }: Response, url: string, maxBytes: number): Promise<Buffer> {
   const chunks: Uint8Array[] = []
   let size = 0
   for await (const chunk of body ?? []) {
     size += chunk.length
-    if (size > MAX_BYTES) throw new RangeError(`${url} sends more than ${MAX_BYTES / 1024 / 1024} MiB`)
+    if (size > maxBytes) throw new RangeError(`${url} sends more than ${Math.floor(maxBytes / 1024 / 1024)} MiB`)
     chunks.push(chunk)
   }
   return Buffer.concat(chunks)

@@ -40,13 +40,15 @@ const MAX_VALUES = 200_000
 export class TreeReader {
   readonly #findings: Findings
   readonly #fillIn: (text: string, at: number) => string
+  readonly #spell: (key: string) => string
   readonly #places = new WeakMap<object, Place>()
   /** An anchor is read again for each alias, so that aliases share no values. */
   readonly #anchors = new Map<string, { readonly node: unknown; readonly isOpen: boolean }>()
   #values = 0
 
-  /** `fillIn` substitutes the address placeholders in each scalar. */
-  constructor(findings: Findings, fillIn: (text: string, at: number) => string) {
+  /** `fillIn` substitutes the address placeholders in each scalar. `spell` normalizes each key. */
+  constructor(findings: Findings, fillIn: (text: string, at: number) => string, spell: (key: string) => string) {
+    this.#spell = spell
     this.#findings = findings
     this.#fillIn = fillIn
   }
@@ -129,7 +131,7 @@ export class TreeReader {
     const merged: Mapping[] = []
     for (const { key, value } of node.items) {
       const at = (key as Scalar).range?.[0] ?? 0
-      const name = String((key as Scalar).value).replaceAll('-', '_')
+      const name = this.#spell(String((key as Scalar).value))
       const read = this.read(value)
       if (name === '<<') merged.push(...[read].flat().filter(isMapping))
       else this.#put(mapping, keys, name, { at, value: read })

@@ -124,3 +124,13 @@ async function isOrderedAfterUs(shown: string): Promise<boolean> {
 async function isActivating(unit: string): Promise<boolean> {
   return (await systemctl('show', '--property', 'ActiveState', '--value', unit)).trim() === 'activating'
 }
+
+/** Queues the units in one transaction, so that systemd orders them as it does at boot. Does not wait for them. */
+export async function activateUnits(units: readonly string[], say: CommandOptions['say']): Promise<void> {
+  if (units.length === 0) return
+  const wants = units.map((unit) => `--property=Wants=${unit.replaceAll('\\', '\\\\')}`)
+  await runOrThrow('systemd-run', ['--collect', '--no-block', '--quiet', ...wants, '/bin/true'], {
+    timeoutMs: SYSTEMCTL_TIMEOUT_MS,
+  })
+  for (const unit of units) await say(`${unit}: start queued`)
+}

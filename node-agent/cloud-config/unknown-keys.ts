@@ -103,6 +103,11 @@ export function explainUnknown(section: string, key: string, known: readonly str
   if (section === '' && UNDER_COREOS.includes(key)) return `${key} belongs under coreos and is ignored: move it there`
   if (section === 'coreos' && AT_TOP.includes(key))
     return `${key} belongs at the top and is ignored here: move it to the left, out of coreos`
+  return explainMisspelled(section, key, known)
+}
+
+export function explainMisspelled(section: string, key: string, known: readonly string[]): string {
+  const name = section === '' ? key : `${section}.${key}`
   const near = suggestSpelling(key, known) ?? known.find((each) => each.replaceAll('_', '') === key.replaceAll('_', ''))
   return `unknown key ${name} is ignored: ${near ? `did you mean ${near}?` : `valid keys are ${known.join(', ')}`}`
 }

@@ -282,6 +282,36 @@ test('platform metadata is applied, and a later file overrides an earlier one', 
   )
 })
 
+const logging = (word: string, order: string): string =>
+  JSON.stringify(
+    `[Unit]\n${order}\n[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo ${word} >>/var/lib/ignited'\n[Install]\nWantedBy=multi-user.target\n`,
+  )
+
+const BUTANE = `variant: flatcar
+version: 1.0.0
+storage:
+  files:
+    - {path: /etc/once, contents: {inline: first}}
+systemd:
+  units:
+    - {name: second.service, enabled: true, contents: ${logging('second', 'After=first.service')}}
+    - {name: first.service, enabled: true, contents: ${logging('first', '')}}
+    - {name: enabled.service, enabled: false}
+`
+
+test('Butane on a config drive is applied once, and its enabled units start in dependency order', async () => {
+  await on(
+    web,
+    `echo ${Buffer.from(BUTANE).toString('base64')} | base64 -d >/media/configdrive/openstack/latest/user_data`,
+  )
+  await on(web, `${PROGRAM} cloud-config apply --boot`)
+  await until(() => on(web, 'grep -s second /var/lib/ignited || true'), { what: 'the units to run', timeoutMs: 20_000 })
+  assert.is(await on(web, 'systemctl is-enabled enabled; systemctl is-active enabled || true'), 'disabled\ninactive')
+  assert.match(await on(web, 'cat ~core/.ssh/authorized_keys'), /^K2$/m)
+  assert.match(await on(web, `echo edited >/etc/once; ${PROGRAM} cloud-config apply --boot`), /already applied$/)
+  assert.is(await on(web, 'cat /etc/once /var/lib/ignited'), 'edited\nfirst\nsecond')
+})
+
 test('gzip, other line endings and JSON are accepted', async () => {
   const json = '{"write_files": [{"path": "/srv/json", "content": "read"}]}'
   await on(web, `printf '#cloud-config  \\r\\n${json}' | gzip | ${PROGRAM} cloud-config apply -`)

@@ -33,10 +33,19 @@ test("a token's URL admits a machine", async () => {
   ])
 })
 
+test('a bootstrap URL is accepted even after it has expired', async () => {
+  const said = await validated('flotilla://peers/192.0.2.1,192.0.2.2,192.0.2.3#bootstrap:3:1:abc123.0123456789abcdef')
+  assert.is(said.at(-1), 'FILE can be applied, with 1 warning')
+})
+
 test('a foreign or truncated discovery URL is an error with its line number', async () => {
   for (const [url, says] of [
-    ['https://discovery.etcd.io/3e86b59982e49066c5d813af1c2e2579cbf573de', /cannot join a fleet .*token create --url/],
+    [
+      'https://discovery.etcd.io/3e86b59982e49066c5d813af1c2e2579cbf573de',
+      /token create --bootstrap --size 3 --discovery https/,
+    ],
     ['https://10.0.0.1:6443/#machine:abc123.0123456789abcdef:sha256:0123', /hash has 4 digits/],
+    ['flotilla://peers/192.0.2.1#bootstrap:3', /bootstrap URL is incomplete/],
   ] as const) {
     const said = await validated(url)
     assert.match(said[0] ?? '', new RegExp(`^FILE:4:16: error: .*${says.source}`))

@@ -1,74 +1,13 @@
 /** Applies cloud-configs to an offline root filesystem and checks the result. */
-import {
-  chmodSync,
-  chownSync,
-  existsSync,
-  lstatSync,
-  mkdirSync,
-  readFileSync,
-  readlinkSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs'
-import { dirname, join } from 'node:path'
+import { existsSync, lstatSync, mkdirSync, readlinkSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
-import { applySteps } from '../../../../node-agent/cloud-config/apply.ts'
 import { inspectHost } from '../../../../node-agent/cloud-config/host.ts'
-import { planCloudConfig } from '../../../../node-agent/cloud-config/plan.ts'
-import { readUserData } from '../../../../node-agent/cloud-config/read.ts'
 import { suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
+import { machine } from './offline-root.ts'
 
 const test = suiteOf('applying cloud-configs', { needs: ['root'] })
-
-const FILES = {
-  'etc/passwd': 'root:x:0:0:root:/root:/bin/bash\nold:x:1500:1500::/home/old:/bin/sh\n',
-  'etc/group': 'root:x:0:\nsudo:x:27:\ndocker:x:998:\nold:x:1500:\n',
-  'etc/shadow': 'root:*:19000:0:99999:7:::\nold:*:19000:0:99999:7:::\n',
-  'etc/gshadow': 'root:*::\nsudo:*::\ndocker:*::\nold:!::\n',
-  'etc/environment': 'COREOS_PRIVATE_IPV4=10.0.0.5\n',
-  'home/old/.ssh/authorized_keys': 'ssh-rsa FOREIGN\n',
-}
-
-/** A root filesystem that stands in for a machine. */
-function machine() {
-  const root = tempDir()
-  for (let folder = root; folder !== '/tmp' && folder !== '/'; folder = dirname(folder)) chmodSync(folder, 0o755)
-  for (const [file, text] of Object.entries(FILES)) {
-    mkdirSync(dirname(join(root, file)), { recursive: true })
-    writeFileSync(join(root, file), text)
-  }
-  for (const path of ['home/old', 'home/old/.ssh', 'home/old/.ssh/authorized_keys'])
-    chownSync(join(root, path), 1500, 1500)
-  const apply = async (text: string | Buffer, warnings = 0): Promise<string[]> => {
-    const said: string[] = []
-    const host = inspectHost(root)
-    const read = readUserData(Buffer.from(text as string), { host })
-    assert.equal(
-      read.findings.map(({ severity }) => severity),
-      Array(warnings).fill('warning'),
-    )
-    if (read.is !== 'cloud-config') return said
-    const say = async (line: string) => void said.push(line)
-    const steps = planCloudConfig(read.config, { hostname: 'm1', ...host })
-    await applySteps(steps, { root, say })
-    return said
-  }
-  const at = (path: string) => join(root, path)
-  return {
-    root,
-    apply,
-    at,
-    text: (path: string) => readFileSync(at(path), 'utf8'),
-    mode: (path: string) => (lstatSync(at(path)).mode & 0o7777).toString(8),
-    line: (file: string, name: string) =>
-      readFileSync(at(file), 'utf8')
-        .split('\n')
-        .find((line) => line.startsWith(`${name}:`)),
-  }
-}
 
 const FILE = '#cloud-config\nwrite_files:\n- path: /srv/new/a\n'
 

@@ -12,6 +12,8 @@ const HOST: Host = {
     name === 'root' ? { uid: 0, gid: 0, home: '/root', shell: '/bin/sh', gecos: '', groups: ['root'] } : undefined,
   hasGroup: (name) => ['root', 'sudo'].includes(name),
   hasUnit: (name) => ['docker.service', 'etcd.service'].includes(name),
+  gidOf: () => undefined,
+  entry: () => undefined,
   hasFolder: (path) => path === '/etc',
   hasInterface: (name) => name === 'eth0',
 }

@@ -18,7 +18,7 @@ function told(step: Step): string {
   if (step.do === 'user') return `user ${step.user.name}`
   if (step.do === 'keys') return `keys ${step.user}: ${step.keys}`
   if (step.do === 'command') return `${step.command} ${step.unit}`
-  return `${step.do} ${step.do === 'enable' ? step.unit : step.path}`
+  return `${step.do} ${'path' in step ? step.path : 'unit' in step ? step.unit : step.name}`
 }
 
 test('the order is hostname, users, files, units, network, commands', () => {
