@@ -138,14 +138,18 @@ async function applySource(
   await onIssued(issued)
   const progress = { changed, issued, onIssued, timeoutMs }
   const finishIgnition = async () => {
-    if (read.is !== 'ignition' || session.signal.aborted) return
-    if (changed.size > 0 || !(await isIgnitionApplied(dataDir, sha256)))
-      await activateUnits(config.activated ?? [], notify)
+    const isNew = changed.size > 0 || !(await isIgnitionApplied(dataDir, sha256))
+    if (isNew) await activateUnits(config.activated ?? [], notify)
     await recordIgnition(dataDir, sha256)
   }
-  await startUnitsAndJoin(commands, readDaemonSettings(config), progress, { ...session, say: notify }).finally(
-    finishIgnition,
-  )
+  try {
+    await startUnitsAndJoin(commands, readDaemonSettings(config), progress, { ...session, say: notify })
+  } catch (error) {
+    // The units start even if the fleet is unreachable.
+    if (error instanceof FleetUnavailableError && read.is === 'ignition') await finishIgnition()
+    throw error
+  }
+  if (read.is === 'ignition') await finishIgnition()
   if (read.is === 'script' && !isRepeated) await startScript(read.script, dataDir, notify)
   await print(changes === 0 ? `${name}: unchanged` : `${name}: applied`)
 }

@@ -35,7 +35,7 @@ const PROBE_TIMEOUT_MS = 5_000
 const PROBE_RETRY = { firstMs: 250, maxMs: 2_000 }
 
 /** Resolves once units can depend on the stand-ins. A failure to install them is only logged. */
-export async function openStandIns(options: StandInOptions, network?: Network): Promise<Runnable[]> {
+export async function openStandIns(options: StandInOptions, network: Network): Promise<Runnable[]> {
   if (options.driver.kind !== 'system' || options.isTemporary) return []
   await installStandIns().catch((error) =>
     options.log.warn({ err: error }, 'cannot install the stand-ins for etcd, fleet and flanneld'),
@@ -43,11 +43,7 @@ export async function openStandIns(options: StandInOptions, network?: Network): 
   return [{ name: 'stand-ins', start: (signal) => reportReadiness(options, network, signal) }]
 }
 
-async function reportReadiness(
-  options: StandInOptions,
-  network: Network | undefined,
-  signal: AbortSignal,
-): Promise<void> {
+async function reportReadiness(options: StandInOptions, network: Network, signal: AbortSignal): Promise<void> {
   const { client, name, etcdV2, log } = options
   const mark = (subsystem: Subsystem, isReady: boolean): void => {
     try {
@@ -65,9 +61,9 @@ async function reportReadiness(
       if (!(await sleep(systemClock, backoff.nextMs(), signal))) return
     mark(subsystem, true)
   }
-  const markNetwork = (): void => mark('network', network?.own() !== undefined && network.isDockerSettled())
+  const markNetwork = (): void => mark('network', network.own() !== undefined && network.isDockerSettled())
   markNetwork()
-  const unsubscribe = network?.subscribe(markNetwork)
+  const unsubscribe = network.subscribe(markNetwork)
   const listener = etcdV2?.listen[0]
   await Promise.all([
     listener && markOnce('etcd', (deadline) => isEtcdHealthy(listener, deadline)),
@@ -77,7 +73,7 @@ async function reportReadiness(
     }),
     aborted(signal),
   ])
-  unsubscribe?.()
+  unsubscribe()
   for (const subsystem of ['etcd', 'fleet', 'network'] as const) mark(subsystem, false)
 }
 
