@@ -5,8 +5,8 @@ import type { Entry, ObjectLocation } from './entry.ts'
 import { conflict, methodNotAllowed, StatusError } from './errors.ts'
 import { projectBytes } from './kind-cache.ts'
 import { takeManagedFields } from './managed-fields/ownership.ts'
-import { prepareCreate, prepareUpdate } from './prepare.ts'
-import { admit } from './validate.ts'
+import { prepareCreate, prepareUpdate, type Subresource } from './prepare.ts'
+import { type Admitted, admit } from './validate.ts'
 import type { DeleteOptions, WriteOptions, WriteResult } from './writes.ts'
 
 /** The registry's methods that a view writes through. */
@@ -16,7 +16,7 @@ interface Writer {
   update(
     place: ObjectLocation,
     change: (current: ApiObject) => ApiObject,
-    subresource: undefined,
+    subresource: Subresource,
     options: WriteOptions,
   ): Promise<WriteResult>
   delete(place: ObjectLocation, options: DeleteOptions): Promise<WriteResult>
@@ -34,7 +34,7 @@ export async function createThroughView(
 ): Promise<WriteResult> {
   if (!kind.view.creates) throw methodNotAllowed(`no ${kind.kind} can be created here`)
   prepareCreate(kind, input, { uid: randomUUID(), now: new Date() })
-  const { object, warnings } = admit(kind, input, undefined, options)
+  const { object, warnings } = admitView(kind, input, undefined, options)
   const { of } = kind.view
   const emptySource = { apiVersion: of.apiVersion, kind: of.kind, metadata: object.metadata }
   const source = kind.view.absorb(emptySource, object)
@@ -51,17 +51,18 @@ export async function updateThroughView(
   options: WriteOptions,
 ): Promise<WriteResult> {
   registry.get({ kind, ...place })
+  const part = options.by === 'status' ? 'status' : undefined
   let warnings: readonly string[] = []
   const changeSource = (source: ApiObject): ApiObject => {
     const current = kind.view.project(source)
     const changed = change(kind.view.project(source))
     takeManagedFields(changed.metadata)
-    const admitted = admit(kind, prepareUpdate(kind, current, changed, undefined), current, options)
+    const admitted = admitView(kind, prepareUpdate(kind, current, changed, part), current, options)
     warnings = admitted.warnings
     return kind.view.absorb(source, admitted.object)
   }
   const written = await registry
-    .update({ kind: kind.view.of, ...place }, changeSource, undefined, { ...options, via: kind })
+    .update({ kind: kind.view.of, ...place }, changeSource, part, { ...options, via: kind })
     .catch((error: unknown) => rethrowAsView(kind, place.name, error))
   const allWarnings = [...new Set([...warnings, ...written.warnings])]
   return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings: allWarnings }
@@ -78,6 +79,11 @@ export async function deleteThroughView(
     .delete({ kind: kind.view.of, ...place }, { ...options, via: kind })
     .catch((error: unknown) => rethrowAsView(kind, place.name, error))
   return { ...written, bytes: projectBytes(kind.view, written.bytes) }
+}
+
+function admitView(kind: Kind, input: ApiObject, current: ApiObject | undefined, options: WriteOptions): Admitted {
+  const { object, warnings } = admit(kind, input, current, options)
+  return { object, warnings: [...warnings, ...(kind.warn?.(object, current) ?? [])] }
 }
 
 /** Makes a conflict error name the view's kind. */
