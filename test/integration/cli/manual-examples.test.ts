@@ -36,7 +36,7 @@ for (const page of ['README.md', ...pages.map((name) => `docs/${name}`)]) {
     test(`${page}:${text.slice(0, index).split('\n').length}`, async () => {
       const file = join(tempDir(), 'example.yaml')
       writeFileSync(file, example)
-      if (example.startsWith('#cloud-config')) await succeeds('cloud-config', 'validate', file)
+      if (/^(#cloud-config|variant:)/.test(example)) await succeeds('cloud-config', 'validate', file)
       // A fragment of a kubeconfig is not an API object.
       else if (example.startsWith('users:')) assert.ok(parse(example).users[0].user)
       else await succeeds('apply', '--dry-run=server', '-f', file)
