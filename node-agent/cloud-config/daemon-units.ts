@@ -13,15 +13,16 @@ const COREOS_PROGRAM =
   /^[-@+!]*\/usr\/(bin\/(etcd2|fleetd?|rkt)|sbin\/update_engine|libexec\/sdnotify-proxy|lib(64)?\/(coreos|flatcar|locksmith)\/\S+)(\s|$)/
 
 /** Whether Flotilla takes the place of this unit, rather than the file defining its own under that name. */
-export function isReplaced({ coreos: { units = [] } = {}, write_files = [] }: CloudConfig, name = ''): boolean {
+export function isReplaced({ coreos = {}, write_files = [] }: CloudConfig, name = ''): boolean {
   if (!DAEMON_UNITS.includes(name)) return false
   if (write_files.some(({ path = '' }) => unitDefinedBy(path) === name)) return false
   const service = name === 'fleet.socket' ? 'fleet.service' : name
-  return !units.some(({ name: each, content }) => each === service && content && !runsCoreOsProgram(content.text))
+  // Debian has /usr/bin/etcd too. It means the daemon of CoreOS if the file has a section for that.
+  const isCoreOs = (command: string) =>
+    COREOS_PROGRAM.test(command) || (coreos.etcd !== undefined && /^\/usr\/bin\/etcd(\s|$)/.test(command))
+  const isOwn = (text: string) => !entriesOf(text).some(({ key, value }) => key === 'ExecStart' && isCoreOs(value))
+  return !coreos.units?.some(({ name: each, content }) => each === service && content && isOwn(content.text))
 }
-
-const runsCoreOsProgram = (text: string): boolean =>
-  entriesOf(text).some(({ key, value }) => key === 'ExecStart' && COREOS_PROGRAM.test(value))
 
 export function replacedUnits(config: CloudConfig): Unit[] {
   return (config.coreos?.units ?? []).filter(({ name }) => isReplaced(config, name))

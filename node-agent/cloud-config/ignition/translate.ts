@@ -48,6 +48,9 @@ function translateAccounts({ passwd = {} }: Ignition, { placeOf, findings, host 
     homedir: home_dir || undefined,
     shell: user.shell || undefined,
     primary_group: user.primary_group || undefined,
+    // Ignition creates the home directory for the keys in any case.
+    no_create_home: user.no_create_home && !user.ssh_authorized_keys?.length,
+    ssh_authorized_keys: user.ssh_authorized_keys?.length ? user.ssh_authorized_keys : undefined,
     updatesAccount: true,
   }))
   const groups = (passwd.groups ?? []).flatMap(({ name, gid, system }, at) => {

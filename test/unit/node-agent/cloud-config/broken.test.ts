@@ -134,6 +134,11 @@ const IGNORED: readonly Row[] = [
   ['users:\n- name: a\n  groups: [wheel]', 4, /so sudo is used/],
   ['users:\n- name: a\n  groups: [rkt]', 4, /so it is skipped/],
   [withUnit('{name: etcd.service, command: start}'), 4, /has its own etcd\.service/],
+  [
+    `${withUnit('{name: etcd.service, content: "[Service]\\nExecStart=/usr/bin/etcd"}')}\n  etcd: {name: a}`,
+    4,
+    /content is ignored/,
+  ],
   [withUnit('{name: fleet.service, mask: true}'), 4, /cannot be stopped or masked/],
   [withUnit('{name: fleet.socket, content: "[Socket]"}'), 4, /content is ignored/],
   [withUnit('{name: etcd2.service, content: "[Service]\\nExecStart=/usr/bin/etcd2"}'), 4, /content is ignored/],

@@ -28,7 +28,7 @@ function accepted(read: UserDataRead) {
 const BUTANE = `${HEAD}passwd:
   groups: [{name: app, gid: 2000}]
   users:
-  - {name: app, uid: 2000, home_dir: /home/service, ssh_authorized_keys: [K]}
+  - {name: app, uid: 2000, home_dir: /home/service, no_create_home: true, ssh_authorized_keys: [K]}
   - {name: old, shell: /bin/bash, groups: [docker]}
 storage:
   directories: [{path: /srv/data, mode: 0750, user: {name: app}, group: {id: 7}}]
