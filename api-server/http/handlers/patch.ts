@@ -129,6 +129,7 @@ function applying(call: Call, body: Body): Applying {
   return {
     call,
     options: {
+      by: call.target.subresource,
       ...requesterOf(call),
       strayFields: body.duplicates,
       ownership: AS_APPLIED,

@@ -1,13 +1,8 @@
-/**
- * get, list and watch. Conversion webhooks are never called: a request that would read or write an object in a version
- * other than its storage version is rejected.
- */
+/** get, list and watch. */
 
-import { type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
 import type { Rendered } from '../../registry/entry.ts'
-import { notFound, StatusError } from '../../registry/errors.ts'
-import { list as listEntries, waitForRevision } from '../../registry/list.ts'
-import type { Registry } from '../../registry/registry.ts'
+import { internal, notFound, StatusError } from '../../registry/errors.ts'
+import { type ListOptions, list as listEntries, waitForRevision } from '../../registry/list.ts'
 import { toScale } from '../../registry/scale.ts'
 import { PARTIAL_FORMAT, PARTIAL_KIND, tableHead, tableWriter } from '../../registry/table.ts'
 import { watch as watchEntries } from '../../registry/watch.ts'
@@ -24,7 +19,6 @@ import {
   wantsYaml,
   warningHeaders,
 } from '../reply.ts'
-import type { ResourceRequest, Verb } from '../request.ts'
 import { getMirror, listMirrors } from './mirrors.ts'
 import type { WatchOutput } from './watches.ts'
 
@@ -40,9 +34,16 @@ export async function get(call: Call): Promise<void> {
   const version = parseVersion(call.query.get('resourceVersion'))
   await ensureFresh(call)
   if (version !== undefined) await waitForRevision(call.registry, version)
-  const entry = (await getMeasured(call)) ?? getMirror(call) ?? call.registry.get(objectRefOf(call))
+  const entry = (await getMeasured(call)) ?? getMirror(call) ?? (await getStored(call))
   if (call.target.subresource === 'scale') sendBytes(call.reply, 200, toScale(call.target.kind, entry.bytes))
   else sendBytes(call.reply, 200, formatOf(call).render(entry))
+}
+
+/** Metadata is the same in all versions, so a metadata-only read does not call a conversion webhook. */
+function getStored(call: Call): Rendered | Promise<Rendered> {
+  const entry = call.registry.get(objectRefOf(call))
+  const needsConversion = entry.storedAs !== undefined && formatOf(call) !== PARTIAL_FORMAT
+  return needsConversion ? call.registry.conversion.entry(call.target.kind, entry) : entry
 }
 
 /** Serves a get in `metrics.k8s.io`; returns undefined for other kinds. Throws 404 if there are no metrics. */
@@ -60,7 +61,10 @@ export async function list(call: Call): Promise<void> {
   const { kind } = target
   const form = negotiate(request.headers.accept)
   await ensureFresh(call)
-  const listed = await listEntries(registry, kind.measures ?? kind, parseListOptions(query, target))
+  const options = parseListOptions(query, target)
+  const listStored = (selected: ListOptions) => listEntries(registry, kind.measures ?? kind, selected)
+  const needsConversion = kind.needsWebhook && form !== 'partial'
+  const listed = await (needsConversion ? registry.conversion.list(kind, options, listStored) : listStored(options))
   const { version, continueToken, remaining } = listed
   const entries = kind.measures ? await call.load.measure(kind, listed.entries) : listed.entries
   const metadata = {
@@ -110,19 +114,18 @@ export async function watchInto(
   if (wantsYaml(accept)) throw notAcceptable()
   const parameters = parseWatch(query, target)
   const format = formatFor(call, accept)
-  const version = () => registry.feed.revision
+  let sentVersion: (() => bigint) | undefined
+  const version = () => sentVersion?.() ?? registry.feed.revision
   const kind = format === PARTIAL_FORMAT ? PARTIAL_KIND : target.kind
   await ensureFresh(call)
   const stream = streams.open(await open(), { ...parameters, kind, version })
-  const needsConversion = target.kind.needsWebhook && target.kind.apiVersion !== target.kind.storedAs
   const after = parameters.after === 'now' ? version() : parameters.after
   try {
-    const options = { ...parameters.filter, after, format, ended: () => stream.end() }
-    const subscription = await watchEntries(registry, target.kind, options, (line) => {
-      // No object needed conversion when the watch started.
-      if (needsConversion) stream.end(errorLine(conversionNeeded(target.kind, target.kind.storedAs)))
-      else stream.send(line)
-    })
+    const ended = () => stream.end()
+    const failed = (error: unknown) => stream.end(errorLine(error instanceof StatusError ? error : internal()))
+    const options = { ...parameters.filter, after, format, isMetadataOnly: format === PARTIAL_FORMAT, ended, failed }
+    const subscription = await watchEntries(registry, target.kind, options, (line) => stream.send(line))
+    sentVersion = subscription.sentVersion
     streams.whenClosed(stream, subscription.cancel)
     await stream.begin(subscription.initial, subscription.version)
     if (parameters.initialEventsEnd) stream.bookmark({ 'k8s.io/initial-events-end': 'true' })
@@ -135,45 +138,4 @@ export async function watchInto(
 
 export function errorLine({ status }: StatusError): Buffer {
   return Buffer.from(`${JSON.stringify({ type: 'ERROR', object: status })}\n`)
-}
-
-/** Returns a target that can be served without conversion, or throws 501. */
-export function withoutConversion(
-  registry: Registry,
-  verb: Verb,
-  target: ResourceRequest,
-  accept: string | undefined,
-): ResourceRequest {
-  const { kind } = target
-  if (!kind.needsWebhook) return target
-  // Metadata is the same in all versions, so deletes and metadata-only reads use the storage version.
-  const isAboutMetadata = verb === 'delete' || verb === 'deletecollection' || negotiate(accept) === 'partial'
-  const stored = isAboutMetadata ? storedKind(registry, kind) : undefined
-  if (stored) return { ...target, kind: stored }
-  const writes = verb === 'create' || verb === 'update' || verb === 'patch'
-  if (writes && kind.apiVersion !== kind.storedAs) throw conversionNeeded(kind, kind.storedAs)
-  const other = findOtherStoredVersion(registry, target)
-  if (other !== undefined) throw conversionNeeded(kind, other)
-  return target
-}
-
-function storedKind({ feed }: Registry, { group, plural, storedAs }: Kind): Kind | undefined {
-  return feed.kinds.find(group, storedAs.slice(group.length + 1), plural)
-}
-
-/** The stored version of a matching object, if it differs from the requested version. */
-function findOtherStoredVersion({ feed }: Registry, { kind, namespace, name }: ResourceRequest): string | undefined {
-  for (const entry of feed.cache(kind).entries.from(''))
-    if (
-      entry.storedAs !== undefined &&
-      (namespace === undefined || entry.namespace === namespace) &&
-      (name === undefined || entry.name === name)
-    )
-      return entry.storedAs
-  return undefined
-}
-
-function conversionNeeded(kind: Kind, storedAs: string): StatusError {
-  const why = `${qualifiedResource(kind)} are stored as ${storedAs}: ${kind.apiVersion} requires a conversion webhook, which is not supported; use ${storedAs}`
-  return new StatusError(501, 'NotImplemented', why)
 }

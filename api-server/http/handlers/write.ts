@@ -155,7 +155,7 @@ export async function remove(call: Call): Promise<void> {
   const { bytes, gone, warnings } = await deleteWithTombstone(registry, place, {
     ...options,
     guard,
-    author: authorOf(call),
+    ...requesterOf(call),
   })
   recordWrite(call, { bytes, name: place.name })
   const predictsEffects = options.dryRun && options.propagation !== 'Orphan'
@@ -191,24 +191,26 @@ export async function removeAll(call: Call): Promise<void> {
   const { kind } = target
   const options = parseDeleteOptions(query, (await optionalBody(call)) ?? {})
   const { entries, version, continueToken } = await listEntries(registry, kind, parseListOptions(query, target))
-  const author = authorOf(call)
+  const requester = requesterOf(call)
   const deleted: string[] = []
   const warnings: string[] = []
   call.request.record.deleted = deleted
   const remove = ({ namespace, name }: Entry) =>
-    deleteWithTombstone(registry, { kind, namespace, name }, { ...options, guard, author }).then((written) => {
+    deleteWithTombstone(registry, { kind, namespace, name }, { ...options, guard, ...requester }).then((written) => {
       deleted.push(namespace === undefined ? name : `${namespace}/${name}`)
       warnings.push(...written.warnings)
     }, ignoreStatus(404))
   for (let at = 0; at < entries.length; at += DELETE_CONCURRENCY)
     await Promise.all(entries.slice(at, at + DELETE_CONCURRENCY).map(remove))
   appendWarnings(call, warnings)
+  // The objects are deleted even if their conversion webhook is down.
+  const items = await registry.conversion.entries(kind, entries).catch(() => [])
   const metadata = { resourceVersion: String(version), ...(continueToken && { continue: continueToken }) }
   const head = `{"kind":"${kind.kind}List","apiVersion":"${kind.apiVersion}","metadata":${JSON.stringify(metadata)},"items":[`
   await sendList(
     reply,
     head,
-    map(entries, (entry) => entry.bytes),
+    map(items, (entry) => entry.bytes),
     ']}\n',
   )
 }
