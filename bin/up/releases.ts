@@ -1,5 +1,5 @@
 /**
- * Serves `<data-dir>/releases` to the machines of `up` at up.flotilla.internal. The releases for
+ * Serves the bundles and channel indexes in `<data-dir>/releases` to the machines of `up` at up.flotilla.internal. The releases for
  * manifests/examples/update are built on first request.
  */
 import { createReadStream } from 'node:fs'
@@ -62,15 +62,19 @@ async function answer(
   request: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
-  const name = /^\/(\w[\w.+-]*)\.raucb$/.exec(request.url ?? '')?.[1]
-  if (name !== undefined && Object.hasOwn(EXAMPLES, name)) await makeExample(name)
-  const path = join(directory, `${name}.raucb`)
+  const [, name, extension] = /^\/(\w[\w.+~-]*)\.(raucb|json)$/.exec(request.url ?? '') ?? []
+  const isBundle = extension === 'raucb'
+  if (name !== undefined && isBundle && Object.hasOwn(EXAMPLES, name)) await makeExample(name)
+  const path = join(directory, `${name}.${extension}`)
   const size = name === undefined ? undefined : await sizeOf(path)
   if (size === undefined) {
     response.writeHead(404).end(`release not found in ${directory}\n`)
     return
   }
-  response.writeHead(200, { 'content-type': 'application/vnd.rauc.bundle', 'content-length': size })
+  response.writeHead(200, {
+    'content-type': isBundle ? 'application/vnd.rauc.bundle' : 'application/json',
+    'content-length': size,
+  })
   await pipeline(request.method === 'HEAD' ? [] : createReadStream(path), response)
 }
 

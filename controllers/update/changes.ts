@@ -1,11 +1,13 @@
 /** Plans the writes to a policy's Machines, with and without a reboot slot. Pure. */
 import type { Machine } from '../../crds/machine/machine.ts'
+import { releaseOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import type { PolicyLimits } from './limits.ts'
 import { type Change, changeOf } from './machine-change.ts'
 import {
   beginSlot,
   type Desired,
+  followDrainedPods,
   hasAcknowledged,
   type Marks,
   MOVING,
@@ -46,7 +48,7 @@ function planSlotHolderChange(
       const { bootID = '' } = grant
       const until = verdict.until.toISOString()
       const allowed = desired && { ...desired, allowReboot: true, bootID, until }
-      const change = changeOf(machine, allowed, undefined, 'it may reboot')
+      const change = changeOf(machine, allowed, followDrainedPods(grant, machine, terms), 'it may reboot')
       return change && { ...change, turn: { policy: policy.metadata.name, holder: grant.holder, bootID } }
     }
     case 'withdrawn': {
@@ -56,6 +58,11 @@ function planSlotHolderChange(
     }
     case 'over':
       return changeOf(machine, atRest(policy, member), restoreMachine(machine), verdict.why)
+    case 'under way':
+    case 'failed': {
+      const marks = followDrainedPods(grant, machine, terms)
+      return changeOf(machine, machine.spec?.desiredUpdate, marks, 'its drained pods are tracked')
+    }
     default:
       return undefined
   }
@@ -77,8 +84,8 @@ function planRevocation(
 }
 
 /** For package updates, `desiredUpdate` is set only while the machine holds a reboot slot. */
-function atRest({ spec }: Policy, { desired }: Pick<Candidate, 'desired'>): Desired | undefined {
-  return spec.release === undefined ? undefined : desired
+function atRest(policy: Policy, { desired }: Pick<Candidate, 'desired'>): Desired | undefined {
+  return releaseOf(policy) === undefined ? undefined : desired
 }
 
 /** `members` must be in download order. */

@@ -6,15 +6,18 @@
 import type { Machine } from '../../crds/machine/machine.ts'
 import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
 import { failedBootsApproval } from '../../crds/update-policy/failed-boots-approval.ts'
+import { type Release, releaseOf, sourceOf } from '../../crds/update-policy/release.ts'
 import { approvedFailures, failuresApproval, rollbackApproval } from '../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { isSame, type Release } from './members.ts'
+import { covers, isSame } from './members.ts'
 
 type Status = NonNullable<UpdatePolicy['status']>
 
 export interface Failure {
   readonly machine: Readonly<Machine>
   readonly why: string
+  /** The machine refused the bundle, and never booted it. */
+  readonly isRefusal?: boolean
 }
 
 export interface RolloutDirection {
@@ -36,7 +39,8 @@ export function decideDirection(
   machines: number,
   failures: readonly Failure[],
 ): RolloutDirection {
-  const { release, approvals = [], failureAction } = spec
+  const { approvals = [], failureAction } = spec
+  const release = releaseOf({ spec, status })
   const budget = spec.failureBudget === undefined ? 0 : maxUnavailableOf(spec.failureBudget, machines)
   const maxFailures = failureAction === 'continue' ? Number.POSITIVE_INFINITY : budget
   if (release === undefined) return decidePackageDirection({ spec, status }, failures, maxFailures)
@@ -46,7 +50,10 @@ export function decideDirection(
   const open = openFailures({ spec, status }, release, failures.length, maxFailures)
   if (open === 0 && !isRollbackRequested) return { goes: 'on', halted: undefined, awaiting: undefined, blocked: others }
   const halted = open > 0 ? reasonOf({ status }, release, failures) : 'a rollback was requested'
-  const block = { version, ...(sha256 !== undefined && { sha256 }), reason: halted }
+  const before = status?.blocked?.find((each) => covers(each, release))
+  const isRefused = open > 0 && failures.every(({ isRefusal }) => isRefusal) && (!before || before.source !== undefined)
+  const source = isRefused && { source: sourceOf(release) }
+  const block = { version, ...(sha256 !== undefined && { sha256 }), reason: halted, ...source }
   return {
     goes: isRollbackRequested || failureAction === 'rollback' ? 'back' : 'nowhere',
     halted,
@@ -90,8 +97,8 @@ function reasonOf({ status }: Pick<Policy, 'status'>, release: Release, failures
 /** The failures recorded by an unapproved halt, whose machines may have been deleted. */
 function failuresSeen({ status }: Pick<Policy, 'status'>, release: Release): number {
   const { awaiting, blocked = [] } = status ?? {}
-  const approved = awaiting ? approvedFailures([awaiting.approval], release.version) : 0
-  return Math.max(approved, blocked.some((each) => isSame(each, release)) ? 1 : 0)
+  if (!blocked.some((each) => covers(each, release))) return 0
+  return Math.max(1, awaiting ? approvedFailures([awaiting.approval], release.version) : 0)
 }
 
 function describeFailures(failures: readonly Failure[]): string {

@@ -4,14 +4,12 @@
  * and drains a machine that holds a reboot slot and uncordons it afterward. Concurrent instances are safe: slots are
  * granted by a conditional write, and all other state is stored in the objects.
  */
-import type { Logger } from 'pino'
 import { EndpointSlice } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { SERVERS_SELECTOR } from '../../crds/subnet/server-slices.ts'
 import { rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
-import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { addressesOf } from '../../lib/client/known-servers.ts'
 import {
@@ -21,20 +19,13 @@ import {
   forEachConcurrently,
   type Reconcile,
 } from '../../lib/controller/controller.ts'
-import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
+import { createChannelPoller } from './channels.ts'
 import { shiftTimes, watchClock } from './clock-step.ts'
 import { type Change, isTouched } from './machine-change.ts'
+import type { UpdateOptions } from './options.ts'
 import { type Judged, plan, type Report } from './plan.ts'
-
-export interface UpdateOptions {
-  readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'patch' | 'update'>
-  readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
-  readonly events: Pick<EventRecorder, 'record'>
-  readonly log: Logger
-  readonly clock?: Clock
-}
 
 const ROUND = 'all policies'
 const WRITES_AT_ONCE = 8
@@ -46,7 +37,7 @@ const PAUSE_FACTOR = 4
 
 /** Must be started by the leader. Its informers run only while it does. */
 export function createUpdates(options: UpdateOptions): Runnable {
-  const { client, machines, log, clock = systemClock } = options
+  const { client, machines, pods, log, clock = systemClock } = options
   const policies = createInformer({ client, kind: UpdatePolicy, log })
   const ofServers = { namespace: 'default', labelSelector: SERVERS_SELECTOR }
   const slices = createInformer({ client, kind: EndpointSlice, ...ofServers, log })
@@ -58,7 +49,8 @@ export function createUpdates(options: UpdateOptions): Runnable {
     if (!(await followClock(signal))) return { requeueAfterMs: RETRY.firstMs }
     const now = clock.now()
     const servers = new Set(addressesOf(slices.list()).map(({ host }) => host))
-    const { reports, changes, againAt } = plan({ policies: policies.list(), machines: machines.list(), servers, now })
+    const observed = { policies: policies.list(), machines: machines.list(), servers, now }
+    const { reports, changes, againAt } = plan({ ...observed, listPods: () => pods?.list() ?? [] })
     restUntilMs = clock.monotonicMs() + PAUSE_FACTOR * (clock.monotonicMs() - begunMs)
     await forEachConcurrently(reports, WRITES_AT_ONCE, async (report) => {
       const { metadata, status } = report.policy
@@ -74,10 +66,12 @@ export function createUpdates(options: UpdateOptions): Runnable {
   }
   const controller = createController({ name: 'update', reconcile, log, clock, backoff: RETRY })
   const matters = (name: string): boolean => policies.list().length > 0 || isTouched(machines.get(name))
-  const sources = [policies, slices, { subscribe: machines.subscribe, matters }]
+  const isUpdating = (): boolean => policies.list().some(({ status }) => status?.grants?.some(({ machine }) => machine))
+  const ofPods = pods ? [{ subscribe: pods.subscribe, matters: isUpdating }] : []
+  const sources = [policies, slices, { subscribe: machines.subscribe, matters }, ...ofPods]
   const trigger = createTrigger('update trigger', sources, () => controller.enqueue(ROUND))
   // The group starts its members in order, so no API server is missed because the informer has not synced.
-  return group('update', [policies, slices, controller, trigger])
+  return group('update', [policies, slices, controller, trigger, createChannelPoller(options, policies)])
 }
 
 /** The returned function resolves to false after a conflict: that policy's times still need to be shifted. */

@@ -4,6 +4,7 @@ import { strategyOf } from '../../crds/update-policy/reboot-locks.ts'
 import { evaluateWindows } from '../../crds/update-policy/reboot-windows.ts'
 import { UPDATE_DEFAULTS, type UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { validatePolicySpec } from '../../crds/update-policy/update-policy-check.ts'
+import type { ListPods } from './drained-pods.ts'
 import { type Rules, USE_WITHIN_MS } from './reboot-slot.ts'
 
 export interface PolicyLimits extends Rules {
@@ -28,16 +29,21 @@ const PROBATION_MS = 24 * 60 * MINUTE_MS
 const BOOT_MS = 5 * MINUTE_MS
 const DOWNLOADS = 10
 
-export function resolveLimits(policy: Readonly<UpdatePolicy>, now: Date): PolicyLimits {
+export function resolveLimits(policy: Readonly<UpdatePolicy>, now: Date, listPods: ListPods): PolicyLimits {
   const { spec } = policy
   const { drain, healthGates = [], bootTries = UPDATE_DEFAULTS.bootTries } = spec
   const drainTimeoutMs = durationOr(drain?.timeout, DRAIN_MS)
-  const gatesMs = Math.max(UPDATE_DEFAULTS.gateMs, ...healthGates.map(({ timeout }) => durationOr(timeout, 0)))
+  const gatesMs = Math.max(
+    UPDATE_DEFAULTS.gateMs,
+    durationOr(spec.healthTimeout, 0),
+    ...healthGates.map(({ timeout }) => durationOr(timeout, 0)),
+  )
   return {
     now,
     opening: evaluateWindows(spec, now),
     drains: strategyOf(policy) === 'coordinated',
     drainTimeoutMs,
+    listPods: (spec.healthGates?.some(({ workloadsBack }) => workloadsBack) ?? true) ? listPods : () => [],
     drainsByForce: drain?.onTimeout === 'force',
     mostMs:
       drainTimeoutMs + USE_WITHIN_MS + bootTries * (BOOT_MS + gatesMs) + durationOr(spec.soak, UPDATE_DEFAULTS.soakMs),

@@ -1,59 +1,10 @@
-/** Assigns machines to policies and determines each machine's update state. Pure. */
-import { selects } from '../../crds/kind/label-selector.ts'
+/** Determines each machine's update state. Pure. */
 import type { Machine, UPDATE_PHASES } from '../../crds/machine/machine.ts'
-import { rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
+import { isOlder, type Release, releaseOf, sourceOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { findCondition } from '../../lib/controller/conditions.ts'
 
-export type Release = NonNullable<UpdatePolicy['spec']['release']>
 export type Phase = (typeof UPDATE_PHASES)[number]
 type Named = Pick<Release, 'version' | 'sha256'>
-
-export interface Membership {
-  readonly machines: readonly Readonly<Machine>[]
-  /** Selected machines that belong to another policy, with that policy's name. */
-  readonly others: ReadonlyMap<string, string>
-}
-
-/**
- * Assigns each machine to the oldest policy that selects it, so that a new policy never overrides existing ones. A
- * machine that holds a reboot slot stays with the policy that granted it.
- */
-export function assignMachines(
-  policies: readonly Readonly<UpdatePolicy>[],
-  machines: readonly Readonly<Machine>[],
-): Map<string, Membership> {
-  const byAge = policies.filter(({ metadata }) => !metadata.deletionTimestamp).toSorted(byCreation)
-  const owners = new Map<string, string>()
-  for (const policy of byAge)
-    for (const { machine } of rebootLocksOf(policy).grants)
-      if (machine !== undefined && !owners.has(machine)) owners.set(machine, policy.metadata.name)
-  const selected = byAge.map(({ metadata, spec }) => {
-    const those = machines.filter((machine) => selects(spec.machineSelector ?? {}, machine.metadata.labels))
-    for (const machine of those)
-      if (!owners.has(machine.metadata.name)) owners.set(machine.metadata.name, metadata.name)
-    return [metadata.name, those] as const
-  })
-  return new Map(
-    selected.map(([policy, those]) => {
-      const own = machines.filter(({ metadata }) => owners.get(metadata.name) === policy)
-      const others = those.flatMap(({ metadata: { name } }) => {
-        const owner = owners.get(name) ?? policy
-        return owner === policy ? [] : [[name, owner] as const]
-      })
-      return [policy, { machines: own, others: new Map(others) }]
-    }),
-  )
-}
-
-function byCreation({ metadata: one }: Readonly<UpdatePolicy>, { metadata: other }: Readonly<UpdatePolicy>): number {
-  const [first, second] = [one, other].map((each) => `${each.creationTimestamp ?? ''} ${each.name}`)
-  return (first ?? '') < (second ?? '') ? -1 : 1
-}
-
-export function isReady({ status }: Readonly<Machine>): boolean {
-  return findCondition(status?.conditions, 'Ready')?.status === 'True'
-}
 
 export type UpdateState =
   /** Runs the target release and is healthy. */
@@ -63,6 +14,8 @@ export type UpdateState =
   /** A reboot activates the target release. */
   | 'staged'
   | 'behind'
+  /** Like `staged`, but the machine reboots only on request. */
+  | 'manual'
   /** Its agent reports no update status, or cannot install this release. */
   | 'unable'
 
@@ -73,6 +26,23 @@ export const WAITING: ReadonlySet<Phase> = new Set(['Staged', 'Queued', 'Granted
 export function isSame(one: Named, other: Named): boolean {
   if (one.sha256 !== undefined && other.sha256 !== undefined) return one.sha256 === other.sha256
   return one.version === other.version
+}
+
+/** Whether a rejection or a block covers the release. One with a source ends when the URL or a setting changes. */
+export function covers(entry: Named & { readonly source?: string | undefined }, release: Release): boolean {
+  if (entry.source === undefined) return isSame(entry, release)
+  return entry.version === release.version && entry.source === sourceOf(release)
+}
+
+/** A channel never downgrades a machine, such as one that was installed from a newer image. */
+export function isAhead(
+  { status }: Readonly<Machine>,
+  policy: Pick<Readonly<UpdatePolicy>, 'spec' | 'status'>,
+): boolean {
+  const { engine, version } = status?.update ?? {}
+  const release = policy.status?.channel?.release
+  if (engine !== 'rauc' || version === undefined || release === undefined) return false
+  return releaseOf(policy) === release && isOlder(release.version, version)
 }
 
 /** The value of `status.release`. */
@@ -89,7 +59,7 @@ export function getUpdateState({ status }: Readonly<Machine>, release: Release |
   if (update === undefined) return 'unable'
   const isWaiting = WAITING.has(update.phase) && update.staged !== undefined
   if (release === undefined) return isWaiting && update.engine !== 'rauc' ? 'staged' : 'there'
-  if (update.rejected?.some((each) => isSame(each, release))) return 'failed'
+  if (update.rejected?.some((each) => covers(each, release))) return 'failed'
   if (isWaiting && update.staged && isSame(update.staged, release)) return 'staged'
   // A machine that waits with nothing staged has a manually requested reboot.
   const isAtRest = AT_REST.has(update.phase) || (WAITING.has(update.phase) && update.staged === undefined)

@@ -1,7 +1,8 @@
 /** The order in which machines are updated. Pure. */
 import { createHash } from 'node:crypto'
-import type { Servers } from './disruption-limiter.ts'
-import { type Release, releaseName } from './members.ts'
+import type { Release } from '../../crds/update-policy/release.ts'
+import type { Servers } from '../../lib/fleet/reboot-limiter.ts'
+import { releaseName } from './members.ts'
 import type { Member } from './stages.ts'
 
 /** Sorts by a hash of machine and release, so that the first machine varies. API servers go last. */

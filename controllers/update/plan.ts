@@ -3,11 +3,11 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import type { Servers } from './disruption-limiter.ts'
+import { serversOf } from '../../lib/fleet/reboot-limiter.ts'
+import { assignMachines } from '../../lib/fleet/reboot-membership.ts'
+import type { ListPods } from './drained-pods.ts'
 import { type Change, changeOfLeftOver } from './machine-change.ts'
-import { assignMachines } from './members.ts'
 import { POSTPONED, SKEW_MS, SLOT_ANNOTATION } from './reboot-slot.ts'
 import { buildEvents, type RolloutEvent, type Status, statusOf } from './report.ts'
 import { planRollout, type Rollout } from './rollout.ts'
@@ -17,6 +17,7 @@ export interface Observed {
   readonly machines: readonly Readonly<Machine>[]
   /** The addresses of the running API servers. */
   readonly servers: ReadonlySet<string>
+  readonly listPods?: ListPods
   readonly now: Date
 }
 
@@ -42,12 +43,12 @@ export interface Plan {
   readonly againAt: Date | undefined
 }
 
-export function plan({ policies, machines, servers: addresses, now }: Observed): Plan {
+export function plan({ policies, machines, servers: addresses, listPods = () => [], now }: Observed): Plan {
   const shares = assignMachines(policies, machines)
   const servers = serversOf(policies, machines, addresses)
   const rollouts = policies.flatMap((policy) => {
     const membership = shares.get(policy.metadata.name)
-    return membership ? planRollout(policy, membership, servers, now) : []
+    return membership ? planRollout(policy, membership, { machines, servers, listPods, now }) : []
   })
   const owned = new Set([...shares.values()].flatMap((share) => share.machines))
   return {
@@ -66,22 +67,6 @@ export function plan({ policies, machines, servers: addresses, now }: Observed):
     ],
     againAt: nextTime(rollouts, now),
   }
-}
-
-function serversOf(
-  policies: readonly Readonly<UpdatePolicy>[],
-  machines: readonly Readonly<Machine>[],
-  addresses: ReadonlySet<string>,
-): Servers {
-  const unavailable = new Set(
-    policies.flatMap((policy) =>
-      rebootLocksOf(policy).grants.flatMap(({ machine, server }) => (server && machine) || []),
-    ),
-  )
-  const answering = machines.filter(({ status }) => status?.addresses?.some(({ address }) => addresses.has(address)))
-  const names = new Set(answering.map(({ metadata }) => metadata.name))
-  const silent = [...unavailable].filter((name) => !names.has(name))
-  return { count: addresses.size + silent.length, machines: new Set([...names, ...silent]), away: unavailable }
 }
 
 /** Returns the earliest future deadline. */

@@ -4,10 +4,12 @@
  */
 import { DRAIN_TAINT, DRAINED, drainTaint, isDraining, withoutDrain } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { type Grant, holderOf } from '../../crds/update-policy/reboot-locks.ts'
+import { AWAITED_PODS, type Grant, holderOf } from '../../crds/update-policy/reboot-locks.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { isReady, type Phase } from './members.ts'
+import { isReady } from '../../lib/fleet/reboot-membership.ts'
+import { awaitedPods, awaitedPodsPatch, DRAINED_OWNERS, drainedOwners, type ListPods } from './drained-pods.ts'
+import type { Phase } from './members.ts'
 
 /** Machine annotation: when its reboot slot began. */
 export const SLOT_ANNOTATION = 'flotilla.dev/update-turn'
@@ -40,6 +42,8 @@ export interface Rules {
   readonly drains: boolean
   readonly drainTimeoutMs: number
   readonly drainsByForce: boolean
+  /** Empty if the health gates ignore workloads. */
+  readonly listPods: ListPods
 }
 
 export type Verdict =
@@ -71,7 +75,7 @@ export function evaluateSlot(
   if (machine === undefined) return { is: 'over', why: 'the machine is gone' }
   if (holderOf(machine) !== grant.holder)
     return { is: 'over', why: 'the machine was replaced by another with the same name' }
-  if (hasBegun(grant, machine)) return evaluateReturn(grant, machine, rules.now)
+  if (hasBegun(grant, machine)) return evaluateReturn(grant, machine, rules)
   if (objection !== undefined) return { is: 'withdrawn', why: objection, isInVain: false }
   const { opening, now } = rules
   if (!opening.isOpen) return { is: 'withdrawn', why: 'the maintenance window has closed', isInVain: false }
@@ -109,14 +113,16 @@ function hasBegun({ bootID }: Grant, { status }: Readonly<Machine>): boolean {
   return status?.bootID !== bootID || MOVING.has(status?.update?.phase)
 }
 
-/** A machine is back when it is Ready and reports a settled phase for its new boot. */
-function evaluateReturn(grant: Grant, machine: Readonly<Machine>, now: Date): Verdict {
+/** A machine is back when it is Ready, reports a settled phase for its new boot, and runs the pods tied to it. */
+function evaluateReturn(grant: Grant, machine: Readonly<Machine>, { now, listPods }: Rules): Verdict {
   const { update, bootID } = machine.status ?? {}
   const phase = update?.phase
   const isOfThisBoot = update?.bootID === undefined ? ENDED.has(phase) : update.bootID === bootID
   const isAtRest = bootID !== grant.bootID && isOfThisBoot && !MOVING.has(phase) && !STUCK.has(phase)
-  if (isAtRest && isReady(machine)) return { is: 'over', why: update?.message ?? 'the machine is back' }
-  const updateMessage = update?.message ? `: ${update.message}` : ''
+  const awaited = isAtRest ? awaitedPods(machine, listPods) : undefined
+  if (isAtRest && isReady(machine) && !awaited) return { is: 'over', why: update?.message ?? 'the machine is back' }
+  const detail = awaited ? `drained pods are not ready: ${awaited}` : update?.message
+  const updateMessage = detail ? `: ${detail}` : ''
   if (STUCK.has(phase)) return { is: 'failed', why: `its update failed${updateMessage}` }
   const isLate = grant.deadline !== undefined && !(now.getTime() < Date.parse(grant.deadline))
   return isLate ? { is: 'failed', why: `it did not become healthy in time${updateMessage}` } : { is: 'under way' }
@@ -132,25 +138,41 @@ export interface Marks {
 }
 
 /** Starts the drain. Returns undefined if the slot has already begun. */
-export function beginSlot(machine: Readonly<Machine>, { now, drains }: Rules): Marks | undefined {
+export function beginSlot(machine: Readonly<Machine>, { now, drains, listPods }: Rules): Marks | undefined {
   if (machine.metadata.annotations?.[SLOT_ANNOTATION] !== undefined) return undefined
   const isCordoned = machine.spec?.unschedulable === true
   const undo = isCordoned ? 'drain' : 'cordon'
   const annotations = { [SLOT_ANNOTATION]: now.toISOString() }
   if (!drains || isDraining(machine)) return { annotations, spec: {} }
   const taints = [...withoutDrain(machine), { key: DRAIN_TAINT, effect: 'NoSchedule' as const }]
-  return { annotations: { ...annotations, [UNDO]: undo }, spec: { unschedulable: true, taints } }
+  // No pod can return to a machine that a user cordoned.
+  const owners = isCordoned ? undefined : drainedOwners(machine, listPods)
+  const drained = { [UNDO]: undo, ...(owners && { [DRAINED_OWNERS]: owners }) }
+  return { annotations: { ...annotations, ...drained }, spec: { unschedulable: true, taints } }
+}
+
+/** Publishes the awaited pods, and uncordons the rebooted machine for them. Returns undefined if nothing changes. */
+export function followDrainedPods(grant: Grant, machine: Readonly<Machine>, { listPods }: Rules): Marks | undefined {
+  const annotations = awaitedPodsPatch(machine, listPods)
+  if (annotations) return { annotations, spec: {} }
+  const { [AWAITED_PODS]: awaited, [UNDO]: undo } = machine.metadata.annotations ?? {}
+  const isRebooted = machine.status?.bootID !== grant.bootID && isReady(machine)
+  return awaited && undo && isRebooted ? { annotations: { [UNDO]: null }, spec: undoDrain(machine, undo) } : undefined
+}
+
+function undoDrain(machine: Readonly<Machine>, undo: string): Marks['spec'] {
+  const left = withoutDrain(machine)
+  const taints = drainTaint(machine) && { taints: left.length > 0 ? left : null }
+  return { ...taints, ...(undo === 'cordon' && { unschedulable: false }) }
 }
 
 /** Undoes `begin`. Returns undefined if there is nothing to undo. */
 export function restoreMachine(machine: Readonly<Machine>): Marks | undefined {
   const { [SLOT_ANNOTATION]: slotStart, [UNDO]: undo } = machine.metadata.annotations ?? {}
   if (slotStart === undefined) return undefined
-  const annotations = { [SLOT_ANNOTATION]: null, [UNDO]: null, [POSTPONED]: null }
-  if (undo === undefined) return { annotations, spec: {} }
-  const left = withoutDrain(machine)
-  const taints = drainTaint(machine) && { taints: left.length > 0 ? left : null }
-  return { annotations, spec: { ...taints, ...(undo === 'cordon' && { unschedulable: false }) } }
+  const keys = [SLOT_ANNOTATION, UNDO, POSTPONED, DRAINED_OWNERS, AWAITED_PODS]
+  const annotations = Object.fromEntries(keys.map((key) => [key, null]))
+  return { annotations, spec: undo === undefined ? {} : undoDrain(machine, undo) }
 }
 
 /**

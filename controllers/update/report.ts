@@ -1,10 +1,12 @@
 /** Builds the status and the Events of a policy. Pure. */
 import type { Condition } from '../../crds/kind/metadata.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
+import { CHANNEL_READY, releaseOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
-import { isReady, releaseName } from './members.ts'
+import { isReady } from '../../lib/fleet/reboot-membership.ts'
+import { isAhead, releaseName } from './members.ts'
 import type { Rollout } from './rollout.ts'
 
 export type Status = NonNullable<UpdatePolicy['status']>
@@ -18,16 +20,18 @@ interface PhaseSummary {
 export function statusOf(rollout: Rollout): Status {
   const { policy, course, progress, members, failures, turns, terms } = rollout
   const stand = summarizePhase(rollout)
-  const { awaiting: _, haltedReason: __, wellSince: ___, stage: ____, ...before } = policy.status ?? {}
+  const { awaiting: _, haltedReason: __, wellSince: ___, stage: ____, version: _____, ...before } = policy.status ?? {}
   const awaiting = course.awaiting ?? progress?.awaiting
   const { generation } = policy.metadata
+  const { version } = releaseOf(policy) ?? {}
   return {
     ...before,
+    ...(version !== undefined && { version }),
     phase: stand.phase,
     total: members.length,
     updated: updatedIn(rollout),
     failed: failures.length,
-    release: releaseName(policy.spec.release),
+    release: releaseName(releaseOf(policy)),
     ...stageIn(rollout),
     ...slotDurationsIn(rollout),
     holders: [...turns.holders],
@@ -57,13 +61,13 @@ function slotDurationsIn({ policy: { status }, ended, terms }: Rollout): Pick<St
 
 /** A halted rollout keeps its stage. */
 function stageIn({ policy, progress }: Rollout): Pick<Status, 'stage' | 'wellSince'> {
-  const isSameRelease = policy.status?.release === releaseName(policy.spec.release)
+  const isSameRelease = policy.status?.release === releaseName(releaseOf(policy))
   const { stage, wellSince } = progress ?? (isSameRelease ? (policy.status ?? {}) : {})
   return { ...(stage !== undefined && { stage }), ...(wellSince !== undefined && { wellSince }) }
 }
 
-function updatedIn({ policy: { spec }, members }: Rollout): number {
-  const { release } = spec
+function updatedIn({ policy, members }: Rollout): number {
+  const release = releaseOf(policy)
   return members.filter(({ machine, standing }) =>
     release === undefined ? standing === 'there' : isRunning(machine.status?.update, release.version),
   ).length
@@ -126,16 +130,18 @@ function formatTime(date: Date): string {
 }
 
 function summarizePhase(rollout: Rollout): PhaseSummary {
-  const { course, progress, members, terms, turns } = rollout
+  const { policy, course, progress, members, terms, turns } = rollout
   const { holdsAll, opening } = terms
   const summary = summaryOf(rollout)
   const isLeft = members.some(({ standing }) => standing !== 'there')
   if (holdsAll) return { phase: holdsAll.reason, message: holdsAll.message }
   if (course.goes === 'nowhere') return { phase: 'Halted', message: `${course.halted}; ${summary}` }
+  if (policy.spec.channel && releaseOf(policy) === undefined)
+    return { phase: 'NoRelease', message: channelFault(policy) ?? 'the channel has not been read yet' }
   if (members.length === 0) return { phase: 'NoMachines', message: othersIn(rollout) ?? 'it selects no machine' }
   if (!isLeft && turns.grants.length === 0)
     return { phase: course.goes === 'back' ? 'RolledBack' : 'Complete', message: summary }
-  const isOver = members.every(({ standing }) => standing === 'there' || standing === 'unable' || standing === 'failed')
+  const isOver = members.every(({ standing }) => standing !== 'behind' && standing !== 'staged')
   if (isOver && turns.grants.length === 0) return { phase: 'Incomplete', message: summary }
   const phase = course.goes === 'back' ? 'RollingBack' : 'RollingOut'
   if (turns.grants.length > 0) return { phase, message: summary }
@@ -146,19 +152,33 @@ function summarizePhase(rollout: Rollout): PhaseSummary {
 
 function summaryOf(rollout: Rollout): string {
   const { policy, members, turns, failures } = rollout
-  const { release } = policy.spec
+  const release = releaseOf(policy)
   const updated = `${updatedIn(rollout)} of ${members.length} ${release ? `run ${release.version}` : 'need no reboot'}`
   const named = (standing: string) => members.filter((each) => each.standing === standing).map(nameOf)
   const silent = members.filter(({ machine }) => !isReady(machine)).map(nameOf)
+  const retrying = members.flatMap(({ machine: { metadata, status }, standing, hasTurn }) =>
+    standing === 'behind' && !hasTurn && status?.update?.phase === 'Failed'
+      ? `${metadata.name} (${status.update.message})`
+      : [],
+  )
   const parts = [
     ['updating', turns.grants.flatMap(({ machine }) => machine ?? [])],
     ['failed', failures.map(nameOf)],
     ['cannot be updated', named('unable')],
+    ['reboots are off', named('manual')],
+    ['already newer', members.filter(({ machine }) => isAhead(machine, policy)).map(nameOf)],
+    ['retrying', retrying],
     ['not ready', silent],
+    ['channel', [channelFault(policy) ?? []].flat()],
   ] as const
   return [updated, ...parts.flatMap(([what, names]) => (names.length === 0 ? [] : `${what}: ${listed(names)}`))].join(
     '; ',
   )
+}
+
+function channelFault({ status }: Rollout['policy']): string | undefined {
+  const condition = findCondition(status?.conditions, CHANNEL_READY)
+  return condition?.status === 'False' ? condition.message : undefined
 }
 
 function nameOf({ machine }: { readonly machine: { readonly metadata: { readonly name: string } } }): string {

@@ -8,13 +8,17 @@ import {
   strategyOf,
 } from '../../crds/update-policy/reboot-locks.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
+import { type Release, releaseOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { createDisruptionLimiter, findUnavailable, type Servers } from '../../lib/fleet/reboot-limiter.ts'
+import { isReady, type Membership } from '../../lib/fleet/reboot-membership.ts'
 import { planIdleChanges, planSlotHolderChanges } from './changes.ts'
 import { decideDirection, type Failure, type RolloutDirection } from './direction.ts'
-import { createDisruptionLimiter, type Servers, type Unavailable } from './disruption-limiter.ts'
+import type { ListPods } from './drained-pods.ts'
+import { settleLegacyLocks } from './legacy-locks.ts'
 import { type PolicyLimits, resolveLimits } from './limits.ts'
 import type { Change } from './machine-change.ts'
-import { isReady, isSame, type Membership, type Release, releaseName } from './members.ts'
+import { covers, isAhead, releaseName } from './members.ts'
 import { sortForUpdate } from './order.ts'
 import { type Desired, evaluateSlot, isEnded, isPostponed, type RebootSlot, SLOT_ANNOTATION } from './reboot-slot.ts'
 import { type Member, type Progress, progressOf } from './stages.ts'
@@ -37,14 +41,21 @@ export interface Rollout {
   readonly changes: readonly Change[]
 }
 
+interface Fleet {
+  /** Including those of other policies. */
+  readonly machines: readonly Readonly<Machine>[]
+  readonly servers: Servers
+  readonly listPods: ListPods
+  readonly now: Date
+}
+
 export function planRollout(
   policy: Readonly<UpdatePolicy>,
   membership: Membership,
-  servers: Servers,
-  now: Date,
+  { machines: allMachines, servers, listPods, now }: Fleet,
 ): Rollout {
   const { machines } = membership
-  const terms = resolveLimits(policy, now)
+  const terms = resolveLimits(policy, now, listPods)
   const failures = failuresOf(policy, machines, terms)
   const direction = decideDirection(policy, machines.length, failures)
   const slots = evaluateSlots(policy, machines, direction, terms, servers)
@@ -52,12 +63,13 @@ export function planRollout(
   const members = machines.map((machine): Candidate => {
     return { machine, hasTurn: byMachine.has(machine), ...resolveTarget(machine, policy, direction, terms) }
   })
-  const { release } = policy.spec
+  const release = releaseOf(policy)
   const isNew = policy.status?.release !== releaseName(release)
   const isStaged = release !== undefined && direction.goes === 'on' && strategyOf(policy) !== 'immediate'
-  const progress = isStaged ? progressOf(policy, release, members, isNew, now) : undefined
+  const inStages = members.filter(({ machine }) => !isAhead(machine, policy))
+  const progress = isStaged ? progressOf(policy, release, inStages, isNew, now) : undefined
   const ended = slots.filter((slot) => isEnded(slot, now))
-  const left = releaseSlots(rebootLocksOf(policy), ended)
+  const left = settleLegacyLocks(releaseSlots(rebootLocksOf(policy), ended), allMachines)
   const { given, inTheWay: blocker } = grantSlots({ policy, members, terms, progress, left, servers })
   return {
     policy,
@@ -94,11 +106,11 @@ function failuresOf(
   machines: readonly Readonly<Machine>[],
   terms: PolicyLimits,
 ): Failure[] {
-  const { release } = policy.spec
+  const release = releaseOf(policy)
   const grants = new Map(rebootLocksOf(policy).grants.map((grant) => [grant.machine, grant]))
   return machines.flatMap((machine): Failure[] => {
-    const refusal = release && machine.status?.update?.rejected?.find((each) => isSame(each, release))
-    if (refusal) return [{ machine, why: refusal.reason }]
+    const refusal = release && machine.status?.update?.rejected?.find((each) => covers(each, release))
+    if (refusal) return [{ machine, why: refusal.reason, isRefusal: refusal.source !== undefined }]
     const grant = grants.get(machine.metadata.name)
     const verdict = grant && evaluateSlot(grant, machine, undefined, terms)
     return verdict?.is === 'failed' ? [{ machine, why: verdict.why }] : []
@@ -156,17 +168,6 @@ function createPlaces(
   }
 }
 
-/** Returns the slot holders and the machines that are down without a slot. */
-function findUnavailable(
-  machines: readonly Readonly<Machine>[],
-  counted: readonly string[],
-  holders: readonly string[] = counted,
-): Unavailable[] {
-  const byHolder = new Map(machines.map((machine) => [holderOf(machine), machine]))
-  const unplanned = machines.filter((machine) => !isReady(machine) && !holders.includes(holderOf(machine)))
-  return [...counted.map((holder) => ({ machine: byHolder.get(holder) })), ...unplanned.map((machine) => ({ machine }))]
-}
-
 function findRevocationReason(grant: Grant, target: UpdateTarget, { halted }: RolloutDirection): string | undefined {
   if (getSlotUpdate(grant, target) !== undefined) return undefined
   return halted ?? (target.desired ? `it should run ${target.desired.version} now` : 'a reboot is no longer needed')
@@ -203,7 +204,7 @@ function grantSlots({
   const taken: Member[] = members.filter(({ machine }) => left.holders.includes(holderOf(machine)))
   const given: Grant[] = []
   let blocker: string | undefined
-  for (const candidate of sortForUpdate(members.filter(isCandidate(left, now)), policy.spec.release, servers)) {
+  for (const candidate of sortForUpdate(members.filter(isCandidate(left, now)), releaseOf(policy), servers)) {
     const isItsStage = candidate.standing === 'staged' && (progress?.admits(candidate, taken) ?? true)
     const desired = (isItsStage ? candidate.desired : undefined) ?? candidate.reboot
     if (desired === undefined) continue

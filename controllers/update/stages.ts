@@ -4,10 +4,13 @@
  */
 import { parseDurationMs } from '../../crds/kind/duration.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
+import { nodeLabels } from '../../crds/kubernetes/node-labels.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import type { Release } from '../../crds/update-policy/release.ts'
 import { stageApproval } from '../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { isReady, type Release, type UpdateState } from './members.ts'
+import { isReady } from '../../lib/fleet/reboot-membership.ts'
+import type { UpdateState } from './members.ts'
 
 type Stage = NonNullable<UpdatePolicy['spec']['stages']>[number]
 
@@ -112,7 +115,7 @@ interface StageState {
 /** Returns the stage's machines, its target size, and the machines that already run the release. */
 export function reachedIn(stage: Stage, members: readonly Member[]) {
   const { machineSelector = {} } = stage
-  const isIn = ({ machine }: Member) => selects(machineSelector, machine.metadata.labels)
+  const isIn = ({ machine }: Member) => selects(machineSelector, nodeLabels(machine))
   const inside = members.filter(isIn)
   const there = inside.filter(({ standing }) => standing === 'there')
   return { isIn, inside, there, most: sizeOf(stage, inside.length) }

@@ -1,11 +1,12 @@
 /** Determines the target release of each machine from the rollout's direction. Pure. */
 import type { Machine } from '../../crds/machine/machine.ts'
-import { type Grant, wantsReboot } from '../../crds/update-policy/reboot-locks.ts'
+import { type Grant, isRebootOff, wantsReboot } from '../../crds/update-policy/reboot-locks.ts'
+import { type Release, releaseOf } from '../../crds/update-policy/release.ts'
 import { rollbackApproval } from '../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import type { RolloutDirection } from './direction.ts'
 import type { PolicyLimits } from './limits.ts'
-import { getRollbackState, getUpdateState, type Release, type UpdateState, WAITING } from './members.ts'
+import { getRollbackState, getUpdateState, isAhead, type UpdateState, WAITING } from './members.ts'
 import type { Desired } from './reboot-slot.ts'
 import type { Member } from './stages.ts'
 
@@ -30,8 +31,10 @@ export function resolveTarget(
   const { version, phase } = machine.status?.update ?? {}
   const isRequested = version !== undefined && wantsReboot(machine) && phase !== undefined && WAITING.has(phase)
   const reboot = isRequested ? { version, policy: policy.metadata.name } : undefined
-  const isForPackages = policy.spec.release === undefined
-  return { ...resolveReleaseTarget(machine, policy, direction, terms), isForPackages, reboot }
+  const isForPackages = releaseOf(policy) === undefined
+  const { standing, desired } = resolveReleaseTarget(machine, policy, direction, terms)
+  const isManual = standing === 'staged' && isRebootOff(machine) && !isRequested
+  return { standing: isManual ? 'manual' : standing, desired, isForPackages, reboot }
 }
 
 /** Returns the desired update for this reboot slot, or undefined if the reboot is no longer needed. */
@@ -45,11 +48,13 @@ export function getSlotUpdate(
 
 function resolveReleaseTarget(
   machine: Readonly<Machine>,
-  { metadata: { name: policy }, spec }: Readonly<UpdatePolicy>,
+  owner: Readonly<UpdatePolicy>,
   { goes }: Pick<RolloutDirection, 'goes'>,
   terms: PolicyLimits,
 ): Pick<UpdateTarget, 'standing' | 'desired'> {
-  const { release } = spec
+  if (isAhead(machine, owner)) return { standing: 'there', desired: undefined }
+  const policy = owner.metadata.name
+  const release = releaseOf(owner)
   const standing = getUpdateState(machine, release)
   if (release === undefined) {
     const { staged } = machine.status?.update ?? {}
@@ -57,7 +62,7 @@ function resolveReleaseTarget(
   }
   const desired = { ...release, policy }
   if (goes === 'on') return { standing, desired }
-  const isRollbackRequested = spec.approvals?.includes(rollbackApproval(release.version)) ?? false
+  const isRollbackRequested = owner.spec.approvals?.includes(rollbackApproval(release.version)) ?? false
   if (goes === 'back' && (isRollbackRequested || isOnProbation(machine, terms)))
     return resolveRollbackTarget(machine, release, policy)
   return { standing, desired: standing === 'there' ? desired : undefined }

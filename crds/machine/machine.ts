@@ -54,7 +54,18 @@ const MachineUpdate = z.strictObject({
   since: z.string().optional().describe('Time at which the phase began.'),
   bootID: z.string().optional().describe('Boot during which the agent reported this status.'),
   rejected: z
-    .array(z.strictObject({ ...RELEASE_ID, reason: z.string().describe('Why the release was rejected.') }))
+    .array(
+      z.strictObject({
+        ...RELEASE_ID,
+        reason: z.string().describe('Why the release was rejected.'),
+        source: z
+          .string()
+          .optional()
+          .describe(
+            'Set if the bundle was refused before it booted: its URL and settings. The rejection applies only to these.',
+          ),
+      }),
+    )
     .optional()
     .describe('Releases that were rejected or failed on this machine. They are not retried.'),
   failedBootLog: z.string().optional().describe('Last lines of the journal of the most recent failed boot.'),

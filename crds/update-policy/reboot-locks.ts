@@ -91,3 +91,14 @@ export function wantsReboot({ metadata, status }: Pick<Readonly<Machine>, 'metad
   const requestedBootId = metadata.annotations?.[REBOOT_REQUEST]
   return requestedBootId !== undefined && requestedBootId === status?.bootID
 }
+
+/** The Machine label of cloud-config's `reboot-strategy`. */
+export const REBOOT_STRATEGY_LABEL = 'flotilla.dev/reboot-strategy'
+
+/** The machine stages releases, but reboots only on request. */
+export function isRebootOff({ metadata }: Pick<Readonly<Machine>, 'metadata'>): boolean {
+  return metadata.labels?.[REBOOT_STRATEGY_LABEL] === 'off'
+}
+
+/** Machine annotation: the drained pods that must be ready on the machine again before its update succeeds. */
+export const AWAITED_PODS = 'flotilla.dev/update-awaited-pods'

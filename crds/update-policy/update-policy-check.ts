@@ -1,11 +1,14 @@
 /** Validation of an UpdatePolicy that does not depend on the state of machines. Pure. */
-import { parseDurationMs } from '../kind/duration.ts'
+import { durationOr, parseDurationMs } from '../kind/duration.ts'
 import type { ApiObject, Violation } from '../kind/kind.ts'
 import { quantityNumber } from '../kind/quantity.ts'
 import { type RebootSchedule, validateBlackout, validateWindow } from './reboot-windows.ts'
 
 interface Spec extends RebootSchedule {
   readonly release?: object | undefined
+  readonly channel?:
+    | { readonly url: string; readonly keyring?: string | undefined; readonly interval?: string | undefined }
+    | undefined
   readonly groups?: readonly { readonly label: string }[] | undefined
   readonly healthGates?: readonly object[] | undefined
   readonly stages?: readonly Stage[] | undefined
@@ -36,7 +39,9 @@ export function validatePolicySpec(spec: Spec): Violation[] {
   const problems = [
     ...windows.map((window, at) => problem(['windows', at], validateWindow(window))),
     ...blackouts.map((blackout, at) => problem(['blackouts', at], validateBlackout(blackout))),
-    ...[['soak'], ['probation'], ['drain', 'timeout']].map((path) => validateDuration(spec, path)),
+    ...[['soak'], ['probation'], ['healthTimeout'], ['channel', 'interval'], ['drain', 'timeout']].map((path) =>
+      validateDuration(spec, path),
+    ),
     ...healthGates.flatMap((gate, at) => [
       validateDuration(spec, ['healthGates', at, 'timeout']),
       problem(
@@ -52,7 +57,7 @@ export function validatePolicySpec(spec: Spec): Violation[] {
       problem(['groups', at, 'label'], isRepeated(groups, 'label', at) && duplicateMessage(label)),
     ),
   ]
-  return [...problems.flat(), ...validateStages(spec)]
+  return [...problems.flat(), ...validateStages(spec), ...validateChannel(spec)]
 }
 
 function problem(path: Path, message: string | false | undefined): Violation[] {
@@ -91,10 +96,34 @@ function validateRate(spec: Spec, path: Path): Violation[] {
   )
 }
 
-function validateStages({ stages = [], release, approvals = [] }: Spec): Violation[] {
+const MIN_INTERVAL_MS = 1_000
+
+function validateChannel({ channel }: Spec): Violation[] {
+  if (channel === undefined) return []
+  const { url, keyring, interval } = channel
+  const isDirectory = URL.canParse(url) && /^https?:\/\/[^/@]+(?:\/|$)/.test(url) && !/[?#\s]/.test(url)
+  const isPem = keyring === undefined || keyring.includes('-----BEGIN CERTIFICATE-----')
+  return [
+    ...problem(
+      ['channel', 'url'],
+      !isDirectory && 'must be an HTTP or HTTPS URL without credentials, query or fragment',
+    ),
+    ...problem(['channel', 'keyring'], !isPem && 'must contain PEM certificates, such as the content of authority.crt'),
+    ...problem(['channel', 'keyring'], keyring?.includes('PRIVATE KEY') && 'must not contain a private key'),
+    ...problem(
+      ['channel', 'interval'],
+      durationOr(interval, MIN_INTERVAL_MS) < MIN_INTERVAL_MS && 'must be at least 1s',
+    ),
+  ]
+}
+
+function validateStages({ stages = [], release, channel, approvals = [] }: Spec): Violation[] {
   // Packages differ between machines, so there is no common release for a stage to test.
-  if (stages.length > 0 && release === undefined)
-    return problem(['stages'], 'stages require spec.release: package updates cannot be rolled out in stages')
+  if (stages.length > 0 && release === undefined && channel === undefined)
+    return problem(
+      ['stages'],
+      'stages require spec.release or spec.channel: package updates cannot be rolled out in stages',
+    )
   let reached = 0
   const problems = stages.flatMap((stage, at) => {
     const path: Path = ['stages', at]

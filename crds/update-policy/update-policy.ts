@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
 import { defineKind, type ObjectOf } from '../kind/kind.ts'
 import { Conditions, CountOrPercent, LabelSelector } from '../kind/metadata.ts'
+import { CHANNEL_NAME } from './channel-name.ts'
 import { checkUpdatePolicy } from './update-policy-check.ts'
 
 /** Also accepts locksmith's names. */
@@ -25,6 +26,18 @@ const Release = z.strictObject({
     .boolean()
     .optional()
     .describe('If true, machines that run a newer version also install the release.'),
+})
+
+const Channel = z.strictObject({
+  url: z.string().describe('URL of the directory that "flotilla os publish" writes to.'),
+  name: z.string().regex(CHANNEL_NAME).describe('Name of the channel, such as stable.'),
+  keyring: z
+    .string()
+    .optional()
+    .describe(
+      'CA certificates that verify the index, in PEM format. Defaults to /etc/rauc/keyring.pem on the host of the controllers.',
+    ),
+  interval: Duration.optional().describe('Time between polls. Defaults to 5m.'),
 })
 
 const Window = z.strictObject({
@@ -72,7 +85,9 @@ const HealthGate = z.strictObject({
   workloadsBack: z
     .boolean()
     .optional()
-    .describe('Requires that the units and pods that stayed on the machine are running again.'),
+    .describe(
+      'Requires that Docker and the units that stayed on the machine are running again, and that the pods that stayed or can run nowhere else are ready.',
+    ),
   http: z
     .strictObject({
       port: z.int().min(1).max(65535).describe('Port on the machine.'),
@@ -88,7 +103,10 @@ const HealthGate = z.strictObject({
     .strictObject({ command: z.array(z.string()).min(1).describe('Program and arguments.') })
     .optional()
     .describe('A command on the machine that must exit with status 0.'),
-  timeout: z.string().optional().describe('Time after boot within which the check must pass. Defaults to 5m.'),
+  timeout: z
+    .string()
+    .optional()
+    .describe('Time after boot within which the check must pass. Defaults to healthTimeout.'),
 })
 
 export type HealthGate = Readonly<z.infer<typeof HealthGate>>
@@ -125,8 +143,9 @@ export const UpdatePolicy = defineKind({
         'Machines that the policy applies to. Defaults to all machines.',
       ),
       release: Release.optional().describe(
-        'System image to run. If unset, machines reboot when their package updates require it.',
+        'System image to run. Takes precedence over channel. If neither is set, machines reboot when their package updates require it.',
       ),
+      channel: Channel.optional().describe('Channel whose newest release the machines run.'),
       strategy: Strategy.default('coordinated').describe(
         'coordinated: drain and reboot within the limits of the policy. immediate: reboot without draining or waiting for a lock. off: never reboot. The locksmith names etcd-lock and best-effort mean coordinated, and reboot means immediate.',
       ),
@@ -166,6 +185,9 @@ export const UpdatePolicy = defineKind({
         .describe(
           'Health checks that a machine must pass after it reboots. Defaults to noFailedUnits and workloadsBack.',
         ),
+      healthTimeout: Duration.optional().describe(
+        'Time after boot within which the machine must reach an API server and pass the health gates that have no timeout of their own. Defaults to 5m.',
+      ),
       bootTries: z
         .int()
         .min(1)
@@ -213,9 +235,17 @@ export const UpdatePolicy = defineKind({
             .string()
             .optional()
             .describe('Maximum rate of writes to the inactive slot, in bytes per second.'),
+          weight: z
+            .int()
+            .min(1)
+            .max(10_000)
+            .optional()
+            .describe(
+              'CPU and I/O weight of the download and the installation. Other services have 100. Defaults to 20.',
+            ),
         })
         .optional()
-        .describe('Limits on the network and disk load that an update causes.'),
+        .describe('Limits on the network, CPU and disk load that an update causes.'),
       approvals: z
         .array(z.string())
         .optional()
@@ -237,10 +267,23 @@ export const UpdatePolicy = defineKind({
         updated: z.int().optional().describe('Number of machines that are up to date.'),
         failed: z.int().optional().describe('Number of machines whose update failed.'),
         stage: z.string().optional().describe('Name of the current stage.'),
+        version: z
+          .string()
+          .optional()
+          .describe('Version that the machines should run, from spec.release or the channel.'),
         release: z
           .string()
           .optional()
           .describe('Release that the current stage rolls out: its version and, if specified, its digest.'),
+        channel: z
+          .strictObject({
+            url: z.string().describe('URL of the channel.'),
+            name: z.string().describe('Name of the channel.'),
+            serial: z.int().describe('Serial number of the index. An index with a lower one is refused.'),
+            release: Release.describe('Newest release of the channel.'),
+          })
+          .optional()
+          .describe('The last index that was accepted from spec.channel.'),
         wellSince: z
           .string()
           .optional()
@@ -266,6 +309,10 @@ export const UpdatePolicy = defineKind({
               version: z.string().describe('Version of the release.'),
               sha256: z.string().optional().describe('SHA-256 digest of the release bundle.'),
               reason: z.string().describe('Why the release is blocked.'),
+              source: z
+                .string()
+                .optional()
+                .describe('Set if machines refused the bundle: its URL and settings. Changing them lifts the block.'),
             }),
           )
           .optional()
@@ -282,7 +329,7 @@ export const UpdatePolicy = defineKind({
     {
       name: 'Release',
       type: 'string',
-      jsonPath: '.spec.release.version',
+      jsonPath: '.status.version',
       description: 'Version that the machines should run.',
     },
     {
@@ -324,4 +371,4 @@ export const UpdatePolicy = defineKind({
 export type UpdatePolicy = ObjectOf<typeof UpdatePolicy>
 
 /** Defaults that the update controller and the agents must agree on. */
-export const UPDATE_DEFAULTS = { bootTries: 3, soakMs: 60_000, gateMs: 300_000 } as const
+export const UPDATE_DEFAULTS = { bootTries: 3, soakMs: 60_000, gateMs: 300_000, weight: 20 } as const

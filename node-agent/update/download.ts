@@ -22,6 +22,8 @@ export interface Downloads {
 
 export interface DownloadOptions {
   readonly bytesPerSecond: number | undefined
+  /** CPU and I/O weight. Applies only to a download in its own process. */
+  readonly weight?: number
   readonly onPercent: (percent: number) => void
   readonly signal: AbortSignal
 }

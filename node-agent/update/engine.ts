@@ -25,6 +25,8 @@ export interface EngineFacts {
   readonly compatible: string | undefined
   /** Packages that are installed and take effect after a reboot. */
   readonly waiting: string | undefined
+  /** Why the boot setup cannot run a release's trial, and how to fix it. */
+  readonly setupFault?: string | undefined
 }
 
 export interface ReleaseFile {
@@ -34,6 +36,8 @@ export interface ReleaseFile {
   readonly allowDowngrade: boolean
   /** Write rate limit for the spare slot; undefined for none. */
   readonly diskWriteBytesPerSecond: number | undefined
+  /** CPU and I/O weight of the installation. */
+  readonly weight?: number
 }
 
 export interface UpdateEngine {

@@ -1,4 +1,4 @@
-/** Evaluates the policy's health gates after a new release boots. All checks are local, so they need no API server. */
+/** Evaluates the policy's health gates after a new release boots. A machine that reaches no API server always fails. */
 import { connect } from 'node:net'
 import { durationOr } from '../../crds/kind/duration.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
@@ -31,6 +31,10 @@ interface HealthOptions {
   readonly workloads: (signal: AbortSignal) => Promise<readonly Workload[]>
   /** The Machine's conditions. The first of each type is used. */
   readonly conditions: () => Promise<readonly Condition[]>
+  /** Rejects unless an API server answers this machine. */
+  readonly reachServer: (signal: AbortSignal) => Promise<void>
+  /** The drained pods that the update controller expects back on this machine. */
+  readonly awaitedPods: () => string | undefined
 }
 
 type Gate = HealthGate
@@ -41,21 +45,25 @@ const LOG_LINES = 40
 const MAX_LOG_CHARACTERS = 8_000
 
 export function machineHealth(options: HealthOptions): Health {
-  const { failedUnits, workloads } = options
+  const { failedUnits, workloads, reachServer } = options
+  const inTrial = { ...options, workloads: noticeRestarts(workloads) }
   return {
     before: async (signal) => ({
       failedUnits: [...(await failedUnits(signal))],
       running: (await workloads(signal)).filter(({ isRunning }) => isRunning).map(({ name }) => name),
     }),
-    illness: async ({ gates, before }, signal) => {
+    illness: async ({ gates, before, timeoutMs = UPDATE_DEFAULTS.gateMs }, signal) => {
+      // Nobody could roll back a release that is confirmed without a server.
+      const unreachable = await runCheck(async (cut) => void (await reachServer(cut)), signal)
       const answers = gates.map(async (gate) => {
         const reasons = await Promise.all(
-          checksForGate(gate, before, options).map((question) => runCheck(question, signal)),
+          checksForGate(gate, before, inTrial).map((question) => runCheck(question, signal)),
         )
         const why = reasons.filter((one) => one !== undefined).join('; ')
-        return why === '' ? [] : [{ why, withinMs: durationOr(gate.timeout, UPDATE_DEFAULTS.gateMs) }]
+        return why === '' ? [] : [{ why, withinMs: durationOr(gate.timeout, timeoutMs) }]
       })
-      const failures = (await Promise.all(answers)).flat()
+      const ofServer = unreachable ? [{ why: `no API server is reachable: ${unreachable}`, withinMs: timeoutMs }] : []
+      const failures = [...ofServer, ...(await Promise.all(answers)).flat()]
       return failures.toSorted((one, other) => one.withinMs - other.withinMs)[0]
     },
     lastWords: async (boot, signal) => {
@@ -64,6 +72,20 @@ export function machineHealth(options: HealthOptions): Health {
       const journalText = await run('journalctl', args, { signal }).catch(() => undefined)
       return journalText?.code === 0 ? journalText.stdout.slice(-MAX_LOG_CHARACTERS) : ''
     },
+  }
+}
+
+/** Reports a workload as not running if it restarted since the previous call. */
+function noticeRestarts(workloads: HealthOptions['workloads']): HealthOptions['workloads'] {
+  let previous = new Map<string, Workload>()
+  return async (signal) => {
+    const current = await workloads(signal)
+    const checked = current.map((one) => {
+      const last = previous.get(one.name)
+      return last?.isRunning && last.restarts !== one.restarts ? { ...one, isRunning: false } : one
+    })
+    previous = new Map(current.map((one) => [one.name, one]))
+    return checked
   }
 }
 
@@ -111,10 +133,12 @@ async function failedUnitsGate(
 }
 
 async function workloadsGate(
-  { workloads }: HealthOptions,
+  { workloads, awaitedPods }: HealthOptions,
   before: TrialSettings['before'],
   signal: AbortSignal,
 ): Promise<string | undefined> {
+  const awaited = awaitedPods()
+  if (awaited !== undefined) return `drained pods are not ready: ${awaited}`
   if (before.running.length === 0) return undefined
   const missing = (await workloads(signal)).filter(({ name, isRunning }) => !isRunning && before.running.includes(name))
   return missing.length === 0 ? undefined : `not running again yet: ${abbreviateList(missing.map(({ name }) => name))}`

@@ -7,8 +7,9 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Condition } from '../../crds/kind/metadata.ts'
-import type { Machine } from '../../crds/machine/machine.ts'
-import { wantsReboot } from '../../crds/update-policy/reboot-locks.ts'
+import { Pod } from '../../crds/kubernetes/index.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { AWAITED_PODS, wantsReboot } from '../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
@@ -19,9 +20,10 @@ import type { UnitDriver } from '../units/driver.ts'
 import { createWaker, type Waker } from '../waker.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { openDownloads } from './download.ts'
+import { openScopedDownloads } from './download-process.ts'
 import type { UpdateEngine } from './engine.ts'
 import { type FoundEngine, findEngine } from './engines.ts'
-import { machineHealth } from './health.ts'
+import { type Health, machineHealth } from './health.ts'
 import { isSameRelease, openJournal } from './journal.ts'
 import { watchRebootRequired } from './packages.ts'
 import { createLogindRebooter } from './reboot.ts'
@@ -34,10 +36,11 @@ import { createUpdater, type UpdateReport, type UpdateRequest, type Updater } fr
 import { findWorkloads } from './workloads.ts'
 
 export interface UpdatesOptions {
-  readonly client: Pick<ApiClient, 'get'>
+  readonly client: Pick<ApiClient, 'get' | 'list'>
   readonly driver: Pick<UnitDriver, 'kind' | 'observe'>
   readonly dataDir: string
   readonly bootID: string
+  readonly dockerSocket?: string | undefined
   /** The pods as of the last Docker query. */
   readonly pods: () => readonly ObservedPod[]
   /** The Machine conditions that this agent would report now. */
@@ -72,7 +75,8 @@ interface MachineObserver {
   readonly waker: Waker
   readonly heed: (machine: Readonly<Machine>) => void
   readonly wish: () => UpdateRequest
-  readonly conditions: () => readonly Condition[]
+  /** Undefined until an API server has answered. */
+  readonly machine: () => Readonly<Machine> | undefined
   /** Aborts `work` if the desired release changes. */
   whileWanted<T>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T>
 }
@@ -89,7 +93,7 @@ function createMachineObserver(bootID: string): MachineObserver {
   return {
     waker,
     wish: () => toUpdateRequest(lastSeen),
-    conditions: () => lastSeen?.status?.conditions ?? [],
+    machine: () => lastSeen,
     heed: (machine) => {
       const [before, now] = [toUpdateRequest(lastSeen), toUpdateRequest(machine)]
       const isFirst = lastSeen === undefined
@@ -137,17 +141,18 @@ async function run(options: UpdatesOptions, observer: MachineObserver, signal: A
 }
 
 function open(
-  { dataDir, driver, bootID, pods, conditions, parts, log }: UpdatesOptions,
+  options: UpdatesOptions,
   engine: UpdateEngine,
   observer: MachineObserver,
   { news: onChange }: StatusReporter,
 ): Promise<Updater> {
+  const { dataDir, bootID, parts, log } = options
   const callBus = systemBus()
-  const workloads = () => findWorkloads({ dataDir, driver, pods })
-  const allConditions = async () => [...(await conditions()), ...observer.conditions()]
+  const directory = join(dataDir, 'agent', 'update')
+  const downloader = [process.execPath, ...process.execArgv, process.argv[1] ?? '', 'update', '__download']
   return createUpdater({
-    downloads: openDownloads(join(dataDir, 'agent', 'update')),
-    health: machineHealth({ driver, workloads, failedUnits: () => failedUnits(callBus), conditions: allConditions }),
+    downloads: parts?.engine ? openDownloads(directory) : openScopedDownloads(directory, downloader),
+    health: createHealth(options, observer),
     power: createLogindRebooter({ ask: callBus, log }),
     ...parts,
     engine,
@@ -157,6 +162,26 @@ function open(
     bootMs: () => monotonicUs() / 1_000,
     onNews: onChange,
     log,
+  })
+}
+
+function createHealth(options: UpdatesOptions, { machine }: MachineObserver): Health {
+  const { client, driver, conditions } = options
+  const callBus = systemBus()
+  const machineName = (): string => {
+    const name = machine()?.metadata.name
+    if (name === undefined) throw new Error('none has answered since the agent started')
+    return name
+  }
+  const listPods = async (signal: AbortSignal) =>
+    (await client.list(Pod, { fieldSelector: `spec.nodeName=${machineName()}`, signal })).items
+  return machineHealth({
+    driver,
+    workloads: (signal) => findWorkloads({ ...options, reportedPods: () => listPods(signal) }),
+    failedUnits: () => failedUnits(callBus),
+    conditions: async () => [...(await conditions()), ...(machine()?.status?.conditions ?? [])],
+    reachServer: async (signal) => void (await client.get(Machine, machineName(), { signal })),
+    awaitedPods: () => machine()?.metadata.annotations?.[AWAITED_PODS],
   })
 }
 

@@ -22,6 +22,8 @@ export type Release = Readonly<z.infer<typeof Release>>
 const TrialSettings = z.object({
   /** An older release may read gates written by a newer one, and ignores those it does not know. */
   gates: z.array(z.custom<HealthGate>((gate) => typeof gate === 'object')),
+  /** For reaching an API server, and for gates without a timeout. */
+  timeoutMs: z.number().optional(),
   bootTries: z.int(),
   soakMs: z.number(),
   /** The baseline before the reboot: failed units, and running units and pods. */
@@ -71,6 +73,17 @@ const Progress = z.discriminatedUnion('at', [
 export type Progress = Readonly<z.infer<typeof Progress>>
 export type ProgressAt<At extends Progress['at']> = Extract<Progress, { at: At }>
 
+const Rejection = z
+  .object({
+    version: z.string(),
+    sha256: z.string().optional(),
+    reason: z.string(),
+    /** Set if the bundle was refused before it booted; see `sourceOf`. Only a failed boot rules out a release. */
+    source: z.string().optional(),
+  })
+  // Version 0.1.0 recorded no source, but began the reason of a refusal with its code.
+  .transform((one) => (one.source === undefined && /^[A-Z][A-Za-z]+: /.test(one.reason) ? { ...one, source: '' } : one))
+
 const Journal = z.object({
   /** An unknown state was written by a newer release and is treated as finished. */
   progress: Progress.catch({ at: 'steady' }),
@@ -78,7 +91,7 @@ const Journal = z.object({
   keptBootID: z.string().optional(),
   /** The last confirmed image. Its digest is not recorded anywhere else. */
   running: Release.optional(),
-  rejected: z.array(z.object({ version: z.string(), sha256: z.string().optional(), reason: z.string() })),
+  rejected: z.array(Rejection),
   /** Failed attempts to stage a release. */
   attempts: z.object({ release: Release, count: z.int(), reason: z.string(), message: z.string() }).optional(),
   /** The result of the last update. */

@@ -28,6 +28,8 @@ export interface UpdateObservation {
   readonly closed: string | undefined
   /** Why staging is postponed, such as backoff after a failure. */
   readonly delay: Omit<WaitStep, 'do'> | undefined
+  /** The desired release or its source differs from the last one that was tried, or was requested again since. */
+  readonly isNewRequest?: boolean
   /** A local reboot blocker. Checked only when a reboot is imminent. */
   readonly obstacle: string | undefined
   /** Checked only during a trial. */
@@ -39,6 +41,8 @@ export type UpdateOperation =
   | 'keep'
   /** Download the release and write it to the spare slot. */
   | 'stage'
+  /** Forget the refusals of bundles, so that the desired one is tried. */
+  | 'forget'
   /** Use the reboot slot: record the baseline and the imminent reboot. */
   | 'depart'
   | 'activate'
@@ -76,6 +80,8 @@ export type Step = Action | WaitStep
 
 /** A shorter failure may only be a unit restarting. */
 const MIN_UNHEALTHY_MS = 30_000
+/** This long after the soak should have ended, any failure ends the trial. */
+const FLAPPING_MS = 300_000
 const HEALTH_POLL_MS = 1_000
 const SOAK_POLL_MS = 5_000
 /** A failure that cannot be rolled back is polled until it is fixed. */
@@ -127,7 +133,11 @@ function planRelease(view: UpdateObservation, desired: Readonly<Desired>): Step 
   if (desired.rollback) return planRequestedRollback(view, desired)
   const refusal = rejected.find((one) => isSameRelease(one, desired))
   if (isRunning(view, desired)) return planIdle({ ...view, journal: { ...view.journal, progress: { at: 'steady' } } })
+  if (view.isNewRequest && rejected.some(({ source }) => source !== undefined))
+    return step('forget', 'Downloading', `downloading ${desired.version}`)
   if (refusal) return planRejected(view, refusal)
+  const { setupFault } = view.engine
+  if (setupFault) return waitStep('Blocked', `cannot update to ${desired.version}: ${setupFault}`, FAILED_POLL_MS)
   if (progress.at === 'staged' && isSameRelease(progress.release, desired))
     return planWithRebootSlot(view, progress.release, 'depart', `${desired.version} is staged`)
   if (desired.url === undefined) return waitStep('Blocked', `no URL is specified for ${desired.version}`)
@@ -215,8 +225,11 @@ function planTrial(view: UpdateObservation, progress: ProgressAt<'trial'>): Step
   const { illness, bootMs } = view
   if (illness === undefined) return planSoak(progress, bootMs)
   if (wellSinceMs !== undefined) return step('relapse', 'Trial', illness.why)
-  const isOver =
-    bootMs - arrivedMs >= illness.withinMs && illness.lastsMs >= Math.min(MIN_UNHEALTHY_MS, illness.withinMs)
+  const lateMs = bootMs - arrivedMs - illness.withinMs
+  const isLasting = illness.lastsMs >= Math.min(MIN_UNHEALTHY_MS, illness.withinMs)
+  // A workload that keeps crashing and restarting neither completes the soak nor stays down.
+  const isFlapping = lateMs >= trip.terms.soakMs + FLAPPING_MS
+  const isOver = lateMs >= 0 && (isLasting || isFlapping)
   if (!isOver) return waitStep('Trial', `${version} is not healthy yet: ${illness.why}`, HEALTH_POLL_MS)
   return planFailedTrial(view, progress, illness)
 }

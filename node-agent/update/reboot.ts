@@ -81,6 +81,9 @@ async function findInhibitors(callBus: SystemBusCall): Promise<readonly Inhibito
   }
 }
 
+/** Since systemd 256, root's sessions are `user-early`. */
+const USER_CLASSES: ReadonlySet<unknown> = new Set(['user', 'user-early', 'user-light', 'user-early-light'])
+
 /** Excludes the sessions of greeters and services. */
 async function listLoggedInUsers(callBus: SystemBusCall): Promise<string[]> {
   const [sessions] = (await callBus({ ...MANAGER, member: 'ListSessions' })) as [
@@ -90,7 +93,7 @@ async function listLoggedInUsers(callBus: SystemBusCall): Promise<string[]> {
     sessions.map(async ([, , user, , path]) => {
       const read = (name: string) => sessionProperty(callBus, path, name)
       const [kind, state] = await Promise.all([read('Class'), read('State')])
-      return kind === 'user' && state !== 'closing' ? [user] : []
+      return USER_CLASSES.has(kind) && state !== 'closing' ? [user] : []
     }),
   )
   return [...new Set(users.flat())].toSorted()

@@ -12,6 +12,7 @@ export interface Rules {
   readonly held: string | undefined
   readonly bytesPerSecond: number | undefined
   readonly diskWriteBytesPerSecond: number | undefined
+  readonly weight: number
   readonly terms: Omit<TrialSettings, 'before'>
 }
 
@@ -19,7 +20,7 @@ const DEFAULT_GATES = [{ noFailedUnits: true }, { workloadsBack: true }]
 
 /** Uses the defaults if there is no policy. */
 export function evaluatePolicy(policy: Pick<Readonly<UpdatePolicy>, 'spec'> | undefined, now: Date): Rules {
-  const { healthGates, bootTries, soak, limits, paused = false, ...hours } = policy?.spec ?? {}
+  const { healthGates, healthTimeout, bootTries, soak, limits, paused = false, ...hours } = policy?.spec ?? {}
   const opening = evaluateWindows(hours, now)
   const next = opening.isOpen ? undefined : (opening.opensAt?.toISOString().replace(/\.\d+Z$/, 'Z') ?? 'no time soon')
   const pause = paused ? 'its policy is paused' : undefined
@@ -28,8 +29,10 @@ export function evaluatePolicy(policy: Pick<Readonly<UpdatePolicy>, 'spec'> | un
     held: pause,
     bytesPerSecond: rateOf(limits?.bandwidth),
     diskWriteBytesPerSecond: rateOf(limits?.diskWrite),
+    weight: limits?.weight ?? UPDATE_DEFAULTS.weight,
     terms: {
       gates: healthGates ?? DEFAULT_GATES,
+      timeoutMs: durationOr(healthTimeout, UPDATE_DEFAULTS.gateMs),
       bootTries: bootTries ?? UPDATE_DEFAULTS.bootTries,
       soakMs: durationOr(soak, UPDATE_DEFAULTS.soakMs),
     },

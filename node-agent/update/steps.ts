@@ -1,4 +1,5 @@
 /** The handlers for the steps of an update plan. All are idempotent. */
+import { sourceOf } from '../../crds/update-policy/release.ts'
 import { DownloadError, type Downloads } from './download.ts'
 import { type UpdateEngine, UpdateRefusedError } from './engine.ts'
 import type { Health } from './health.ts'
@@ -25,9 +26,8 @@ interface StepContext extends UpdateDependencies {
 }
 
 const MAX_REJECTED = 10
-/** The release is rejected after this many failed attempts. */
+/** The bundle is refused after this many failed installations. */
 const MAX_ATTEMPTS = 12
-const TRANSIENT_REASONS: ReadonlySet<DownloadError['reason']> = new Set(['Unreachable', 'Stalled', 'NoSpace'])
 
 export const STEP_HANDLERS: Readonly<Record<UpdateOperation, (work: StepContext) => Promise<void>>> = {
   keep: async ({ engine, view, write, signal }) => {
@@ -43,6 +43,7 @@ export const STEP_HANDLERS: Readonly<Record<UpdateOperation, (work: StepContext)
       await recordFailure(work, release, error)
     }
   },
+  forget: ({ view, write }) => write({ rejected: view.journal.rejected.filter(({ source }) => source === undefined) }),
   depart: async ({ view, rules, health, write, signal }) => {
     const { engine, journal, bootID, desired } = view
     const { progress } = journal
@@ -142,14 +143,16 @@ export function releaseOf({ version, url, sha256, compatible, allowDowngrade }: 
 
 async function stage({ engine, downloads, rules, write, tell, signal }: StepContext, release: Release): Promise<void> {
   const { version, compatible, allowDowngrade = false } = release
+  const { weight, diskWriteBytesPerSecond } = rules
   const path = await downloads.fetch(release, {
     bytesPerSecond: rules.bytesPerSecond,
+    weight,
     onPercent: (percent) => tell('Downloading', `downloading ${version}`, percent),
     signal,
   })
   tell('Verified', `downloaded ${version}`)
   await write({ progress: { at: 'staging', release } })
-  const file = { path, version, compatible, allowDowngrade, diskWriteBytesPerSecond: rules.diskWriteBytesPerSecond }
+  const file = { path, version, compatible, allowDowngrade, diskWriteBytesPerSecond, weight }
   const onPercent = (percent: number): void => tell('Staging', `writing ${version} to the spare slot`, percent)
   onPercent(0)
   await engine.stage(file, onPercent, signal)
@@ -157,7 +160,7 @@ async function stage({ engine, downloads, rules, write, tell, signal }: StepCont
   await downloads.clear()
 }
 
-/** Server and machine failures are retried. A faulty release is rejected. */
+/** Server and machine failures are retried. A faulty bundle is refused, until it is requested again. */
 async function recordFailure({ view, downloads, write }: StepContext, release: Release, error: unknown): Promise<void> {
   const { attempts } = view.journal
   const { reason, message, isRefusal, isAway } = classifyFailure(error)
@@ -165,7 +168,10 @@ async function recordFailure({ view, downloads, write }: StepContext, release: R
   const count = (before ? attempts.count : 0) + (isAway ? 0 : 1)
   const isOver = isRefusal || count >= MAX_ATTEMPTS
   if (!isOver) return write({ attempts: { release, count, reason, message } })
-  await write({ attempts: undefined, ...withRejected(view.journal, release, `${reason}: ${message}`) })
+  await write({
+    attempts: undefined,
+    ...withRejected(view.journal, release, `${reason}: ${message}`, sourceOf(release)),
+  })
   await downloads.clear()
 }
 
@@ -183,13 +189,23 @@ function classifyFailure(error: unknown): Failure {
   // Space may be freed later.
   if (error instanceof UpdateRefusedError)
     return { reason: error.reason, message, isRefusal: error.reason !== 'NoSpace', isAway: error.reason === 'NoSpace' }
-  if (error instanceof DownloadError)
-    return { reason: error.reason, message, isRefusal: false, isAway: TRANSIENT_REASONS.has(error.reason) }
+  if (error instanceof DownloadError) return { reason: error.reason, message, isRefusal: false, isAway: true }
   return { reason: 'EngineFailed', message, isRefusal: false, isAway: false }
 }
 
-function withRejected({ rejected }: Journal, release: Release, reason: string): Pick<Journal, 'rejected'> {
+function withRejected(
+  { rejected }: Journal,
+  release: Release,
+  reason: string,
+  source?: string,
+): Pick<Journal, 'rejected'> {
   const { version, sha256 } = release
   const others = rejected.filter((one) => !isSameRelease(one, release))
-  return { rejected: [...others, { version, ...(sha256 !== undefined && { sha256 }), reason }].slice(-MAX_REJECTED) }
+  const rejection = {
+    version,
+    ...(sha256 !== undefined && { sha256 }),
+    reason,
+    ...(source !== undefined && { source }),
+  }
+  return { rejected: [...others, rejection].slice(-MAX_REJECTED) }
 }

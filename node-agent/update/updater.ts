@@ -3,8 +3,9 @@
  * interrupted at any point and the next one, possibly in another boot, resumes.
  */
 import type { Logger } from 'pino'
+import { sourceOf } from '../../crds/update-policy/release.ts'
 import type { EngineFacts } from './engine.ts'
-import { isSameRelease, type Journal, type JournalFile } from './journal.ts'
+import type { Journal, JournalFile } from './journal.ts'
 import { type Phase, plan, type Step, type UpdateObservation } from './plan.ts'
 import { evaluatePolicy, type Rules } from './rules.ts'
 import { STEP_HANDLERS, type UpdateDependencies } from './steps.ts'
@@ -58,7 +59,7 @@ const UNREPORTED_STEPS: ReadonlySet<Step['do']> = new Set(['confirm', 'fallBack'
 
 export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
   const journal = await options.journal.load()
-  const state: State = { journal, illSinceMs: undefined, failures: 0, retryAtMs: 0, turn: undefined }
+  const state: State = { journal, illSinceMs: undefined, failures: 0, retryAtMs: 0, tried: undefined, turn: undefined }
   const write = async (change: Partial<Journal>): Promise<void> => {
     const next = { ...state.journal, ...change }
     await options.journal.save(next)
@@ -78,7 +79,7 @@ export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
       if (step.do === 'rest') return step.againMs
       options.log.info({ step: step.do, why: step.message }, 'executing update step')
       await STEP_HANDLERS[step.do]({ ...options, view, step, rules, write, tell: reportPhase, signal })
-      if (step.do === 'stage') updateStagingBackoff(state, options.bootMs())
+      if (step.do === 'stage') updateStagingBackoff(state, requestKey(view.desired), options.bootMs())
       return 0
     },
   }
@@ -90,6 +91,8 @@ interface State {
   /** Consecutive staging failures. */
   failures: number
   retryAtMs: number
+  /** The request that staging last failed for, until it is withdrawn. */
+  tried: string | undefined
   /** The last observed reboot slot and its end on the monotonic clock. */
   turn: { readonly until: string; readonly endsMs: number } | undefined
 }
@@ -102,6 +105,8 @@ async function observeUpdate(
   signal: AbortSignal,
 ): Promise<UpdateObservation> {
   const { desired, isRebootAsked } = request
+  if (desired === undefined) state.tried = undefined
+  const isNewRequest = state.tried !== requestKey(desired)
   const facts = await engine.look(signal)
   const { progress } = state.journal
   const isTrial = progress.at === 'trial' && progress.bootID === bootID
@@ -117,6 +122,7 @@ async function observeUpdate(
     turnLeftMs: slotTimeLeftMs(state, desired?.until, now(), bootMs()),
     closed: rules.closed,
     delay: rules.held ? { phase: 'Held', message: rules.held, againMs: HELD_MS } : delayOf(state, desired, bootMs()),
+    isNewRequest,
     obstacle: undefined,
     illness: healthFailure && { ...healthFailure, lastsMs: bootMs() - (state.illSinceMs ?? 0) },
   }
@@ -130,7 +136,13 @@ function slotTimeLeftMs(state: State, until: string | undefined, now: Date, boot
   return Math.min(leftMs, state.turn.endsMs - bootMs)
 }
 
-function updateStagingBackoff(state: State, nowMs: number): void {
+function requestKey(desired: UpdateObservation['desired']): string | undefined {
+  return desired && `${desired.version} ${sourceOf(desired)}`
+}
+
+function updateStagingBackoff(state: State, request: string | undefined, nowMs: number): void {
+  if (state.tried !== request) state.failures = 0
+  state.tried = request
   const isDone = state.journal.progress.at === 'staged'
   state.retryAtMs = isDone ? 0 : nowMs + Math.min(MAX_RETRY_MS, FIRST_RETRY_MS * 2 ** state.failures)
   state.failures = isDone ? 0 : state.failures + 1
@@ -138,12 +150,11 @@ function updateStagingBackoff(state: State, nowMs: number): void {
 
 /** A different release or URL is tried without backoff. */
 function delayOf(
-  { journal, retryAtMs }: State,
+  { journal, retryAtMs, tried }: State,
   desired: UpdateObservation['desired'],
   nowMs: number,
 ): UpdateObservation['delay'] {
   const { attempts } = journal
-  const isOther = !attempts || !desired || !isSameRelease(attempts.release, desired)
-  if (isOther || attempts.release.url !== desired.url || nowMs >= retryAtMs) return undefined
+  if (!attempts || !desired || tried !== requestKey(desired) || nowMs >= retryAtMs) return undefined
   return { phase: 'Failed', message: `${attempts.reason}: ${attempts.message}`, againMs: retryAtMs - nowMs }
 }

@@ -1,17 +1,22 @@
-/** Lists the expected workloads from the disk cache, which is available before any server responds. */
+/** Lists the workloads that the machine is expected to run, and whether each is healthy. */
+import { get } from 'node:http'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
 import { openObjectCache } from '../object-cache.ts'
-import { isRunning, type ObservedPod } from '../pods/observed-pod.ts'
+import { DOCKER_SOCKET } from '../pods/engine.ts'
+import { attemptOf, isRunning, type ObservedPod } from '../pods/observed-pod.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { isActive } from '../units/observed-unit.ts'
 
 export interface Workload {
-  /** `unit web.service`, `pod default/web`. */
+  /** `unit web.service`, `pod default/web`, `Docker`. */
   readonly name: string
+  /** For a pod: all its containers are ready. */
   readonly isRunning: boolean
+  /** Reveals a container that crashed and restarted between two checks. */
+  readonly restarts?: number
 }
 
 interface Options {
@@ -19,23 +24,65 @@ interface Options {
   readonly driver: Pick<UnitDriver, 'observe'>
   /** The pods as of the last Docker query. */
   readonly pods: () => readonly ObservedPod[]
+  /** This machine's pods on the API server, whose status has the results of the readiness probes. */
+  readonly reportedPods: () => Promise<readonly Readonly<Pod>[]>
+  readonly dockerSocket?: string | undefined
 }
 
-export async function findWorkloads({ dataDir, driver, pods }: Options): Promise<readonly Workload[]> {
+const DOCKER_TIMEOUT_MS = 8_000
+
+export async function findWorkloads(options: Options): Promise<readonly Workload[]> {
+  const { dataDir, driver, pods, reportedPods, dockerSocket = DOCKER_SOCKET } = options
   // The owner of the cache reports corrupt files.
   const ignore = (): void => {}
   const units = await openObjectCache<Unit>(dataDir, 'Unit').load(ignore)
   const names = [...units.values()].map(unitNameOf).filter((name) => !isTemplate(name))
   const seen = names.length === 0 ? undefined : await driver.observe(names)
-  const copies = await openObjectCache<Pod>(dataDir, 'Pod').load(ignore)
-  const up = new Set(pods().flatMap(({ uid, sandboxes }) => (isRunning(sandboxes[0]) ? [uid] : [])))
+  // A pod that runs to completion is not expected to run again.
+  const copies = [...(await openObjectCache<Pod>(dataDir, 'Pod').load(ignore))].filter(
+    ([, { spec }]) => (spec.restartPolicy ?? 'Always') === 'Always',
+  )
+  const reported = new Map((copies.length === 0 ? [] : await reportedPods()).map((pod) => [podName(pod), pod]))
+  const observed = new Map(pods().map((pod) => [pod.uid, pod]))
   return [
+    { name: 'Docker', isRunning: await isDockerResponding(dockerSocket) },
     ...names.map((name) => {
       const unit = seen?.get(name)
       return { name: `unit ${name}`, isRunning: unit !== undefined && isActive(unit) }
     }),
-    ...[...copies].map(([uid, { metadata }]) => {
-      return { name: `pod ${metadata.namespace}/${metadata.name}`, isRunning: up.has(uid) }
-    }),
+    ...copies.map(([uid, pod]) => evaluatePod(pod, observed.get(uid), reported.get(podName(pod)))),
   ]
+}
+
+function podName({ metadata }: Readonly<Pod>): string {
+  return `pod ${metadata.namespace}/${metadata.name}`
+}
+
+/** A reported readiness counts only for the container that runs now, because the status may predate the reboot. */
+function evaluatePod(pod: Readonly<Pod>, observed: ObservedPod | undefined, reported?: Readonly<Pod>): Workload {
+  const isReady = (name: string): boolean => {
+    const [container] = observed?.containers.get(name) ?? []
+    if (!isRunning(container)) return false
+    // A static pod may have no mirror.
+    if (reported === undefined) return true
+    const status = reported.status?.containerStatuses?.find((each) => each.name === name)
+    return status?.ready === true && status.containerID === `docker://${container?.id}`
+  }
+  const newest = [...(observed?.containers.values() ?? [])].flatMap(([container]) => container ?? [])
+  return {
+    name: podName(pod),
+    isRunning: pod.spec.containers.every(({ name }) => isReady(name)),
+    restarts: newest.reduce((sum, container) => sum + attemptOf(container), 0),
+  }
+}
+
+/** The agent does not contact Docker on a machine without pods, so a broken Docker would otherwise go unnoticed. */
+function isDockerResponding(socketPath: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const request = get({ socketPath, path: '/_ping', agent: false, timeout: DOCKER_TIMEOUT_MS }, (response) => {
+      resolve(response.statusCode === 200)
+      response.destroy()
+    })
+    request.on('timeout', () => request.destroy()).on('error', () => resolve(false))
+  })
 }

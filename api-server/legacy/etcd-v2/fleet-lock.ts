@@ -25,6 +25,7 @@ import type { Access } from './auth/access.ts'
 import { bytesOfText } from './bytes.ts'
 import type { KeysExchange } from './keys.ts'
 import { semaphoresOf } from './locksmith-semaphore.ts'
+import { admitLocks } from './reboot-lock-rules.ts'
 import { allow, send } from './reply.ts'
 import type { BodyReader } from './request.ts'
 
@@ -72,7 +73,7 @@ async function answer(deps: FleetLockDeps, exchange: KeysExchange, path: string,
   await deps.registry.fresh.ensure()
   const change = (current: ApiObject): ApiObject => {
     const policy = current as unknown as Readonly<UpdatePolicy>
-    const locks = isAcquiring ? acquireLock(policy, holder, new Date()) : releaseLock(policy, holder)
+    const locks = isAcquiring ? acquireLock(deps.registry, policy, holder, new Date()) : releaseLock(policy, holder)
     return locks === undefined ? current : { ...current, status: { ...policy.status, ...locks } }
   }
   await deps.registry.update(place, change, 'status', {
@@ -107,14 +108,19 @@ function ownHolder(registry: Registry, { caller }: KeysExchange): string | undef
 }
 
 /** Returns undefined if the holder already has a lock. */
-function acquireLock(policy: Readonly<UpdatePolicy>, holder: string, now: Date): RebootLocks | undefined {
+function acquireLock(
+  registry: Registry,
+  policy: Readonly<UpdatePolicy>,
+  holder: string,
+  now: Date,
+): RebootLocks | undefined {
   const locks = acquireRebootLock(policy, { holder, grantedAt: now.toISOString() })
   if (locks === 'held already') return undefined
   const { name } = policy.metadata
-  const closed = explainLocksSuspended(policy, now)
-  if (closed)
-    throw new FleetLockError(500, 'failed_lock', `UpdatePolicy ${name} is not granting reboot locks: ${closed}`)
-  if (locks !== 'none free') return locks
+  const admitted = locks === 'none free' ? explainLocksSuspended(policy, now) : admitLocks(registry, policy, locks, now)
+  if (typeof admitted === 'string')
+    throw new FleetLockError(500, 'failed_lock', `UpdatePolicy ${name} is not granting reboot locks: ${admitted}`)
+  if (admitted !== undefined) return admitted
   const { holders } = rebootLocksOf(policy)
   throw new FleetLockError(
     500,

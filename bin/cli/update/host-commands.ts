@@ -28,6 +28,11 @@ export function addUpdateHostCommands(update: Command, io: Io): void {
       }),
     )
   withExamples(init, ['flotilla update init --print', 'flotilla update init --dir ./rootfs --compatible edge-amd64'])
+  // The agent runs this in a scope with a low weight.
+  update.command('__download', { hidden: true }).action(async () => {
+    const { serveDownload } = await import('../../../node-agent/update/download-process.ts')
+    await serveDownload(process.stdin, (line) => process.stdout.write(line))
+  })
   const example = update
     .command('example')
     .summary('build signed example releases for the machines of "flotilla up"')

@@ -1,4 +1,5 @@
 /** The policy patches for `flotilla update pause|resume|approve|rollback`. */
+import { releaseOf } from '../../../crds/update-policy/release.ts'
 import { rollbackApproval } from '../../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 
@@ -23,10 +24,12 @@ export const ROLLOUT_ACTIONS: Readonly<Record<Step, (policy: Readonly<UpdatePoli
       return { said: 'is not waiting for approval' }
     return { ...approving(spec, awaiting.approval), said: `approved: ${awaiting.message}` }
   },
-  rollback: ({ metadata, spec }) => {
-    if (spec.release === undefined)
+  rollback: (policy) => {
+    const { metadata, spec } = policy
+    const release = releaseOf(policy)
+    if (release === undefined)
       throw new Error(`updatepolicy/${metadata.name} has no spec.release: package updates cannot be rolled back`)
-    const { version } = spec.release
+    const { version } = release
     const word = rollbackApproval(version)
     if (spec.approvals?.includes(word)) return { said: `is already rolling back from ${version}` }
     return { ...approving(spec, word), said: `is rolling back from ${version} as reboot slots become free` }

@@ -1,7 +1,8 @@
 /** `flotilla update status`: summarizes each UpdatePolicy and its machines. */
-import { assignMachines } from '../../../controllers/update/members.ts'
+
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { assignMachines } from '../../../lib/fleet/reboot-membership.ts'
 import { listObjects } from '../client/objects.ts'
 import { MACHINES } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
@@ -79,7 +80,13 @@ function statusOf(policy: Policy, own: readonly Readonly<Machine>[], now: Date):
   }
 }
 
-const TONES: Readonly<Record<string, Tone>> = { Complete: 'good', Halted: 'bad', Invalid: 'bad', Incomplete: 'warn' }
+const TONES: Readonly<Record<string, Tone>> = {
+  Complete: 'good',
+  Halted: 'bad',
+  Invalid: 'bad',
+  Incomplete: 'warn',
+  NoRelease: 'warn',
+}
 const COLUMNS = ['machine', 'phase', 'version', 'message'].map((name) => ({ name }))
 
 function formatLines({ name, phase, message, next, machines }: PolicyStatus, { paint }: Output): string {

@@ -1,15 +1,17 @@
 /** Explains what a machine is waiting for before it reboots into an update. */
-import { assignMachines } from '../../../controllers/update/members.ts'
+
 import type { Machine } from '../../../crds/machine/machine.ts'
 import {
   explainLocksSuspended,
   freeRebootLocks,
   holderOf,
+  isRebootOff,
   rebootLocksOf,
   strategyOf,
   wantsReboot,
 } from '../../../crds/update-policy/reboot-locks.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { assignMachines } from '../../../lib/fleet/reboot-membership.ts'
 
 export function policyOf(
   machine: Readonly<Machine>,
@@ -59,6 +61,8 @@ function waitsFor(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy> | u
   const { holders, grants } = rebootLocksOf(policy)
   if (holders.includes(holderOf(machine))) return `it holds a reboot slot of UpdatePolicy ${name}`
   if (strategyOf(policy) === 'off') return `UpdatePolicy ${name} is off: its machines are rebooted manually`
+  if (isRebootOff(machine) && !wantsReboot(machine))
+    return `its reboot-strategy is off; "flotilla reboot ${machine.metadata.name}" applies the update`
   const closed = explainLocksSuspended(policy, now)
   if (closed) return `UpdatePolicy ${name} grants no reboot slots: ${closed}`
   const { awaiting } = policy.status ?? {}

@@ -39,6 +39,8 @@ export interface RaucBus {
   stop(): Promise<void>
   /** Undefined removes the limit. The limit survives restarts of the service, until the next boot. */
   limitWrites(device: string, bytesPerSecond: number | undefined): Promise<void>
+  /** Sets RAUC's CPU and I/O weight until the next boot. */
+  setWeight(weight: number): Promise<void>
   close(): void
 }
 
@@ -78,6 +80,10 @@ export async function openRaucBus(socketPath: string, signal: AbortSignal): Prom
       const limits = bytesPerSecond === undefined ? [] : [[device, BigInt(bytesPerSecond)]]
       const value = new Variant('a(st)', limits)
       await systemd('SetUnitProperties', 'sba(sv)', [SERVICE, true, [['IOWriteBandwidthMax', value]]])
+    },
+    setWeight: async (weight) => {
+      const properties = ['CPUWeight', 'IOWeight'].map((name) => [name, new Variant('t', BigInt(weight))])
+      await systemd('SetUnitProperties', 'sba(sv)', [SERVICE, true, properties])
     },
     close: () => bus.close(),
   }

@@ -11,7 +11,10 @@ export type Variables = Readonly<Record<string, string>>
 const DEFAULT_TRIES = 3
 
 export async function readVariables(path: string): Promise<Variables> {
-  const lines = (await readFile(path, 'utf8')).split('\n').filter((line) => /^\w+=/.test(line))
+  const text = await readFile(path, 'utf8').catch((cause: unknown) => {
+    throw new Error(`cannot read ${path}; mount /boot, or follow the steps of "flotilla update init"`, { cause })
+  })
+  const lines = text.split('\n').filter((line) => /^\w+=/.test(line))
   return Object.fromEntries(lines.map((line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)]))
 }
 

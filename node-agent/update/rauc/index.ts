@@ -1,45 +1,35 @@
 /**
- * The RAUC engine: a release is an image in one of two slots. RAUC must be configured with `activate-installed=false`,
- * as `flotilla update init` does, so that a staged release is not booted before the machine holds a reboot slot.
+ * The RAUC engine: a release is an image in one of two slots. `flotilla update init` writes a boot setup that suits it,
+ * and boot-setup.ts checks the one that it finds.
  */
 import { constants } from 'node:fs'
 import { access, chmod, copyFile, mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
+import { isOlder } from '../../../crds/update-policy/release.ts'
 import { DeadlineError, withDeadline } from '../../../lib/time/deadline.ts'
 import { BusRefusedError } from '../../units/systemd/dbus-connection.ts'
 import { type EngineFacts, type ReleaseFile, type UpdateEngine, UpdateRefusedError } from '../engine.ts'
 import { CONFIRMED_FILE } from '../trial-files.ts'
+import { findBootSetupFault } from './boot-setup.ts'
 import { openRaucBus, type RaucBus } from './bus.ts'
+import { type RaucConfiguration, readConfiguration } from './configuration.ts'
 import { nextSlot, readVariables, recreateVariables, type Variables, writeVariables } from './grubenv.ts'
 import { raucError, UNTRUSTED_FILESYSTEM } from './refusals.ts'
-import { checkWritten, deviceBytes, isOlder } from './release.ts'
+import { checkWritten, deviceBytes } from './release.ts'
+import { type RaucSlot, type SlotList, type SystemSlots, selectSlots } from './slots.ts'
 
 export interface RaucOptions {
   /** The machine's root directory. Defaults to '/'. */
   readonly root?: string
 }
 
-/** A slot as RAUC reports it. Slots without a bootname are children of other slots. */
-interface RaucSlot {
-  readonly bootname: string
-  readonly device: string
-  readonly state: 'booted' | 'inactive' | 'active'
-  readonly 'boot-status'?: 'good' | 'bad'
-  readonly 'bundle.version'?: string
-  readonly sha256?: string
-  readonly size?: number
-}
-
-interface SlotState {
-  readonly booted: RaucSlot
-  readonly spare: RaucSlot
+interface SlotState extends SystemSlots {
   /** Undefined if the boot loader is not GRUB. */
   readonly variables: Variables | undefined
   /** RAUC's primary slot, used when there are no GRUB variables. */
   readonly primary: string | undefined
 }
 
-const CONFIGURATION = '/etc/rauc/system.conf'
 const SOCKET = '/run/dbus/system_bus_socket'
 /** On tmpfs and writable only by root. */
 const TRUSTED_DIR = '/run/flotilla-update'
@@ -49,6 +39,7 @@ const SIGNATURE_BYTES = 64 * 1024
 
 interface RaucContext {
   readonly bus: RaucBus
+  readonly configuration: RaucConfiguration
   readonly grubenv: string | undefined
   readonly at: (path: string) => string
 }
@@ -56,18 +47,19 @@ interface RaucContext {
 /** Undefined if RAUC is not installed and configured. */
 export async function openRaucEngine({ root = '/' }: RaucOptions = {}): Promise<UpdateEngine | undefined> {
   const at = (path: string): string => join(root, path)
-  const configuration = await readFile(at(CONFIGURATION), 'utf8').catch(() => undefined)
+  const initial = await readConfiguration(at)
   const isInstalled = await access(at('/usr/bin/rauc')).then(
     () => true,
     () => false,
   )
-  if (configuration === undefined || !isInstalled) return undefined
-  const place = /^grubenv=(.+)$/m.exec(configuration)?.[1]
-  const grubenv = place === undefined ? undefined : at(place.trim())
+  if (initial === undefined || !isInstalled) return undefined
   const work = async <T>(signal: AbortSignal, run: (work: RaucContext) => Promise<T>): Promise<T> => {
+    // Read each time, so that a repaired setup needs no restart of the agent.
+    const configuration = (await readConfiguration(at)) ?? initial
+    const grubenv = configuration.grubenv && at(configuration.grubenv)
     const bus = await openRaucBus(at(SOCKET), signal)
     try {
-      return await run({ bus, grubenv, at })
+      return await run({ bus, configuration, grubenv, at })
     } finally {
       bus.close()
     }
@@ -78,28 +70,32 @@ export async function openRaucEngine({ root = '/' }: RaucOptions = {}): Promise<
     stage: (release, onPercent, signal) => work(signal, (given) => stage(given, release, onPercent, signal)),
     activate: (bootTries, signal) => work(signal, (given) => activate(given, bootTries)),
     confirm: (signal) => work(signal, confirm),
-    reject: (signal) => work(signal, async ({ bus }) => void (await bus.call('Mark', 'ss', ['bad', 'other']))),
-    goBack: (signal) =>
-      work(signal, async ({ bus }) => {
-        await bus.call('Mark', 'ss', ['active', 'other'])
-        await bus.call('Mark', 'ss', ['bad', 'booted'])
-      }),
+    reject: (signal) => work(signal, async (given) => mark(given, 'bad', (await readSlotState(given)).spare)),
+    goBack: (signal) => work(signal, goBack),
   }
 }
 
-async function readSlotState({ bus, grubenv }: RaucContext): Promise<SlotState> {
-  const [all] = (await bus.call('GetSlotStatus')) as [[string, RaucSlot][]]
-  const slots = all.filter(([, { bootname }]) => bootname !== undefined)
-  const [, booted] = slots.find(([, { state }]) => state === 'booted') ?? []
-  const [, spare] = slots.find(([, { state }]) => state !== 'booted') ?? []
-  if (!booted || !spare) throw new Error('RAUC does not know which of its slots is booted: see "rauc status"')
+/** Slots are named, because RAUC's "other" may be a rescue slot. */
+async function mark({ bus }: RaucContext, state: 'good' | 'bad' | 'active', { name }: RaucSlot): Promise<void> {
+  await bus.call('Mark', 'ss', [state, name])
+}
+
+async function readSlotState({ bus, configuration, grubenv }: RaucContext): Promise<SlotState> {
+  const [all] = (await bus.call('GetSlotStatus')) as [SlotList]
+  const slots = selectSlots(all, configuration)
   if (grubenv !== undefined) {
     if ((await readVariables(grubenv)).ORDER === undefined)
-      await recreateVariables(grubenv, booted.bootname, spare.bootname)
-    return { booted, spare, variables: await readVariables(grubenv), primary: undefined }
+      await recreateVariables(grubenv, slots.booted.bootname, slots.spare.bootname)
+    return { ...slots, variables: await readVariables(grubenv), primary: undefined }
   }
   const [primary] = await bus.call('GetPrimary')
-  return { booted, spare, variables: undefined, primary: slots.find(([name]) => name === primary)?.[1].bootname }
+  return { ...slots, variables: undefined, primary: all.find(([name]) => name === primary)?.[1].bootname }
+}
+
+async function goBack(work: RaucContext): Promise<void> {
+  const { booted, spare } = await readSlotState(work)
+  await mark(work, 'active', spare)
+  await mark(work, 'bad', booted)
 }
 
 async function readEngineFacts(work: RaucContext): Promise<EngineFacts> {
@@ -121,6 +117,7 @@ async function readEngineFacts(work: RaucContext): Promise<EngineFacts> {
     version,
     compatible: String(await work.bus.property('Compatible')),
     waiting: undefined,
+    setupFault: await findBootSetupFault(work.at, work.configuration, [booted.device, spare.device]),
   }
 }
 
@@ -139,7 +136,7 @@ async function activate(work: RaucContext, bootTries: number): Promise<void> {
     const trial = { PROVEN: proven, TRIES: String(bootTries) }
     await writeVariables(work.grubenv, { ...trial, [`${booted.bootname}_VERSION`]: version })
   }
-  await work.bus.call('Mark', 'ss', ['active', 'other'])
+  await mark(work, 'active', spare)
 }
 
 /** Writes nothing on a normal boot of a confirmed slot. */
@@ -147,7 +144,7 @@ async function confirm(work: RaucContext): Promise<void> {
   const { booted, variables = {} } = await readSlotState(work)
   const name = booted.bootname
   const isMarked = variables[`${name}_OK`] === '1' && variables[`${name}_TRY`] === '0'
-  if (!isMarked) await work.bus.call('Mark', 'ss', ['good', 'booted'])
+  if (!isMarked) await mark(work, 'good', booted)
   if (work.grubenv !== undefined)
     await writeVariables(work.grubenv, { PROVEN: name, [`${name}_VERSION`]: await runningVersion(work) })
   await writeFile(work.at(CONFIRMED_FILE), '')
@@ -160,20 +157,25 @@ async function stage(
   signal: AbortSignal,
 ): Promise<void> {
   signal.throwIfAborted()
-  const { spare } = await readSlotState(work)
-  await limitWrites(work, spare, release)
+  const slots = await readSlotState(work)
+  await limitWrites(work, slots.spare, release)
+  // Best effort: RAUC may run outside systemd.
+  if (release.weight !== undefined) await work.bus.setWeight(release.weight).catch(() => undefined)
   const reportProgress = monotonicProgress(onPercent)
   const write = async (file: string): Promise<string | undefined> => {
-    await check(work, { ...release, path: file }, spare)
+    await check(work, { ...release, path: file }, slots)
     return install(work, file, reportProgress, signal)
   }
   const refused = await write(release.path)
   const words =
     refused !== undefined && UNTRUSTED_FILESYSTEM.test(refused) ? await withTmpfsCopy(work, release, write) : refused
   if (words !== undefined) throw raucError(words)
-  const { spare: written } = await readSlotState(work)
+  const { spare: written, variables, primary } = await readSlotState(work)
+  // A RAUC that started before activate-installed=false was set has activated the slot.
+  if ((variables ? nextSlot(variables) : primary) === written.bootname) await mark(work, 'bad', written)
   checkVersion(written['bundle.version'], release)
-  await checkWritten(work.at(written.device), written)
+  const isCopy = written.type === 'raw' && !work.configuration.hasPostInstallHandler
+  if (isCopy) await checkWritten(work.at(written.device), written, work.at(release.path))
   reportProgress(100)
 }
 
@@ -209,7 +211,7 @@ async function withTmpfsCopy<T>(
 }
 
 /** Runs all checks that are possible before writing the slot. An unreadable bundle is left for RAUC to reject. */
-async function check(work: RaucContext, release: ReleaseFile, spare: RaucSlot): Promise<void> {
+async function check(work: RaucContext, release: ReleaseFile, { spare, hasOtherTargets }: SystemSlots): Promise<void> {
   const { bus, at } = work
   const info = await bus.call('Info', 's', [release.path]).catch((error: unknown) => {
     if (error instanceof BusRefusedError) return undefined
@@ -227,7 +229,7 @@ async function check(work: RaucContext, release: ReleaseFile, spare: RaucSlot): 
   const { size } = await stat(at(release.path))
   const room = await deviceBytes(at(spare.device))
   // The image is stored compressed, so the bundle size minus the signature is a lower bound.
-  if (room !== undefined && size - SIGNATURE_BYTES > room)
+  if (room !== undefined && !hasOtherTargets && size - SIGNATURE_BYTES > room)
     throw new UpdateRefusedError('TooBig', `the release has ${size} bytes, but the slot holds only ${room}`)
 }
 

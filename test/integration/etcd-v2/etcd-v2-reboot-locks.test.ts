@@ -6,6 +6,7 @@ import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { type EtcdV2Client, etcdV2Client } from '../../support/etcd-v2/json-client.ts'
 import { type Locksmith, locksmith } from '../../support/etcd-v2/locksmith.ts'
+import { firstStatus } from '../../support/fakes/simulated-update.ts'
 import { until } from '../../support/until.ts'
 import { type Api, MACHINES, MERGE, startApi } from '../api/raw.ts'
 
@@ -172,6 +173,34 @@ test('a paused policy releases locks but grants none, through either API', async
   await admin.patch(UpdatePolicy, 'resting', { type: 'merge', body: { spec: { paused: true } } })
   assert.is(await reboot({ group: 'resting', ask: 'steady-state' }), '200')
   assert.equal(await holdersOf('resting'), [])
+})
+
+test('a policy whose strategy is off grants no lock, through either API', async () => {
+  await create('off', { strategy: 'off' })
+  assert.is(await reboot({ group: 'off' }), '500 failed_lock')
+  assert.match(await locksmith(keys, 'off').lock('a'), 'its strategy is off')
+})
+
+test('machines that are not Ready and group limits count, through either API', async () => {
+  const limited = { maxUnavailable: 2, groups: [{ label: 'rack', maxUnavailable: 1 }] }
+  await create('racks', { ...limited, machineSelector: { matchExpressions: [{ key: 'rack', operator: 'Exists' }] } })
+  const machines = { down: 'a', neighbor: 'a', other: 'b' }
+  for (const [name, rack] of Object.entries(machines)) {
+    await api.ask('POST', MACHINES, { body: { metadata: { name, labels: { rack } } } })
+    const { conditions, bootID } = firstStatus(name) ?? {}
+    const status = { bootID, ...(name !== 'down' && { conditions }) }
+    await api.ask('PATCH', `${MACHINES}/${name}/status`, { type: MERGE, body: { status } })
+  }
+  // The machines follow the oldest policy that selects them.
+  for (const { metadata } of (await admin.list(UpdatePolicy)).items)
+    if (metadata.name !== 'racks') await admin.delete(UpdatePolicy, metadata.name)
+  const ctl = locksmith(keys, 'racks')
+  assert.match(await ctl.lock('neighbor'), '1 of rack=a may be down and 1 are')
+  assert.is(await ctl.lock('other'), 'ok')
+  assert.is((await admin.get(UpdatePolicy, 'racks')).status?.grants?.[0]?.bootID, firstStatus('other')?.bootID)
+  assert.is(await reboot({ group: 'racks', id: 'no-agent' }), '500 failed_lock')
+  assert.match(await ctl.lock('no-agent'), '2 may be down and 2 are')
+  for (const name of Object.keys(machines)) await api.ask('DELETE', `${MACHINES}/${name}`)
 })
 
 test('a cluster machine has one lock, whatever ID it sends', async () => {

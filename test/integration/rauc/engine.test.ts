@@ -1,10 +1,12 @@
 /** The real RAUC with the boot loader of `flotilla up`, in namespaces of their own. */
 import { randomBytes } from 'node:crypto'
-import { readFileSync, truncateSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { buildBundle, openSigner } from '../../../bin/cli/update/host/bundle.ts'
-import { exampleContent } from '../../../bin/cli/update/host/example.ts'
+import { EXAMPLE_COMPATIBLE, exampleContent } from '../../../bin/cli/update/host/example.ts'
+import { grubMenu } from '../../../bin/cli/update/host/grub-menu.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
 import { type RefusalReason, type ReleaseFile, UpdateRefusedError } from '../../../node-agent/update/engine.ts'
 import { updateEngineSuite } from '../../suites/update-engine-suite.ts'
 import { RAUC_HOST_REQUIREMENTS, type RaucHost, releases, startRaucHost, traces } from '../../support/lab/rauc-host.ts'
@@ -118,5 +120,65 @@ test('variables emptied by a power loss are recreated', async ({ host }) => {
     ],
   )
 })
+
+function editConfiguration({ at }: RaucHost, edit: (text: string) => string): void {
+  writeFileSync(at('/etc/rauc/system.conf'), edit(readFileSync(at('/etc/rauc/system.conf'), 'utf8')))
+}
+
+test('a RAUC that activates what it installs is reported, and its activation is undone', async ({ host }) => {
+  assert.is((await host.engine().look(signal)).setupFault, undefined)
+  editConfiguration(host, (text) => text.replace('activate-installed=false', ''))
+  await host.cut()
+  assert.match((await host.engine().look(signal)).setupFault ?? '', 'set activate-installed=false')
+  await host.engine().stage(await host.give(await made.file('2.0'), '2.0'), silent, signal)
+  await host.cut()
+  assert.is((await host.engine().look(signal)).version, '1.0')
+})
+
+test('a menu that reads another grubenv than RAUC writes is reported', async ({ host }) => {
+  const earlier = JSON.parse(readFileSync(join(import.meta.dirname, '../../fixtures/update-init-0.1.0.json'), 'utf8'))
+  mkdirSync(host.at('/boot/grub'))
+  writeFileSync(host.at('/boot/grub/custom.cfg'), earlier['/boot/grub/custom.cfg'])
+  const { setupFault = '' } = await host.engine().look(signal)
+  assert.match(setupFault, 'reads /boot/grub/grubenv, but RAUC writes /boot/grubenv')
+  writeFileSync(host.at('/boot/grub/custom.cfg'), grubMenu)
+  assert.is((await host.engine().look(signal)).setupFault, undefined)
+})
+
+test('a rescue slot is never written or activated', async ({ host }) => {
+  const rescue = '[slot.rescue.0]\ndevice=/dev/null\ntype=raw\nbootname=R\n\n[slot.rootfs.0]'
+  editConfiguration(host, (text) => text.replace('[slot.rootfs.0]', rescue))
+  await host.cut()
+  await host.engine().stage(await host.give(await made.file('2.0'), '2.0'), silent, signal)
+  await host.engine().activate(3, signal)
+  await host.cut()
+  assert.is((await host.engine().look(signal)).version, '2.0')
+  await host.engine().goBack(signal)
+  await host.cut()
+  assert.is((await host.engine().look(signal)).version, '1.0')
+})
+
+const MODIFIED_IMAGES = {
+  'a tar archive for an ext4 slot': { type: 'ext4', image: 'filename=rootfs.tar' },
+  'an image that a hook modifies': {
+    type: 'raw',
+    image: 'filename=rootfs.img\nhooks=post-install\n[hooks]\nfilename=hook',
+  },
+}
+for (const [name, { type, image }] of Object.entries(MODIFIED_IMAGES))
+  test(`${name} is staged`, async ({ host }) => {
+    editConfiguration(host, (text) => text.replaceAll('type=raw', `type=${type}`))
+    await host.cut()
+    const [cwd, bundle] = [tempDir(), join(tempDir(), '7.0.raucb')]
+    writeFileSync(join(cwd, 'rootfs.img'), randomBytes(20_000))
+    writeFileSync(join(cwd, 'hook'), '#!/bin/sh\necho modified 1<>"$RAUC_SLOT_DEVICE"\n', { mode: 0o755 })
+    await runOrThrow('tar', ['-cf', 'rootfs.tar', 'rootfs.img'], { cwd })
+    const update = `[update]\ncompatible=${EXAMPLE_COMPATIBLE}\nversion=7.0\n[bundle]\nformat=plain`
+    writeFileSync(join(cwd, 'manifest.raucm'), `${update}\n[image.rootfs]\n${image}\n`)
+    const { certificateFile, keyFile } = await made.signer
+    await runOrThrow('rauc', ['bundle', '--cert', certificateFile, '--key', keyFile, cwd, bundle])
+    await host.engine().stage(await host.give(bundle, '7.0'), silent, signal)
+    assert.is((await host.engine().look(signal)).slots[1]?.version, '7.0')
+  })
 
 test.run()

@@ -7,7 +7,7 @@
  */
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { Machine } from '../../../../crds/machine/machine.ts'
-import { explainLocksSuspended } from '../../../../crds/update-policy/reboot-locks.ts'
+import { rebootLocksOf } from '../../../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { type Identity, machineOf } from '../../../auth/identity.ts'
 import type { Authorizer } from '../../../auth/rbac/authorizer.ts'
@@ -32,6 +32,7 @@ import {
   semaphoreText,
 } from '../locksmith-semaphore.ts'
 import { type Draft, decide, type Write } from '../operations.ts'
+import { admitLocks } from '../reboot-lock-rules.ts'
 import type { NodeLookup, Tree } from '../tree.ts'
 import { type DecisionContext, inBytes, prepared, type Task, textOf, type Verdict, WRITE } from './decision.ts'
 
@@ -150,10 +151,15 @@ export class Semaphores {
         `this key holds the reboot locks of UpdatePolicy ${place.name}; acquire or release a lock, or delete the policy`,
       )
     if (next === undefined) return failure(209, 'the value must be {"semaphore":FREE,"max":ALL,"holders":[…]}')
-    const closed = addsHolder(policy, next) ? explainLocksSuspended(policy, now) : undefined
+    const locks = addsHolder(policy, next)
+      ? admitLocks(this.#registry, { ...policy, spec: next.spec }, rebootLocksOf(next), now)
+      : undefined
     // locksmith treats this as a lost race and retries later.
-    if (closed) return inBytes(failure(101, `[UpdatePolicy ${place.name} is not granting reboot locks: ${closed}]`))
-    const object = structuredClone(next) as unknown as ApiObject
+    if (typeof locks === 'string')
+      return inBytes(failure(101, `[UpdatePolicy ${place.name} is not granting reboot locks: ${locks}]`))
+    const object = structuredClone(
+      locks ? { ...next, status: { ...next.status, ...locks } } : next,
+    ) as unknown as ApiObject
     const written = prepared(() => prepareWrite(this.#registry, place, object, OWNERSHIP))
     return isFailure(written) ? inBytes(written) : written
   }

@@ -1,15 +1,12 @@
 /** Summarizes a rollout: progress, reboot slot holders, failures and waiting machines. */
-import {
-  assignMachines,
-  getUpdateState,
-  isSame,
-  releaseName,
-  type UpdateState,
-} from '../../../../controllers/update/members.ts'
+
+import { covers, getUpdateState, releaseName, type UpdateState } from '../../../../controllers/update/members.ts'
 import { reachedIn, stagesOf } from '../../../../controllers/update/stages.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { type Grant, holderOf, rebootLocksOf, wantsReboot } from '../../../../crds/update-policy/reboot-locks.ts'
+import { releaseOf } from '../../../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
+import { assignMachines } from '../../../../lib/fleet/reboot-membership.ts'
 import { summarizeUpdate } from '../../../cli/why/why-update.ts'
 import type { State, Tone } from '../format/states.ts'
 
@@ -42,7 +39,7 @@ export interface StageSummary {
 
 /** Empty for package updates, which have no release. */
 export function stagesIn({ spec, status }: Policy, machines: Machines): StageSummary[] {
-  const { release } = spec
+  const release = releaseOf({ spec, status })
   if (release === undefined) return []
   const holders = new Set(status?.holders)
   const members = machines.map((machine) => ({
@@ -82,10 +79,11 @@ export interface FailureSummary {
 
 const FAILED: ReadonlySet<string> = new Set(['Failed', 'FellBack', 'Blocked'])
 
-export function failuresIn({ spec: { release } }: Policy, machines: Machines): FailureSummary[] {
+export function failuresIn(policy: Policy, machines: Machines): FailureSummary[] {
+  const release = releaseOf(policy)
   return machines.flatMap(({ metadata: { name }, status }) => {
     const { phase = '', message = phase, rejected, failedBootLog } = status?.update ?? {}
-    const refusal = release && rejected?.find((each) => isSame(each, release))
+    const refusal = release && rejected?.find((each) => covers(each, release))
     if (refusal === undefined && !FAILED.has(phase)) return []
     return [{ name, why: refusal?.reason ?? message, log: failedBootLog }]
   })
@@ -105,7 +103,7 @@ export function waitingIn(policy: Policy, machines: Machines, now: Date): Waitin
   const whyOf = reasons(policy, now)
   const groups = new Map<string, string[]>()
   for (const machine of machines) {
-    const isAtRest = HAS_NOTHING_TO_DO.has(getUpdateState(machine, policy.spec.release)) && !wantsReboot(machine)
+    const isAtRest = HAS_NOTHING_TO_DO.has(getUpdateState(machine, releaseOf(policy))) && !wantsReboot(machine)
     if (isAtRest || holders.has(holderOf(machine))) continue
     const why = whyOf(machine)
     const names = groups.get(why)

@@ -1,6 +1,7 @@
 /** Rollout actions, equivalent to the `flotilla update` commands. */
 
 import { rebootLocksOf } from '../../../../crds/update-policy/reboot-locks.ts'
+import { releaseOf } from '../../../../crds/update-policy/release.ts'
 import { rollbackApproval } from '../../../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { ROLLOUT_ACTIONS, type Step } from '../../../cli/update/update-patches.ts'
@@ -12,7 +13,7 @@ export const POLICIES = '/apis/flotilla.dev/v1/updatepolicies'
 export function updateActions(policy: UpdatePolicy): Action[] {
   const { spec, status } = policy
   const { awaiting } = status ?? {}
-  const { version } = spec.release ?? {}
+  const { version } = releaseOf(policy) ?? {}
   const isGoingBack = version === undefined || spec.approvals?.includes(rollbackApproval(version))
   return [
     haltOrResume(policy),

@@ -1,7 +1,9 @@
 /** List and detail views of UpdatePolicies and their rollouts. */
+
 import { useMemo } from 'preact/hooks'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { evaluateWindows } from '../../../../crds/update-policy/reboot-windows.ts'
+import { releaseOf } from '../../../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { Actions } from '../components/actions.tsx'
@@ -55,6 +57,7 @@ function All() {
 
 function Headline({ policy }: { readonly policy: UpdatePolicy }) {
   const { metadata, spec, status } = policy
+  const release = releaseOf(policy)
   const { total = 0, updated = 0 } = status ?? {}
   const progressMessage = findCondition(status?.conditions, 'Progressing')?.message
   return (
@@ -62,7 +65,7 @@ function Headline({ policy }: { readonly policy: UpdatePolicy }) {
       <p class="bar">
         <StateMark state={policyState(policy)} />
         {spec.paused && <HaltedBy name={metadata.name} />}
-        {spec.release && <span>to {spec.release.version}</span>}
+        {release && <span>to {release.version}</span>}
         <progress value={updated} max={Math.max(1, total)} aria-label="Updated machines" />
         <span>
           {formatCount(updated)} of {formatCount(total)} machines

@@ -1,5 +1,6 @@
 /** An in-memory fleet that applies planned actions as the API server would. */
 import { plan } from '../../../../controllers/update/plan.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { isDraining } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
@@ -36,6 +37,7 @@ export class Fleet {
   readonly policies = new Map<string, UpdatePolicy>()
   readonly machines = new Map<string, Machine>()
   readonly servers = new Set<string>()
+  pods: readonly Pod[] = []
   now = START
 
   constructor(policies: readonly UpdatePolicy[], machines: readonly Machine[]) {
@@ -55,7 +57,7 @@ export class Fleet {
 
   /** Runs one reconcile on the view `seen`, and crashes after `most` writes. */
   control(seen = this.look(), most = Number.POSITIVE_INFINITY): number {
-    const { reports, changes } = plan({ ...seen, servers: this.servers, now: this.now })
+    const { reports, changes } = plan({ ...seen, servers: this.servers, listPods: () => this.pods, now: this.now })
     let left = most
     let written = 0
     for (const { policy, status, judged } of reports) {

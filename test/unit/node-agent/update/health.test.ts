@@ -22,7 +22,9 @@ test.after(() => void web.close())
 const port = () => (web.address() as AddressInfo).port
 
 const STATES: Readonly<Record<string, string>> = { 'web.service': 'active', 'db.service': 'failed' }
-const health = machineHealth({
+const options: Parameters<typeof machineHealth>[0] = {
+  reachServer: async () => {},
+  awaitedPods: () => undefined,
   driver: {
     observe: async (names) =>
       new Map(
@@ -41,7 +43,8 @@ const health = machineHealth({
     { type: 'NetworkReady', status: 'False', reason: '', message: 'no route', lastTransitionTime: '' },
     { type: 'NetworkReady', status: 'True', reason: '', message: '', lastTransitionTime: '' },
   ],
-})
+}
+const health = machineHealth(options)
 
 /** `why` is undefined if the gate passes. */
 const GATES: readonly { readonly title: string; readonly gate: () => HealthGate; readonly why: string | undefined }[] =
@@ -87,6 +90,28 @@ test('the failing gate with the shortest timeout is reported', async () => {
 test('running and failed units are recorded before a reboot', async () => {
   const noted = { failedUnits: ['db.service', 'old.service'], running: ['unit web.service'] }
   assert.equal(await health.before(signal), noted)
+})
+
+test('a machine that reaches no API server is unhealthy, whatever its gates', async () => {
+  const cutOff = machineHealth({ ...options, reachServer: () => Promise.reject(new Error('no route to host')) })
+  const illness = await cutOff.illness({ ...terms([]), timeoutMs: 60_000 }, signal)
+  assert.equal(illness, { why: 'no API server is reachable: no route to host', withinMs: 60_000 })
+})
+
+test('drained pods that the controller awaits fail the workloads gate', async () => {
+  const waiting = machineHealth({ ...options, awaitedPods: () => 'default/db-0' })
+  const illness = await waiting.illness(terms([{ workloadsBack: true }]), signal)
+  assert.is(illness?.why, 'drained pods are not ready: default/db-0')
+})
+
+test('a restart between two checks fails the workloads gate', async () => {
+  let restarts = 0
+  const workloads = async () => [{ name: 'unit web.service', isRunning: true, restarts }]
+  const flapping = machineHealth({ ...options, workloads })
+  const seen: boolean[] = []
+  for (restarts of [1, 1, 2, 2])
+    seen.push((await flapping.illness(terms([{ workloadsBack: true }]), signal)) === undefined)
+  assert.equal(seen, [true, true, false, true])
 })
 
 test.run()

@@ -56,7 +56,7 @@ async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boo
     looks: () => looks,
     saved: () => saved,
     /** Runs the loop until it is idle. Resolves with the reported status and the requeue delay. */
-    rest: async (desired: Desired, rules = evaluatePolicy(undefined, new Date(0))) => {
+    rest: async (desired: Desired | undefined, rules = evaluatePolicy(undefined, new Date(0))) => {
       for (let rounds = 0; rounds < MOST_ROUNDS; rounds++) {
         const againMs = await updater.round({ desired, isRebootAsked: false, generation: 1 }, async () => rules, signal)
         if (againMs !== 0) return { ...(told.at(-1) as UpdateReport), againMs }
@@ -81,24 +81,28 @@ test('a failed download is reported and retried with backoff', async () => {
   assert.is(fetches(), 4)
 })
 
-test('a release that keeps failing is rejected until its digest changes', async () => {
-  const { rest, fails, clocks, fetches } = await machine({ fetch: new DownloadError('WrongDigest', 'another file') })
-  let last = await rest(NEW)
-  while (last.phase === 'Failed') {
-    clocks.bootMs += last.againMs ?? 0
-    last = await rest(NEW)
-  }
-  assert.equal([last.phase, last.againMs, fetches()], ['Blocked', undefined, 12])
-  assert.match(last.journal.rejected[0]?.reason ?? '', 'WrongDigest')
-  fails.fetch = undefined
-  assert.is((await rest({ ...NEW, sha256: 'c'.repeat(64) })).phase, 'Staged')
-})
+for (const reason of ['Unreachable', 'NotFound', 'WrongDigest'] as const)
+  test(`a download that fails as ${reason} never causes a release to be rejected`, async () => {
+    const { rest, clocks, fails, saved } = await machine({ fetch: new DownloadError(reason, 'failed') })
+    for (let attempt = 0; attempt < 50; attempt++) clocks.bootMs += (await rest(NEW)).againMs ?? 0
+    assert.equal(saved().rejected, [])
+    fails.fetch = undefined
+    assert.is((await rest(NEW)).phase, 'Staged')
+  })
 
-test('an unreachable server never causes a release to be rejected', async () => {
-  const { rest, clocks, saved } = await machine({ fetch: new DownloadError('Unreachable', 'nobody answers') })
-  for (let attempt = 0; attempt < 50; attempt++) clocks.bootMs += (await rest(NEW)).againMs ?? 0
-  assert.equal(saved().rejected, [])
-})
+const RETRIES: Readonly<Record<string, readonly (Desired | undefined)[]>> = {
+  'its URL is corrected': [{ ...NEW, url: 'http://images/right' }],
+  'a setting changes': [{ ...NEW, allowDowngrade: true }],
+  'a halted rollout continues': [undefined, NEW],
+}
+for (const [change, requests] of Object.entries(RETRIES))
+  test(`a refused bundle is tried again when ${change}`, async () => {
+    const { rest, fails, saved } = await machine({ refuses: true })
+    assert.is((await rest(NEW)).phase, 'Blocked')
+    fails.refuses = false
+    for (const desired of requests) await rest(desired)
+    assert.equal([saved().progress.at, saved().rejected], ['staged', []])
+  })
 
 test('a release that the engine refuses is not fetched again', async () => {
   const { rest, fetches } = await machine({ refuses: true })

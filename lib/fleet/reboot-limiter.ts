@@ -1,8 +1,10 @@
 /** Decides whether one more machine may go down, given the policy's limits and groups and the servers' quorum. Pure. */
+import { nodeLabels } from '../../crds/kubernetes/node-labels.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
-import { strategyOf } from '../../crds/update-policy/reboot-locks.ts'
+import { holderOf, rebootLocksOf, strategyOf } from '../../crds/update-policy/reboot-locks.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { isReady } from './reboot-membership.ts'
 
 export interface Unavailable {
   /** Undefined for a holder that is not a Machine. */
@@ -19,8 +21,37 @@ export interface Servers {
 }
 
 export interface DisruptionLimiter {
-  /** Reserves capacity for the machine, or returns the limit that blocks it. */
-  claim(machine: Readonly<Machine>): string | undefined
+  /** Reserves capacity for the machine, or returns the limit that blocks it. Undefined is a host without an agent. */
+  claim(machine: Readonly<Machine> | undefined): string | undefined
+}
+
+/** Returns the slot holders and the machines that are down without a slot. */
+export function findUnavailable(
+  machines: readonly Readonly<Machine>[],
+  counted: readonly string[],
+  holders: readonly string[] = counted,
+): Unavailable[] {
+  const byHolder = new Map(machines.map((machine) => [holderOf(machine), machine]))
+  const unplanned = machines.filter((machine) => !isReady(machine) && !holders.includes(holderOf(machine)))
+  return [...counted.map((holder) => ({ machine: byHolder.get(holder) })), ...unplanned.map((machine) => ({ machine }))]
+}
+
+/** `addresses` are those of the running API servers. */
+export function serversOf(
+  policies: readonly Readonly<UpdatePolicy>[],
+  machines: readonly Readonly<Machine>[],
+  addresses: ReadonlySet<string>,
+): Servers {
+  const grants = policies.flatMap((policy) => rebootLocksOf(policy).grants)
+  const answering = machines.filter(({ status }) => status?.addresses?.some(({ address }) => addresses.has(address)))
+  const names = new Set(answering.map(({ metadata }) => metadata.name))
+  const holding = answering.filter((machine) => grants.some(({ holder }) => holder === holderOf(machine)))
+  const away = new Set([
+    ...grants.flatMap(({ machine, server }) => (server && machine) || []),
+    ...holding.map(({ metadata }) => metadata.name),
+  ])
+  const silent = [...away].filter((name) => !names.has(name))
+  return { count: addresses.size + silent.length, machines: new Set([...names, ...silent]), away }
 }
 
 /** `unavailable`: the machines that are or may be down, for any reason. */
@@ -35,17 +66,17 @@ export function createDisruptionLimiter(
   const limits = strategyOf(policy) === 'immediate' ? [] : limitsOf(policy, machines, () => ({ count, down }))
   return {
     claim: (machine) => {
-      const why = checkQuorum(machine, servers) ?? limits.map((limit) => limit(machine)).find(Boolean)
+      const why = (machine && checkQuorum(machine, servers)) ?? limits.map((limit) => limit(machine)).find(Boolean)
       if (why !== undefined) return why
-      if (servers.machines.has(machine.metadata.name)) servers.away.add(machine.metadata.name)
-      down.push(machine)
+      if (machine && servers.machines.has(machine.metadata.name)) servers.away.add(machine.metadata.name)
+      if (machine) down.push(machine)
       count++
       return undefined
     },
   }
 }
 
-type Limit = (machine: Readonly<Machine>) => string | undefined
+type Limit = (machine: Readonly<Machine> | undefined) => string | undefined
 
 function limitsOf(
   { spec }: Readonly<UpdatePolicy>,
@@ -59,8 +90,8 @@ function limitsOf(
   }
   const groups = (spec.groups ?? []).map(({ label, maxUnavailable }): Limit => {
     const sizes = countBy(machines, label)
-    return ({ metadata }) => {
-      const value = metadata.labels?.[label]
+    return (machine) => {
+      const value = machine && nodeLabels(machine)[label]
       if (value === undefined) return undefined
       const mostHere = maxUnavailableOf(maxUnavailable, sizes.get(value) ?? 0)
       const here = countBy(now().down, label).get(value) ?? 0
@@ -68,10 +99,10 @@ function limitsOf(
     }
   })
   const { spreadKey } = spec
-  const spread: Limit = ({ metadata }) => {
+  const spread: Limit = (machine) => {
     if (spreadKey === undefined) return undefined
-    const own = metadata.labels?.[spreadKey]
-    const other = now().down.find((each) => each.metadata.labels?.[spreadKey] !== own)
+    const own = machine && nodeLabels(machine)[spreadKey]
+    const other = now().down.find((each) => nodeLabels(each)[spreadKey] !== own)
     return other && `${other.metadata.name} of another ${spreadKey} is down`
   }
   return [whole, ...groups, spread]
@@ -79,8 +110,8 @@ function limitsOf(
 
 function countBy(machines: readonly Readonly<Machine>[], label: string): Map<string | undefined, number> {
   const counts = new Map<string | undefined, number>()
-  for (const { metadata } of machines) {
-    const value = metadata.labels?.[label]
+  for (const machine of machines) {
+    const value = nodeLabels(machine)[label]
     counts.set(value, (counts.get(value) ?? 0) + 1)
   }
   return counts

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { isOlder } from '../../../../../node-agent/update/rauc/release.ts'
+import { isOlder } from '../../../../crds/update-policy/release.ts'
 
 const test = suite('release version order')
 

@@ -1,0 +1,53 @@
+/**
+ * Tracks the pods that a drain evicted but that can run only on the same machine, such as those with a local volume.
+ * They are pending while the machine reboots, so no health gate would see them. The machine is uncordoned for them
+ * during its trial, and it passes only once they are ready. Pure.
+ */
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { AWAITED_PODS } from '../../crds/update-policy/reboot-locks.ts'
+import { controllerKind, controllerUid } from '../owner-references.ts'
+import { isActive, isReady } from '../pod-state.ts'
+
+/** Machine annotation: the controller UID of each pod that was ready before the drain, separated by commas. */
+export const DRAINED_OWNERS = 'flotilla.dev/update-drained'
+
+/** Called only for machines that hold a reboot slot. */
+export type ListPods = () => readonly Readonly<Pod>[]
+
+/** These pods are not drained, or need not become ready. */
+const IGNORED_OWNERS: ReadonlySet<string | undefined> = new Set([undefined, 'DaemonSet', 'Job', 'Node'])
+const MAX_LISTED = 5
+
+/** The value of `DRAINED_OWNERS`; undefined if there are none. */
+export function drainedOwners({ metadata }: Readonly<Machine>, listPods: ListPods): string | undefined {
+  const owners = listPods()
+    .filter((pod) => pod.spec.nodeName === metadata.name && isActive(pod) && isReady(pod))
+    .flatMap((pod) => (IGNORED_OWNERS.has(controllerKind(pod)) ? [] : (controllerUid(pod) ?? [])))
+  return owners.toSorted().join(',') || undefined
+}
+
+/** Lists the replacements that are unscheduled, or back on the machine but not ready. Undefined if there are none. */
+export function awaitedPods({ metadata }: Readonly<Machine>, listPods: ListPods): string | undefined {
+  const owners = metadata.annotations?.[DRAINED_OWNERS]?.split(',')
+  if (owners === undefined) return undefined
+  const missing = new Map<string | undefined, number>()
+  const count = (owner: string | undefined, by: number) => missing.set(owner, (missing.get(owner) ?? 0) + by)
+  for (const owner of owners) count(owner, 1)
+  const pods = listPods().filter(
+    (pod) => (pod.spec.nodeName || metadata.name) === metadata.name && missing.has(controllerUid(pod)) && isActive(pod),
+  )
+  for (const pod of pods.filter(isReady)) count(controllerUid(pod), -1)
+  const names = pods
+    .filter((pod) => !isReady(pod) && (missing.get(controllerUid(pod)) ?? 0) > 0)
+    .map((pod) => `${pod.metadata.namespace}/${pod.metadata.name}`)
+    .toSorted()
+  const more = names.length > MAX_LISTED ? ` and ${names.length - MAX_LISTED} more` : ''
+  return names.slice(0, MAX_LISTED).join(', ') + more || undefined
+}
+
+/** The annotation that passes `awaitedPods` on to the agent's health gate; undefined if it is current. */
+export function awaitedPodsPatch(machine: Readonly<Machine>, listPods: ListPods) {
+  const awaited = awaitedPods(machine, listPods)
+  return awaited === machine.metadata.annotations?.[AWAITED_PODS] ? undefined : { [AWAITED_PODS]: awaited ?? null }
+}
