@@ -141,7 +141,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     createDrain(all),
     createDisruption(all),
     createPersistentVolumes(all),
-    createUpdates(shared),
+    createUpdates(all),
     createPreemption({ ...all, withCluster: scheduler.withCluster }),
     createAutoscalers(shared),
   ])

@@ -255,7 +255,7 @@ function requestTrustedCAs(renewal: Renewal | undefined, { metadata }: Readonly<
 }
 
 async function createRegistrationAndUpdates(
-  { client, name, driver, dataDir, renewal, log }: AgentOptions,
+  { client, name, driver, dataDir, dockerSocket, renewal, log }: AgentOptions,
   manager: SubsystemState,
   readMachineFacts: () => Promise<MachineFacts>,
 ): Promise<{ readonly register: Registration; readonly updates: MachineUpdates }> {
@@ -272,7 +272,7 @@ async function createRegistrationAndUpdates(
   const conditions = async () =>
     statusChange({ metadata: { name } }, await readMachineFacts(), new Date())?.conditions ?? []
   const pods = () => manager.pods
-  const updates = machineUpdates({ client, driver, dataDir, bootID, pods, conditions, onState, log })
+  const updates = machineUpdates({ client, driver, dataDir, dockerSocket, bootID, pods, conditions, onState, log })
   return { register, updates }
 }
 
