@@ -156,5 +156,3 @@ function decode(raw: string): string | undefined {
   if (/%(?![0-9a-fA-F]{2})/.test(raw)) return undefined
   return raw.replace(/%[0-9a-fA-F]{2}/g, (hex) => String.fromCharCode(Number.parseInt(hex.slice(1), 16)))
 }
-
-export { type LegacySettings as EtcdV2Settings, legacyListeners as etcdV2Forwards } from './listeners.ts'

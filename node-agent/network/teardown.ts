@@ -3,6 +3,7 @@
 import { removeDnsAddress } from '../dns/address.ts'
 import { lastKnown } from '../last-known.ts'
 import { daemonFile } from './docker/daemon.ts'
+import { DAEMON_FILE } from './docker/settings.ts'
 import { syncAcceptRules } from './firewall.ts'
 import { syncTrustedZone } from './firewalld.ts'
 import { allowLoopback, apply, observe } from './kernel.ts'
@@ -27,11 +28,14 @@ export async function tearDownNetwork(table: Table): Promise<void> {
 }
 
 /** For a machine whose agent has stopped. Returns false if it was not in a pod network. */
-export async function leaveNetwork(dataDir: string): Promise<boolean> {
+export async function leaveNetwork(dataDir: string, print?: (text: string) => Promise<void>): Promise<boolean> {
   const copies = lastKnown(dataDir, SUBNETS_FILE, () => 0)
   if ((await copies.read()) === undefined) return false
   await tearDownNetwork(createTable())
-  await daemonFile(dataDir).restore()
   await copies.remove()
+  if (await daemonFile(dataDir).restore())
+    await print?.(
+      `${DAEMON_FILE}: restored; run "systemctl restart docker", or containers have no DNS and no outside access`,
+    )
   return true
 }

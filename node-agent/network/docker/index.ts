@@ -34,7 +34,7 @@ import {
 
 /** The result of a round. Without a reason, Docker has joined, will join when it starts, or is not meant to. */
 export interface OverlayState {
-  readonly reason?: 'DockerRestartPending' | 'DockerNotInNetwork'
+  readonly reason?: 'DockerRestartPending' | 'DockerNotInNetwork' | 'NoRangeForPods'
   readonly message?: string
 }
 
@@ -128,10 +128,16 @@ function createRound({ dockerOverlay, dataDir, log }: OverlayOptions) {
       return {}
     } catch (error) {
       warnOnce("cannot configure Docker's default bridge", error)
-      const message = `"docker run" containers are not in the pod network: ${(error as Error).message}`
-      return { reason: 'DockerNotInNetwork', message, ...(!(error instanceof OverlayConflict) && { isBrief: true }) }
+      return failure(target, error as Error)
     }
   }
+}
+
+function failure(target: Attempt['target'], error: Error): Outcome {
+  if (target !== 'none' && target.docker === target.range)
+    return { reason: 'NoRangeForPods', message: `Docker's default bridge has the whole range: ${error.message}` }
+  const message = `"docker run" containers are not in the pod network: ${error.message}`
+  return { reason: 'DockerNotInNetwork', message, ...(!(error instanceof OverlayConflict) && { isBrief: true }) }
 }
 
 function pending(cause: string): OverlayState {
