@@ -19,7 +19,7 @@ test('dockerd is version 28 or later', async () => {
 
 for (const [group = '', ...filters] of [
   ['integration', 'integration/pods/'],
-  ['lab', 'lab/pods', 'lab/network'],
+  ['lab', 'lab/pods', 'lab/network', 'lab/docker-overlay'],
 ])
   test(`${filters.join(' and ')} pass`, async () => {
     const argv = ['node_modules/.bin/tsx', 'test/run.ts', group, ...filters]
