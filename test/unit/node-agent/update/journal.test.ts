@@ -56,4 +56,15 @@ test('a corrupt journal is logged and treated as empty', async () => {
   assert.match(readFileSync(place, 'utf8'), '"keptBootID":"x"')
 })
 
+test('a bundle that 0.1.0 refused gets a source, and a release that failed to boot does not', async () => {
+  const dataDir = tempDir()
+  const journal = openJournal(dataDir, { error: () => {} })
+  const reasons = ['Incompatible: the file holds 3.0', '2.0 did not boot']
+  await journal.save({ ...EMPTY_JOURNAL, rejected: reasons.map((reason) => ({ version: '2.0', reason })) })
+  assert.equal(
+    (await journal.load()).rejected.map(({ source }) => source),
+    ['', undefined],
+  )
+})
+
 test.run()
