@@ -2,6 +2,7 @@
 import { SLOT_ANNOTATION } from '../../../controllers/update/reboot-slot.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
@@ -82,8 +83,9 @@ function obstacles({ spec }: Readonly<Machine>): string[] {
 function otherConditions({ status }: Readonly<Machine>): string[] {
   return (status?.conditions ?? [])
     .filter(
-      ({ type, status }) =>
-        type !== 'Ready' && (isPressure(type) ? status === 'True' : status !== 'True' || type === DRAINED),
+      ({ type, status, reason }) =>
+        isDockerOverlayProblem({ reason }) ||
+        (type !== 'Ready' && (isPressure(type) ? status === 'True' : status !== 'True' || type === DRAINED)),
     )
     .map(({ type, reason, message }) => `${type}: ${reason}: ${message}`)
 }

@@ -6,6 +6,7 @@ import { existsSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import type Dockerode from 'dockerode'
 import type { Logger } from 'pino'
+import type { DockerOverlayReason } from '../../../crds/machine/docker-overlay.ts'
 import { overlap, parseEnclosingRange } from '../../../crds/subnet/ipv4-range.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
@@ -34,7 +35,7 @@ import {
 
 /** The result of a round. Without a reason, Docker has joined, will join when it starts, or is not meant to. */
 export interface OverlayState {
-  readonly reason?: 'DockerRestartPending' | 'DockerNotInNetwork' | 'NoRangeForPods'
+  readonly reason?: DockerOverlayReason
   readonly message?: string
 }
 
