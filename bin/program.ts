@@ -11,6 +11,7 @@ import { addEtcdV2Commands } from './cli/etcd-v2/commands.ts'
 import { addMachineCommands } from './cli/machines/commands.ts'
 import { addImageCommands } from './cli/machines/image-commands.ts'
 import { addObjectCommands } from './cli/objects/commands.ts'
+import { addOsCommands } from './cli/os/commands.ts'
 import { type Io, processIo } from './cli/terminal/io.ts'
 import { addUnitCommands } from './cli/units/commands.ts'
 import { addUpdateCommands } from './cli/update/commands.ts'
@@ -27,7 +28,7 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
   'Inspect and troubleshoot:': ['status', 'why', 'journal', 'top', 'exec'],
   'Maintain machines:': ['cordon', 'uncordon', 'drain', 'reboot', 'update', 'machine'],
-  'Set up hosts:': ['install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
+  'Set up hosts:': ['os', 'install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
   'Access and security:': ['user', 'certs', 'authority', 'secrets'],
   'Storage and backup:': ['backup', 'restore', 'cluster'],
   'Use the etcd v2 and fleet APIs:': ['lock', 'elect', 'discovery', 'fleet-socket'],
@@ -61,6 +62,7 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addMachineCommands(program, io)
   addUpdateCommands(program, io)
   addImageCommands(program, io)
+  addOsCommands(program, io)
   addMemberCommands(program, io)
   addCloudConfigCommands(program, io)
   addAuthorityCommands(program, io)
