@@ -1,5 +1,5 @@
 /**
- * The test runner: `tsx test/run.ts unit|integration|lab|faults|all|extended [part of a path …]`.
+ * The test runner: `tsx test/run.ts unit|integration|lab|faults|vm|all|extended [part of a path …]`.
  *
  * uvu alone runs all files in one process, accepts a file that forgot `.run()` and hangs on an open handle. Here every
  * file has its own process and deadline, and is judged by its summary, its exit and what it left behind.

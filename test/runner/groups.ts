@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os'
 import { join, relative } from 'node:path'
 import type { Lanes } from './lanes.ts'
 
-export type GroupName = 'unit' | 'integration' | 'lab' | 'faults'
+export type GroupName = 'unit' | 'integration' | 'lab' | 'faults' | 'vm'
 
 /** A lane runs one file or one batch at a time. */
 export interface Group extends Lanes {
@@ -29,6 +29,7 @@ export const GROUPS: Readonly<Record<GroupName, Group>> = {
   integration: { name: 'integration', lanes: availableParallelism(), spareLanes: 6, batch: 1, deadlineMs: 60_000 },
   lab: { name: 'lab', lanes: 2, spareLanes: 6, batch: 1, deadlineMs: 120_000 },
   faults: { name: 'faults', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 600_000 },
+  vm: { name: 'vm', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 7_200_000 },
 }
 
 /**
