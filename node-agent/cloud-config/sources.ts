@@ -1,8 +1,11 @@
-/** Finds the cloud-config at boot: on the kernel command line, on a config drive, or in a local file. */
+/** Finds the cloud-config at boot: on the kernel command line, on a drive, in a local file or in a metadata service. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { MAX_BYTES } from './format.ts'
+import { type Metadata, type Request, readMetadataService, readNoCloud, readOpenStack } from './platforms.ts'
+
+export type { Metadata }
 
 export interface Source {
   /** The path or URL to show to the user. */
@@ -12,29 +15,25 @@ export interface Source {
   readonly metadata?: Metadata | undefined
 }
 
-export interface Metadata {
-  readonly hostname?: string | undefined
-  readonly keys: readonly string[]
-}
-
 const CONFIG_DRIVE = '/media/configdrive'
+const NOCLOUD_DRIVE = '/media/cidata'
 const LOCAL_FILE = '/etc/flotilla/cloud-config.yaml'
 const FETCH_TIMEOUT_MS = 10_000
 
 /** The source is unreachable; a retry may succeed. */
 export class SourceUnavailableError extends Error {}
 
-/** Returns the first source that exists. Never queries a metadata service. */
+/** Returns the first source that exists. Queries a metadata service only if the kernel command line names one. */
 export async function findSource(root: string, signal: AbortSignal): Promise<Source | undefined> {
-  const url = urlFromKernelCommandLine((await read(join(root, 'proc/cmdline')))?.toString() ?? '')
+  const readInRoot = (path: string) => read(join(root, path))
+  const commandLine = (await readInRoot('/proc/cmdline'))?.toString() ?? ''
+  const url = urlFromKernelCommandLine(commandLine)
   if (url !== undefined) return fetchSource(url, signal)
-  const drive = join(root, CONFIG_DRIVE, 'openstack/latest')
-  const userData = await read(join(drive, 'user_data'))
-  const metadata = metadataOf((await read(join(drive, 'meta_data.json')))?.toString())
-  if (userData || metadata)
-    return { name: `${CONFIG_DRIVE}/openstack/latest/user_data`, bytes: userData ?? Buffer.alloc(0), metadata }
-  const bytes = await read(join(root, LOCAL_FILE))
-  return bytes && { name: LOCAL_FILE, bytes }
+  const drive = (await readOpenStack(CONFIG_DRIVE, readInRoot)) ?? (await readNoCloud(NOCLOUD_DRIVE, readInRoot))
+  if (drive !== undefined) return drive
+  const bytes = await readInRoot(LOCAL_FILE)
+  if (bytes !== undefined) return { name: LOCAL_FILE, bytes }
+  return readMetadataService(commandLine, (location, request) => download(location, signal, request))
 }
 
 /** Reads the last `cloud-config-url=`, which may be spelled with underscores. */
@@ -43,19 +42,25 @@ export function urlFromKernelCommandLine(commandLine: string): string | undefine
   return found.at(-1)
 }
 
-interface FetchOptions {
-  readonly headers?: Readonly<Record<string, string>>
+interface FetchOptions extends Request {
   readonly maxBytes?: number
   readonly timeoutMs?: number
 }
 
 /** Rejects with SourceUnavailableError if a retry may succeed. */
 export async function fetchSource(url: string, signal: AbortSignal, options: FetchOptions = {}): Promise<Source> {
-  const { headers = {}, maxBytes = MAX_BYTES, timeoutMs = FETCH_TIMEOUT_MS } = options
+  const bytes = await download(url, signal, options)
+  if (bytes === undefined) throw new RangeError(`${url} returned 404: check that the file is at this URL`)
+  return { name: url, bytes }
+}
+
+async function download(url: string, signal: AbortSignal, options: FetchOptions = {}): Promise<Buffer | undefined> {
+  const { method = 'GET', headers = {}, absentOn = [], maxBytes = MAX_BYTES, timeoutMs = FETCH_TIMEOUT_MS } = options
   if (!/^https?:\/\//.test(url) || !URL.canParse(url))
     throw new Error(`${url} is not a valid cloud-config URL: it must begin with http:// or https://`)
-  const bytes = await withDeadline(signal, timeoutMs, async (deadline) => {
-    const response = await fetch(url, { headers, signal: deadline })
+  return withDeadline(signal, timeoutMs, async (deadline) => {
+    const response = await fetch(url, { method, headers, signal: deadline })
+    if (response.status === 404 || absentOn.includes(response.status)) return undefined
     if (response.status >= 500) throw new Error(`the server returned ${response.status}`)
     if (!response.ok) throw new RangeError(`${url} returned ${response.status}: check that the file is at this URL`)
     return boundedBody(response, url, maxBytes)
@@ -64,7 +69,6 @@ export async function fetchSource(url: string, signal: AbortSignal, options: Fet
     const why = cause.cause instanceof Error ? cause.cause.message : cause.message
     throw new SourceUnavailableError(`${url} cannot be fetched: ${why}`, { cause })
   })
-  return { name: url, bytes }
 }
 
 async function boundedBody({ body }: Response, url: string, maxBytes: number): Promise<Buffer> {
@@ -76,17 +80,6 @@ async function boundedBody({ body }: Response, url: string, maxBytes: number): P
     chunks.push(chunk)
   }
   return Buffer.concat(chunks)
-}
-
-/** Parses OpenStack's meta_data.json. */
-function metadataOf(text: string | undefined): Metadata | undefined {
-  if (text === undefined) return undefined
-  const { hostname, public_keys: keys } = JSON.parse(text) as { hostname?: unknown; public_keys?: unknown }
-  const all = typeof keys === 'object' && keys !== null ? Object.values(keys) : []
-  return {
-    hostname: typeof hostname === 'string' ? hostname : undefined,
-    keys: all.filter((key) => typeof key === 'string').map((key) => key.trim()),
-  }
 }
 
 async function read(path: string): Promise<Buffer | undefined> {
