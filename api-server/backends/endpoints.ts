@@ -134,6 +134,6 @@ function backendOfUnit(registry: Registry, name: string, port: number): Backend 
   const { spec, status } = objectOf(entry) as Readonly<Unit>
   const isDeclared = spec.ports?.some((one) => one.port === port && isTcp(one))
   return isDeclared && status?.machineName && status.currentState === 'launched'
-    ? { machine: status.machineName, port }
+    ? { machine: status.machineName, port, isUnit: true }
     : undefined
 }

@@ -8,12 +8,14 @@ export interface TunnelTarget {
   readonly port: number
   /** Absent for a port of the machine itself. Without `uid`, any pod of that name matches. */
   readonly pod?: { readonly namespace: string; readonly name: string; readonly uid?: string | undefined }
+  /** The port is a unit's, which may listen only on the loopback address. */
+  readonly isUnit?: boolean
 }
 
-export function tunnelQuery({ port, pod }: TunnelTarget): URLSearchParams {
+export function tunnelQuery({ port, pod, isUnit }: TunnelTarget): URLSearchParams {
   return new URLSearchParams({
     port: String(port),
-    ...(pod ? { namespace: pod.namespace, pod: pod.name } : { machine: 'true' }),
+    ...(pod ? { namespace: pod.namespace, pod: pod.name } : { machine: isUnit ? 'unit' : 'pod' }),
     ...(pod?.uid && { uid: pod.uid }),
   })
 }
@@ -24,5 +26,5 @@ export function parseTunnelQuery(query: URLSearchParams): TunnelTarget | undefin
   if (!Number.isInteger(port) || port < 1 || port > 65_535) return undefined
   const [namespace, name] = [query.get('namespace'), query.get('pod')]
   if (namespace && name) return { port, pod: { namespace, name, uid: query.get('uid') ?? undefined } }
-  return query.has('machine') ? { port } : undefined
+  return query.has('machine') ? { port, isUnit: query.get('machine') === 'unit' } : undefined
 }

@@ -1,7 +1,7 @@
 /** Connects the API server to a port of a pod or of this machine, for proxies, webhooks and aggregated APIs. */
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
-import { connect } from 'node:net'
+import { connect, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { parseTunnelQuery, TUNNEL_PROTOCOL, type TunnelTarget } from '../../lib/fleet/tunnel.ts'
 import { splice } from '../../lib/http/splice.ts'
@@ -25,17 +25,26 @@ export async function acceptTunnel(
   if (target === undefined) return refuseUpgrade(socket, 400, 'a tunnel requires a port, and a pod or the machine')
   const host = target.pod ? addressOf(target.pod, pods) : request.socket.localAddress
   if (host === undefined) return refuseUpgrade(socket, 503, `pod "${target.pod?.name}" is not running on its machine`)
-  const backend = connect({ host, port: target.port, allowHalfOpen: true, noDelay: true })
-  try {
-    await withDeadline(undefined, scaledTimeout(CONNECT_TIMEOUT_MS), (signal) => once(backend, 'connect', { signal }))
-  } catch (error) {
-    backend.destroy()
-    return refuseUpgrade(socket, 503, (error as Error).message)
-  }
+  const backend = await dial(host, target.port)
+    .catch((error: Error) => (target.isUnit ? dial('127.0.0.1', target.port) : Promise.reject(error)))
+    .catch((error: Error) => error)
+  if (backend instanceof Error) return refuseUpgrade(socket, 503, backend.message)
   request.socket.setKeepAlive(true, TCP_KEEP_ALIVE_MS)
   socket.write(`HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: ${TUNNEL_PROTOCOL}\r\n\r\n`)
   backend.write(head)
   await splice(socket, backend)
+}
+
+async function dial(host: string, port: number): Promise<Socket> {
+  const socket = connect({ host, port, allowHalfOpen: true, noDelay: true })
+  socket.on('error', () => socket.destroy())
+  try {
+    await withDeadline(undefined, scaledTimeout(CONNECT_TIMEOUT_MS), (signal) => once(socket, 'connect', { signal }))
+    return socket
+  } catch (error) {
+    socket.destroy()
+    throw error
+  }
 }
 
 /** The address that Docker assigned to the pod's running sandbox. */

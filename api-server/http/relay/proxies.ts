@@ -3,6 +3,7 @@ import { type ClientRequest, request as httpRequest, type IncomingMessage, type 
 import { Machine, Node, Pod } from '../../../crds/index.ts'
 import { MONITORING_PATHS } from '../../../lib/fleet/stats-summary.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { admitConnect } from '../../admission/unstored-requests.ts'
 import type { Backends } from '../../backends/index.ts'
 import { startTls } from '../../backends/service-agent.ts'
 import { objectOf } from '../../registry/entry.ts'
@@ -41,7 +42,7 @@ interface ProxyCall {
 
 export function createProxyRelays(registry: Registry, backends: Backends): FindRelay {
   const limit = createUserLimit()
-  return (request, trimmedPath) => {
+  return (request, trimmedPath, query) => {
     const [prefix] = PROXY_PATH.exec(trimmedPath) ?? []
     const target = prefix && parseResourcePath(prefix, registry.feed.kinds)
     if (!prefix || !target) return undefined
@@ -50,10 +51,15 @@ export function createProxyRelays(registry: Registry, backends: Backends): FindR
     if (verb === undefined) throw methodNotAllowed()
     const [path = ''] = url.slice(prefix.length).split('?', 1)
     const call = { request, target, prefix, path, search: url.slice(prefix.length + path.length) }
+    const destination = target.kind === Node ? toAgent(registry, backends, call) : toWorkload(backends, call, limit)
     return {
+      ...destination,
       record: { target, verb, isLongRunning: true },
       authorize: (access) => void access.authorize(request, verb, target),
-      ...(target.kind === Node ? toAgent(registry, backends, call) : toWorkload(backends, call, limit)),
+      open: async (headers, caller, signal) => {
+        await admitConnect(registry, { ...target, subresource: `proxy${path}` }, query, caller.identity)
+        return destination.open(headers, caller, signal)
+      },
     }
   }
 }

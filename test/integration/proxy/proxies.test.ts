@@ -1,4 +1,4 @@
-/** The proxy subresources of Services and nodes, through a real agent. Those of pods are in test/lab/monitoring.test.ts. */
+/** The proxy subresources of Services and nodes, through a real agent. Those of pods are in test/faults/monitoring. */
 import { createHash, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type RequestListener } from 'node:http'
