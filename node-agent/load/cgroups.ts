@@ -8,11 +8,13 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { MemoryUsage, Usage } from './usage.ts'
 
-type Tree = 'cpuacct' | 'memory' | 'pids' | 'unified'
+type Tree = 'blkio' | 'cpu' | 'cpuacct' | 'memory' | 'pids' | 'unified'
 /** The path of a cgroup in each hierarchy. */
 export type Group = (tree: Tree) => string | undefined
 
 export interface Cgroups {
+  /** Returns '' if the hierarchy has no such file. */
+  read(group: Group, tree: Tree, file: string): string
   /** Omits values that are not accounted. Returns `known` without further reads if the CPU time is unchanged. */
   usageOf(group: Group, known?: Usage): Usage
   /** The cgroups of a systemd instance's units, by unit name. `from` is that instance's own cgroup. */
@@ -27,6 +29,7 @@ export function openCgroups(root = '/sys/fs/cgroup'): Cgroups {
     return path === undefined ? '' : readText(join(tree === 'unified' ? unified : join(root, tree), path, file))
   }
   return {
+    read,
     usageOf: (group, known) => {
       const cpuNs =
         parseCounter(read(group, 'cpuacct', 'cpuacct.usage')) ?? parseCpuStat(read(group, 'unified', 'cpu.stat'))
@@ -83,7 +86,7 @@ export function readText(path: string): string {
   }
 }
 
-function parseCounter(text: string): number | undefined {
+export function parseCounter(text: string): number | undefined {
   return /^\d+\s*$/.test(text) ? Number(text) : undefined
 }
 
@@ -113,7 +116,7 @@ function memoryOf(
 }
 
 /** Reads a field from `name value` lines. */
-function fieldOf(text: string, name: string): number | undefined {
+export function fieldOf(text: string, name: string): number | undefined {
   const [, value] = new RegExp(`^${name} (\\d+)`, 'm').exec(text) ?? []
   return value === undefined ? undefined : Number(value)
 }

@@ -72,7 +72,7 @@ export async function takeSample(
  * Prefers the root cgroup, because /proc shows the whole host inside a container or isolated machine. On the host's
  * real root, cgroup v2 reports no memory.
  */
-function machineUsage(cgroups: Cgroups): UsageSample['machine'] {
+export function machineUsage(cgroups: Cgroups): UsageSample['machine'] {
   const root = cgroups.usageOf(() => '/')
   return {
     cpuNs: root.cpuNs ?? busyNs(readText('/proc/stat')),

@@ -18,6 +18,8 @@ export interface EngineContainer {
   readonly pid: number
   readonly address: string | undefined
   readonly hasTerminal: boolean
+  /** Docker's log file, once the container has been started. */
+  readonly logPath?: string | undefined
   /** Docker no longer has it; it is known from the agent's record (history.ts). */
   readonly isRemoved?: true
 }
@@ -93,6 +95,7 @@ function toEngineContainer({
   Config,
   State,
   Image,
+  LogPath,
   NetworkSettings,
 }: Dockerode.ContainerInspectInfo): EngineContainer {
   const networks = Object.values(NetworkSettings.Networks ?? {})
@@ -110,6 +113,7 @@ function toEngineContainer({
     pid: State.Pid,
     address: networks.map(({ IPAddress }) => IPAddress).find(Boolean),
     hasTerminal: Config.Tty === true,
+    logPath: LogPath || undefined,
   }
 }
 

@@ -1,8 +1,8 @@
 /**
- * The agent's HTTPS endpoint for logs, status and commands.
+ * The agent's HTTPS endpoint for logs, status, commands and metrics.
  *
- * Only the API server may call it: mutual TLS requires a certificate from the fleet's CA with the API server's name.
- * The API server authenticates and authorizes users.
+ * The API server may call all of it, with a certificate from the fleet's CA that has its name, and authorizes users
+ * itself. Other clients can reach only the read-only monitoring paths; see delegated-access.ts.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { createServer, type Server } from 'node:https'
@@ -12,15 +12,19 @@ import type { TLSSocket } from 'node:tls'
 import type { Logger } from 'pino'
 import { checkUnitName } from '../../crds/unit/unit-name.ts'
 import { type LoadSeries, STATS_HISTORY } from '../../lib/fleet/load-history.ts'
-import { STATS_SUMMARY } from '../../lib/fleet/stats-summary.ts'
+import { MONITORING_PATHS, STATS_SUMMARY } from '../../lib/fleet/stats-summary.ts'
 import { TUNNEL_PATH } from '../../lib/fleet/tunnel.ts'
+import { withoutQuery } from '../../lib/http/query.ts'
 import { cannotListen, closeOnCertificateExpiry, isPeerCertificateExpired } from '../../lib/http/serve.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { MachineLoad } from '../load/index.ts'
 import type { OwnTls, Renewal } from '../machine/certificate.ts'
+import { EXPOSITION_TYPE } from '../monitoring/exposition.ts'
+import { renderMetrics } from '../monitoring/index.ts'
 import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { type ActionEvent, type ActionSubject, checkInstalled, handleAction, parseAction } from './action.ts'
+import type { DelegatedAccess, Denial } from './delegated-access.ts'
 import { acceptExec } from './exec.ts'
 import { listen } from './listen.ts'
 import { parseLog, sendLog } from './log.ts'
@@ -44,6 +48,8 @@ interface ServeOptions extends ServeSettings {
   readonly load: MachineLoad
   /** The pods as of the last Docker query. Default: none. */
   readonly pods?: () => readonly ObservedPod[]
+  /** Without it, only the API server is admitted. */
+  readonly access?: DelegatedAccess
   /** Default: /run/docker.sock. */
   readonly dockerSocket?: string | undefined
   /** Called after a manual action on a unit. */
@@ -65,9 +71,10 @@ const MAX_SESSIONS = 128
 /** Counted separately, so that proxied traffic cannot lock out logs and exec. */
 const MAX_TUNNELS = 512
 const MAX_CONNECTIONS = 1_024
-const STRICT_TLS = {
+/** A client certificate is optional in the handshake, and checked for each request. */
+const TLS = {
   requestCert: true,
-  rejectUnauthorized: true,
+  rejectUnauthorized: false,
   minVersion: 'TLSv1.2',
 } as const
 const HANDSHAKE_TIMEOUT_MS = 5_000
@@ -77,14 +84,16 @@ const tooMany = (limit: number) => [503, `more than ${limit} sessions are open o
 /** Resolves when listening. Rejects if the address is in use or the certificates are invalid. */
 export async function serveAgent(options: ServeOptions): Promise<AgentEndpoint> {
   const { host, port, tls, followTls, log, signal } = options
-  const server = createServer({ ...tls, ...STRICT_TLS, handshakeTimeout: scaledTimeout(HANDSHAKE_TIMEOUT_MS) })
+  const timeoutMs = scaledTimeout(HANDSHAKE_TIMEOUT_MS)
+  const timeouts = { handshakeTimeout: timeoutMs, headersTimeout: timeoutMs, connectionsCheckingInterval: timeoutMs }
+  const server = createServer({ ...tls, ...TLS, ...timeouts })
   server.maxConnections = MAX_CONNECTIONS
   const containers = createContainerRoutes(options.dockerSocket)
   const endpoint: Endpoint = { ...options, containers, sessions: { open: 0 }, tunnels: { open: 0 } }
   server.on('request', (request, response) => void handleRequest(request, response, endpoint))
   server.on('upgrade', (request, socket, head) => void upgrade(request, socket, head, endpoint))
   server.on('tlsClientError', (error) => log.debug({ err: error }, 'TLS handshake failed'))
-  followTls?.((renewed) => server.setSecureContext({ ...renewed, minVersion: STRICT_TLS.minVersion }))
+  followTls?.((renewed) => server.setSecureContext({ ...renewed, minVersion: TLS.minVersion }))
   closeOnCertificateExpiry(server)
   const closed = closeOn(signal, server)
   await listen(server, host, port).catch((cause: unknown) => {
@@ -135,11 +144,14 @@ async function handleRequest(request: IncomingMessage, response: ServerResponse,
 async function route(
   request: IncomingMessage,
   response: ServerResponse,
-  { driver, load, containers, sessions, onAction = () => {} }: Endpoint,
+  { driver, load, pods, access, containers, sessions, onAction = () => {} }: Endpoint,
   signal: AbortSignal,
 ): Promise<void> {
-  if (!isApiServer(request)) return sendStatus(response, ...FORBIDDEN)
+  const denial = isApiServer(request) ? undefined : await checkOtherClient(request, access)
+  if (denial) return sendStatus(response.setHeader('connection', 'close'), ...denial)
   const url = new URL(request.url ?? '/', 'https://agent')
+  const metrics = await renderMetrics(url.pathname, load, pods?.() ?? [])
+  if (metrics !== undefined) return void response.writeHead(200, { 'content-type': EXPOSITION_TYPE }).end(metrics)
   if (url.pathname === '/healthz') return void response.end('ok')
   if (url.pathname === STATS_SUMMARY) return sendJson(response, await load.summary())
   if (url.pathname === STATS_HISTORY) return sendJson(response, historyFor(load, url.searchParams))
@@ -151,6 +163,14 @@ async function route(
     return sendStatus(response, ...tooMany(MAX_SESSIONS))
   if (typeof handle !== 'function') return sendStatus(response, handle.code, handle.message)
   await handle({ driver, onAction, request, response, signal })
+}
+
+async function checkOtherClient(
+  request: IncomingMessage,
+  access: DelegatedAccess | undefined,
+): Promise<Denial | undefined> {
+  const subresource = MONITORING_PATHS.get(withoutQuery(request.url ?? ''))
+  return access && subresource && request.method === 'GET' ? access(request, subresource) : FORBIDDEN
 }
 
 function sendJson(response: ServerResponse, value: unknown): void {
@@ -177,7 +197,11 @@ async function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, e
   socket.on('error', () => socket.destroy())
   sessions.open += 1
   try {
-    if (!isApiServer(request)) refuseUpgrade(socket, ...FORBIDDEN)
+    if (!isApiServer(request))
+      refuseUpgrade(
+        socket.once('finish', () => socket.destroy()),
+        ...FORBIDDEN,
+      )
     else if (sessions.open > limit) refuseUpgrade(socket, ...tooMany(limit))
     else if (isTunnel) await acceptTunnel(request, socket, head, pods?.() ?? [])
     else {

@@ -48,7 +48,7 @@ async function startController(port: number, ca: string, admin: KeyPair, dir: st
   ])
 }
 
-export async function startKubeApiServer(): Promise<KubeApiServer> {
+export async function startKubeApiServer(flags: readonly string[] = []): Promise<KubeApiServer> {
   const program = commandPath('kube-apiserver')
   if (program === undefined) throw new Error('kube-apiserver is not on the PATH')
   const [etcd, port, dir] = [await startEtcd(), await freePort(), tempDir()]
@@ -70,6 +70,7 @@ export async function startKubeApiServer(): Promise<KubeApiServer> {
     ...['--tls-private-key-file', write('serving.key', serving.key)],
     ...['--service-account-issuer', 'https://kubernetes.default.svc', '--service-cluster-ip-range', '10.0.0.0/24'],
     ...['--service-account-signing-key-file', accountKey, '--service-account-key-file', accountKey],
+    ...flags,
   ])
   await running.waitForLine(/Serving securely/, { timeoutMs: START_TIMEOUT_MS })
   const admin = await pki.adminCredentials()

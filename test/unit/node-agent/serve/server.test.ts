@@ -107,8 +107,15 @@ test('only the API server is admitted', async () => {
     path: '/healthz',
     agent: false,
   }).end()
-  const [error] = await once(nobody, 'error')
-  assert.match(String(error), /certificate|ECONNRESET|socket/)
+  const [anonymous] = await once(nobody, 'response')
+  assert.is(anonymous.resume().statusCode, 403)
+})
+
+test("the API server's name in a certificate from another CA is not admitted", async () => {
+  const forged = await (await openPki(tempDir())).issueClient({ commonName: 'flotilla:api-server' })
+  assert.match(String(await get('/log?output=json', forged).then(({ code }) => code, String)), /403|ECONNRESET|socket/)
+  const socket = new WebSocket(`wss://127.0.0.1:${endpoint.port}/exec?command=true`, EXEC_PROTOCOL, tlsOf(forged))
+  assert.match(String(await once(socket, 'error')), /403|ECONNRESET|socket/)
 })
 
 test('another client cannot run a command', async () => {

@@ -1,0 +1,21 @@
+/** Renders the agent's Prometheus endpoints. */
+import { openCgroups } from '../load/cgroups.ts'
+import type { MachineLoad } from '../load/index.ts'
+import { machineUsage } from '../load/sample.ts'
+import type { ObservedPod } from '../pods/observed-pod.ts'
+import { cadvisorFamilies } from './cadvisor.ts'
+import { render } from './exposition.ts'
+import { agentFamilies, resourceFamilies } from './kubelet.ts'
+
+/** Returns undefined for other paths. */
+export async function renderMetrics(
+  path: string,
+  load: Pick<MachineLoad, 'summary'>,
+  pods: readonly ObservedPod[],
+): Promise<string | undefined> {
+  if (path === '/metrics') return render(agentFamilies(await load.summary(), pods))
+  if (path === '/metrics/resource') return render(resourceFamilies(await load.summary()))
+  if (path !== '/metrics/cadvisor') return undefined
+  const cgroups = openCgroups()
+  return render(cadvisorFamilies(cgroups, machineUsage(cgroups), pods))
+}
