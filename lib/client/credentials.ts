@@ -41,6 +41,7 @@ export type CredentialsSource = ({ readonly kubeconfigPath: string } | { readonl
   readonly connectTimeoutMs?: number
 }
 
+export const DEFAULT_CONNECTIONS = 16
 const MAX_AGE_MS = 60_000
 const MAX_RESPONSE_BYTES = 512 * 1024 * 1024
 const CONNECT_TIMEOUT_MS = 3_000
@@ -51,7 +52,7 @@ export function createCredentials(source: CredentialsSource): Credentials {
   const cluster = kubeconfig.getCurrentCluster()
   if (!cluster) throw new Error('the kubeconfig names no current cluster')
   const server = trimEnd(cluster.server, '/')
-  const { servers, maxConnections = 16, maxAgeMs = MAX_AGE_MS } = source
+  const { servers, maxConnections = DEFAULT_CONNECTIONS, maxAgeMs = MAX_AGE_MS } = source
   const dialing = { servers, timeoutMs: source.connectTimeoutMs ?? scaledTimeout(CONNECT_TIMEOUT_MS) }
   const calls = pooled(kubeconfig, { connections: maxConnections, maxResponseSize: MAX_RESPONSE_BYTES }, dialing)
   const watches = pooled(kubeconfig, { bodyTimeout: 0 }, dialing)

@@ -3,7 +3,7 @@ import { type Dispatcher, request as send } from 'undici'
 import { withDeadline } from '../time/deadline.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { ApiError, isAuthenticationFailure } from './api-error.ts'
-import type { Access, Credentials } from './credentials.ts'
+import { type Access, type Credentials, DEFAULT_CONNECTIONS } from './credentials.ts'
 
 export type Query = Readonly<Record<string, string | undefined>>
 
@@ -46,6 +46,7 @@ interface TransportOptions {
   readonly json?: JsonCodec
 }
 
+const LEASE_API = '/apis/coordination.k8s.io/'
 const TIMEOUT_MS = 5_000
 /** More than two agent heartbeats, so that a one-second server stall does not make every client reconnect. */
 const SILENCE_MS = 4_000
@@ -128,16 +129,24 @@ function retryWithFreshCredentials(
   credentials: Credentials,
   attempt: (access: Access, ...call: Attempt) => Promise<ApiResponse>,
 ) {
+  let inFlight = 0
+  // Writes that wait for a hanging admission webhook can fill the pool, and a Lease renewal must not queue behind them.
+  const accessFor = (path: string) =>
+    inFlight >= DEFAULT_CONNECTIONS && path.startsWith(LEASE_API) ? credentials.watchAccess() : credentials.access()
   return async (...call: Attempt): Promise<ApiResponse> => {
-    const access = await credentials.access()
+    const [, path] = call
+    const access = await accessFor(path)
+    inFlight++
     try {
       return await attempt(access, ...call)
     } catch (error) {
       if (!isAuthenticationFailure(error)) throw error
       credentials.refused()
-      const newest = await credentials.access()
+      const newest = await accessFor(path)
       if (newest.dispatcher === access.dispatcher) throw error
-      return attempt(newest, ...call)
+      return await attempt(newest, ...call)
+    } finally {
+      inFlight--
     }
   }
 }
