@@ -11,7 +11,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { isBoundByOwner, isGlobal, isParent, parentUid } from '../../crds/unit/unit-set.ts'
-import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
@@ -250,7 +250,18 @@ async function write(
   if (action.do === 'create') {
     const metadata = { name: action.name, ...tags(action), ownerReferences: [ownerOf(parent)] }
     // After AlreadyExists, the next reconcile finds the unit's owner in the informer.
-    deps.learn(await deps.client.create(Unit, { metadata, spec: action.spec }, { signal }))
+    const created = await deps.client
+      .create(Unit, { metadata, spec: action.spec }, { signal })
+      .catch((error: unknown) => {
+        if (isApiError(error) && error.code !== 409)
+          deps.events.record(parent, {
+            type: 'Warning',
+            reason: 'FailedCreate',
+            message: `Error creating: ${error.message}`,
+          })
+        throw error
+      })
+    deps.learn(created)
     return
   }
   const { child, spec } = action

@@ -74,7 +74,7 @@ function compile(environment: Environment, text: string, types: readonly string[
     meter.reset()
     const program = compileExpression(environment, text, meter)
     if (types.length > 0 && ![...types, 'dyn'].includes(program.type))
-      return failed(`must evaluate to ${types.join(' or ')}`)
+      return failed(`must evaluate to ${types.join(' or ')} but got ${program.type}`)
     const run = (activation: Activation) => {
       const { result, error } = attempt(program, activation)
       if (meter.spent()) return { error: 'the cost limit was exceeded' }

@@ -5,9 +5,11 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { MutatingWebhookConfiguration } from '../../../crds/kubernetes/admission.ts'
+import { Unit } from '../../../crds/unit/unit.ts'
 import { parseJson, toJson } from '../../../lib/encoding/json.ts'
+import { CONTROLLERS_USER } from '../../auth/identity.ts'
 import type { WebhookClient } from '../../backends/webhook-client.ts'
-import type { AdmissionPlugin, AdmissionRequest } from '../../registry/admission.ts'
+import type { AdmissionPlugin, AdmissionRequest, AdmissionTarget } from '../../registry/admission.ts'
 import { jsonPatch } from '../../registry/patch/json.ts'
 import { decode } from '../../registry/validate.ts'
 import type { PluginContext } from '../dynamic/context.ts'
@@ -64,13 +66,18 @@ export function mutatingWebhooks(context: PluginContext, client: WebhookClient):
   return {
     seesAllRequests: true,
     isRemote: true,
-    handles: (_, target) => webhooks.mayApplyTo(target),
+    handles: (_, target) => webhooks.mayApplyTo(target) && !isDerivedUnit(target),
     mutate,
     needsReinvocation: (request) => firstRounds.get(request)?.isChanged === true,
     validateDelete: async (_, request) => {
       for (const webhook of await webhooks.list()) await invoke(webhook, undefined, request)
     },
   }
+}
+
+/** The controllers keep an instance equal to its parent, which was already mutated, and would undo any further change. */
+function isDerivedUnit({ kind, options }: AdmissionTarget): boolean {
+  return kind.key === Unit.key && options.author?.user === CONTROLLERS_USER
 }
 
 function isReinvocable({ reinvocationPolicy }: Webhook): boolean {

@@ -1,8 +1,11 @@
 import { Readable } from 'node:stream'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MACHINES_GROUP, machineUser } from '../../../api-server/auth/identity.ts'
+import { CONTROLLERS_USER, MACHINES_GROUP, machineUser } from '../../../api-server/auth/identity.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { ConfigMap, Lease } from '../../../crds/index.ts'
+import { connect } from '../../../lib/client/client.ts'
+import { DEFAULT_CONNECTIONS } from '../../../lib/client/credentials.ts'
 import { until } from '../../support/until.ts'
 import { type Api, type Json, MACHINES, MERGE, NAMESPACES, startApi, UNITS } from '../api/raw.ts'
 import { podBody, warningsOf, workloadBody } from './support.ts'
@@ -239,6 +242,12 @@ test('Units are admitted, also through the fleet API', async () => {
   )
   assert.is((await put({ options: [...options, { section: 'Service', name: 'User', value: 'app' }] })).code, 201)
   assert.equal((await api.ask('GET', `${UNITS}/a.service`)).body.metadata.labels, { team: 'a' })
+  const body = {
+    metadata: { name: 'instance.service' },
+    spec: { content: '[Service]\nExecStart=/bin/true\nUser=app\n' },
+  }
+  const instance = await api.ask('POST', UNITS, { body, headers: { 'impersonate-user': CONTROLLERS_USER } })
+  assert.equal([instance.code, instance.body.metadata.labels], [201, undefined])
 })
 
 test('the failure policy decides when a webhook hangs, returns garbage or 100 MB, or has the wrong certificate', async () => {
@@ -298,6 +307,27 @@ test('a hanging webhook on everything delays neither heartbeats nor its own remo
   server.serve('all', ALLOW)
   for (const release of held) release()
   await Promise.all(blocked)
+})
+
+test('a Lease is renewed while hanging writes occupy every connection of its client', async () => {
+  const client = connect({ kubeconfigPath: api.server.kubeconfigPath })
+  const held: (() => void)[] = []
+  await register(
+    'validating',
+    hook('hang', ruleFor('configmaps'), (_, raw) => void held.push(() => raw.end()), { timeoutSeconds: 30 }),
+  )
+  const call = { namespace: 'default', timeoutMs: 30_000 }
+  const blocked = Array.from({ length: DEFAULT_CONNECTIONS }, (_, at) =>
+    client.create(ConfigMap, { metadata: { name: `held-${at}` } }, call).catch(() => undefined),
+  )
+  try {
+    await until(() => held.length === DEFAULT_CONNECTIONS, { what: 'all connections to be busy' })
+    await client.create(Lease, { metadata: { name: 'leader' }, spec: {} }, { namespace: 'default' })
+  } finally {
+    for (const release of held) release()
+    await Promise.all(blocked)
+    await client.close()
+  }
 })
 
 test('concurrent patches of one object all pass a webhook', async () => {
