@@ -23,6 +23,7 @@ import { heartbeat } from './machine/heartbeat.ts'
 import { createMembership } from './machine/membership.ts'
 import { type Registration, registration, waitUntilNameIsFree } from './machine/registration.ts'
 import { type MachineFacts, statusChange } from './machine/status.ts'
+import { createLogLinks } from './monitoring/log-links.ts'
 import { createMachineNetwork, type MachineNetwork, type NetworkState } from './network/index.ts'
 import { createPolicies } from './network-policy/index.ts'
 import { type EngineState, idleEngineState } from './pods/engine.ts'
@@ -30,6 +31,7 @@ import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer, type ObservedPod } from './pods/observed-pod.ts'
 import { openPressureMonitor, type PressureMonitor } from './pods/pressure/monitor.ts'
 import type { ActionEvent } from './serve/action.ts'
+import { createDelegatedAccess } from './serve/delegated-access.ts'
 import { type AgentEndpoint, type ServeSettings, serveAgent } from './serve/server.ts'
 import { type MachineServices, servicesRunnable } from './services/index.ts'
 import { openStandIns } from './stand-ins/index.ts'
@@ -94,6 +96,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     driver,
     load,
     pods: () => manager.pods,
+    access: createDelegatedAccess(client, name),
     dockerSocket: options.dockerSocket,
     log,
     onAction: (actionEvent: ActionEvent) => recordManualAction(actionEvent, events, log),
@@ -181,6 +184,7 @@ function createPodsRunnable(
   {
     client,
     name: machineName,
+    driver,
     dataDir,
     dockerSocket: socketPath,
     servers,
@@ -192,6 +196,7 @@ function createPodsRunnable(
   register: Registration,
   others: Pick<PodsOptions, 'events' | 'network' | 'services' | 'policies' | 'pressure' | 'own'>,
 ): Runnable {
+  const linkLogs = driver.kind === 'system' ? createLogLinks(log) : undefined
   return podsRunnable({
     client,
     machineName,
@@ -202,6 +207,7 @@ function createPodsRunnable(
     address: () => manager.hostAddress,
     onPods: (pods) => {
       manager.pods = pods
+      void linkLogs?.(pods)
     },
     onEngine: (state) => {
       const isChanged = !isDeepStrictEqual(state, manager.docker)
