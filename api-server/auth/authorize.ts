@@ -354,6 +354,14 @@ function machineRole(name: string): Role {
       { verbs: change, ...ownLease, names: [name] },
       { verbs: ['create'], ...ownLease, condition: 'own-name' }, // a create's name is in its body, not in its URL
       { verbs: ['create', 'get'], ...CERTIFICATES },
+      // The agent verifies the clients of its metrics endpoints.
+      { verbs: ['create'], groups: ['authentication.k8s.io'], resources: ['tokenreviews'], subresources: OBJECT },
+      {
+        verbs: ['create'],
+        groups: ['authorization.k8s.io'],
+        resources: ['subjectaccessreviews'],
+        subresources: OBJECT,
+      },
       { verbs: ['create', 'patch'], groups: ['', 'events.k8s.io'], resources: ['events'], subresources: OBJECT },
     ],
     paths: DISCOVERY_PATHS,
