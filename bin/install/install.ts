@@ -130,7 +130,7 @@ export async function uninstall({ say: print }: Pick<InstallContext, 'say'>): Pr
     await print('fleet units: stopped')
   }
   const { leaveNetwork } = await import('../../node-agent/network/teardown.ts')
-  if (await leaveNetwork(DATA_DIR)) await print('fleet network: removed')
+  if (await leaveNetwork(DATA_DIR, print)) await print('fleet network: removed')
   await print(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
 }
 
