@@ -16,7 +16,7 @@ export interface BootstrapHost {
   readonly address: string
   readonly dataDir: string
   readonly configDir: string
-  /** The output of the current `flotilla bootstrap`. */
+  /** The output of the latest `flotilla bootstrap`. */
   readonly lines: readonly string[]
   boot(url: string, name?: string): Promise<void>
   printed(pattern: RegExp): Promise<RegExpExecArray>
@@ -46,6 +46,7 @@ function createHost(address: string, defaultName: string): BootstrapHost {
   const [dataDir, configDir] = [tempDir(), tempDir()]
   let bootstrap: RunningProcess | undefined
   let server: Promise<RunningProcess> | undefined
+  let lines: readonly string[] = []
   let serverArguments: string[] | undefined
   const running = () => bootstrap ?? (assert.unreachable(`${address} has not booted`) as never)
   const startServer = () => {
@@ -56,12 +57,13 @@ function createHost(address: string, defaultName: string): BootstrapHost {
     dataDir,
     configDir,
     get lines() {
-      return running().lines
+      return lines
     },
     async boot(url, name = defaultName) {
       const flags = ['--listen', address, '--name', name, '--data-dir', dataDir, '--config-dir', configDir]
       const started = await startProcess([...PROGRAM, 'bootstrap', url, '--no-start', ...flags])
       bootstrap = started
+      lines = started.lines
       startServer() // like an enabled service
       const onCommand = ([, command = '']: RegExpExecArray) => {
         serverArguments = command.split(' ')

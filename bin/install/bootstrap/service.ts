@@ -32,11 +32,17 @@ export async function isMemberOfAnotherFleet(url: string): Promise<boolean> {
   return belongsToAnotherFleet(state, { dataDir: DATA_DIR, configDir: CONFIG_DIR })
 }
 
+/** Whether this host has finished its bootstrap with this URL. */
+export async function hasJoined(url: string): Promise<boolean> {
+  const state = await readState(stateDirectory(DATA_DIR, parseBootstrapUrl(url)))
+  return state?.completed.includes('agent') === true
+}
+
 /** Returns without waiting for other hosts. Idempotent, and leaves a member of any fleet unchanged. */
 export async function startBootstrap(request: BootstrapRequest, session: InstallContext): Promise<void> {
   const url = parseBootstrapUrl(request.url)
   const directory = stateDirectory(DATA_DIR, url)
-  if ((await readState(directory))?.completed.includes('agent')) return
+  if (await hasJoined(request.url)) return
   if (await isMemberOfAnotherFleet(request.url))
     return session.say('the bootstrap URL is not used, because this host already belongs to a fleet')
   if ((await readProgress(directory))?.phase === 'failed') await clearProgress(directory)
@@ -52,7 +58,7 @@ export async function startBootstrap(request: BootstrapRequest, session: Install
  */
 export async function waitForBootstrap(url: string, session: InstallContext, timeoutMs: number): Promise<boolean> {
   const directory = stateDirectory(DATA_DIR, parseBootstrapUrl(url))
-  if ((await readState(directory))?.completed.includes('agent') || (await isMemberOfAnotherFleet(url))) return true
+  if ((await hasJoined(url)) || (await isMemberOfAnotherFleet(url))) return true
   const endMs = performance.now() + timeoutMs
   for (let last: string | undefined; ; ) {
     const progress = await readProgress(directory)

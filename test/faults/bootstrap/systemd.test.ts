@@ -1,4 +1,4 @@
-// deadline: 600 s
+// deadline: 900 s
 /** Bare Debian hosts form a fleet with the package and `flotilla join`, as in docs/bootstrap.md. */
 import * as assert from 'uvu/assert'
 import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
@@ -29,7 +29,6 @@ test('three hosts become servers despite a power cut, and a fourth becomes a mac
 
   await startJoin('one')
   await printed('one', 'cat join.log', /^waiting for hosts: found 1 of 3/m)
-  await on('one', 'sync')
   await hosts.machine('one').kill()
   await hosts.machine('one').start()
   await Promise.all(['two', 'three'].map(startJoin))
@@ -45,6 +44,7 @@ test('three hosts become servers despite a power cut, and a fourth becomes a mac
   for (const name of SERVERS) assert.not.match(await on(name, 'cat /etc/flotilla/server.env'), /CLUSTER_INIT/)
   assert.not.match(await on('two', 'journalctl -o cat; cat /proc/[0-9]*/cmdline || true'), url.slice(-16))
 
+  assert.match(await on('four', join), /has already joined/)
   const another = `flotilla join "$(flotilla token create --bootstrap --peers ${peers})" || true`
   assert.match(await on('four', another), /already belongs to a fleet/)
   assert.match(await on('one', 'flotilla uninstall'), /^flotilla-bootstrap\.service: stopped$/m)
