@@ -32,24 +32,28 @@ function createElection(ids: readonly string[]) {
   return { founders, ballotOf, ask, vote, settle }
 }
 
+/** In each period the network has two sides, and each side has its own list. */
 function checkAllSchedules(ids: string[], lists: fc.Arbitrary<string[]>, honest: readonly string[]): void {
-  const pass = fc.record({ id: fc.constantFrom(...ids), listed: lists, others: fc.subarray(ids, { maxLength: 3 }) })
-  const property = fc.property(
-    fc.array(fc.tuple(pass, fc.subarray(ids)), { minLength: 60, maxLength: 120 }),
-    (passes) => {
-      const { founders, ballotOf, ask, vote, settle } = createElection(ids)
-      for (const [{ id, listed, others }, unreachable] of passes) {
-        vote(id, listed)
-        for (const other of [id, ...listed, ...others]) if (!unreachable.slice(2).includes(other)) ask(id, other)
+  const period = fc.record({
+    side: fc.shuffledSubarray(ids, { minLength: 2, maxLength: 3 }),
+    inside: lists,
+    outside: lists,
+    turns: fc.array(fc.constantFrom(...ids), { maxLength: 80, size: 'max' }),
+  })
+  const property = fc.property(fc.array(period, { minLength: 1, maxLength: 6 }), (periods) => {
+    const { founders, ballotOf, ask, vote, settle } = createElection(ids)
+    for (const { side, inside, outside, turns } of periods)
+      for (const id of turns) {
+        vote(id, side.includes(id) ? inside : outside)
+        for (const other of ids) if (side.includes(other) === side.includes(id)) ask(id, other)
       }
-      settle(ids, honest)
-      assert.is(founders.size, 1)
-      const results = ids.map((id) => ballotOf(id).servers)
-      assert.is(results[0]?.length, SIZE)
-      for (const result of results) assert.equal(result, results[0])
-    },
-  )
-  fc.assert(property, { numRuns: 150 })
+    settle(ids, honest)
+    assert.is(founders.size, 1)
+    const results = ids.map((id) => ballotOf(id).servers)
+    assert.is(results[0]?.length, SIZE)
+    for (const result of results) assert.equal(result, results[0])
+  })
+  fc.assert(property, { numRuns: 200 })
 }
 
 test('listed peers elect one founder, even if there are enough for two fleets', () => {
@@ -72,6 +76,17 @@ test('a promise outlasts the absence of its proposer', () => {
   settle([...'bcde'], [...'bcd'])
   settle([...'bcde'], [...'cde'])
   assert.equal([...founders], ['a'])
+})
+
+test('a promise for an earlier round does not count', () => {
+  const peers = [...'ab'].map((id) => ({ id, address: id }))
+  const ballot = { round: 2, proposal: peers }
+  const serversAfter = (round: number) => {
+    const promised = { round: 0, promise: { id: 'a', address: 'a', round } }
+    const voters = peers.map((peer) => ({ ...peer, canServe: true, ballot: peer.id === 'a' ? ballot : promised }))
+    return planVote({ id: 'a', size: 2, ballot, listed: ['a', 'b'], voters })?.ballot.servers
+  }
+  assert.equal([serversAfter(1), serversAfter(2)], [undefined, peers])
 })
 
 test('a host that answers at several addresses, or cannot run a server, does not fill the quorum', () => {
