@@ -85,6 +85,8 @@ const PROBES = {
   mmdebstrap: { holds: command('mmdebstrap'), lacking: 'mmdebstrap is not installed' },
   chromium: { holds: command('chromium'), lacking: 'chromium is not installed' },
   docker: { holds: command('dockerd'), lacking: 'dockerd is not installed' },
+  prometheus: { holds: command('prometheus'), lacking: 'prometheus is not installed' },
+  'kube-apiserver': { holds: command('kube-apiserver'), lacking: 'kube-apiserver is not installed' },
   etcd: { holds: command('etcd'), lacking: 'etcd is not installed' },
   helm: { holds: command('helm'), lacking: 'helm is not installed' },
   namespaces: {
