@@ -4,6 +4,7 @@ import { join, resolve } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
+import { loadConfig } from '../../../bin/cli/os/build/config.ts'
 import { runProcess } from '../../support/process.ts'
 import { BUNDLE } from '../../support/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -37,6 +38,7 @@ for (const page of ['README.md', ...pages.map((name) => `docs/${name}`)]) {
       const file = join(tempDir(), 'example.yaml')
       writeFileSync(file, example)
       if (/^(#cloud-config|variant:)/.test(example)) await succeeds('cloud-config', 'validate', file)
+      else if (example.startsWith('# image.yaml')) await loadConfig(file)
       // A fragment of a kubeconfig is not an API object.
       else if (example.startsWith('users:')) assert.ok(parse(example).users[0].user)
       else await succeeds('apply', '--dry-run=server', '-f', file)
