@@ -1,5 +1,6 @@
 /** Checks the sections of the CoreOS daemons, and warns about each setting that is not applied. */
 import { isIP } from 'node:net'
+import { CHANNEL_NAME } from '../../crds/update-policy/channel-name.ts'
 import { clientAddresses } from './agent-settings.ts'
 import type { CheckContext } from './check.ts'
 import { ineffectiveSettings, isLabel, isOmahaUrl, readMetadata, settingOf } from './daemon-settings.ts'
@@ -24,9 +25,9 @@ function checkUpdateServer({ coreos: { update = {} } = {} }: CloudConfig, { plac
   if (!server) {
     if (group) findings.warn(place('group'), `without server, group only labels the machine: ${advice}`)
   } else if (isOmahaUrl(server)) findings.warn(place('server'), `an Omaha server has no effect here: ${advice}`)
-  else if (!/^https?:\/\//.test(server) || !URL.canParse(server))
-    findings.error(place('server'), `${server} is not an HTTP or HTTPS URL: ${advice}`)
-  else if (group?.includes('_'))
+  else if (!/^https?:\/\/[^@/?#]+(\/[^?#]*)?$/.test(server) || !URL.canParse(server))
+    findings.error(place('server'), `this is not an HTTP or HTTPS URL without credentials or a query: ${advice}`)
+  else if (group && isLabel(group) && !CHANNEL_NAME.test(group))
     findings.error(place('group'), `${group} is not a valid channel name: replace _ with -`)
 }
 
