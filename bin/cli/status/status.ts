@@ -1,4 +1,5 @@
 /** `flotilla status`: a fleet summary, or units and sets in the style of `systemctl status`. */
+import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
@@ -215,7 +216,9 @@ function findMachineProblems(machine: Readonly<Machine>): StatusProblem[] {
   const object = `machine/${machine.metadata.name}`
   if (ready?.status === 'True')
     return (machine.status?.conditions ?? [])
-      .filter(({ type, status }) => isPressure(type) && status === 'True')
+      .filter(
+        (condition) => (isPressure(condition.type) && condition.status === 'True') || isDockerOverlayProblem(condition),
+      )
       .map(({ type, message }) => ({ object, text: `${type}: ${message}`, look: `flotilla why ${object}` }))
   const text = ready ? `not ready: ${ready.message}` : 'its agent has never reported'
   return [{ object, text, look: `flotilla why ${object}` }]
