@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, readFile, realpath, rm } from 'node:fs/promises'
 import { join as joinPath } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { promisify } from 'node:util'
+import { isDeepStrictEqual, promisify } from 'node:util'
 import { Machine } from '../../crds/machine/machine.ts'
 import { objectPath } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
@@ -226,7 +226,8 @@ export async function writeSettings(part: Component, settings: Settings): Promis
   const others = present.split('\n').filter((line) => line !== '' && !settings.has(line.split('=')[0] ?? ''))
   const own = [...settings].map(([name, value]) => `${name}="${value.replaceAll(/["\\$`]/g, '\\$&')}"`)
   const wanted = `${[...others, ...own].join('\n')}\n`
-  if (present === wanted) return false
+  // The order is irrelevant, and differs when several callers write to the same file.
+  if (isDeepStrictEqual(present.split('\n').toSorted(), wanted.split('\n').toSorted())) return false
   await mkdir(CONFIG_DIR, { recursive: true, mode: 0o755 })
   await writeDurable(path, wanted, PRIVATE)
   return true
