@@ -58,7 +58,7 @@ export async function runBootstrap(options: BootstrapOptions, { say, signal }: I
 }
 
 async function reconcile(host: Host): Promise<void> {
-  const voting = createVoting(host)
+  const voting = await createVoting(host)
   let close: (() => void) | undefined
   try {
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(pauseMs * PAUSE_GROWTH, MAX_PAUSE_MS)) {

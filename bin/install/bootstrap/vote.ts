@@ -16,10 +16,10 @@ export interface Voting {
   pass(): Promise<boolean>
 }
 
-export function createVoting(host: Host): Voting {
+export async function createVoting(host: Host): Promise<Voting> {
   const { identity, state, url, signal } = host
   const find = createFinder(host)
-  let etcdProblem: string | undefined = 'etcd has not been checked yet'
+  let etcdProblem = await findEtcdProblem()
   return {
     get canServe() {
       return etcdProblem === undefined
