@@ -3,13 +3,17 @@
  * conversion webhook, an entry that was stored in another version is converted when it is first read.
  */
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import { compileFilter, type Entry, objectOf, withManagedFieldsFrom } from './entry.ts'
+import { compileFilter, type Entry, type Filter, objectOf, withManagedFieldsFrom } from './entry.ts'
 import { unavailable } from './errors.ts'
 import type { Feed } from './feed.ts'
-import type { List, ListOptions } from './list.ts'
 
 /** Calls the webhook of the kind's CRD. Resolves to the objects in the same order; rejects with a StatusError. */
 export type ConvertByWebhook = (kind: Kind, objects: readonly ApiObject[], apiVersion: string) => Promise<ApiObject[]>
+
+interface ListPage {
+  readonly entries: readonly Entry[]
+  readonly remaining?: number
+}
 
 /** The size at which a list is split into several webhook calls. */
 const BATCH_BYTES = 1024 * 1024
@@ -61,11 +65,15 @@ export class Conversion {
   }
 
   /** Lists and converts. Only `metadata` fields can be selected before the conversion, so a page may come up short. */
-  async list(kind: Kind, options: ListOptions, list: (options: ListOptions) => Promise<List>): Promise<List> {
+  async list<Page extends ListPage>(
+    kind: Kind,
+    options: Filter,
+    list: (options: Filter) => Promise<Page>,
+  ): Promise<Page> {
     const fields = options.fields?.filter(({ path }) => path.startsWith('metadata.'))
-    const { remaining, ...listed } = await list({ ...options, fields })
+    const listed = await list({ ...options, fields })
     const entries = (await this.entries(kind, listed.entries)).filter(compileFilter(kind, options) ?? (() => true))
-    return { ...listed, entries, ...(remaining !== undefined && !options.fields?.length && { remaining }) }
+    return { ...listed, entries, remaining: options.fields?.length ? undefined : listed.remaining }
   }
 }
 
