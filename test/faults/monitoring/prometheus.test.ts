@@ -8,6 +8,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse } from 'yaml'
 import { Node, Pod } from '../../../crds/index.ts'
+import { freePort } from '../../integration/rights/kube-apiserver.ts'
 import { type Kubectl, kubectls } from '../../support/kubectl.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
 import { buildHostMountedPod } from '../../support/pods/host-mounted-pod.ts'
@@ -89,7 +90,7 @@ test('all node targets are up and report the usage of the pod', async () => {
 
 if (UPSTREAM)
   test('Prometheus discovers all node targets, and they are up', async () => {
-    const directory = tempDir()
+    const [directory, address] = [tempDir(), `127.0.0.1:${await freePort()}`]
     const [token, config] = [join(directory, 'token'), join(directory, 'prometheus.yml')]
     writeFileSync(token, await kubectl(['create', 'token', 'prometheus']))
     const server = {
@@ -104,10 +105,9 @@ if (UPSTREAM)
     const flags = [
       `--config.file=${config}`,
       `--storage.tsdb.path=${directory}/data`,
-      '--web.listen-address=127.0.0.1:0',
+      `--web.listen-address=${address}`,
     ]
-    await using prometheus = await startProcess([UPSTREAM, ...flags])
-    const [, address] = await prometheus.waitForLine(/"Listening on".* address=(\S+)/, { timeoutMs: 60_000 })
+    await using _prometheus = await startProcess([UPSTREAM, ...flags])
     const areUp = async () => {
       const { activeTargets } = JSON.parse(await (await fetch(`http://${address}/api/v1/targets`)).text()).data
       const states = activeTargets.map(({ health, lastError }: Record<string, string>) => lastError || health).join()

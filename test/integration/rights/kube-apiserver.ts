@@ -27,7 +27,7 @@ export interface KubeApiServer extends AsyncDisposable {
 
 const START_TIMEOUT_MS = 90_000
 
-async function freePort(): Promise<number> {
+export async function freePort(): Promise<number> {
   const server = createServer()
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const { port } = server.address() as { port: number }
