@@ -100,10 +100,11 @@ const ZERO_VALUES: ReadonlyMap<string, string> = new Map([
   ['status.successful', '0'],
 ])
 
+/** An alias may list several paths, separated by `|`. The first one with a value counts. */
 function fieldReader(kind: Kind, path: string): (object: ApiObject) => string {
-  const read = compileJsonPath(`.${kind.fieldAliases?.[path] ?? path}`)
+  const readers = (kind.fieldAliases?.[path]?.split('|') ?? [path]).map((one) => compileJsonPath(`.${one}`))
   const zero = (kind.builtIn && ZERO_VALUES.get(path)) || ''
-  return (object) => text(read(object)) || zero
+  return (object) => readers.reduce((found, read) => found || text(read(object)), '') || zero
 }
 
 /** Parses labels and fields lazily, because most objects are never matched against a selector. */

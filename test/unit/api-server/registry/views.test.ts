@@ -71,11 +71,12 @@ test('no-op and dry-run node updates write nothing', () =>
     assert.is(registry.get(machine('m1')).version, version)
   }))
 
-test('creating a node is rejected, and deleting one deletes the machine', () =>
+test('creating and deleting a node creates and deletes the machine', () =>
   withRegistry(async ({ registry }) => {
     await make(registry, 'm1')
     const made = { apiVersion: 'v1', kind: 'Node', metadata: { name: 'm2' } }
-    assert.is(await registry.create(NODE, undefined, made).then(() => 'made', reason), 'MethodNotAllowed')
+    await registry.create(NODE, undefined, made)
+    assert.ok(registry.find(machine('m2')))
     const { gone, bytes } = await registry.delete(node('m1'))
     assert.ok(gone)
     assert.match(bytes.toString(), '"kind":"Node"')

@@ -83,8 +83,8 @@ nodes('labels added by the view are not stored', () => {
   assert.is(absorbNode(machine, node).metadata.labels, undefined)
 })
 
-nodes('the status of a Node is not written to the Machine', () => {
-  const node = { ...projectNode(machine), status: { capacity: { cpu: '1000' } } }
+nodes('the resources that the agent reports are not written to the Machine', () => {
+  const node = projectNode({ ...machine, status: { ...(machine.status as object), capacity: { cpu: '1000' } } })
   assert.equal(absorbNode(machine, node).status, machine.status)
 })
 
