@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { schemaOf } from '../../crds/kind/json-schema.ts'
 import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
 import { ObjectMeta } from '../../crds/kind/metadata.ts'
+import { findUndecodable } from '../../crds/kubernetes/rules/decodable.ts'
 import { dropNulls } from '../../crds/kubernetes/shared/built-in.ts'
 import { keepStoredZeros, toDecodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'
 import { Machine } from '../../crds/machine/machine.ts'
@@ -78,6 +79,13 @@ function normalize(kind: Kind, object: ApiObject): void {
   Object.assign(object, form)
 }
 
+/** An object that was stored with an undecodable value stays updatable. */
+function requireDecodable(kind: Kind, object: ApiObject, current: ApiObject | undefined): void {
+  const why = kind.builtIn ? findUndecodable(kind, object) : undefined
+  if (why === undefined || (current && findUndecodable(kind, current))) return
+  throw new DecodeError(`${kind.kind} in version "${kind.version}" cannot be handled as a ${kind.kind}: ${why}`, why)
+}
+
 export function prepareCreate(kind: Kind, object: ApiObject, { uid, now }: Stamp): void {
   normalize(kind, object)
   const { metadata } = object
@@ -97,6 +105,7 @@ export function prepareCreate(kind: Kind, object: ApiObject, { uid, now }: Stamp
       ? { uid, creationTimestamp, ...metadata }
       : { uid, creationTimestamp, generation: 1, ...metadata }
   if (kind.status) delete object.status
+  requireDecodable(kind, object, undefined)
   kind.complete?.(object, undefined)
 }
 
@@ -105,6 +114,7 @@ export function prepareCreate(kind: Kind, object: ApiObject, { uid, now }: Stamp
  */
 export function prepareUpdate(kind: Kind, current: ApiObject, next: ApiObject, subresource: Subresource): ApiObject {
   normalize(kind, next)
+  requireDecodable(kind, next, current)
   if (subresource === 'status') {
     const { status: _status, ...rest } = current
     const object = { ...rest, metadata: metadataAfterStatusWrite(kind, current.metadata, next.metadata) } as ApiObject

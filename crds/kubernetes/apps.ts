@@ -10,6 +10,12 @@ import {
   TEMPLATE_COLUMNS,
   warnAboutPodTemplate,
 } from './pod/template.ts'
+import {
+  checkDaemonSetFields,
+  checkDeploymentFields,
+  checkRevisionFields,
+  checkStatefulSetFields,
+} from './rules/workloads.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, labelsText } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
@@ -108,6 +114,7 @@ export const Deployment = defineBuiltIn({
     ...checkWorkload(object, previous),
     ...checkStrategy(object, 'strategy', ['Recreate', 'RollingUpdate']),
   ],
+  ratcheted: (object) => [...checkWorkloadFields(object), ...checkDeploymentFields(object)],
 })
 
 export const StatefulSet = defineBuiltIn({
@@ -179,6 +186,7 @@ export const StatefulSet = defineBuiltIn({
     ...checkOptional(['metadata', 'name'], object.metadata.name, dnsLabel),
     ...checkOptional(['spec', 'serviceName'], recordAt(object, 'spec')?.serviceName, dnsLabel),
     ...checkWorkloadFields(object),
+    ...checkStatefulSetFields(object),
   ],
 })
 
@@ -244,6 +252,7 @@ export const DaemonSet = defineBuiltIn({
     ...checkWorkload(object, previous),
     ...checkStrategy(object, 'updateStrategy', ['OnDelete', 'RollingUpdate']),
   ],
+  ratcheted: (object) => [...checkWorkloadFields(object), ...checkDaemonSetFields(object)],
 })
 
 const replicaColumns: readonly Column[] = [
@@ -299,7 +308,7 @@ export const ReplicationController = defineBuiltIn({
   complete: (object) => {
     const spec = applyWorkloadDefaults(object, { replicas: 1 }, { replicas: 0 })
     const labels = recordAt(recordAt(recordAt(spec, 'template'), 'metadata'), 'labels')
-    if (labels) fill(spec, { selector: labels })
+    if (spec && labels && Object.keys(recordAt(spec, 'selector') ?? {}).length === 0) spec.selector = labels
   },
   check: (object) => checkWorkload(object, undefined),
 })
@@ -312,6 +321,9 @@ export const ControllerRevision = defineBuiltIn({
   scope: 'Namespaced',
   description: 'One revision of the template of a StatefulSet or DaemonSet.',
   fields: { data: z.unknown().meta({ nullable: true }).optional(), revision: z.int() },
+  check: ({ data }, previous) =>
+    previous && !isDeepStrictEqual(previous.data, data) ? [{ path: ['data'], message: 'field is immutable' }] : [],
+  ratcheted: checkRevisionFields,
   columns: [
     {
       name: 'Controller',

@@ -13,6 +13,8 @@ import {
   TEMPLATE_COLUMNS,
   warnAboutPodTemplate,
 } from './pod/template.ts'
+import { withoutPlacement } from './pod/update-rules.ts'
+import { checkCronJobFields, checkJobFields } from './rules/workloads.ts'
 import { defineBuiltIn, fill, isRecord, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, NONE } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
@@ -114,7 +116,7 @@ export const Job = defineBuiltIn({
   ],
   complete: completeJob,
   check: checkJob,
-  ratcheted: checkWorkloadFields,
+  ratcheted: (object) => [...checkWorkloadFields(object), ...checkJobFields(object)],
   warn: warnAboutPodTemplate,
 })
 
@@ -182,7 +184,7 @@ export const CronJob = defineBuiltIn({
     if (template) template.metadata = { creationTimestamp: null, ...recordAt(template, 'metadata') }
     completeTemplate(recordAt(template, 'spec'))
   },
-  ratcheted: checkWorkloadFields,
+  ratcheted: (object) => [...checkWorkloadFields(object), ...checkCronJobFields(object)],
   warn: warnAboutPodTemplate,
   check: (object, previous) => {
     const spec = recordAt(object, 'spec') ?? {}
@@ -247,14 +249,35 @@ function uidIn(spec: Json): string | undefined {
 }
 
 /** The immutable fields of a Job. */
-const FIXED = ['completions', 'selector', 'template', 'completionMode', 'podFailurePolicy', 'successPolicy']
+const FIXED = [
+  'completions',
+  'selector',
+  'template',
+  'completionMode',
+  'podFailurePolicy',
+  'successPolicy',
+  'backoffLimitPerIndex',
+  'managedBy',
+]
+
+/** While a Job is suspended and has never started, a queue manager may choose the metadata and placement of its pods. */
+function fixedPart(spec: Json, field: string, previous: ApiObject | undefined): unknown {
+  const isQueued = recordAt(previous, 'spec')?.suspend === true && !recordAt(previous, 'status')?.startTime
+  if (field !== 'template' || !isQueued) return spec[field]
+  const { tolerations: _tolerations, ...pod } = recordAt(spec.template, 'spec') ?? {}
+  // Other labels might not match a selector that the user wrote.
+  return [
+    withoutPlacement(pod),
+    spec.manualSelector ? recordAt(recordAt(spec.template, 'metadata'), 'labels') : undefined,
+  ]
+}
 
 function checkJob(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const spec = recordAt(object, 'spec') ?? {}
   const before = recordAt(previous, 'spec')
   const violations = notNegative(spec, ['parallelism', 'completions', 'backoffLimit', 'ttlSecondsAfterFinished'])
   for (const field of before ? FIXED : [])
-    if (!isDeepStrictEqual(before?.[field], spec[field]))
+    if (!isDeepStrictEqual(fixedPart(before ?? {}, field, previous), fixedPart(spec, field, previous)))
       violations.push({ path: ['spec', field], message: 'field is immutable' })
   if (spec.completionMode === 'Indexed' && spec.completions === undefined)
     violations.push(required('spec', 'completions'))

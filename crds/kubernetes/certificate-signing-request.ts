@@ -5,6 +5,7 @@ import type { ApiObject, Column, ObjectOf, Subresource, Violation } from '../kin
 import { defineBuiltIn, isRecord, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, NONE, textOr } from './shared/columns.ts'
 import { atomicList } from './shared/lists.ts'
+import { pathSegment } from './shared/names.ts'
 import { CoreConditions } from './shared/references.ts'
 import { oneOf, required } from './shared/violations.ts'
 
@@ -39,6 +40,7 @@ export const CertificateSigningRequest = defineBuiltIn({
   description: 'A request for a certificate, which is signed after an authorized user approves it.',
   selectableFields: ['spec.signerName'],
   subresources: [APPROVAL],
+  checkName: pathSegment,
   fields: {
     spec: z.strictObject({
       request: z.string().default('').describe('Base64-encoded PKCS #10 request in PEM format.'),

@@ -4,12 +4,13 @@ import type { ApiObject, ObjectOf, Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
 import { type AddressField, checkSpecialAddresses } from '../subnet/endpoint-address.ts'
 import { isServerSlice, isWrittenByServers } from '../subnet/server-slices.ts'
+import { checkEndpointSliceFields } from './rules/network.ts'
 import { defineBuiltIn, recordsAt } from './shared/built-in.ts'
 import { AGE } from './shared/columns.ts'
 import { atomicList } from './shared/lists.ts'
 import { dnsLabel } from './shared/names.ts'
 import { ObjectReference } from './shared/references.ts'
-import { checkOptional, checkPortNumber, oneOf, required, unsupported, violationIf } from './shared/violations.ts'
+import { checkPortNumber, oneOf, required, unsupported, violationIf } from './shared/violations.ts'
 
 const Endpoint = z.strictObject({
   addresses: atomicList(z.string()),
@@ -67,10 +68,7 @@ export const EndpointSlice = defineBuiltIn({
     ...checkSlice(object),
     ...(listsApiServers(object) ? [] : checkSpecialAddresses(addressesOf, object, previous)),
   ],
-  ratcheted: (slice) =>
-    recordsAt(slice, 'endpoints').flatMap(({ hostname }, at) =>
-      checkOptional(['endpoints', at, 'hostname'], hostname, dnsLabel),
-    ),
+  ratcheted: checkEndpointSliceFields,
 })
 export type EndpointSlice = ObjectOf<typeof EndpointSlice>
 

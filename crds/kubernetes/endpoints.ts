@@ -2,12 +2,12 @@
 import * as z from 'zod'
 import type { ApiObject, ObjectOf, Violation } from '../kind/kind.ts'
 import { type AddressField, checkSpecialAddresses } from '../subnet/endpoint-address.ts'
+import { checkEndpointsFields } from './rules/network.ts'
 import { defineBuiltIn, recordsAt } from './shared/built-in.ts'
 import { AGE, NONE } from './shared/columns.ts'
 import { atomicList } from './shared/lists.ts'
-import { dnsLabel } from './shared/names.ts'
 import { ObjectReference } from './shared/references.ts'
-import { checkOptional, checkPortNumber, required } from './shared/violations.ts'
+import { checkPortNumber, required } from './shared/violations.ts'
 
 type Json = Record<string, unknown>
 type Path = Violation['path']
@@ -49,7 +49,7 @@ export const Endpoints = defineBuiltIn({
     AGE,
   ],
   check: (object, previous) => [...checkSubsets(object), ...checkEndpointIPs(object, previous)],
-  ratcheted: checkSubsetNames,
+  ratcheted: checkEndpointsFields,
 })
 
 function checkSubsets(object: ApiObject): Violation[] {
@@ -79,19 +79,6 @@ function checkEndpointIPs(object: ApiObject, previous: ApiObject | undefined): r
   const ipsOf = (endpoints: ApiObject): AddressField[] =>
     addressesOf(endpoints).map(({ path, address }) => ({ path: [...path, 'ip'], value: String(address.ip) }))
   return checkSpecialAddresses(ipsOf, object, previous)
-}
-
-function checkSubsetNames(endpoints: ApiObject): Violation[] {
-  return [
-    ...addressesOf(endpoints).flatMap(({ path, address }) =>
-      checkOptional([...path, 'hostname'], address.hostname, dnsLabel),
-    ),
-    ...recordsAt(endpoints, 'subsets').flatMap((subset, at) =>
-      recordsAt(subset, 'ports').flatMap(({ name }, index) =>
-        checkOptional(['subsets', at, 'ports', index, 'name'], name, dnsLabel),
-      ),
-    ),
-  ]
 }
 
 export type Endpoints = ObjectOf<typeof Endpoints>

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { age } from '../kind/age.ts'
 import type { ApiObject, Kind, ObjectOf, Violation } from '../kind/kind.ts'
+import { invalidIf, mandatory, present, qualifiedName, ruleTable } from './rules/table.ts'
 import { defineBuiltIn, recordAt } from './shared/built-in.ts'
 import { textOr } from './shared/columns.ts'
 import { pathSegment } from './shared/names.ts'
@@ -42,7 +43,7 @@ export const Event = defineBuiltIn({
     'source',
     'type',
   ],
-  fieldAliases: { source: 'source.component' },
+  fieldAliases: { source: 'source.component|reportingComponent' },
   fields,
   columns: [
     {
@@ -143,6 +144,11 @@ export const RecordedEvent = defineBuiltIn({
     ...(cell && { cell: (event: ApiObject, now: Date) => cell(asV1(event), now) }),
   })),
   check: (event, previous) => (previous === undefined ? checkRecorded(event) : []),
+  ratcheted: ruleTable({
+    reportingController: qualifiedName,
+    'series.count': mandatory(invalidIf((count) => Number(count) < 2, 'should be at least 2')),
+    'series.lastObservedTime': present,
+  }),
 })
 
 const NEEDED = ['eventTime', 'reportingController', 'reportingInstance', 'action', 'reason']

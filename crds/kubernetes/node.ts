@@ -5,8 +5,10 @@
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, Metadata, ObjectOf } from '../kind/kind.ts'
 import { Machine } from '../machine/machine.ts'
+import { checkValue } from './label-rules.ts'
 import { type Labels, nodeLabels, wellKnownLabels } from './node-labels.ts'
 import { absorbStatus, checkStatus, ignoredStatusFields, NodeStatus, projectStatus } from './node-status.ts'
+import { distinct, qualifiedName, ruleTable } from './rules/table.ts'
 import { defineBuiltIn, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, NONE, textOr } from './shared/columns.ts'
 import { atomicList } from './shared/lists.ts'
@@ -88,6 +90,11 @@ export const Node = defineBuiltIn({
     ),
     ...checkStatus(object),
   ],
+  ratcheted: ruleTable({
+    'spec.taints': distinct('key', 'effect'),
+    'spec.taints[].key': qualifiedName,
+    'spec.taints[].value': (path, value) => checkValue(path, value ?? ''),
+  }),
   warn: warnAboutNode,
 })
 export type Node = ObjectOf<typeof Node>

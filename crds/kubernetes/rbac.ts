@@ -4,6 +4,7 @@ import * as z from 'zod'
 import type { ApiObject, Column, ObjectOf, Violation } from '../kind/kind.ts'
 import { LabelSelector } from '../kind/metadata.ts'
 import { checkLabelSelector } from './label-rules.ts'
+import { type Json, present, ruleTable } from './rules/table.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, CREATED_AT } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
@@ -62,10 +63,10 @@ export const ClusterRole = defineBuiltIn({
   },
   columns: [CREATED_AT],
   check: (object) => checkRules(object, false),
-  ratcheted: ({ aggregationRule }) =>
-    recordsAt(aggregationRule, 'clusterRoleSelectors').flatMap((selector, at) =>
-      checkLabelSelector(['aggregationRule', 'clusterRoleSelectors', at], selector),
-    ),
+  ratcheted: ruleTable({
+    'aggregationRule.clusterRoleSelectors': present,
+    'aggregationRule.clusterRoleSelectors[]': (path, selector) => checkLabelSelector(path, selector as Json),
+  }),
 })
 export type ClusterRole = ObjectOf<typeof ClusterRole>
 

@@ -4,6 +4,7 @@ import * as z from 'zod'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
 import { DIRECTORY_PROVISIONER } from '../machine/volume-directories.ts'
+import { checkStorageClassFields } from './rules/storage.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, NONE } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
@@ -79,6 +80,7 @@ export const StorageClass = defineBuiltIn({
     AGE,
   ],
   complete: (object) => fill(object, { reclaimPolicy: 'Delete', volumeBindingMode: 'Immediate' }),
+  ratcheted: checkStorageClassFields,
   check: (object, previous) => [
     ...(object.provisioner === '' ? [required('provisioner')] : []),
     ...oneOf(['reclaimPolicy'], object.reclaimPolicy, ['Delete', 'Retain']),

@@ -5,8 +5,8 @@ import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.
 import { LabelSelector, ObjectMeta, Quantity, StringMap } from '../kind/metadata.ts'
 import { quantityNumber } from '../kind/quantity.ts'
 import { DIRECTORY_PROVISIONER } from '../machine/volume-directories.ts'
-import { checkLabelSelector } from './label-rules.ts'
 import { NodeSelector } from './pod/placement.ts'
+import { checkClaimFields, checkVolumeFields } from './rules/storage.ts'
 import { defineBuiltIn, fill, recordAt } from './shared/built-in.ts'
 import { AGE } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
@@ -137,7 +137,7 @@ export const PersistentVolume = defineBuiltIn({
     object.status ??= { phase: 'Pending' }
   },
   check: checkVolume,
-  ratcheted: ({ spec }) => checkNfs(recordAt(spec, 'nfs'), ['spec', 'nfs']),
+  ratcheted: (volume) => [...checkNfs(recordAt(volume.spec, 'nfs'), ['spec', 'nfs']), ...checkVolumeFields(volume)],
   warn: (object, previous) => (previous ? [] : volumeWarnings(recordAt(object, 'spec') ?? {})),
 })
 
@@ -280,7 +280,7 @@ export const PersistentVolumeClaim = defineBuiltIn({
     ...checkClaimChange(object, previous),
     ...checkExclusive(object, previous),
   ],
-  ratcheted: ({ spec }) => checkLabelSelector(['spec', 'selector'], recordAt(spec, 'selector')),
+  ratcheted: checkClaimFields,
   warn: (object, previous) => (previous ? [] : claimWarnings(recordAt(object, 'spec') ?? {})),
 })
 

@@ -1,5 +1,6 @@
 /** The ratcheted rules of a container, with kube-apiserver's messages. */
 import type { Violation } from '../../kind/kind.ts'
+import { invalidIf, mandatory, present, ruleTable } from '../rules/table.ts'
 import { recordAt, recordsAt } from '../shared/built-in.ts'
 import { checkSubdomain, configKey, portName } from '../shared/names.ts'
 import {
@@ -30,11 +31,12 @@ export function checkContainerFields(container: Json, path: Path, spec: Json): V
       image.trim() === image ? undefined : 'must not have leading or trailing whitespace',
     ),
     ...checkEnvironment(container, path),
+    ...checkSources(container, path),
     ...['livenessProbe', 'readinessProbe', 'startupProbe'].flatMap((field) =>
       checkProbe(recordAt(container, field), [...path, field]),
     ),
     ...['postStart', 'preStop'].flatMap((hook) =>
-      checkHandlerPorts(recordAt(container.lifecycle, hook), [...path, 'lifecycle', hook]),
+      checkHandler(recordAt(container.lifecycle, hook), [...path, 'lifecycle', hook]),
     ),
     ...checkContainerSecurity(container, path, spec),
   ]
@@ -86,6 +88,22 @@ function checkEnvironment(container: Json, path: Path): Violation[] {
   ]
 }
 
+const RESOURCE_FIELD = /^(?:limits|requests)\.(?:cpu|memory|ephemeral-storage|hugepages-\w+)$/
+
+const checkSources = ruleTable({
+  'env[].valueFrom.fieldRef.fieldPath': present,
+  'env[].valueFrom.resourceFieldRef.resource': mandatory(
+    invalidIf(
+      (resource) => !RESOURCE_FIELD.test(String(resource)),
+      'must be limits.NAME or requests.NAME, for cpu, memory, ephemeral-storage or hugepages',
+    ),
+  ),
+  'envFrom[]': invalidIf(
+    (source) => !recordAt(source, 'configMapRef') === !recordAt(source, 'secretRef'),
+    'must specify one of: `configMapRef` or `secretRef`',
+  ),
+})
+
 const FIELD_PATH =
   /^(?:metadata\.(?:name|namespace|uid|(?:labels|annotations)\['[^']+'\])|spec\.(?:nodeName|serviceAccountName)|status\.(?:host|pod)IPs?)$/
 
@@ -99,12 +117,24 @@ function checkProbe(probe: Json | undefined, path: Path): Violation[] {
   if (probe === undefined) return []
   const needsOneSuccess = path.at(-1) !== 'readinessProbe' && Number(probe.successThreshold) > 1
   return [
-    ...checkHandlerPorts(probe, path),
+    ...checkHandler(probe, path),
     ...PROBE_NUMBERS.flatMap((field) =>
       violationIf([...path, field], Number(probe[field]) < 0 ? 'must be greater than or equal to 0' : undefined),
     ),
     ...violationIf([...path, 'successThreshold'], needsOneSuccess ? 'must be 1' : undefined),
   ]
+}
+
+const checkAction = ruleTable({
+  'exec.command': present,
+  'httpGet.httpHeaders[].name': invalidIf(
+    (name) => !/^[-A-Za-z0-9]+$/.test(String(name)),
+    "a valid HTTP header must consist of alphanumeric characters or '-'",
+  ),
+})
+
+function checkHandler(handler: Json | undefined, path: Path): Violation[] {
+  return handler ? [...checkHandlerPorts(handler, path), ...checkAction(handler, path)] : []
 }
 
 function checkHandlerPorts(handler: Json | undefined, path: Path): Violation[] {

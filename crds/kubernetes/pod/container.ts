@@ -318,5 +318,7 @@ export function completeProbe(probe: Json | undefined): void {
 }
 
 function completeHttp(handler: Json | undefined): void {
-  fill(recordAt(handler, 'httpGet'), { path: '/', scheme: 'HTTP' })
+  const request = recordAt(handler, 'httpGet')
+  fill(request, { path: '/' })
+  if (request) request.scheme ||= 'HTTP'
 }

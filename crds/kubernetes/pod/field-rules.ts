@@ -1,7 +1,7 @@
 /** The ratcheted rules of pods and pod templates: stored objects may violate them. Messages are kube-apiserver's. */
-import { isIP } from 'node:net'
 import type { Violation } from '../../kind/kind.ts'
 import { checkLabelKey } from '../label-rules.ts'
+import { distinct, ipAddress, ruleTable } from '../rules/table.ts'
 import { recordAt, recordsAt } from '../shared/built-in.ts'
 import { checkSubdomain, dnsLabel } from '../shared/names.ts'
 import { checkOptional, required, violationIf } from '../shared/violations.ts'
@@ -25,11 +25,17 @@ export function checkPodFields(pod: Json): Violation[] {
       recordsAt(spec, list).flatMap((container, at) => checkContainerFields(container, ['spec', list, at], spec)),
     ),
     ...checkPlacement(spec),
+    ...checkDuplicates(spec, ['spec']),
     ...checkPodSecurity(spec),
     ...checkNames(spec),
     ...checkDns(spec),
   ]
 }
+
+const checkDuplicates = ruleTable({
+  schedulingGates: distinct('name'),
+  topologySpreadConstraints: distinct('topologyKey', 'whenUnsatisfiable'),
+})
 
 function checkNames(spec: Json): Violation[] {
   const check = (rule: (name: string) => string | undefined) => (field: string) =>
@@ -87,9 +93,7 @@ function checkSearchDomain(domain: string): string | undefined {
   return domain === '.' ? undefined : checkSubdomain(domain.replace(/\.$/, '').replaceAll('_', 'a'))
 }
 
-function checkIp(path: Path, address: string): Violation[] {
-  return violationIf(path, isIP(address) ? undefined : 'must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)')
-}
+const checkIp = (path: Path, address: string) => ipAddress(path, address, {})
 
 function stringsAt(owner: Json | undefined, field: string): string[] {
   const list = owner?.[field]

@@ -237,7 +237,6 @@ test('events expire after an hour, and user events after a week or above a count
       brought: { lastTimestamp: inHours(-2).toISOString() },
       counted: { firstTimestamp: inHours(-2).toISOString(), lastTimestamp: inHours(0.5).toISOString() },
       timeless: {},
-      nonsense: { lastTimestamp: 'yesterday' },
       prophetic: { lastTimestamp: inHours(1_000).toISOString() },
       deed: { lastTimestamp: inHours(0).toISOString(), source: { component: 'people' } },
       later: { lastTimestamp: inHours(1).toISOString(), source: { component: 'people' } },
