@@ -3,7 +3,7 @@ import * as z from 'zod'
 import type { ApiObject, ObjectOf, Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
 import { type AddressField, checkSpecialAddresses } from '../subnet/endpoint-address.ts'
-import { checkLabels } from './label-rules.ts'
+import { checkServiceFields } from './rules/network.ts'
 import { hasNodePorts, SERVICE_ALLOCATOR } from './service-allocation.ts'
 import { defineBuiltIn, fill, isRecord, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, labelsText, NONE } from './shared/columns.ts'
@@ -120,7 +120,7 @@ export const Service = defineBuiltIn({
   ],
   complete: completeService,
   check: checkService,
-  ratcheted: ({ spec }) => checkLabels(['spec', 'selector'], recordAt(spec, 'selector')),
+  ratcheted: checkServiceFields,
   allotment: SERVICE_ALLOCATOR,
 })
 export type Service = ObjectOf<typeof Service>

@@ -20,6 +20,7 @@ import {
 } from './spec.ts'
 import { markScheduled, POD_COLUMNS, PodStatus, qosClass } from './status.ts'
 import { warnAboutUnsupported } from './unsupported.ts'
+import { isNarrowed, withoutPlacement } from './update-rules.ts'
 
 type Json = Record<string, unknown>
 
@@ -136,7 +137,9 @@ function checkUpdate(object: ApiObject, previous: ApiObject): Violation[] {
 }
 
 function checkFixed(next: Json, before: Json): Violation[] {
-  if (isDeepStrictEqual(fixedPart(next), fixedPart(before))) return []
+  const isReleased = recordsAt(before, 'schedulingGates').length > 0 && isNarrowed(next, before)
+  const fixed = (spec: Json) => fixedPart(isReleased ? withoutPlacement(spec) : spec)
+  if (isDeepStrictEqual(fixed(next), fixed(before))) return []
   return [{ path: ['spec'], message: REFUSED, reason: 'FieldValueForbidden' }]
 }
 
