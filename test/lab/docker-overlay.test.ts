@@ -80,7 +80,8 @@ test.before(async () => {
   const pids = () => on('m2', 'systemctl show -P MainPID docker; docker inspect -f {{.State.Pid}} old')
   const before = await pids()
   await fleet.product.admin.create(Subnet, { metadata: { name: 'flannel' }, spec: { cidr: '10.244.0.0/16' } })
-  const { message = '' } = await networkReady('m2', 'DockerRestartPending')
+  await networkReady('m2', 'DockerRestartPending')
+  const { stdout: message } = await flotilla(['status'], fleet.product)
   busy = { before, after: await pids(), message }
   await on('m2', 'docker rm -f old')
   const [m1 = '', m2 = ''] = await Promise.all(fleet.machines.map(startWebContainer))
@@ -92,7 +93,7 @@ test.after(async () => {
 
 test('Docker is not restarted while it runs a container, and the machine reports that', () => {
   assert.is(busy.after, busy.before)
-  assert.match(busy.message, /Docker restarts once it runs no containers/)
+  assert.match(busy.message, /machine\/m2: .*Docker restarts once it runs no containers/)
 })
 
 test("a container has an address in its machine's range, and the administrator's Docker settings are kept", async () => {

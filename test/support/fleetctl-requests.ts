@@ -55,6 +55,8 @@ export interface Fleetctl {
 const STATE_TIMEOUT_MS = 10_000
 
 interface Api {
+  /** How long a unit may take to reach a state. */
+  readonly timeoutMs: number
   call(method: string, path: string, body?: object): Promise<FleetV1Response>
   /** Rejects on an error response. */
   wanted(method: string, path: string, body?: object): Promise<unknown>
@@ -65,7 +67,7 @@ interface Api {
 
 const at = (name: string) => `units/${encodeURIComponent(name)}`
 
-function apiOf(endpoint: string): Api {
+function apiOf(endpoint: string, timeoutMs: number): Api {
   const call = (method: string, path: string, body?: object): Promise<FleetV1Response> =>
     requestFleetV1(endpoint, method, `/fleet/v1/${path}${path.includes('?') ? '&' : '?'}alt=json`, { body })
   const wanted = async (method: string, path: string, body?: object): Promise<unknown> => {
@@ -84,29 +86,33 @@ function apiOf(endpoint: string): Api {
     return found
   }
   const get = async (name: string) => (await wanted('GET', at(name))) as FleetUnit
-  return { call, wanted, all, get, put: (name, rest) => wanted('PUT', at(name), { name, ...rest }) }
+  return { timeoutMs, call, wanted, all, get, put: (name, rest) => wanted('PUT', at(name), { name, ...rest }) }
 }
 
-async function move({ get, put }: Api, name: string, state: State): Promise<void> {
+async function move({ get, put, timeoutMs }: Api, name: string, state: State): Promise<void> {
   if ((await get(name)).desiredState !== state) await put(name, { desiredState: state })
-  await arrives({ get }, name, state)
+  await arrives({ get, timeoutMs }, name, state)
 }
 
 /** fleetctl sleeps before each poll, so it misses intermediate states. */
 const SLEEP_MS = 250
 
-async function arrives({ get }: Pick<Api, 'get'>, name: string, state: State): Promise<void> {
-  for (let waitedMs = 0; waitedMs < STATE_TIMEOUT_MS; waitedMs += SLEEP_MS) {
+async function arrives({ get, timeoutMs }: Pick<Api, 'get' | 'timeoutMs'>, name: string, state: State): Promise<void> {
+  for (let waitedMs = 0; waitedMs < timeoutMs; waitedMs += SLEEP_MS) {
     await delay(SLEEP_MS)
     if ((await get(name)).currentState === state) return
   }
-  throw new Error(`${name} is not ${state} after ${STATE_TIMEOUT_MS} ms, and fleetctl would wait for ever`)
+  throw new Error(`${name} is not ${state} after ${timeoutMs} ms, and fleetctl would wait for ever`)
 }
 
-async function submit({ call, get, put }: Api, name: string, options: readonly Option[] = []): Promise<void> {
+async function submit(
+  { call, get, put, timeoutMs }: Api,
+  name: string,
+  options: readonly Option[] = [],
+): Promise<void> {
   if ((await call('GET', at(name))).status !== 404) return
   await put(name, { options })
-  await arrives({ get }, name, 'inactive')
+  await arrives({ get, timeoutMs }, name, 'inactive')
 }
 
 async function launch(api: Api, name: string): Promise<void> {
@@ -115,7 +121,7 @@ async function launch(api: Api, name: string): Promise<void> {
     const state = (await api.wanted('GET', `state/${encodeURIComponent(name)}`)) as FleetUnitState
     return state.systemdLoadState === 'loaded' && state.systemdActiveState === 'active'
   }
-  await until(isActive, { what: `${name} to be active`, timeoutMs: STATE_TIMEOUT_MS })
+  await until(isActive, { what: `${name} to be active`, timeoutMs: api.timeoutMs })
 }
 
 async function mustBeListed({ all }: Api, name: string): Promise<void> {
@@ -129,8 +135,8 @@ async function listWithMachines<T>({ all }: Api, path: string, list: string): Pr
   return found
 }
 
-export function fleetctl(endpoint: string): Fleetctl {
-  const api = apiOf(endpoint)
+export function fleetctl(endpoint: string, timeoutMs = STATE_TIMEOUT_MS): Fleetctl {
+  const api = apiOf(endpoint, timeoutMs)
   const found =
     <T>(go: (name: string) => Promise<T>) =>
     async (name: string) => {

@@ -104,9 +104,13 @@ export type Follow = (commands: readonly ManualCommand[]) => Promise<void>
 
 /**
  * Follows the manual, and rejects at the first command that fails or prints different output. `known` maps example
- * values to actual ones; more are learned from the output.
+ * values to actual ones; more are learned from the output. Commands that match `retried` may take `timeoutMs` to match.
  */
-export function readerOf(shells: Readonly<Record<string, Shell>>, known: ReadonlyMap<string, string>): Follow {
+export function readerOf(
+  shells: Readonly<Record<string, Shell>>,
+  known: ReadonlyMap<string, string>,
+  { retried = LOOKS, timeoutMs = LOOKS_TIMEOUT_MS } = {},
+): Follow {
   const values = new Map(known)
   const run = async ({ host, text, shown, place }: ManualCommand): Promise<void> => {
     const shell = shells[host]
@@ -120,8 +124,8 @@ export function readerOf(shells: Readonly<Record<string, Shell>>, known: Readonl
       for (const [name, value] of learned ?? []) values.set(name, value)
       return code === 0 && learned !== undefined
     }
-    const isSo = LOOKS.test(text)
-      ? await until(isAsShown, { what: command, timeoutMs: LOOKS_TIMEOUT_MS }).catch(() => false)
+    const isSo = retried.test(text)
+      ? await until(isAsShown, { what: command, timeoutMs }).catch(() => false)
       : await isAsShown()
     if (!isSo) throw new Error(`not as the manual says: ${told}`)
   }

@@ -13,6 +13,8 @@ const COMMAND_TIMEOUT_MS = 60_000 * TIMEOUT_FACTOR
 const TREE_TIMEOUT_MS = 120_000 * TIMEOUT_FACTOR
 /** The path of the package directory on each host. */
 const PACKAGES = '/opt/packages'
+const REPOSITORY = '/opt/repository'
+const ADD_REPOSITORY = `echo 'deb [trusted=yes] file:${REPOSITORY} ./' >>/etc/apt/sources.list; apt-get -q update`
 const silent = () => undefined
 const log = { debug: silent, info: silent, warn: silent }
 
@@ -33,9 +35,9 @@ export interface DebianHosts extends AsyncDisposable {
   repack(version: string): Promise<void>
 }
 
-/** Returns the directory of the root file system, creating it if needed. */
-async function debianTree(): Promise<string> {
-  const { code, stdout, stderr } = await runProcess([join(ROOT, 'test/support/lab/debian-tree.sh')], {
+/** Runs a script that fills a cache directory if needed, and returns that directory. */
+async function cached(script: string, ...args: readonly string[]): Promise<string> {
+  const { code, stdout, stderr } = await runProcess([join(ROOT, 'test/support/lab', script), ...args], {
     timeoutMs: TREE_TIMEOUT_MS,
   })
   if (code !== 0) throw new Error(`no Debian for the hosts: ${stderr}`)
@@ -49,16 +51,19 @@ const FILES = [
   { path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="2m"\n' },
 ]
 
-export async function openDebianHosts(): Promise<DebianHosts> {
-  const system = await debianTree()
+/** `repository` names the Debian packages that hosts can install in addition to etcd-server. */
+export async function openDebianHosts({ repository = [] as readonly string[] } = {}): Promise<DebianHosts> {
+  const system = await cached('debian-tree.sh')
+  const source = repository.length > 0 && (await cached('debian-repository.sh', system, ...repository))
   const packages = tempDir()
   const lab = await openLab({ dataDir: tempDir(), log })
-  const binds = [{ source: packages, target: PACKAGES }]
+  const binds = [{ source: packages, target: PACKAGES }, ...(source ? [{ source, target: REPOSITORY }] : [])]
   const copyPackages = (machine: Machine) => machine.exec(['sh', '-c', `cp --update ${PACKAGES}/*.deb /root/`])
   const create = async (name: string): Promise<Machine> => {
     const machine = await lab.create(name, { system, binds, files: FILES })
     await machine.waitRunning(BOOT_TIMEOUT_MS)
     await copyPackages(machine)
+    if (source) await machine.exec(['sh', '-c', ADD_REPOSITORY], { timeoutMs: COMMAND_TIMEOUT_MS })
     return machine
   }
   const copyToAll = () => Promise.all(lab.machines().map(copyPackages))
