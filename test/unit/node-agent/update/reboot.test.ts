@@ -40,6 +40,11 @@ const CASES: readonly (Login & { readonly title: string; readonly why: string | 
   { title: 'a delay inhibitor', inhibitors: [['shutdown', 'db', 'saves', 'delay']], why: undefined },
   { title: 'a sleep-only inhibitor', inhibitors: [['sleep', 'backup', 'runs', 'block']], why: undefined },
   { title: 'a logged-in user', sessions: [['ann', 'user', 'active']], why: 'ann logged in; waiting up to 10 minutes' },
+  {
+    title: 'root since systemd 256',
+    sessions: [['root', 'user-early', 'active']],
+    why: 'root logged in; waiting up to 10 minutes',
+  },
   { title: 'a closing session', sessions: [['ann', 'user', 'closing']], why: undefined },
   { title: 'a greeter session', sessions: [['gdm', 'greeter', 'online']], why: undefined },
 ]
