@@ -4,10 +4,11 @@ import type { ApiObject, Kind, ObjectOf, Violation } from '../kind/kind.ts'
 import { LabelSelector } from '../kind/metadata.ts'
 import { Endpoints } from './endpoints.ts'
 import { checkLabelSelector } from './label-rules.ts'
+import { checkIngressClassFields, checkIngressFields, checkPolicyFields } from './rules/network.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './shared/built-in.ts'
 import { AGE, NONE, selectorText } from './shared/columns.ts'
 import { atomic, atomicList } from './shared/lists.ts'
-import { checkSubdomain, portName } from './shared/names.ts'
+import { portName } from './shared/names.ts'
 import { PortNumberOrName } from './shared/references.ts'
 import { checkPortNumber, oneOf, required, violationIf } from './shared/violations.ts'
 
@@ -66,7 +67,7 @@ export const NetworkPolicy = defineBuiltIn({
     for (const rule of [...recordsAt(spec, 'ingress'), ...recordsAt(spec, 'egress')])
       for (const port of recordsAt(rule, 'ports')) fill(port, { protocol: 'TCP' })
   },
-  ratcheted: checkPolicySelectors,
+  ratcheted: (policy) => [...checkPolicySelectors(policy), ...checkPolicyFields(policy)],
   check: (object) => {
     const spec = recordAt(object, 'spec') ?? {}
     const types = Array.isArray(spec.policyTypes) ? spec.policyTypes : []
@@ -216,10 +217,7 @@ export const Ingress = defineBuiltIn({
     object.status ??= { loadBalancer: {} }
   },
   check: checkIngress,
-  ratcheted: ({ spec }) =>
-    recordsAt(spec, 'rules').flatMap(({ host }, at) =>
-      host ? violationIf(['spec', 'rules', at, 'host'], checkSubdomain(String(host).replace(/^\*\./, ''))) : [],
-    ),
+  ratcheted: checkIngressFields,
 })
 
 function hostsText({ spec }: ApiObject): string {
@@ -312,6 +310,12 @@ export const IngressClass = defineBuiltIn({
     AGE,
   ],
   complete: (object) => fill(recordAt(recordAt(object, 'spec'), 'parameters'), { scope: 'Cluster' }),
+  check: ({ spec }, previous) => {
+    const before = recordAt(previous, 'spec')?.controller
+    const isChanged = before !== undefined && before !== (spec as { controller?: string } | undefined)?.controller
+    return violationIf(['spec', 'controller'], isChanged ? 'field is immutable' : undefined)
+  },
+  ratcheted: checkIngressClassFields,
 })
 
 export const NETWORK: readonly Kind[] = [NetworkPolicy, Ingress, IngressClass, Endpoints]
