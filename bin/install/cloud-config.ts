@@ -32,6 +32,7 @@ import { installStandIns } from '../../node-agent/stand-ins/generator.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 import { describeFileError } from '../cli/terminal/failure.ts'
 import type { Io } from '../cli/terminal/io.ts'
+import { isBootstrapUrl } from './bootstrap/url.ts'
 import { applyFleetSettings, FleetUnavailableError, hasAgent, validateDiscoveryUrl } from './cloud-config-fleet.ts'
 
 /** Rejects on errors. Warnings are only printed. */
@@ -179,6 +180,12 @@ async function startUnitsAndJoin(
     return progress.onIssued(count)
   }
   await runUnitCommands(commands, { ...session, ...progress, onIssued, joinFleet })
+  // A fleet that was slow to form may have done so while the units waited for it.
+  const hasFailed = await joined?.then(
+    () => false,
+    () => true,
+  )
+  if (hasFailed && isBootstrapUrl(settings.discovery ?? '') && (await hasAgent())) joined = undefined
   await join()
 }
 
