@@ -28,7 +28,7 @@ let busy: { readonly before: string; readonly after: string; readonly message: s
 let web: { readonly m1: string; readonly m2: string; readonly pod: string }
 
 /** Unlike `fleet.on`, it does not depend on the agent. */
-const on = (machine: string, script: string) => faults.inside(machine, script)
+const on = (machine: string, script: string) => faults.inside(machine, script, { timeoutMs: 60_000 })
 const eventually = <T>(what: string, check: () => Promise<T>) => until(check, { what, timeoutMs: 60_000 })
 const inContainer = (machine: string, command: string) => on(machine, `docker exec web ${command}`)
 const get = (url: string) => `wget -qO- ${url}`

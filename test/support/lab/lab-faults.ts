@@ -26,7 +26,7 @@ export interface LabFaults extends AsyncDisposable, NetworkFaults, DiskFaults {
   /** Runs a program as root without the agent, and returns any exit status. Rejects while the machine is off. */
   exec(machine: string, argv: readonly string[], options?: ExecOptions): Promise<CommandResult>
   /** Runs a shell script on the machine and returns its trimmed output. Rejects on failure. */
-  inside(machine: string, script: string): Promise<string>
+  inside(machine: string, script: string, options?: ExecOptions): Promise<string>
   /** Suspends every process of the machine. */
   freeze(machine: string): Promise<void>
   thaw(machine: string): Promise<void>
@@ -58,7 +58,7 @@ export function labFaults(product: Pick<Product, 'dataDir' | 'process'>): LabFau
   const broken: Lasting = { frozen: new Set(), stoppedAgents: new Set() }
   const names = labNames(product.dataDir)
   const exec: LabFaults['exec'] = (machine, argv, options) => execOn(product.dataDir, names, machine, argv, options)
-  const inside = (machine: string, script: string) => must(exec, machine, script)
+  const inside: LabFaults['inside'] = (machine, script, options) => must(exec, machine, script, options)
   const network = networkFaults(names)
   const disk = diskFaults(inside)
   const lastingVerbs = { ...freezing(names, broken), ...agentSignals(inside, broken) }
@@ -99,8 +99,8 @@ async function execOn(
   return execIn({ names: known, machine, hierarchies, pid }, argv, options)
 }
 
-async function must(exec: LabFaults['exec'], machine: string, script: string): Promise<string> {
-  const { code, stdout, stderr } = await exec(machine, ['bash', '-c', script])
+async function must(exec: LabFaults['exec'], machine: string, script: string, options?: ExecOptions): Promise<string> {
+  const { code, stdout, stderr } = await exec(machine, ['bash', '-c', script], options)
   if (code !== 0) throw new Error(`${machine}: ${script}: ended with ${code}: ${stderr}${stdout}`)
   return stdout.trim()
 }
