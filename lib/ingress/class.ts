@@ -1,0 +1,35 @@
+/** The built-in IngressClass, and which Ingresses belong to it. Pure. */
+import type { ObjectOf } from '../../crds/kind/kind.ts'
+import type * as network from '../../crds/kubernetes/network.ts'
+
+export type Ingress = Readonly<ObjectOf<typeof network.Ingress>>
+export type IngressClass = Readonly<ObjectOf<typeof network.IngressClass>>
+
+export const CLASS_NAME = 'flotilla'
+export const CONTROLLER_NAME = 'flotilla.dev/ingress'
+export const IS_DEFAULT = 'ingressclass.kubernetes.io/is-default-class'
+/** Marks a default that the controller set, and that ends as soon as another class exists. */
+export const AUTOMATIC_DEFAULT = 'ingress.flotilla.dev/automatic-default'
+export const LEGACY_CLASS = 'kubernetes.io/ingress.class'
+/** The Machine condition that reports the machine's proxy. Present only while the fleet has an Ingress to serve. */
+export const INGRESS_READY = 'IngressReady'
+
+/** Of several defaults the newest wins, and of those the first by name. */
+export function defaultClassOf(classes: readonly IngressClass[]): IngressClass | undefined {
+  const createdMs = ({ metadata }: IngressClass) => Date.parse(metadata.creationTimestamp ?? '')
+  return classes
+    .filter(({ metadata }) => metadata.annotations?.[IS_DEFAULT] === 'true')
+    .filter(({ metadata }) => classes.length === 1 || metadata.annotations?.[AUTOMATIC_DEFAULT] === undefined)
+    .sort((a, b) => createdMs(b) - createdMs(a) || (a.metadata.name < b.metadata.name ? -1 : 1))[0]
+}
+
+export function classNameOf({ metadata, spec }: Ingress): string | undefined {
+  return spec?.ingressClassName ?? metadata.annotations?.[LEGACY_CLASS]
+}
+
+/** An Ingress that names no class belongs to the default class. */
+export function isOfBuiltInClass(ingress: Ingress, classes: readonly IngressClass[]): boolean {
+  const name = classNameOf(ingress)
+  const found = name === undefined ? defaultClassOf(classes) : classes.find(({ metadata }) => metadata.name === name)
+  return found?.spec?.controller === CONTROLLER_NAME
+}
