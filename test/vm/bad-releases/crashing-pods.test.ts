@@ -1,0 +1,11 @@
+import { expectFallBack } from '../../support/vm/bad-release.ts'
+import { scenario } from '../../support/vm/host.ts'
+
+scenario('a release on which no container starts falls back', () =>
+  expectFallBack({
+    contents: 'everything',
+    files: { '/usr/sbin/runc': '#!/bin/sh\nexit 1\n' },
+    console: [/starting Flotilla OS 1\.1/],
+    message: /notes|Docker/,
+  }),
+)

@@ -1,0 +1,12 @@
+import { scenario } from '../support/vm/host.ts'
+import { bootAndJoin, buildRelease, publishUpdate } from '../support/vm/page.ts'
+import { expectWorkloads, waitForUpdate } from '../support/vm/workloads.ts'
+
+scenario('on UEFI, the page leads to a joined machine that updates itself', async () => {
+  await buildRelease('2.0')
+  const guest = await bootAndJoin('--uefi')
+  await guest.run('test -d /sys/firmware/efi')
+  await publishUpdate(guest)
+  await waitForUpdate(guest, { phase: 'Confirmed', version: '2.0' })
+  await expectWorkloads(guest)
+})

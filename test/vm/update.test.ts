@@ -1,0 +1,14 @@
+import * as assert from 'uvu/assert'
+import { scenario } from '../support/vm/host.ts'
+import { save, updateByChannel } from '../support/vm/page.ts'
+
+scenario('a release that is published to a channel is confirmed, and data and local changes are kept', async () => {
+  const guest = await updateByChannel()
+  assert.match(await guest.run('cat /proc/cmdline'), /example\.release=2 .*rauc\.slot=B/)
+  assert.match(await guest.run('cat /boot/grubenv'), /^PROVEN=B$/m)
+  assert.is(await guest.run('cat /etc/example.conf'), 'a=local\n\nb=1\nc=2')
+  assert.is(await guest.run('cat /home/core/note'), 'kept')
+  await guest.run('id anna; id example')
+  assert.is(await guest.run('systemctl --failed --no-legend'), '')
+  await save(guest, 'updated')
+})
