@@ -8,7 +8,7 @@ import { openSigner } from '../../../bin/cli/update/host/bundle.ts'
 import { KERNEL_ARGS_FILE, kernelArgsFile } from '../../../bin/cli/update/host/grub-menu.ts'
 import { tempDir } from '../temp-dir.ts'
 import { COUNTED_CLOCK } from './guest.ts'
-import { OS_DATA, shell, WORK } from './host.ts'
+import { OS_DATA, shell, trace, WORK } from './host.ts'
 import { buildRelease, LEAN_KERNEL, resume, runServer, serveReleases } from './page.ts'
 import { expectWorkloads, waitForUpdate } from './workloads.ts'
 
@@ -17,34 +17,28 @@ const VERSION = '1.1'
 /** Each includes only what the failure needs, because a guest takes minutes to install a whole release. */
 const CONTENTS = {
   nothing: 'rm -rf ./*',
-  kernel: 'find . -mindepth 1 -maxdepth 1 ! -name boot ! -name vmlinuz ! -name initrd.img -exec rm -rf {} +',
   systemd: 'rm -rf usr/lib/flotilla usr/sbin/dockerd usr/bin/docker* usr/bin/containerd* usr/bin/etcd* usr/bin/kubectl',
   everything: 'rm usr/bin/etcd* usr/bin/kubectl',
+}
+
+export interface Attempt {
+  /** Added to QEMU's arguments. Defaults to the counted clock. */
+  readonly qemuArguments?: string
+  /** What the console shows during this trial boot. */
+  readonly console: RegExp
 }
 
 export interface BadRelease {
   readonly contents: keyof typeof CONTENTS
   /** Path → content. */
   readonly files?: Readonly<Record<string, string>>
-  readonly kernelArguments?: readonly string[]
-  /** QEMU's clock options during the trial boot. */
-  readonly clock?: string
-  /** What the console shows during the trial boot. */
-  readonly console: readonly RegExp[]
+  /** The policy allows exactly these trial boots. */
+  readonly attempts: readonly Attempt[]
   /** What the machine reports as the cause. */
   readonly message?: RegExp
 }
 
-/** A service that runs early in the boot. */
-export function earlyService(command: string): Record<string, string> {
-  return {
-    '/usr/lib/systemd/system/broken.service': `[Service]\nType=oneshot\nExecStart=${command}\n`,
-    '/usr/lib/systemd/system/network-online.target.d/broken.conf':
-      '[Unit]\nWants=broken.service\nAfter=broken.service\n',
-  }
-}
-
-async function buildBundle({ contents, files, kernelArguments = [] }: BadRelease): Promise<void> {
+async function buildBundle({ contents, files }: BadRelease): Promise<void> {
   const bundle = await buildRelease('1.0')
   if (!existsSync(join(WORK, 'tree')))
     await shell(`rm -rf unpacked; unsquashfs -q -n -d unpacked ${bundle}; unsquashfs -q -n -d unpacked/tree unpacked/rootfs.img
@@ -60,7 +54,6 @@ async function buildBundle({ contents, files, kernelArguments = [] }: BadRelease
       'systemd.gpt_auto=no',
       ...LEAN_KERNEL,
       'systemd.show_status=true',
-      ...kernelArguments,
     ]),
     ...files,
   }
@@ -80,22 +73,23 @@ export async function expectFallBack(release: BadRelease): Promise<void> {
   const before = await resume('joined', '-no-reboot')
   const spec = {
     release: { version: VERSION, url: 'http://10.0.2.2:8000/bad.raucb' },
-    bootTries: 1,
+    bootTries: release.attempts.length,
     healthTimeout: '2m',
   }
   const policy = { apiVersion: 'flotilla.dev/v1', kind: 'UpdatePolicy', metadata: { name: 'default' }, spec }
   await before.kubectl('create --validate=false -f -', JSON.stringify(policy))
   await before.stopped()
-  let shown = ''
-  // GRUB boots the other slot by itself if there is no kernel.
-  if (release.contents !== 'nothing') {
-    const trial = await runServer('', `${release.clock ?? COUNTED_CLOCK} -no-reboot`)
+  // Without a kernel, GRUB continues with the other slot, so there is no separate trial boot.
+  const trials = release.contents === 'nothing' ? [] : release.attempts
+  for (const { qemuArguments = COUNTED_CLOCK, console: shown } of trials) {
+    const trial = await runServer('', `${qemuArguments} -no-reboot`)
     await trial.stopped()
-    shown = trial.console
+    trace(trial.console.slice(-800))
+    assert.match(trial.console, shown)
   }
   const after = await runServer('', `${COUNTED_CLOCK} -no-reboot`)
   const { message = '' } = await waitForUpdate(after, { phase: 'FellBack', version: '1.0' })
-  for (const pattern of release.console) assert.match(shown || after.console, pattern)
+  for (const { console: shown } of release.attempts.slice(trials.length)) assert.match(after.console, shown)
   if (release.message) assert.match(message, release.message)
   if (release.contents === 'everything') await expectWorkloads(after)
 }

@@ -5,7 +5,7 @@ scenario('a release on which no container starts falls back', () =>
   expectFallBack({
     contents: 'everything',
     files: { '/usr/sbin/runc': '#!/bin/sh\nexit 1\n' },
-    console: [/starting Flotilla OS 1\.1/],
+    attempts: [{ console: /starting Flotilla OS 1\.1/ }],
     message: /notes|Docker/,
   }),
 )

@@ -4,6 +4,6 @@ import { scenario } from '../../support/vm/host.ts'
 scenario('a release without a kernel falls back', () =>
   expectFallBack({
     contents: 'nothing',
-    console: [/Slot B cannot be booted/],
+    attempts: [{ console: /Slot B cannot be booted/ }],
   }),
 )

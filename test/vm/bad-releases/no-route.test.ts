@@ -1,13 +1,19 @@
-import { earlyService, expectFallBack } from '../../support/vm/bad-release.ts'
+import { expectFallBack } from '../../support/vm/bad-release.ts'
 import { scenario } from '../../support/vm/host.ts'
+
+const FIREWALL = `table inet broken {
+  chain output { type filter hook output priority 0; tcp dport 6443 drop; }
+}
+`
 
 scenario('a release that cannot reach a server falls back', () =>
   expectFallBack({
     contents: 'everything',
-    files: earlyService(
-      'nft "add table inet broken; add chain inet broken out { type filter hook output priority 0; }; add rule inet broken out tcp dport 6443 drop"',
-    ),
-    console: [/starting Flotilla OS 1\.1/],
+    files: {
+      '/etc/nftables.conf': FIREWALL,
+      '/usr/lib/systemd/system/sysinit.target.d/broken.conf': '[Unit]\nWants=nftables.service\n',
+    },
+    attempts: [{ console: /starting Flotilla OS 1\.1/ }],
     message: /server/,
   }),
 )

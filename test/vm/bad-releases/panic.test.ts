@@ -1,11 +1,5 @@
 import { expectFallBack } from '../../support/vm/bad-release.ts'
+import { failingBoots } from '../../support/vm/boot-failures.ts'
 import { scenario } from '../../support/vm/host.ts'
 
-scenario('a release whose kernel panics falls back', () =>
-  expectFallBack({
-    contents: 'kernel',
-    kernelArguments: ['rdinit=/bin/false'],
-    console: [/Kernel panic/],
-    clock: '',
-  }),
-)
+scenario('a release whose kernel panics falls back', () => expectFallBack(failingBoots('panic')))

@@ -2,7 +2,6 @@
 import { randomUUID } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
-import packageFile from '../../../../package.json' with { type: 'json' }
 import { KERNEL_ARGS_FILE, kernelArgsFile } from '../../update/host/grub-menu.ts'
 import { initHost } from '../../update/host/init.ts'
 import { KEYRING } from '../../update/host/system-conf.ts'
@@ -80,10 +79,10 @@ export function runInTree(tree: string, script: string, what: string, context: T
 /** One line for each package: its name, a tab and its version. */
 export async function listPackages(tree: string, context: ToolContext): Promise<string> {
   const debian = await runInTree(tree, 'dpkg-query --show', 'dpkg-query', context)
-  const flotilla = await runAsRoot(['chroot', tree, '/usr/lib/flotilla/node', '--version'], context, {
-    what: 'running the embedded Node.js on Debian 13',
-  })
-  const lines = [...debian.trim().split('\n'), `flotilla\t${packageFile.version}`, `flotilla-node\t${flotilla.trim()}`]
+  const versions =
+    "printf 'flotilla\\t'; flotilla --version; printf 'flotilla-node\\t'; /usr/lib/flotilla/node --version"
+  const flotilla = await runInTree(tree, versions, 'running Flotilla on Debian 13', context)
+  const lines = `${debian}${flotilla}`.trim().split('\n')
   return `${lines.toSorted().join('\n')}\n`
 }
 
@@ -96,6 +95,7 @@ export async function configureTree(tree: string, { version, config, authority }
   await initHost({ dir: tree, compatible: COMPATIBLE }, async () => undefined)
   await runInTree(tree, SET_UP, 'configuring the system', context)
   await customize(tree, config, context)
+  await runInTree(tree, 'systemd-sysusers', 'systemd-sysusers', context)
   const [passwd, group] = await Promise.all(
     ['passwd', 'group'].map((name) => readFile(join(tree, 'etc', name), 'utf8')),
   )
