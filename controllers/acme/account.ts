@@ -1,0 +1,74 @@
+/** The fleet's ACME account: a Secret with its key and any delay that the CA imposed on the whole account. */
+import { createHash } from 'node:crypto'
+import { Secret } from '../../crds/kubernetes/index.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { generatePrivateKey, publicKeyOf } from '../../lib/pki/certificates.ts'
+import { RetryAfterError } from './retry-after.ts'
+
+export const ACCOUNT = { namespace: 'kube-system', name: 'flotilla-acme-account' } as const
+const KEY = 'account.key'
+const DELAYED_DIRECTORY = 'flotilla.dev/acme-delayed-directory'
+const DELAYED_UNTIL = 'flotilla.dev/acme-delayed-until'
+
+export interface Account {
+  readonly key: string
+  /** The JWK thumbprint (RFC 7638) of the key. */
+  readonly thumbprint: string
+}
+
+export async function findSecret(
+  client: Pick<ApiClient, 'get'>,
+  { namespace, name }: { readonly namespace: string; readonly name: string },
+  signal: AbortSignal,
+): Promise<Secret | undefined> {
+  try {
+    return await client.get(Secret, name, { namespace, signal })
+  } catch (error) {
+    if (isApiError(error, 404)) return undefined
+    throw error
+  }
+}
+
+/** Creates the key on first use. Rejects with `RetryAfterError` while the CA at `directory` has asked for a delay. */
+export async function loadAccount(client: ApiClient, directory: string, signal: AbortSignal): Promise<Account> {
+  const { metadata, data } = (await findSecret(client, ACCOUNT, signal)) ?? (await createAccount(client, signal))
+  const untilMs = Date.parse(metadata.annotations?.[DELAYED_UNTIL] ?? '')
+  if (metadata.annotations?.[DELAYED_DIRECTORY] === directory && untilMs > Date.now())
+    throw new RetryAfterError('the CA asked for a delay of all requests', untilMs, false)
+  const key = Buffer.from(data?.[KEY] ?? '', 'base64').toString()
+  return { key, thumbprint: thumbprintOf(key) }
+}
+
+export async function delayAccount(
+  client: ApiClient,
+  directory: string,
+  untilMs: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const annotations = { [DELAYED_DIRECTORY]: directory, [DELAYED_UNTIL]: new Date(untilMs).toISOString() }
+  const body = { metadata: { annotations } }
+  await client.patch(Secret, ACCOUNT.name, { namespace: ACCOUNT.namespace, type: 'merge', body, signal })
+}
+
+async function createAccount(client: ApiClient, signal: AbortSignal): Promise<Secret> {
+  const stringData = { [KEY]: await generatePrivateKey() }
+  try {
+    return await client.create(Secret, { metadata: ACCOUNT, type: 'flotilla.dev/acme-account', stringData }, { signal })
+  } catch (error) {
+    if (!isApiError(error, 409)) throw error
+    return await client.get(Secret, ACCOUNT.name, { namespace: ACCOUNT.namespace, signal })
+  }
+}
+
+function thumbprintOf(key: string): string {
+  try {
+    const jwk = publicKeyOf(key).export({ format: 'jwk' })
+    return createHash('sha256')
+      .update(JSON.stringify(jwk, Object.keys(jwk).toSorted()))
+      .digest('base64url')
+  } catch (cause) {
+    const secret = `${ACCOUNT.namespace}/${ACCOUNT.name}`
+    throw new Error(`Secret ${secret} has no valid ${KEY}; delete it to create a new account`, { cause })
+  }
+}

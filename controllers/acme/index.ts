@@ -1,0 +1,87 @@
+/** The ACME controller orders and renews the certificates of Ingresses. It is idle until ACME is configured. */
+import { isDeepStrictEqual } from 'node:util'
+import type { Logger } from 'pino'
+import { Secret } from '../../crds/kubernetes/index.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { CLASS_NAME, type Ingress, type IngressClass } from '../../lib/ingress/class.ts'
+import { ATTEMPTS, FIRST_BACKOFF_MS } from './attempts.ts'
+import { createIssuer } from './issuer.ts'
+import { planRequests, type Request } from './plan.ts'
+import { ORDER_TIMEOUT_MS, reconcileCertificate } from './reconcile.ts'
+import { type Issued, TLS_TYPE } from './secrets.ts'
+import { type Settings, settingsOf } from './settings.ts'
+
+export interface AcmeOptions {
+  readonly client: ApiClient
+  readonly ingresses: Pick<Informer<Ingress>, 'get' | 'list' | 'subscribe'>
+  readonly ingressClasses: Pick<Informer<IngressClass>, 'get' | 'list' | 'subscribe'>
+  readonly events: Pick<EventRecorder, 'record'>
+  readonly log: Logger
+  /** The port on which the machines answer challenges. Defaults to 80. */
+  readonly httpPort?: number
+  /** The delay after the first failed order. Defaults to one minute. */
+  readonly firstBackoffMs?: number
+}
+
+interface Desired {
+  readonly request: Request
+  readonly settings: Settings
+  /** The recorded attempts; a user removes them to retry immediately. */
+  readonly attempts: readonly (string | undefined)[]
+}
+
+const WORKERS = 4
+
+export function createAcme(options: AcmeOptions): Runnable {
+  const { client, ingresses, ingressClasses, events, log, httpPort = 80, firstBackoffMs = FIRST_BACKOFF_MS } = options
+  const shared = { client, events, firstBackoffMs, issue: createIssuer(client, httpPort) }
+  const unsaved = new Map<string, Issued>()
+  let desired = new Map<string, Desired>()
+  const ingressesOf = ({ namespace, ingresses: names }: Request) =>
+    names.map((name) => ingresses.get(`${namespace}/${name}`))
+
+  const reconcile: Reconcile = async ({ name: key }, { signal }) => {
+    const wanted = desired.get(key)
+    if (wanted !== undefined) return await reconcileCertificate(key, { ...shared, ...wanted, unsaved, signal })
+    unsaved.delete(key)
+    return DONE
+  }
+  const objectOf = (key: string) => {
+    const request = desired.get(key)?.request
+    return request && ingressesOf(request)[0]
+  }
+  const controller = createController({
+    name: 'acme',
+    reconcile,
+    log,
+    workers: WORKERS,
+    timeoutMs: ORDER_TIMEOUT_MS + 60_000,
+    warnings: { events, objectOf },
+  })
+  const replan = (): void => {
+    const settings = settingsOf(ingressClasses.get(CLASS_NAME)?.metadata)
+    const before = desired
+    desired = new Map()
+    if (settings !== undefined)
+      for (const [key, request] of planRequests(ingresses.list(), ingressClasses.list())) {
+        const attempts = ingressesOf(request).map((ingress) => ingress?.metadata.annotations?.[ATTEMPTS])
+        desired.set(key, { request, settings, attempts })
+      }
+    for (const key of new Set([...before.keys(), ...desired.keys()]))
+      if (!isDeepStrictEqual(essenceOf(before.get(key)), essenceOf(desired.get(key)))) controller.enqueue(key)
+  }
+  const onChange = (key: string): void => {
+    if (desired.has(key)) controller.enqueue(key)
+  }
+  const secrets = createInformer({ client, kind: Secret, fieldSelector: `type=${TLS_TYPE}`, log, onChange })
+  return group('acme', [controller, createTrigger('acme trigger', [ingresses, ingressClasses], replan), secrets])
+}
+
+/** A machine that comes or goes changes the addresses of every Ingress, but does not affect any certificate. */
+function essenceOf(desired: Desired | undefined): unknown {
+  return desired && { ...desired, request: { ...desired.request, addresses: desired.request.addresses.length > 0 } }
+}
