@@ -85,9 +85,11 @@ function addJournal(program: Command, io: Io): void {
 
 function addWhy(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('why').description('explain the state of a unit, pod, Service or machine and suggest a fix'),
+    program
+      .command('why')
+      .description('explain the state of a unit, pod, Service, Ingress or machine and suggest a fix'),
   )
-    .argument('<object>', 'unit/NAME, pod/NAMESPACE/NAME, service/NAMESPACE/NAME, machine/NAME, or a unit name')
+    .argument('<object>', 'unit/NAME, machine/NAME, a unit name, or pod/, service/ or ingress/[NAMESPACE/]NAME')
     .action((object, options) =>
       runClient(io, options, async (session) => (await import('../why/why.ts')).why(session, object)),
     )
@@ -95,6 +97,7 @@ function addWhy(program: Command, io: Io): void {
     'flotilla why web.service',
     'flotilla why pod/default/web',
     'flotilla why service/web                      trace the path to its endpoints',
+    'flotilla why ingress/web                      check its hosts, certificates and Services',
     'flotilla why machine/m1',
   ])
 }

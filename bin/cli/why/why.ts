@@ -1,4 +1,4 @@
-/** `flotilla why`: gathers the objects related to a unit, pod, Service or machine and prints the explanation. */
+/** `flotilla why`: gathers the objects related to an object and prints the explanation. */
 
 import { asUnits } from '../../../controllers/scheduler/pods.ts'
 import { diagnose } from '../../../controllers/scheduler/simulate.ts'
@@ -15,6 +15,7 @@ import type { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
+import type { Ingress } from '../../../lib/ingress/class.ts'
 import type { Api } from '../client/api.ts'
 import { listObjects, readObject, type Selection } from '../client/objects.ts'
 import {
@@ -29,11 +30,14 @@ import {
   UNITS,
 } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
+import { INGRESSES } from '../ingress/objects.ts'
 import { type Output, printable } from '../terminal/output.ts'
 import { unitNameOf } from '../units/units.ts'
 import { visiblePolicies } from '../update/update-policies.ts'
+import { gatherIngress } from './gather-ingress.ts'
 import { probeEndpoints } from './probe-endpoints.ts'
 import { readStorage } from './volumes.ts'
+import { explainIngress } from './why-ingress.ts'
 import { explainMachine } from './why-machine.ts'
 import { explainPod } from './why-pod.ts'
 import type { Policy } from './why-policy.ts'
@@ -54,9 +58,11 @@ export async function why(session: Session, word: string): Promise<number> {
   return 0
 }
 
-/** A pod is `pod/NAME` or, as in MachineOf, `pod/NAMESPACE/NAME`; a Service likewise. */
+/** A pod is `pod/NAME` or, as in MachineOf, `pod/NAMESPACE/NAME`; a Service or Ingress likewise. */
 function answer(session: Session, word: string, machineName: string | undefined): Promise<Answer> {
   if (machineName !== undefined) return aboutMachine(session, machineName)
+  const ingress = /^(?:ingress(?:es)?|ing)(?:\.networking\.k8s\.io)?\/(?:([^/]+)\/)?([^/]+)$/i.exec(word)
+  if (ingress?.[2] !== undefined) return aboutIngress(session, ingress[1] ?? session.api.namespace, ingress[2])
   const [, kind, namespace = NAMESPACE, name] =
     /^(?:(pods?|po)|services?|svc)\/(?:([^/]+)\/)?([^/]+)$/i.exec(word) ?? []
   if (name === undefined) return aboutUnit(session, unitNameOf(word))
@@ -172,6 +178,12 @@ async function aboutService(session: Session, namespace: string, name: string): 
   const names = ready.map(({ metadata }) => metadata.name)
   const attempts = await probeEndpoints(session, names, endpointsToTry(snapshot).filter(isInside))
   return { object, explanation: explainService({ ...snapshot, attempts }) }
+}
+
+async function aboutIngress(session: Session, namespace: string, name: string): Promise<Answer> {
+  const object = await readObject(session.api, INGRESSES, name, { namespace, signal: session.signal })
+  const explain = async (service: string) => (await aboutService(session, namespace, service)).explanation
+  return { object, explanation: explainIngress(await gatherIngress(session, object as unknown as Ingress, explain)) }
 }
 
 function formatLines(

@@ -1,0 +1,59 @@
+/** Commands that publish workloads: expose, and acme for automatic certificates. */
+import { type Command, Option } from 'commander'
+import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
+import { type Io, processIo } from '../terminal/io.ts'
+
+export function addIngressCommands(program: Command, io: Io = processIo): void {
+  addExpose(program, io)
+  addAcme(program, io)
+}
+
+function addExpose(program: Command, io: Io): void {
+  const command = withKubeconfig(
+    program.command('expose').description('publish a unit or Deployment on a host name and print its URL'),
+  )
+    .argument('<object>', 'unit/NAME or deployment/NAME')
+    .requiredOption('--host <name>', 'host name to serve (repeatable)', (host, before: string[] = []) => [
+      ...before,
+      host,
+    ])
+    .option('--port <port>', 'number or name of the port on which it listens (default: its only declared port)')
+    .option('--path <prefix>', 'path prefix to route', '/')
+    .option('--name <name>', "name of the Service and Ingress (default: derived from the object's name)")
+    .option('-n, --namespace <name>', 'namespace of the Deployment')
+    .option('--tls-secret <name>', 'serve HTTPS with the certificate in this Secret')
+    .option('--no-tls', 'serve only HTTP, even if automatic certificates are enabled')
+    .option('--dry-run', 'validate the objects without changing anything')
+    .addOption(new Option('-o, --output <format>', 'print the objects instead of the URL').choices(['yaml', 'json']))
+    .action((object, options) =>
+      runClient(io, options, async (session) => (await import('./expose.ts')).expose(session, object, options)),
+    )
+  withExamples(command, [
+    'flotilla expose unit/web.service --host shop.example --port 8080',
+    'flotilla expose deployment/shop -n shop --host shop.example --host www.shop.example',
+    'flotilla expose deployment/api --host shop.example --path /api --dry-run -o yaml',
+  ])
+}
+
+function addAcme(program: Command, io: Io): void {
+  const acme = program.command('acme').description('configure automatic HTTPS certificates for Ingresses')
+  const enable = withKubeconfig(
+    acme.command('enable').description("order certificates from an ACME server, accepting the CA's terms of service"),
+  )
+    .requiredOption('--directory <url>', "URL of the CA's ACME directory")
+    .requiredOption('--email <address>', 'contact address of the account')
+    .option('--ca-bundle <file>', 'PEM file with the CAs to trust for a private ACME server')
+    .action((options) =>
+      runClient(io, options, async (session) => (await import('./acme.ts')).enableAcme(session, options)),
+    )
+  withExamples(enable, [
+    'flotilla acme enable --directory https://ca.example/directory --email ops@shop.example',
+    'flotilla acme enable --directory https://10.0.0.5:14000/dir --email ops@shop.example --ca-bundle ca.pem',
+  ])
+  withKubeconfig(acme.command('disable').description('stop ordering and renewing; certificates are kept')).action(
+    (options) => runClient(io, options, async (session) => (await import('./acme.ts')).disableAcme(session)),
+  )
+  withKubeconfig(acme.command('status').description('show the settings and the state of each certificate')).action(
+    (options) => runClient(io, options, async (session) => (await import('./acme.ts')).showAcme(session)),
+  )
+}

@@ -1,0 +1,62 @@
+/** Reads the objects behind Ingresses, tolerating the limited permissions of a namespace's users. */
+import { isApiError } from '../../../lib/client/api-error.ts'
+import type { Ingress, IngressClass } from '../../../lib/ingress/class.ts'
+import { listObjects, readObject } from '../client/objects.ts'
+import { NETWORK_POLICIES, type ResourceType, SERVICES } from '../client/resources.ts'
+import type { Session } from '../client/session.ts'
+
+const named = (kind: string, plural: string) => ({ kind, plural, singular: kind.toLowerCase(), shortNames: [] })
+
+export const INGRESSES: ResourceType = { ...NETWORK_POLICIES, ...named('Ingress', 'ingresses') }
+export const CLASSES: ResourceType = { ...INGRESSES, ...named('IngressClass', 'ingressclasses'), namespaced: false }
+export const SECRETS: ResourceType = { ...SERVICES, ...named('Secret', 'secrets') }
+export const DEPLOYMENTS: ResourceType = { ...SERVICES, ...named('Deployment', 'deployments'), group: 'apps' }
+
+export const FORBIDDEN = 'forbidden'
+type Reader = Pick<Session, 'api' | 'signal'>
+
+/** Undefined if the object does not exist. */
+export async function findObject<T>(
+  { api, signal }: Reader,
+  type: ResourceType,
+  name: string,
+  namespace?: string,
+): Promise<Readonly<T> | undefined> {
+  try {
+    return (await readObject(api, type, name, { namespace, signal })) as unknown as Readonly<T>
+  } catch (error) {
+    if (isApiError(error, 404)) return undefined
+    throw error
+  }
+}
+
+export async function unlessForbidden<T>(request: Promise<T>): Promise<T | typeof FORBIDDEN> {
+  try {
+    return await request
+  } catch (error) {
+    if (isApiError(error, 403)) return FORBIDDEN
+    throw error
+  }
+}
+
+export async function listAll<T>(
+  { api, signal }: Reader,
+  type: ResourceType,
+  namespace?: string,
+): Promise<readonly Readonly<T>[]> {
+  return (await listObjects(api, type, { namespace, signal })).items as unknown as readonly Readonly<T>[]
+}
+
+export interface Routing {
+  /** Of all namespaces if the user may list them. */
+  readonly ingresses: readonly Readonly<Ingress>[]
+  readonly classes: readonly Readonly<IngressClass>[] | typeof FORBIDDEN
+}
+
+export async function readRouting(session: Reader, namespace: string): Promise<Routing> {
+  const [all, classes] = await Promise.all([
+    unlessForbidden(listAll<Ingress>(session, INGRESSES)),
+    unlessForbidden(listAll<IngressClass>(session, CLASSES)),
+  ])
+  return { ingresses: all === FORBIDDEN ? await listAll<Ingress>(session, INGRESSES, namespace) : all, classes }
+}
