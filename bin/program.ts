@@ -8,6 +8,7 @@ import { acceptBeforeVerb } from './cli/client/session.ts'
 import { addStoreCommands } from './cli/cluster/commands.ts'
 import { addCompletion } from './cli/completion/commands.ts'
 import { addEtcdV2Commands } from './cli/etcd-v2/commands.ts'
+import { addIngressCommands } from './cli/ingress/commands.ts'
 import { addMachineCommands } from './cli/machines/commands.ts'
 import { addImageCommands } from './cli/machines/image-commands.ts'
 import { addObjectCommands } from './cli/objects/commands.ts'
@@ -26,6 +27,7 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Getting started:': ['up', 'down', 'console'],
   'Manage objects:': ['apply', 'get', 'watch', 'delete', 'image'],
   'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
+  'Publish sites:': ['expose', 'acme'],
   'Inspect and troubleshoot:': ['status', 'why', 'journal', 'top', 'exec'],
   'Maintain machines:': ['cordon', 'uncordon', 'drain', 'reboot', 'update', 'machine'],
   'Set up hosts:': ['os', 'install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
@@ -59,6 +61,7 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addInstallCommands(program, io)
   addObjectCommands(program, io)
   addUnitCommands(program, io)
+  addIngressCommands(program, io)
   addMachineCommands(program, io)
   addUpdateCommands(program, io)
   addImageCommands(program, io)
