@@ -8,6 +8,8 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { ClusterRole, ClusterRoleBinding, Pod, Role, RoleBinding, Unit } from '../crds/index.ts'
 import type { ApiObject, Kind } from '../crds/kind/kind.ts'
+import { Ingress, IngressClass } from '../crds/kubernetes/network.ts'
+import type * as builtIn from '../lib/ingress/class.ts'
 import { MachineSources, type PodWithSources } from './auth/machine-sources.ts'
 import { type Authorizer, createAuthorizer } from './auth/rbac/authorizer.ts'
 import { BUILT_IN_BINDINGS, BUILT_IN_ROLES, updatedBinding, updatedRole } from './auth/rbac/built-in-roles.ts'
@@ -171,6 +173,14 @@ function liveSources(feed: Feed): MachineSources {
   follow(feed.cache(Pod), {
     put: (entry) => sources.putPod(entry.key, objectOf(entry) as PodWithSources),
     remove,
+  })
+  follow(feed.cache(Ingress), {
+    put: (entry) => sources.ofIngresses.setIngress(entry.key, objectOf(entry) as builtIn.Ingress),
+    remove: ({ key }) => sources.ofIngresses.setIngress(key, undefined),
+  })
+  follow(feed.cache(IngressClass), {
+    put: (entry) => sources.ofIngresses.setClass(entry.key, objectOf(entry) as builtIn.IngressClass),
+    remove: ({ key }) => sources.ofIngresses.setClass(key, undefined),
   })
   return sources
 }

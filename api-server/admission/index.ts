@@ -4,7 +4,7 @@ import type { WebhookClient } from '../backends/webhook-client.ts'
 import { startMigration } from '../migrations/migration.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
-import { defaultIngressClass } from './ingress-class.ts'
+import { ingressAdmission, MARK_STORED_INGRESSES } from './ingress-class.ts'
 import { limitRange } from './limit-range.ts'
 import { MARK_LABELED_NAMESPACES, podSecurity } from './pod-security/index.ts'
 import { validatingPolicies } from './policies/index.ts'
@@ -27,6 +27,7 @@ export async function startAdmission(
 ): Promise<{ readonly ended: Promise<unknown> }> {
   const namespaceMarking = await startMigration(registry, MARK_LABELED_NAMESPACES, log, signal)
   const marking = await startMigration(registry, MARK_STORED_POLICIES, log, signal)
+  const ingressMarking = await startMigration(registry, MARK_STORED_INGRESSES, log, signal)
   const context = { registry, authorizer, marking }
   registry.plugins = [
     TEMPLATE_DEFAULTS,
@@ -34,12 +35,12 @@ export async function startAdmission(
     configurationChecks(context),
     limitRange(context),
     runtimeClass(registry),
-    defaultIngressClass(registry),
+    ingressAdmission(registry, ingressMarking),
     podSecurity(registry, namespaceMarking),
     mutatingWebhooks(context, webhooks),
     validatingPolicies(context),
     validatingWebhooks(context, webhooks),
     resourceQuota(context),
   ]
-  return { ended: Promise.all([namespaceMarking.ended, marking.ended]) }
+  return { ended: Promise.all([namespaceMarking.ended, marking.ended, ingressMarking.ended]) }
 }

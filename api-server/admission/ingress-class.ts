@@ -1,29 +1,56 @@
-/** A new Ingress that names no class gets the default IngressClass. */
+/** Admission of Ingresses: the default class, the record of host claims, and the built-in controller's warnings. */
+import { activationCommand, INACTIVE, isInactive } from '../../crds/kind/inactive.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
 import { recordAt } from '../../crds/kubernetes/shared/built-in.ts'
+import { readAnnotations } from '../../lib/ingress/annotations.ts'
+import { CLAIMS, writeClaims } from '../../lib/ingress/claims.ts'
+import * as builtIn from '../../lib/ingress/class.ts'
+import type { RunningMigration } from '../migrations/migration.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
+import { markInactive } from './mark-inactive.ts'
 
-const IS_DEFAULT = 'ingressclass.kubernetes.io/is-default-class'
-const LEGACY_CLASS = 'kubernetes.io/ingress.class'
+/** An Ingress that names another class is never ours, and stays unchanged. */
+export const MARK_STORED_INGRESSES = markInactive(
+  'stored-ingresses-inactive',
+  Ingress,
+  (ingress) => (builtIn.classNameOf(ingress as builtIn.Ingress) ?? builtIn.CLASS_NAME) === builtIn.CLASS_NAME,
+)
 
-export function defaultIngressClass(registry: Registry): AdmissionPlugin {
+export function ingressAdmission(registry: Registry, marking: RunningMigration): AdmissionPlugin {
+  const listClasses = () => createRelatedLookup(registry, undefined).list(IngressClass) as builtIn.IngressClass[]
   return {
-    handles: (kind, { operation }) => kind.key === Ingress.key && operation === 'CREATE',
-    mutate: async (ingress) => {
-      const spec = recordAt(ingress, 'spec')
-      if (!spec || spec.ingressClassName !== undefined || ingress.metadata.annotations?.[LEGACY_CLASS] !== undefined)
-        return
+    handles: (kind, { operation }) => kind.key === Ingress.key && (operation === 'CREATE' || operation === 'UPDATE'),
+    mutate: async (object, { previous }) => {
+      const spec = recordAt(object, 'spec')
+      if (spec === undefined) return
       await registry.fresh.ensure()
-      const createdMs = (time: string | null | undefined) => Date.parse(time ?? '')
-      // Of several defaults the newest wins, and of those the first by name.
-      const [newest] = createRelatedLookup(registry, undefined)
-        .list(IngressClass)
-        .map(({ metadata }) => metadata)
-        .filter(({ annotations }) => annotations?.[IS_DEFAULT] === 'true')
-        .sort((a, b) => createdMs(b.creationTimestamp) - createdMs(a.creationTimestamp))
-      if (newest) spec.ingressClassName = newest.name
+      const classes = listClasses()
+      const ingress = object as builtIn.Ingress
+      const fallback = previous === undefined ? builtIn.defaultClassOf(classes) : undefined
+      if (fallback && builtIn.classNameOf(ingress) === undefined) spec.ingressClassName = fallback.metadata.name
+      recordClaims(object, previous, builtIn.isOfBuiltInClass(ingress, classes) && !isInactive(object.metadata))
+    },
+    validate: async (object, { warn }) => {
+      // A pending migration would otherwise mark a new Ingress.
+      await marking.complete()
+      if (!builtIn.isOfBuiltInClass(object as builtIn.Ingress, listClasses())) return
+      const { name, namespace = '', annotations = {} } = object.metadata
+      if (isInactive(object.metadata)) {
+        const command = activationCommand(`ingress/${name}`, namespace)
+        warn(`Ingress "${name}" is not served because of its ${INACTIVE} annotation; to activate it, run: ${command}`)
+      } else for (const { message } of readAnnotations(annotations, namespace).problems) warn(message)
     },
   }
+}
+
+function recordClaims(object: ApiObject, previous: ApiObject | undefined, isServed: boolean): void {
+  const { metadata } = object
+  // Validation rejects a malformed spec after this plugin has run.
+  if (isServed && Ingress.schema.shape.spec.safeParse(object.spec).success) {
+    const claims = writeClaims(object as builtIn.Ingress, previous, new Date())
+    metadata.annotations = { ...metadata.annotations, [CLAIMS]: claims }
+  } else delete metadata.annotations?.[CLAIMS]
 }

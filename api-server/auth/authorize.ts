@@ -266,6 +266,10 @@ const CONTROLLERS: Role = {
     { verbs: ['patch'], groups: [''], resources: ['services', ...VOLUMES], subresources: ['status'] },
     { verbs: ['create'], groups: [''], resources: VOLUMES, subresources: OBJECT },
     { verbs: ['create'], groups: ['storage.k8s.io'], resources: ['storageclasses'], subresources: OBJECT },
+    { verbs: ['create'], groups: ['networking.k8s.io'], resources: ['ingressclasses'], subresources: OBJECT },
+    { verbs: ['patch'], groups: ['networking.k8s.io'], resources: ['ingresses'], subresources: ['status'] },
+    // The ACME controller stores its account key and the certificates.
+    { verbs: ['create'], groups: [''], resources: ['secrets'], subresources: OBJECT },
   ],
   paths: DISCOVERY_PATHS,
 }
@@ -313,6 +317,7 @@ function machineRole(name: string): Role {
       { verbs: READ, groups: [''], resources: ['namespaces', 'services'], subresources: OBJECT },
       { verbs: READ, groups: ['discovery.k8s.io'], resources: ['endpointslices'], subresources: OBJECT },
       { verbs: READ, groups: ['networking.k8s.io'], resources: ['networkpolicies'], subresources: OBJECT },
+      { verbs: READ, groups: ['networking.k8s.io'], resources: ['ingresses', 'ingressclasses'], subresources: OBJECT },
       { verbs: READ, groups: ['node.k8s.io'], resources: ['runtimeclasses'], subresources: OBJECT },
       { verbs: change, groups: [FLOTILLA], resources: ['machines'], subresources: ['', 'status'], names: [name] },
       { verbs: change, groups: [FLOTILLA], resources: ['units'], subresources: ['status'], condition: 'holds-unit' },

@@ -7,6 +7,7 @@ import { podSources } from '../../crds/kubernetes/pod/sources.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { type Attributes, ownsUnit } from './authorize.ts'
 import { type Identity, machineOf } from './identity.ts'
+import { IngressSecrets } from './ingress-secrets.ts'
 import { referencedSecrets, SOURCES_NAMESPACE, type UnitWithSources } from './unit-sources.ts'
 
 const READ = new Set(['get', 'list', 'watch'])
@@ -23,6 +24,7 @@ export interface PodWithSources {
 type Holders = Pick<UnitWithSources, 'spec' | 'status'> & { readonly isUnit?: true }
 
 export class MachineSources {
+  readonly ofIngresses = new IngressSecrets()
   /** Maps `NAMESPACE/RESOURCE/NAME` to the placement of each workload that references it, by workload key. */
   readonly #takers = new Map<string, Map<string, Holders>>()
   readonly #named = new Map<string, readonly string[]>()
@@ -61,14 +63,15 @@ export class MachineSources {
     this.#named.delete(key)
   }
 
-  /** Whether a machine requests a single object that one of its workloads references. */
+  /** Whether a machine requests a single object that one of its workloads, or its ingress proxy, references. */
   allows(identity: Identity, attributes: Attributes): boolean {
     if (attributes.path !== undefined || machineOf(identity) === undefined) return false
     const { verb, group, resource, subresource, namespace, name } = attributes
     const isToken = resource === 'serviceaccounts' && subresource === 'token' && verb === 'create'
     if (group !== '' || !name || !(isToken || (READ.has(verb) && !subresource))) return false
     const consumers = this.#takers.get(`${namespace}/${resource}/${isToken ? 'token/' : ''}${name}`)
-    return consumers !== undefined && [...consumers.values()].some((holders) => ownsUnit(identity, holders))
+    if (consumers && [...consumers.values()].some((holders) => ownsUnit(identity, holders))) return true
+    return resource === 'secrets' && this.ofIngresses.has(namespace, name)
   }
 
   /** Whether any Unit, placed or not, references this ConfigMap or Secret. */

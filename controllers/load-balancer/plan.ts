@@ -27,7 +27,7 @@ export function plan(services: readonly Readonly<Service>[], machines: readonly 
 }
 
 /** Returns undefined for a machine that is not Ready. */
-function addressOf({ status }: Readonly<Machine>): string | undefined {
+export function addressOf({ status }: Readonly<Machine>): string | undefined {
   if (findCondition(status?.conditions, 'Ready')?.status !== 'True') return undefined
   const find = (wanted: string) => status?.addresses?.find(({ type }) => type === wanted)?.address
   return find('ExternalIP') ?? find('InternalIP')

@@ -100,6 +100,9 @@ export function planIngresses(ingresses: readonly Ingress[], classes: readonly I
   return { verdicts, routes: [...routes.values()], certificates }
 }
 
+/** Whether the built-in controller is responsible for the Ingress. */
+export const isOurs = ({ state }: Verdict): boolean => state === 'Served' || state === 'Blocked'
+
 /** The Secrets that the proxies need, as `namespace/name`. */
 export function secretsOf({ verdicts }: IngressPlan): Set<string> {
   const served = [...verdicts.values()].filter(({ state }) => state === 'Served')

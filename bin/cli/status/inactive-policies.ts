@@ -4,6 +4,7 @@ import { activationCommand, isInactive } from '../../../crds/kind/inactive.ts'
 import type { Kind, Metadata } from '../../../crds/kind/kind.ts'
 import { FORMERLY_STORED_ONLY } from '../../../crds/kubernetes/formerly-stored-only.ts'
 import { Namespace } from '../../../crds/kubernetes/namespace.ts'
+import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { listObjects } from '../client/objects.ts'
@@ -30,7 +31,7 @@ export async function inactivePolicies({ api, signal }: Pick<Session, 'api' | 's
       .filter(({ metadata }) => isInactive(metadata))
       .flatMap(({ metadata }) => describe(kind, metadata) ?? [])
   }
-  return (await Promise.all([Namespace, ...FORMERLY_STORED_ONLY].map(listInactive))).flat()
+  return (await Promise.all([Namespace, ...FORMERLY_STORED_ONLY, Ingress].map(listInactive))).flat()
 }
 
 function describe(kind: Kind, { name, namespace, labels }: Metadata): InactivePolicy | undefined {
@@ -38,10 +39,12 @@ function describe(kind: Kind, { name, namespace, labels }: Metadata): InactivePo
   const activate = activationCommand(object, namespace)
   if (kind.key !== Namespace.key) {
     const where = namespace === undefined ? '' : ` in namespace ${namespace}`
+    const effect =
+      kind.key === Ingress.key ? 'the built-in ingress controller does not serve it' : 'it is stored, but has no effect'
     return {
       object,
       ...(namespace && { namespace }),
-      text: `inactive${where}: it is stored, but has no effect`,
+      text: `inactive${where}: ${effect}`,
       activate,
     }
   }

@@ -1,0 +1,69 @@
+/** Computes the built-in IngressClass's default annotations, and the addresses and problems of its Ingresses. Pure. */
+import type { Service } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { resolvePort } from '../../lib/ingress/backends.ts'
+import {
+  AUTOMATIC_DEFAULT,
+  CONTROLLER_NAME,
+  INGRESS_READY,
+  type IngressClass,
+  IS_DEFAULT,
+} from '../../lib/ingress/class.ts'
+import type { Verdict } from '../../lib/ingress/plan.ts'
+import type { Problem } from '../../lib/ingress/problem.ts'
+import { addressOf } from '../load-balancer/plan.ts'
+
+export const AS_DEFAULT = { [IS_DEFAULT]: 'true', [AUTOMATIC_DEFAULT]: 'true' }
+
+/** A merge patch of the annotations, or undefined. A value of `is-default-class` that a user set is left alone. */
+export function defaultChange(own: IngressClass, hasOthers: boolean): Record<string, string | null> | undefined {
+  const { [IS_DEFAULT]: isDefault, [AUTOMATIC_DEFAULT]: automatic } = own.metadata.annotations ?? {}
+  if (own.spec?.controller !== CONTROLLER_NAME) return undefined
+  if (isDefault === undefined && !hasOthers) return AS_DEFAULT
+  if (automatic === undefined) return undefined
+  if (isDefault !== 'true') return { [AUTOMATIC_DEFAULT]: null }
+  return hasOthers ? { [IS_DEFAULT]: null, [AUTOMATIC_DEFAULT]: null } : undefined
+}
+
+export interface Proxies {
+  /** Of the Ready machines whose proxy is running. */
+  readonly addresses: readonly string[]
+  readonly problems: readonly Problem[]
+}
+
+const MAX_NAMED = 3
+
+export function proxiesOf(machines: readonly Readonly<Machine>[]): Proxies {
+  const addresses: string[] = []
+  const failures = new Map<string, Problem & { readonly names: string[] }>()
+  for (const machine of machines) {
+    const address = addressOf(machine)
+    const condition = findCondition(machine.status?.conditions, INGRESS_READY)
+    if (address === undefined || condition === undefined) continue
+    const { status, reason = 'ProxyFailed', message = '' } = condition
+    if (status === 'True') addresses.push(address)
+    else {
+      const failure = failures.get(message) ?? { reason, message, names: [] }
+      failure.names.push(machine.metadata.name)
+      failures.set(message, failure)
+    }
+  }
+  const problems = [...failures.values()].map(({ reason, message, names }) => {
+    const more = names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : ''
+    return { reason, message: `on ${names.sort().slice(0, MAX_NAMED).join(', ')}${more}: ${message}` }
+  })
+  return { addresses: [...new Set(addresses)].sort(), problems }
+}
+
+export function problemsOf(
+  { routes, problems }: Verdict,
+  proxies: Proxies,
+  serviceAt: (key: string) => Readonly<Service> | undefined,
+): Problem[] {
+  const ofBackends = routes.flatMap(({ namespace, backend }) => {
+    const resolved = backend && resolvePort(serviceAt(`${namespace}/${backend.name}`), backend)
+    return resolved && 'problem' in resolved ? [resolved.problem] : []
+  })
+  return [...problems, ...ofBackends, ...proxies.problems]
+}

@@ -1,0 +1,78 @@
+/** Starts, reloads and stops HAProxy: as a systemd service that outlives the agent or, without systemd, as a daemon. */
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { run, runOrThrow, toolEnv, waitFor } from '../../lib/os/command.ts'
+import { isNotListening, runningVersion, sendCommand } from './admin-socket.ts'
+import { CONFIG_FILE } from './render.ts'
+import { PROXY_SERVICE, ProxyUnavailable, RUN_DIRECTORY } from './state.ts'
+
+export const PORTS = [80, 443]
+const MASTER_SOCKET = `${RUN_DIRECTORY}/master.sock`
+const ARGUMENTS = ['-f', CONFIG_FILE, '-S', `${MASTER_SOCKET},mode,600`]
+/** Loading thousands of certificates takes seconds. */
+export const LOAD_TIMEOUT_MS = 30_000
+
+const SERVICE_PROPERTIES = [
+  'Description=Flotilla ingress proxy (HAProxy)',
+  'Type=notify',
+  'Restart=always',
+  'RestartSec=1',
+  'StartLimitIntervalSec=0',
+  'KillMode=mixed',
+  'SuccessExitStatus=143',
+  'NoNewPrivileges=yes',
+  'OOMScoreAdjust=-500',
+]
+
+export function findHaproxy(): string {
+  const found = toolEnv.PATH?.split(':')
+    .map((directory) => `${directory}/haproxy`)
+    .find((path) => existsSync(path))
+  if (found) return found
+  throw new ProxyUnavailable('HAProxyMissing', 'HAProxy is not installed; run "apt-get install haproxy" on the machine')
+}
+
+export async function startProxy(hasSystemd: boolean): Promise<void> {
+  // systemd may still be restarting an earlier instance.
+  await stopProxy(hasSystemd)
+  for (const port of PORTS) await requireFreePort(port)
+  const options = { timeoutMs: LOAD_TIMEOUT_MS }
+  if (!hasSystemd) return void (await runOrThrow(findHaproxy(), ['-W', '-D', ...ARGUMENTS], options))
+  const unit = [`--unit=${PROXY_SERVICE}`, '--collect', ...SERVICE_PROPERTIES.map((each) => `--property=${each}`)]
+  const { code } = await run('systemd-run', [...unit, findHaproxy(), '-Ws', ...ARGUMENTS], options)
+  if (code !== 0) throw new Error(`HAProxy did not start; run "journalctl -u ${PROXY_SERVICE}" on the machine`)
+}
+
+/** The new worker takes over the listening sockets, and the old one finishes its connections. */
+export async function reloadProxy(): Promise<void> {
+  await sendCommand(MASTER_SOCKET, 'reload').catch((error: NodeJS.ErrnoException) => {
+    // The master drops the connection when it executes itself again.
+    if (error.code !== 'ECONNRESET') throw error
+  })
+}
+
+export async function stopProxy(hasSystemd: boolean): Promise<void> {
+  if (hasSystemd) return void (await run('systemctl', ['stop', PROXY_SERVICE], { timeoutMs: LOAD_TIMEOUT_MS }))
+  const processes = await sendCommand(MASTER_SOCKET, 'show proc').catch((error: unknown) => {
+    if (isNotListening(error)) return ''
+    throw error
+  })
+  const master = /^(\d{1,10}) {1,20}master /m.exec(processes)?.[1]
+  if (master === undefined) return
+  process.kill(Number(master), 'SIGTERM')
+  const isStopped = async () => (await runningVersion().catch(() => '')) === undefined || undefined
+  await waitFor(isStopped, { timeoutMs: LOAD_TIMEOUT_MS, what: 'stopping HAProxy' })
+}
+
+async function requireFreePort(port: number): Promise<void> {
+  const server = createServer((socket) => socket.destroy()).listen(port)
+  try {
+    await once(server, 'listening')
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error
+    const message = `port ${port} is in use by another program; find it with "ss -ltnp sport = :${port}" and stop it`
+    throw new ProxyUnavailable('PortInUse', message)
+  }
+  await once(server.close(), 'close')
+}

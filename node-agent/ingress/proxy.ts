@@ -1,0 +1,110 @@
+/** Brings HAProxy's files and its running state in line with a plan. */
+import { existsSync } from 'node:fs'
+import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { run, waitFor } from '../../lib/os/command.ts'
+import { generatePrivateKey, publicKeyOf, signLeaf, validity } from '../../lib/pki/certificates.ts'
+import { systemClock } from '../../lib/time/clock.ts'
+import { createServerSync, runningVersion } from './admin-socket.ts'
+import type { ProxyPlan } from './plan.ts'
+import { findHaproxy, LOAD_TIMEOUT_MS, reloadProxy, startProxy, stopProxy } from './process.ts'
+import { CHROOT, CONFIG_FILE, DATA_DIRECTORY, type Rendered, render, SELF_SIGNED_FILE } from './render.ts'
+import { RUN_DIRECTORY } from './state.ts'
+
+export interface IngressProxy {
+  /** The IDs of the certificates that HAProxy refused to load, which later plans must omit. */
+  readonly rejected: ReadonlySet<string>
+  /** Whether HAProxy was running at the last `apply`. A failed reload leaves the previous routes in service. */
+  readonly isRunning: boolean
+  /** Resolves with a delay if the plan is not fully applied yet. `beforeStart` may throw to prevent a start. */
+  apply(plan: ProxyPlan, beforeStart: () => void, signal: AbortSignal): Promise<number | undefined>
+  remove(): Promise<void>
+}
+
+/** Each reload starts a worker, so a burst of route changes is batched. */
+const RELOAD_INTERVAL_MS = 1_000
+
+export function createProxy(hasSystemd: boolean): IngressProxy {
+  const rejected = new Set<string>()
+  const syncServers = createServerSync()
+  const hasIpv6 = existsSync('/proc/net/if_inet6')
+  let loadedAtMs = Number.NEGATIVE_INFINITY
+  let written: string | undefined
+  let isRunning = false
+  const apply: IngressProxy['apply'] = async (plan, beforeStart, signal) => {
+    const running = await runningVersion()
+    isRunning = running !== undefined
+    const nowMs = systemClock.monotonicMs()
+    // Endpoints never wait for a reload.
+    if (isRunning) await syncServers(plan.backends, nowMs)
+    else beforeStart()
+    const rendered = render(plan, hasIpv6)
+    if (running === rendered.version) {
+      // systemd restarts a crashed HAProxy from this file, even while the agent is down.
+      if (written !== rendered.config) await replaceFile(CONFIG_FILE, rendered.config)
+      written = rendered.config
+      return undefined
+    }
+    if (nowMs < loadedAtMs + RELOAD_INTERVAL_MS) return loadedAtMs + RELOAD_INTERVAL_MS - nowMs
+    const refused = await install(rendered, signal)
+    if (refused !== undefined) {
+      rejected.add(refused)
+      return 0
+    }
+    written = rendered.config
+    await (isRunning ? reloadProxy() : startProxy(hasSystemd))
+    const isLoaded = async () => (await runningVersion().catch(() => '')) === rendered.version || undefined
+    await waitFor(isLoaded, { timeoutMs: LOAD_TIMEOUT_MS, what: "loading HAProxy's configuration", signal })
+    isRunning = true
+    loadedAtMs = systemClock.monotonicMs()
+    await removeUnused(rendered)
+    return undefined
+  }
+  return {
+    rejected,
+    get isRunning() {
+      return isRunning
+    },
+    apply,
+    remove: async () => {
+      if (existsSync(RUN_DIRECTORY)) await stopProxy(hasSystemd)
+      await rm(RUN_DIRECTORY, { recursive: true, force: true })
+      isRunning = false
+    },
+  }
+}
+
+/** Replaces the configuration if HAProxy accepts it. Otherwise returns the ID of the certificate at fault, or throws. */
+async function install({ config, files }: Rendered, signal: AbortSignal): Promise<string | undefined> {
+  const haproxy = findHaproxy()
+  for (const directory of [DATA_DIRECTORY, CHROOT]) await mkdir(directory, { recursive: true, mode: 0o700 })
+  if (!existsSync(SELF_SIGNED_FILE)) await replaceFile(SELF_SIGNED_FILE, await selfSigned())
+  for (const [path, content] of files) if (!existsSync(path)) await replaceFile(path, content)
+  const candidate = `${CONFIG_FILE}.candidate`
+  await writeFile(candidate, config, { mode: 0o600 })
+  const { code, stderr } = await run(haproxy, ['-c', '-f', candidate], { timeoutMs: LOAD_TIMEOUT_MS, signal })
+  if (code === 0) return void (await rename(candidate, CONFIG_FILE))
+  const alerts = stderr.split('\n').filter((line) => line.startsWith('[ALERT]'))
+  const certificate = /\/([0-9a-f]{24})\.pem/.exec(alerts.join('\n'))?.[1]
+  if (certificate !== undefined) return certificate
+  // The process ID would make every attempt a new message.
+  throw new Error(`HAProxy rejected ${candidate}: ${alerts[0]?.replace(/^[^:]*: /, '') ?? `exit status ${code}`}`)
+}
+
+/** Atomic, but not synced: the directory is in memory. */
+async function replaceFile(path: string, content: string): Promise<void> {
+  await writeFile(`${path}.new`, content, { mode: 0o600 })
+  await rename(`${path}.new`, path)
+}
+
+async function removeUnused({ files }: Rendered): Promise<void> {
+  const paths = (await readdir(DATA_DIRECTORY)).map((name) => `${DATA_DIRECTORY}/${name}`)
+  for (const path of paths) if (!files.has(path)) await rm(path, { force: true })
+}
+
+async function selfSigned(): Promise<string> {
+  const key = await generatePrivateKey()
+  const subject = { commonName: 'Flotilla ingress default certificate' }
+  const usage = { names: ['ingress.invalid'], serverAuth: true, clientAuth: false }
+  const template = { subject, publicKey: publicKeyOf(key), ...usage, ...validity(3_650, Date.now()) }
+  return (await signLeaf({ subject, key }, template)) + key
+}

@@ -1,0 +1,146 @@
+/** The loop that keeps the machine's proxy up to date. It changes nothing until it has heard from the API server. */
+import { setMaxListeners } from 'node:events'
+import { isDeepStrictEqual } from 'node:util'
+import type { Service } from '../../crds/kubernetes/index.ts'
+import * as kinds from '../../crds/kubernetes/network.ts'
+import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
+import { createBackoff } from '../../lib/controller/queue.ts'
+import { challengeThumbprint } from '../../lib/fleet/acme.ts'
+import { CLASS_NAME, type Ingress } from '../../lib/ingress/class.ts'
+import { type IngressPlan, isOurs, planIngresses, secretsOf } from '../../lib/ingress/plan.ts'
+import { createProblemReporter } from '../../lib/ingress/report.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { createWaker } from '../waker.ts'
+import { createWarnOnce } from '../warn-once.ts'
+import type { IngressOptions } from './index.ts'
+import { planProxy } from './plan.ts'
+import { PORTS } from './process.ts'
+import { createProxy, type IngressProxy } from './proxy.ts'
+import { type WatchedSources, watchSources } from './sources.ts'
+import { type ProxyState, ProxyUnavailable } from './state.ts'
+
+/** No event signals a freed port, a newly installed HAProxy or a stopped one. */
+const RESYNC_MS = 5_000
+const COALESCE_MS = 10
+/** How long a restarted agent leaves the running proxy alone while it waits for Secrets. */
+const SECRETS_WAIT_MS = 60_000
+const SERVING: ProxyState = { status: 'True', reason: 'Serving', message: 'HAProxy serves ports 80 and 443' }
+
+/** Runs until `signal` aborts or no Ingress is left. */
+export async function serveIngresses(
+  options: IngressOptions,
+  ingresses: Informer<Ingress>,
+  signal: AbortSignal,
+): Promise<void> {
+  const { client, driver, network, log } = options
+  const stopping = new AbortController()
+  setMaxListeners(0, stopping.signal)
+  const stop = () => stopping.abort()
+  signal.addEventListener('abort', stop, { once: true })
+  if (signal.aborted) stop()
+  const waker = createWaker()
+  let plan: IngressPlan | undefined
+  const replan = (): void => {
+    plan = undefined
+    waker.wake()
+  }
+  const classes = createInformer({ client, kind: kinds.IngressClass, onChange: replan, log })
+  const unsubscribe = ingresses.subscribe(replan)
+  const watching = classes.start(stopping.signal)
+  await Promise.race([classes.ready, watching])
+  const hasSystemd = driver.kind === 'system'
+  const proxy = createProxy(hasSystemd)
+  const sync = createSync(options, proxy, waker.wake, stopping.signal)
+  const [failures, warnOnce] = [createBackoff({ firstMs: 250, maxMs: RESYNC_MS }), createWarnOnce(log)]
+  let state: ProxyState | null | undefined
+  const publish = (next: ProxyState | null): void => {
+    if (!isDeepStrictEqual(next, state)) options.onState(next)
+    state = next
+  }
+  const pass = async (current: IngressPlan, thumbprint: string | undefined): Promise<number | undefined> => {
+    if (![...current.verdicts.values()].some(isOurs)) {
+      if (hasSystemd || proxy.isRunning) await proxy.remove()
+      sync.release()
+      return void publish(null)
+    }
+    if (!hasSystemd && !network.own())
+      throw new ProxyUnavailable('NoNetwork', 'the agent needs to run as root, with systemd or a pod network')
+    const afterMs = await sync.apply(current, thumbprint)
+    if (proxy.isRunning) publish(SERVING)
+    return afterMs
+  }
+  while (!signal.aborted) {
+    let afterMs = RESYNC_MS
+    plan ??= planIngresses(ingresses.list(), classes.list())
+    const { verdicts } = plan
+    try {
+      const thumbprint = challengeThumbprint(classes.get(CLASS_NAME))
+      afterMs = (await pass(plan, thumbprint)) ?? RESYNC_MS
+      failures.reset()
+    } catch (error) {
+      if (signal.aborted) break
+      warnOnce('failed to update the ingress proxy', error)
+      publish(failureState(error, proxy.isRunning))
+      afterMs = failures.nextMs()
+    }
+    if (verdicts.size === 0) break
+    await waker.wait(afterMs, signal)
+    await sleep(systemClock, COALESCE_MS, signal)
+  }
+  unsubscribe()
+  signal.removeEventListener('abort', stop)
+  stop()
+  if (proxy.isRunning && (options.isTemporary || !hasSystemd))
+    await proxy.remove().catch((error: unknown) => warnOnce('failed to stop the ingress proxy', error))
+  await Promise.all([watching, sync.ended()])
+}
+
+function failureState(error: unknown, isRunning: boolean): ProxyState {
+  const { message } = error as Error
+  if (isRunning) return { status: 'True', reason: 'Outdated', message: `serving earlier routes: ${message}` }
+  return { status: 'False', reason: error instanceof ProxyUnavailable ? error.reason : 'ProxyFailed', message }
+}
+
+/** Starts its watches on first use, because the Ingresses may all belong to another controller. */
+function createSync(
+  { client, events, log }: IngressOptions,
+  proxy: IngressProxy,
+  onChange: () => void,
+  signal: AbortSignal,
+) {
+  const report = createProblemReporter(events)
+  let sources: WatchedSources | undefined
+  let patientUntilMs: number | undefined
+  const apply = async (ingresses: IngressPlan, thumbprint: string | undefined): Promise<number | undefined> => {
+    sources ??= watchSources({ client, onChange, log }, signal)
+    const { secret, allServices } = sources
+    const secrets = secretsOf(ingresses)
+    sources.follow(new Set(ingresses.routes.map(({ namespace, backend }) => `${namespace}/${backend?.name}`)), secrets)
+    await sources.ready
+    signal.throwIfAborted()
+    const nowMs = systemClock.monotonicMs()
+    patientUntilMs ??= nowMs + SECRETS_WAIT_MS
+    if (nowMs < patientUntilMs && [...secrets].some((key) => !secret(key).told)) return undefined
+    patientUntilMs = 0
+    const plan = planProxy({ ingresses, sources, thumbprint, rejected: proxy.rejected })
+    report([...ingresses.verdicts].map(([key, { ingress }]) => [ingress, plan.problems.get(key) ?? []]))
+    return proxy.apply(plan, () => requireNoLoadBalancer(allServices(), ingresses), signal)
+  }
+  return { apply, release: () => sources?.follow(new Set(), new Set()), ended: () => sources?.ended }
+}
+
+/**
+ * A LoadBalancer Service, such as that of a user's own ingress controller, holds its ports without a socket, and would
+ * lose them to HAProxy. It keeps them unless an Ingress is older.
+ */
+function requireNoLoadBalancer(services: readonly Readonly<Service>[], { verdicts }: IngressPlan): void {
+  const served = [...verdicts.values()].filter(({ state }) => state === 'Served')
+  const [oldest = '~'] = served.map(({ ingress }) => ingress.metadata.creationTimestamp ?? '').sort()
+  for (const { metadata, spec } of services) {
+    if (spec.type !== 'LoadBalancer' || spec.loadBalancerClass || (metadata.creationTimestamp ?? '') > oldest) continue
+    const taken = spec.ports?.find(({ port, protocol = 'TCP' }) => protocol === 'TCP' && PORTS.includes(port))
+    if (taken === undefined) continue
+    const message = `port ${taken.port} is in use by the LoadBalancer Service ${keyOf({ metadata })}; change its port or type`
+    throw new ProxyUnavailable('PortInUse', message)
+  }
+}

@@ -1,0 +1,35 @@
+/** Runs the agent's ingress proxy without systemd, and reports it on the Machine. Arguments: name, kubeconfig. */
+import pino from 'pino'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { connect } from '../../../lib/client/client.ts'
+import { createRecorder } from '../../../lib/controller/events.ts'
+import { group } from '../../../lib/controller/runnable.ts'
+import { INGRESS_READY } from '../../../lib/ingress/class.ts'
+import { createSerializer } from '../../../lib/os/command.ts'
+import { ingressRunnable } from '../../../node-agent/ingress/index.ts'
+import type { ProxyState } from '../../../node-agent/ingress/state.ts'
+
+const [name = '', kubeconfigPath = ''] = process.argv.slice(2)
+const log = pino({ level: 'info' })
+const client = connect({ kubeconfigPath })
+const events = createRecorder({ client, component: 'flotilla-agent', host: name, log })
+const inOrder = createSerializer()
+const onState = (state: ProxyState | null): void => {
+  const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: '' }
+  const conditions = [ready, ...(state ? [{ type: INGRESS_READY, ...state }] : [])]
+  const lastTransitionTime = new Date().toISOString()
+  const body = { status: { conditions: conditions.map((each) => ({ ...each, lastTransitionTime })) } }
+  void inOrder(() => client.patch(Machine, name, { type: 'merge', subresource: 'status', body }))
+}
+const stopping = new AbortController()
+process.once('SIGTERM', () => stopping.abort())
+const ingress = ingressRunnable({
+  client,
+  driver: { kind: 'process' },
+  network: { own: () => true },
+  events,
+  onState,
+  log,
+})
+await group('machine', [events, ingress]).start(stopping.signal)
+await client.close()
