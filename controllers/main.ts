@@ -3,7 +3,7 @@
  */
 import type { Logger } from 'pino'
 import { CONTROLLERS_LEASE, EVENT_NAMESPACE, MACHINE_LEASES } from '../crds/group.ts'
-import type { Kind } from '../crds/kind/kind.ts'
+import type { Kind, ObjectOf } from '../crds/kind/kind.ts'
 import {
   ControllerRevision,
   CronJob,
@@ -20,6 +20,7 @@ import {
   Service,
   StatefulSet,
 } from '../crds/kubernetes/index.ts'
+import { Ingress, IngressClass } from '../crds/kubernetes/network.ts'
 import { Machine } from '../crds/machine/machine.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import { isApiError } from '../lib/client/api-error.ts'
@@ -32,11 +33,13 @@ import { gatedClient } from '../lib/controller/leader-gate.ts'
 import { createBackoff } from '../lib/controller/queue.ts'
 import { group, type Runnable } from '../lib/controller/runnable.ts'
 import { aborted, sleep, systemClock } from '../lib/time/clock.ts'
+import { createAcme } from './acme/index.ts'
 import { createAutoscalers } from './autoscaler/index.ts'
 import { createDisruption } from './disruption/index.ts'
 import { createDrain } from './drain/index.ts'
 import { createEndpointSlices } from './endpoint-slices/index.ts'
 import { createGarbageCollector } from './garbage-collector/index.ts'
+import { createIngress } from './ingress/index.ts'
 import { createLoadBalancers } from './load-balancer/index.ts'
 import { createMachineLifecycle, type MachineLifecycle } from './machine-lifecycle/index.ts'
 import { createPersistentVolumes } from './persistent-volumes/index.ts'
@@ -93,6 +96,8 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     volumes: informer(PersistentVolume),
     revisions: informer(ControllerRevision),
     services: informer(Service),
+    ingresses: informer(Ingress),
+    ingressClasses: informer(IngressClass),
   }
   const events = createRecorder({ client, component: 'flotilla-controllers', host: identity, log })
   const election: Election = createElection({
@@ -160,13 +165,20 @@ interface Workloads {
   readonly volumes: Informer<PersistentVolume>
   readonly revisions: Informer<ControllerRevision>
   readonly services: Informer<Service>
+  readonly ingresses: Informer<ObjectOf<typeof Ingress>>
+  readonly ingressClasses: Informer<ObjectOf<typeof IngressClass>>
 }
 
-function createNetworkControllers(shared: Shared, { pods, services }: Workloads): Runnable[] {
+function createNetworkControllers(
+  shared: Shared,
+  { pods, services, ingresses, ingressClasses }: Workloads,
+): Runnable[] {
   return [
     createSubnets({ ...shared, pods, services }),
     createEndpointSlices({ ...shared, pods, services }),
     createLoadBalancers({ ...shared, services }),
+    createIngress({ ...shared, services, ingresses, ingressClasses }),
+    createAcme({ ...shared, ingresses, ingressClasses }),
   ]
 }
 

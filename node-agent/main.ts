@@ -16,6 +16,7 @@ import packageFile from '../package.json' with { type: 'json' }
 import { cloudConfigWatch } from './cloud-config/record.ts'
 import type { DnsState } from './dns/name-servers.ts'
 import { type LegacySettings, legacyListeners } from './etcd-v2-forward/listeners.ts'
+import { ingressRunnable } from './ingress/index.ts'
 import { machineLoad } from './load/index.ts'
 import type { Renewal } from './machine/certificate.ts'
 import { type Facts, readEpoch, readFacts } from './machine/facts.ts'
@@ -133,7 +134,8 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     onOutcome: membership.observe,
     log,
   })
-  const work = [network, services, policies, pressure, own, units, pods, updates]
+  const ingress = ingressRunnable({ ...options, network, events, onState: reportTo(manager, 'ingress', register) })
+  const work = [network, services, policies, pressure, own, units, pods, updates, ingress]
   const parts = [
     ...createAuxiliaryRunnables(options, manager),
     ...(await openStandIns(options, network)),
@@ -166,7 +168,7 @@ async function createUnitsRunnable(
     ...others,
     epoch: await readEpoch(),
     ...(serverWaitMs !== undefined && { serverWaitMs }),
-    onDriver: (problem) => setDriverError(manager, problem, register),
+    onDriver: reportTo(manager, 'trouble', register),
     isOfPod: (container) => manager.pods.some((pod) => hasContainer(pod, container)),
     onOthers: (others) => {
       manager.listens = others
@@ -209,11 +211,7 @@ function createPodsRunnable(
       manager.pods = pods
       void linkLogs?.(pods)
     },
-    onEngine: (state) => {
-      const isChanged = !isDeepStrictEqual(state, manager.docker)
-      manager.docker = state
-      if (isChanged) register.wake()
-    },
+    onEngine: reportTo(manager, 'docker', register),
     ...(socketPath !== undefined && { socketPath }),
     ...(servers && { servers: servers.list }),
     ...(allowedUnsafeSysctls && { allowedUnsafeSysctls }),
@@ -227,11 +225,7 @@ function createServicesRunnable(
   register: Registration,
 ): MachineServices {
   const hasNamesService = options.driver.kind === 'system' && !options.isTemporary
-  const onNames = (state: DnsState | undefined): void => {
-    const isChanged = !isDeepStrictEqual(state, manager.names)
-    manager.names = state
-    if (isChanged) register.wake()
-  }
+  const onNames = reportTo(manager, 'names', register)
   return servicesRunnable({ ...options, machineName: options.name, network, hasNamesService, onNames })
 }
 
@@ -296,6 +290,7 @@ interface SubsystemState {
   network: NetworkState | undefined
   /** Undefined if there is nothing to report. */
   names: DnsState | undefined
+  ingress?: MachineFacts['ingress']
   docker: EngineState
   /** The pods as of the last Docker query. */
   pods: readonly ObservedPod[]
@@ -347,10 +342,13 @@ async function createNetwork(
   return createMachineNetwork({ ...shared, machineName: options.name, machineID, onState })
 }
 
-function setDriverError(manager: SubsystemState, problem: string | undefined, register: Registration): void {
-  if (manager.trouble === problem) return
-  manager.trouble = problem
-  register.wake()
+/** Stores a subsystem's state, and updates the Machine if it changed. */
+function reportTo<K extends keyof SubsystemState>(manager: SubsystemState, field: K, register: Registration) {
+  return (state: SubsystemState[K]): void => {
+    const isChanged = !isDeepStrictEqual(state, manager[field])
+    manager[field] = state
+    if (isChanged) register.wake()
+  }
 }
 
 function createMachineFactsReader(
@@ -371,6 +369,7 @@ function createMachineFactsReader(
       trouble: manager.trouble,
       network: manager.network,
       names: manager.names,
+      ingress: manager.ingress,
       pressure: pressure.conditions(),
       manifests: manager.manifests,
       update: manager.update,
