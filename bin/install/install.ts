@@ -13,6 +13,7 @@ import { objectPath } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
 import { removeStandIns } from '../../node-agent/stand-ins/generator.ts'
 import { openApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
@@ -121,6 +122,8 @@ export async function uninstall({ say: print }: Pick<InstallContext, 'say'>): Pr
     if (!(await hasCustomUnitFile(part))) await rm(unitPath(part), { force: true })
     await print(`${serviceOf(part)}: stopped`)
   }
+  await systemctl('stop', PROXY_SERVICE).catch(() => undefined) // it exists only while there is an Ingress
+  await rm(RUN_DIRECTORY, { recursive: true, force: true })
   await removeStandIns()
   await systemctl('daemon-reload')
   if (existsSync(joinPath(DATA_DIR, 'agent/units'))) {

@@ -141,7 +141,6 @@ export const Ingress = defineBuiltIn({
   scope: 'Namespaced',
   status: true,
   description: 'Rules for routing external HTTP requests to Services.',
-  storedOnly: 'is stored, but Flotilla has no built-in ingress controller to route its requests',
   fields: {
     spec: z
       .strictObject({
@@ -279,7 +278,6 @@ export const IngressClass = defineBuiltIn({
   plural: 'ingressclasses',
   scope: 'Cluster',
   description: 'Names the controller that implements a class of Ingresses.',
-  storedOnly: 'is stored, but Flotilla has no built-in ingress controller',
   fields: {
     spec: z
       .strictObject({

@@ -4,6 +4,7 @@ import { AUTHORITIES_ANNOTATION } from '../../crds/access/ca-rotation.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
+import { INGRESS_READY } from '../../lib/ingress/class.ts'
 import type { DnsState } from '../dns/name-servers.ts'
 import type { EngineState } from '../pods/engine.ts'
 import { MAX_PODS } from '../pods/pod-limit.ts'
@@ -35,6 +36,8 @@ export interface MachineFacts {
     | { readonly isReady: boolean; readonly reason?: string | undefined; readonly message: string }
     | undefined
   readonly names?: DnsState | undefined
+  /** The ingress proxy: null if the fleet has no Ingress to serve, undefined until that is known. */
+  readonly ingress?: Pick<NewCondition, 'status' | 'reason' | 'message'> | null | undefined
   /** MemoryPressure and DiskPressure; healthy when False. */
   readonly pressure?: readonly NewCondition[]
   readonly manifests?: ManifestState | undefined
@@ -112,7 +115,7 @@ function allocatable(
 
 function conditionsOf(
   before: readonly Condition[] | undefined,
-  { driver, trouble: problem, network, names, docker, manifests, pressure = [] }: MachineFacts,
+  { driver, trouble: problem, network, names, docker, manifests, ingress, pressure = [] }: MachineFacts,
   generation: number | undefined,
   now: Date,
 ): Condition[] {
@@ -126,12 +129,12 @@ function conditionsOf(
     (all, one) => setCondition(all, { ...one, ...about }, now),
     setCondition(before, { type: 'Ready', ...about, ...ready }, now),
   )
-  const others = reported.filter(
-    ({ type }) => !OPTIONAL_CONDITIONS.includes(type) && (type !== DOCKER_READY || docker === undefined),
-  )
+  const replaced = [...OPTIONAL_CONDITIONS, docker && DOCKER_READY, ingress !== undefined && INGRESS_READY]
+  const others = reported.filter(({ type }) => !replaced.includes(type))
   const sometimes = [
     ...(network === undefined ? [] : [{ type: NETWORK_READY, ...about, ...networkReady(network) }]),
     ...(names === undefined ? [] : [{ type: NAMES_READY, ...about, ...namesReady(names) }]),
+    ...(ingress ? [{ type: INGRESS_READY, ...about, ...ingress }] : []),
     ...(manifests?.files ? [{ type: MANIFESTS_READ, ...about, ...manifestsRead(manifests) }] : []),
     ...(docker === undefined || isUnused(docker) ? [] : [{ type: DOCKER_READY, ...about, ...dockerReady(docker) }]),
   ]

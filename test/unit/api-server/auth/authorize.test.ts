@@ -63,7 +63,7 @@ const ALLOWED: readonly Row[] = [
 ]
 
 const DENIED: readonly Row[] = [
-  [controllers, 'create secrets', { namespace: 'default' }],
+  [controllers, 'update secrets', { namespace: 'default' }],
   [controllers, 'update configmaps', { namespace: 'default', name: 'c' }],
   [controllers, 'deletecollection pods', { namespace: 'default' }],
   [controllers, 'create units/exec.flotilla.dev', { name: 'web.service' }],
