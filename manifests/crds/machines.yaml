@@ -428,6 +428,10 @@ spec:
                           reason:
                             type: string
                             description: Why the release was rejected.
+                          source:
+                            description: "Set if the bundle was refused before it booted: its URL and settings. The rejection applies only to
+                              these."
+                            type: string
                         required:
                           - version
                           - reason

@@ -26,7 +26,7 @@ spec:
           description: How reboots are coordinated.
         - name: Release
           type: string
-          jsonPath: .spec.release.version
+          jsonPath: .status.version
           description: Version that the machines should run.
         - name: Updated
           type: integer
@@ -115,7 +115,8 @@ spec:
                           - key
                           - operator
                 release:
-                  description: System image to run. If unset, machines reboot when their package updates require it.
+                  description: System image to run. Takes precedence over channel. If neither is set, machines reboot when their package
+                    updates require it.
                   type: object
                   properties:
                     version:
@@ -137,6 +138,27 @@ spec:
                       type: boolean
                   required:
                     - version
+                channel:
+                  description: Channel whose newest release the machines run.
+                  type: object
+                  properties:
+                    url:
+                      type: string
+                      description: URL of the directory that "flotilla os publish" writes to.
+                    name:
+                      type: string
+                      pattern: ^[A-Za-z0-9][A-Za-z0-9.-]{0,62}$
+                      description: Name of the channel, such as stable.
+                    keyring:
+                      description: CA certificates that verify the index, in PEM format. Defaults to /etc/rauc/keyring.pem on the host of the
+                        controllers.
+                      type: string
+                    interval:
+                      description: Time between polls. Defaults to 5m.
+                      type: string
+                  required:
+                    - url
+                    - name
                 strategy:
                   default: coordinated
                   description: "coordinated: drain and reboot within the limits of the policy. immediate: reboot without draining or
@@ -303,7 +325,8 @@ spec:
                         description: Requires that no unit is failed that was not failed before the update.
                         type: boolean
                       workloadsBack:
-                        description: Requires that the units and pods that stayed on the machine are running again.
+                        description: Requires that Docker and the units that stayed on the machine are running again, and that the pods that
+                          stayed or can run nowhere else are ready.
                         type: boolean
                       http:
                         description: An HTTP request to the machine that must succeed.
@@ -345,8 +368,12 @@ spec:
                         required:
                           - command
                       timeout:
-                        description: Time after boot within which the check must pass. Defaults to 5m.
+                        description: Time after boot within which the check must pass. Defaults to healthTimeout.
                         type: string
+                healthTimeout:
+                  description: Time after boot within which the machine must reach an API server and pass the health gates that have no
+                    timeout of their own. Defaults to 5m.
+                  type: string
                 bootTries:
                   description: Number of attempts to boot a new image before the machine falls back to the previous one. Defaults to 3.
                   type: integer
@@ -384,7 +411,7 @@ spec:
                         - abort
                         - force
                 limits:
-                  description: Limits on the network and disk load that an update causes.
+                  description: Limits on the network, CPU and disk load that an update causes.
                   type: object
                   properties:
                     bandwidth:
@@ -398,6 +425,12 @@ spec:
                     diskWrite:
                       description: Maximum rate of writes to the inactive slot, in bytes per second.
                       type: string
+                    weight:
+                      description: CPU and I/O weight of the download and the installation. Other services have 100. Defaults to 20.
+                      type: integer
+                      minimum: 1
+                      maximum: 10000
+                      format: int32
                 approvals:
                   description: Approvals that have been given. Add the value of status.awaiting.approval to let the rollout continue.
                   type: array
@@ -428,9 +461,54 @@ spec:
                 stage:
                   description: Name of the current stage.
                   type: string
+                version:
+                  description: Version that the machines should run, from spec.release or the channel.
+                  type: string
                 release:
                   description: "Release that the current stage rolls out: its version and, if specified, its digest."
                   type: string
+                channel:
+                  description: The last index that was accepted from spec.channel.
+                  type: object
+                  properties:
+                    url:
+                      type: string
+                      description: URL of the channel.
+                    name:
+                      type: string
+                      description: Name of the channel.
+                    serial:
+                      type: integer
+                      description: Serial number of the index. An index with a lower one is refused.
+                      format: int64
+                    release:
+                      type: object
+                      properties:
+                        version:
+                          type: string
+                          minLength: 1
+                          description: Version of the release.
+                        url:
+                          description: URL of the release bundle.
+                          type: string
+                        sha256:
+                          description: Expected SHA-256 digest of the release bundle.
+                          type: string
+                          pattern: ^[0-9a-f]{64}$
+                        compatible:
+                          description: RAUC compatible string of the release. A machine rejects the release if its own differs.
+                          type: string
+                        allowDowngrade:
+                          description: If true, machines that run a newer version also install the release.
+                          type: boolean
+                      required:
+                        - version
+                      description: Newest release of the channel.
+                  required:
+                    - url
+                    - name
+                    - serial
+                    - release
                 wellSince:
                   description: Time since which all machines of the current stage have been healthy.
                   type: string
@@ -507,6 +585,9 @@ spec:
                       reason:
                         type: string
                         description: Why the release is blocked.
+                      source:
+                        description: "Set if machines refused the bundle: its URL and settings. Changing them lifts the block."
+                        type: string
                     required:
                       - version
                       - reason
