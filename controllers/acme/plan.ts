@@ -7,8 +7,9 @@ import {
   type TlsSecret,
   usesCertManager,
 } from '../../lib/fleet/acme.ts'
+import { ANY_HOST, wildcardOf } from '../../lib/ingress/claims.ts'
 import type { Ingress, IngressClass } from '../../lib/ingress/class.ts'
-import { planIngresses } from '../../lib/ingress/plan.ts'
+import { planIngresses, type Route } from '../../lib/ingress/plan.ts'
 import { renewalDueMs } from '../../lib/pki/certificates.ts'
 import type { Settings } from './settings.ts'
 
@@ -37,10 +38,10 @@ export function planRequests(
       ),
   )
   const requests = new Map<string, Request>()
-  for (const { ingress, tls } of planIngresses(ingresses, classes).verdicts.values())
+  for (const { ingress, tls, routes } of planIngresses(ingresses, classes).verdicts.values())
     for (const { namespace, secretName: name, hosts } of tls) {
       const key = `${namespace}/${name}`
-      const orderable = hosts.filter(isOrderable)
+      const orderable = hosts.filter((host) => isOrderable(host) && isRouted(host, routes))
       if (!name || orderable.length === 0 || ofCertManager.has(key)) continue
       const addresses = (ingress.status?.loadBalancer?.ingress ?? []).flatMap(({ ip }) => ip ?? [])
       const known = requests.get(key)
@@ -53,6 +54,10 @@ export function planRequests(
       })
     }
   return requests
+}
+
+export function isRouted(host: string, routes: readonly Route[]): boolean {
+  return routes.some((route) => [host, wildcardOf(host), ANY_HOST].includes(route.host))
 }
 
 function union(known: readonly string[] = [], more: readonly string[]): string[] {

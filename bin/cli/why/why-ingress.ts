@@ -1,5 +1,6 @@
 /** Explains where requests to an Ingress fail: class, machines, host, certificate, Service or endpoints. Pure. */
 import { lastAttempt } from '../../../controllers/acme/attempts.ts'
+import { isRouted } from '../../../controllers/acme/plan.ts'
 import { settingsOf } from '../../../controllers/acme/settings.ts'
 import { activationCommand } from '../../../crds/kind/inactive.ts'
 import type { Secret, Service } from '../../../crds/kubernetes/index.ts'
@@ -152,7 +153,7 @@ function checkAuthentication({ verdict: { settings, ingress }, secrets }: Ingres
 }
 
 function checkCertificates({
-  verdict: { ingress, tls },
+  verdict: { ingress, tls, routes },
   ingresses,
   classes,
   secrets,
@@ -162,12 +163,20 @@ function checkCertificates({
     classes === FORBIDDEN ? classes : settingsOf(classes.find(({ metadata }) => metadata.name === CLASS_NAME)?.metadata)
   const neighbors = ingresses.filter(({ metadata }) => metadata.namespace === ingress.metadata.namespace)
   const isOfCertManager = usesCertManager(ingress)
-  return tls.map(({ secretName, hosts: all }) => {
-    const hosts = all.filter((host) => host !== '')
+  return tls.flatMap(({ secretName, hosts: all }) => {
+    const hosts = all.filter((host) => host !== '' && isRouted(host, routes))
+    const unrouted = all.filter((host) => !isRouted(host, routes)).map(describeUnrouted)
+    if (unrouted.length === all.length) return unrouted
     const [secret, attempt] = [secrets.get(secretName), lastAttempt(neighbors, secretName)]
     const finding = describeCertificate({ hosts, secret, settings, attempt, isOfCertManager, now })
-    return { ...finding, fact: `certificate ${secretName} for ${hosts.join(', ') || 'any host'}: ${finding.fact}` }
+    const fact = `certificate ${secretName} for ${hosts.join(', ') || 'any host'}: ${finding.fact}`
+    return [...unrouted, { ...finding, fact }]
   })
+}
+
+function describeUnrouted(host: string): Finding {
+  const fact = `no rule matches the TLS host ${host || '*'}, so no certificate is ordered for it`
+  return { tone: 'warn', fact, next: 'add a rule for the host, or remove it from spec.tls' }
 }
 
 /** The first finding is about the route; any others are details about its Service. */
