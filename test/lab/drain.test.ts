@@ -1,4 +1,4 @@
-// deadline: 120 s
+// extended, deadline: 120 s
 /** Drains of real machines, verified against their systemd instances and journals. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'

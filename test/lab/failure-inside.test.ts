@@ -1,4 +1,4 @@
-// deadline: 120 s
+// extended, deadline: 120 s
 // The file is long because all its tests share one lab.
 /**
  * Failures inside a running machine (agent, D-Bus, systemd, journal, disk) and a frozen control plane. None of them may

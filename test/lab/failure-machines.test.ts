@@ -1,4 +1,4 @@
-// deadline: 150 s
+// extended, deadline: 150 s
 // The file is long because all its tests share one lab.
 /**
  * Five machines with their own systemd become unreachable in different ways, several at a time. The state of their

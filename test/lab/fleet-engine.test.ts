@@ -1,4 +1,4 @@
-// deadline: 120 s
+// extended, deadline: 120 s
 /** The scheduling behavior of fleet's engine, and the cases that it got wrong, on three real machines. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'

@@ -1,4 +1,4 @@
-// deadline: 90 s
+// extended, deadline: 90 s
 /**
  * Every placement rule on three real machines, in [X-Fleet] and in spec.placement. All units are created together in
  * one cluster; each row then checks where systemd runs its unit.

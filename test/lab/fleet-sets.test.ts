@@ -1,4 +1,4 @@
-// deadline: 120 s
+// extended, deadline: 120 s
 /**
  * Features that fleet lacked, on five real machines: scaling and rolling sets, spreading, taints, cordon and capacity.
  */

@@ -1,3 +1,4 @@
+// extended
 /** Nonstandard installations: error cases, the tar archive and old service files. */
 import * as assert from 'uvu/assert'
 import { type DebianHosts, openDebianHosts } from '../support/lab/debian-hosts.ts'

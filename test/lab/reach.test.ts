@@ -1,4 +1,4 @@
-// deadline: 120 s
+// extended, deadline: 120 s
 /** Operating units without SSH, on three machines that each have their own systemd and journal. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'

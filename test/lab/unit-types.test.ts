@@ -1,4 +1,4 @@
-// deadline: 60 s
+// extended, deadline: 60 s
 // The file is long because its tests share one machine; a second file would have to boot another.
 /** Every systemd unit type on a real machine: status, content changes, limits and [Install]. */
 import * as assert from 'uvu/assert'

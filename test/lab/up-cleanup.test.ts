@@ -1,4 +1,4 @@
-// deadline: 120 s
+// extended, deadline: 120 s
 /** However `up` exits, it leaves nothing on the host except its data directory. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

@@ -1,4 +1,4 @@
-// deadline: 90 s
+// extended, deadline: 90 s
 /** The CA is rotated while a machine runs a unit and clients send requests. No request is rejected. */
 import { X509Certificate } from 'node:crypto'
 import { copyFileSync, readFileSync } from 'node:fs'

@@ -1,4 +1,4 @@
-// ci, deadline: 90 s
+// extended, deadline: 90 s
 import { manyClientsSuite } from '../../suites/many-clients.ts'
 
 manyClientsSuite('many clients', { connections: 1_500, watches: 300 })

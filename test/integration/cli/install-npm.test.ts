@@ -1,4 +1,4 @@
-// ci, deadline: 180 s
+// extended, deadline: 180 s
 /** An npm installation from an archive or a git URL is complete enough to run units. */
 import { readdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'

@@ -1,4 +1,4 @@
-// deadline: 180 s
+// extended, deadline: 180 s
 /** A joined host that the server rejects: it stops its work when its Machine was deleted, and for no other reason. */
 import { createPublicKey } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'

@@ -1,4 +1,4 @@
-// ci
+// extended
 /** Killing any of the three Flotilla processes stops no unit, and its successor resumes the work. */
 import { readFileSync } from 'node:fs'
 import { suite } from 'uvu'

@@ -1,4 +1,4 @@
-// ci
+// extended
 import * as assert from 'uvu/assert'
 import { fuzz } from '../../support/etcd-v2/fuzz.ts'
 import { startPair } from '../../support/etcd-v2/pair.ts'

@@ -1,4 +1,4 @@
-// ci, deadline: 90 s
+// extended, deadline: 90 s
 /**
  * Migrates a server from the embedded store to etcd and back, with real processes and writers that pause only during
  * the move.

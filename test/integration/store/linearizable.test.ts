@@ -1,4 +1,4 @@
-// ci, deadline: 90 s
+// extended, deadline: 90 s
 /** The API stays linearizable while servers are killed and partitioned. The long form is in test/faults. */
 import { embeddedRun, etcdRun } from '../../suites/linearizable.ts'
 import { NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'

@@ -1,4 +1,4 @@
-// ci, deadline: 150 s
+// extended, deadline: 150 s
 /** One server with managed etcd: access control, interrupted joins, a full quota and invalid flags. */
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

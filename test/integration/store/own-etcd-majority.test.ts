@@ -1,4 +1,4 @@
-// ci, deadline: 120 s
+// extended, deadline: 120 s
 /** Recovery from a lost quorum with the manual's exact commands, from the files of the surviving server. */
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'

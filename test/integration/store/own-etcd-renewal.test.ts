@@ -1,3 +1,4 @@
+// extended
 /** Renewal of short-lived etcd certificates while the member is in use. */
 import pino from 'pino'
 import * as assert from 'uvu/assert'

@@ -1,4 +1,4 @@
-// deadline: 180 s
+// extended, deadline: 180 s
 /** Every stored object can be written back, although it may exceed the limits for a new one. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
