@@ -199,9 +199,9 @@ function certificatesOf({ ingresses, sources, thumbprint, rejected, report }: Co
     const secret = sources.secret(`${namespace}/${secretName}`)
     const ingress = ingresses.verdicts.get(key)?.ingress
     if (!secret.told || ingress === undefined) continue
-    const tls = (ingress.spec?.tls ?? []).filter((entry) => entry.secretName === secretName)
+    const tls = [{ secretName, hosts }]
     const ordered = thumbprint ? challengeHosts({ ...ingress, spec: { tls } }, () => secret.object) : []
-    challenged.push(...ordered.filter((host) => hosts.includes(host)))
+    challenged.push(...ordered)
     const parsed = parseCertificate(secret.object)
     const read = 'id' in parsed && rejected.has(parsed.id) ? { problem: 'was rejected by HAProxy' } : parsed
     if ('id' in read) {
