@@ -4,7 +4,7 @@
  */
 import { ANY_HOST } from '../../lib/ingress/claims.ts'
 import type { User } from '../../lib/ingress/secrets.ts'
-import { APR1_LUA } from './apr1.ts'
+import { APR1_LUA, BODY_LIMIT_LUA } from './lua.ts'
 import { type Backend, CHALLENGE, hashOf, type Match, NOT_FOUND, type ProxyPlan, UNAVAILABLE } from './plan.ts'
 import { RUN_DIRECTORY } from './state.ts'
 
@@ -72,8 +72,11 @@ export function render(plan: ProxyPlan, hasIpv6: boolean): Rendered {
     `bind 0.0.0.0:${port}${options}`,
     ...(hasIpv6 ? [`bind :::${port} v6only${options}`] : []),
   ]
-  const needsLua = plan.backends.some(({ users }) => users?.some(({ scheme }) => scheme === 'apr1'))
-  const global = [...GLOBAL, ...(needsLua ? [`lua-load-per-thread ${file('lua', APR1_LUA)}`] : [])]
+  const scripts = [
+    ...(plan.backends.some(({ users }) => users?.some(({ scheme }) => scheme === 'apr1')) ? [APR1_LUA] : []),
+    ...(plan.backends.some(({ settings }) => settings.maxBodyBytes) ? [BODY_LIMIT_LUA] : []),
+  ]
+  const global = [...GLOBAL, ...scripts.map((script) => `lua-load-per-thread ${file('lua', script)}`)]
   const shared = [
     section('defaults', DEFAULTS),
     section('frontend http', [...binds(80), ...frontendRules('http', 80, routes)]),
@@ -173,15 +176,21 @@ function backendSections({ name, settings, redirectsToHttps, users }: Backend): 
       : []),
     ...(redirectsToHttps ? ['http-request redirect scheme https code 308 unless { ssl_fc }'] : []),
     ...(users ? authRules(users, listed.length > 0 ? name : undefined, settings.authRealm) : []),
-    ...(maxBodyBytes
-      ? [`${answer(413, 'the request body is too large')} if { req.hdr_val(content-length) gt ${maxBodyBytes} }`]
-      : []),
+    ...(maxBodyBytes ? bodyLimitRules(maxBodyBytes) : []),
   ]
   const userLine = ({ name: user, scheme, password }: User) =>
     `user ${word(user)} ${scheme === 'plain' ? 'insecure-password' : 'password'} ${word(password)}`
   return (
     (listed.length > 0 ? section(`userlist ${name}`, listed.map(userLine)) : '') + section(`backend ${name}`, rules)
   )
+}
+
+function bodyLimitRules(bytes: number): string[] {
+  return [
+    `${answer(413, 'the request body is too large')} if { req.hdr_val(content-length) gt ${bytes} }`,
+    `http-request set-var(txn.body_limit) int(${bytes}) unless { req.hdr(content-length) -m found }`,
+    'filter lua.body-limit',
+  ]
 }
 
 function authRules(users: readonly User[], userlist: string | undefined, realm = 'Restricted'): string[] {
@@ -206,7 +215,10 @@ const PROTOCOL_ARGUMENTS = {
   GRPCS: ' ssl verify none alpn h2',
 } as const
 
-/** The same in the configuration and in `add server`, which applies no defaults. */
+/** HAProxy's defaults, which 2.6 does not apply to `add server`: such a server would get a new connection for each request. */
+const POOL_ARGUMENTS = 'pool-max-conn -1 pool-purge-delay 5s'
+
+/** The same in the configuration and in `add server`. */
 export function serverArguments({ protocol }: Backend, endpoint: string): string {
-  return `${endpoint}${PROTOCOL_ARGUMENTS[protocol]}`
+  return `${endpoint} ${POOL_ARGUMENTS}${PROTOCOL_ARGUMENTS[protocol]}`
 }

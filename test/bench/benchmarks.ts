@@ -7,6 +7,7 @@ import { fleet } from './fleet.ts'
 import { gets } from './gets.ts'
 import type { Benchmark } from './harness/figure.ts'
 import { rest } from './idle.ts'
+import { ingress } from './ingress.ts'
 import { join } from './join.ts'
 import { journal } from './journal.ts'
 import { list } from './list.ts'
@@ -39,5 +40,6 @@ export const BENCHMARKS: readonly Benchmark[] = [
   memory,
   network,
   services,
+  ingress,
   rest,
 ]

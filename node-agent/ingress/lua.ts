@@ -1,3 +1,5 @@
+/** Lua extensions of HAProxy. Each is loaded only while an Ingress needs it. */
+
 /** htpasswd's default hash, which crypt(3) lacks, as a sample fetch for HAProxy: `lua.apr1(SALT)` hashes the request's password. */
 export const APR1_LUA = `local ALPHABET = './0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz'
 local GROUPS = { { 1, 7, 13 }, { 2, 8, 14 }, { 3, 9, 15 }, { 4, 10, 16 }, { 5, 11, 6 }, { 12 } }
@@ -28,4 +30,29 @@ core.register_fetches('apr1', function(txn, salt)
   end
   return encoded
 end)
+`
+
+/**
+ * A filter that aborts a request once its body exceeds the variable `txn.body_limit`. HAProxy's own rules see only a
+ * declared length. The end of a chunked body counts as one byte.
+ */
+export const BODY_LIMIT_LUA = `local Limit = { id = 'body-limit', flags = filter.FLT_CFG_FL_HTX }
+Limit.__index = Limit
+
+function Limit:new()
+  return setmetatable({ received = 0 }, Limit)
+end
+
+function Limit:http_headers(txn, message)
+  if message:is_resp() then return end
+  self.limit = txn:get_var('txn.body_limit')
+  if self.limit then filter.register_data_filter(self, message.channel) end
+end
+
+function Limit:http_payload(txn, message)
+  self.received = self.received + message:input()
+  if self.received > self.limit + 1 then txn:done() end
+end
+
+core.register_filter('body-limit', Limit, function(class) return class end)
 `

@@ -1,0 +1,136 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { MachineSources } from '../../../../api-server/auth/machine-sources.ts'
+import { defaultChange } from '../../../../controllers/ingress/plan.ts'
+import { INACTIVE } from '../../../../crds/kind/inactive.ts'
+import { readAnnotations } from '../../../../lib/ingress/annotations.ts'
+import { CLAIMS, writeClaims } from '../../../../lib/ingress/claims.ts'
+import {
+  AUTOMATIC_DEFAULT,
+  CONTROLLER_NAME,
+  type Ingress,
+  type IngressClass,
+  IS_DEFAULT,
+} from '../../../../lib/ingress/class.ts'
+import { planIngresses } from '../../../../lib/ingress/plan.ts'
+import { readUsers } from '../../../../lib/ingress/secrets.ts'
+import { pathTo, ruleOf } from '../../../support/ingress/objects.ts'
+
+const test = suite('which Ingresses are served')
+const NGINX = 'nginx.ingress.kubernetes.io'
+const MACHINE = { user: 'machine:m1', groups: ['flotilla:machines'] }
+const AUTOMATIC = { [IS_DEFAULT]: 'true', [AUTOMATIC_DEFAULT]: 'true' }
+
+const classOf = (name: string, controller: string, annotations = {}) =>
+  ({ metadata: { name, annotations }, spec: { controller } }) as IngressClass
+const OWN = classOf('flotilla', CONTROLLER_NAME, AUTOMATIC)
+
+/** `claimedAtMs` orders the claims. */
+function ingressOf(key: string, host: string, claimedAtMs: number, annotations = {}, more = {}): Ingress {
+  const [namespace, name] = key.split('/')
+  const spec = { rules: [ruleOf(host, pathTo('web'))], tls: [{ hosts: [host], secretName: name }], ...more }
+  const claims = writeClaims({ spec } as Ingress, undefined, new Date(claimedAtMs))
+  return {
+    metadata: { namespace, name, annotations: { ...annotations, [CLAIMS]: claims } },
+    spec,
+  } as unknown as Ingress
+}
+
+const statesOf = (ingresses: Ingress[], classes = [OWN]) => {
+  const { verdicts } = planIngresses(ingresses, classes)
+  return ingresses.map(({ metadata }) => verdicts.get(`${metadata.namespace}/${metadata.name}`)?.state)
+}
+
+test('an Ingress without a class is ours only while no other class exists', () => {
+  const ingresses = [
+    ingressOf('a/none', 'a.example', 1),
+    ingressOf('a/named', 'b.example', 1, {}, { ingressClassName: 'flotilla' }),
+    ingressOf('a/legacy', 'c.example', 1, { 'kubernetes.io/ingress.class': 'traefik' }),
+    ingressOf('a/old', 'd.example', 1, { [INACTIVE]: 'true' }),
+  ]
+  assert.equal(statesOf(ingresses), ['Served', 'Served', 'OtherClass', 'Inactive'])
+  const classes = [OWN, classOf('traefik', 'traefik.io/ingress-controller')]
+  assert.equal(statesOf(ingresses, classes), ['OtherClass', 'Served', 'OtherClass', 'OtherClass'])
+})
+
+test("the class stops being the default when another appears, unless that was the user's choice", () => {
+  const change = (annotations: object, hasOthers: boolean) =>
+    defaultChange(classOf('flotilla', CONTROLLER_NAME, annotations), hasOthers)
+  assert.equal(change(AUTOMATIC, true), { [IS_DEFAULT]: null, [AUTOMATIC_DEFAULT]: null })
+  assert.equal(change({}, false), AUTOMATIC)
+  assert.is(change({ [IS_DEFAULT]: 'true' }, true), undefined)
+  assert.is(change({ [IS_DEFAULT]: 'false' }, false), undefined)
+})
+
+test('the first claim owns a host, and a wildcard owns the hosts that are claimed after it', () => {
+  const ingresses = [
+    ingressOf('a/late', 'shop.example', 3),
+    ingressOf('z/first', 'shop.example', 1),
+    ingressOf('w/wild', '*.example', 2),
+    ingressOf('a/below', 'blog.example', 4),
+    ingressOf('w/own', 'docs.example', 5),
+  ]
+  assert.equal(statesOf(ingresses), ['Blocked', 'Served', 'Served', 'Blocked', 'Served'])
+})
+
+test('namespaces can use copies of one wildcard certificate', () => {
+  const tls = [{ hosts: ['*.example'], secretName: 'wild' }]
+  const ingresses = [ingressOf('a/i', 'a.example', 1, {}, { tls }), ingressOf('b/i', 'b.example', 2, {}, { tls })]
+  const hosts = planIngresses(ingresses, [OWN]).certificates.map((each) => each.hosts)
+  assert.equal(hosts, [['a.example'], ['b.example']])
+})
+
+for (const [key, value, expected] of [
+  [`${NGINX}/auth-url`, 'https://sso.example', 'blocks'],
+  [`${NGINX}/auth-type`, 'digest', 'blocks'],
+  [`${NGINX}/auth-type`, 'basic', 'blocks'],
+  [`${NGINX}/auth-secret`, 'kube-system/users', 'blocks'],
+  [`${NGINX}/auth-tls-verify-client`, 'on', 'blocks'],
+  [`${NGINX}/server-snippet`, 'deny all;', 'blocks'],
+  [`${NGINX}/whitelist-source-range`, '10.0.0.0/33', 'blocks'],
+  ['traefik.ingress.kubernetes.io/router.middlewares', 'default-login@kubernetescrd', 'blocks'],
+  ['traefik.ingress.kubernetes.io/router.entrypoints', 'intranet', 'blocks'],
+  ['haproxy.org/allow-list', '10.0.0.0/8', 'blocks'],
+  ['alb.ingress.kubernetes.io/inbound-cidrs', '10.0.0.0/8', 'blocks'],
+  ['ingress.kubernetes.io/auth-type', 'basic', 'blocks'],
+  ['ingress.flotilla.dev/basic-auth', 'users', 'blocks'],
+  ['traefik.ingress.kubernetes.io/router.entrypoints', 'web,websecure', 'warns'],
+  [`${NGINX}/rewrite-target`, '/', 'warns'],
+  [`${NGINX}/cors-allow-origin`, '*', 'warns'],
+  [`${NGINX}/proxy-body-size`, 'big', 'warns'],
+  [`${NGINX}/proxy-body-size`, '0', 'is silent'],
+  [`${NGINX}/whitelist-source-range`, '0.0.0.0/0,::/0', 'is silent'],
+  ['cert-manager.io/cluster-issuer', 'ca', 'is silent'],
+  ['meta.helm.sh/release-name', 'auth', 'is silent'],
+] as const)
+  test(`${key}: ${value} ${expected}`, () => {
+    const { isBlocked, problems } = readAnnotations({ [key]: value }, 'shop')
+    assert.is(isBlocked ? 'blocks' : problems.length > 0 ? 'warns' : 'is silent', expected)
+  })
+
+test('a password hash that would stall the proxy is refused', () => {
+  const isUsable = (cost: string) => 'users' in readUsers({ data: { auth: btoa(`a:$2y$${cost}$${'x'.repeat(53)}`) } })
+  assert.equal(['05', '20'].map(isUsable), [true, false])
+})
+
+test('a machine can read only the TLS and basic-auth Secrets of served Ingresses', () => {
+  const sources = new MachineSources()
+  sources.ofIngresses.setClass('flotilla', OWN)
+  for (const ingress of [
+    ingressOf('a/served', 'a.example', 1, { [`${NGINX}/auth-secret`]: 'users' }),
+    ingressOf('a/inactive', 'b.example', 1, { [INACTIVE]: 'true' }),
+    ingressOf('a/theirs', 'c.example', 1, {}, { ingressClassName: 'nginx' }),
+    ingressOf('b/taken', 'a.example', 2),
+  ])
+    sources.ofIngresses.setIngress(ingress.metadata.name, ingress)
+  const mayGet = (key: string) => {
+    const [namespace, name] = key.split('/')
+    return sources.allows(MACHINE, { verb: 'get', group: '', resource: 'secrets', namespace, name })
+  }
+  const keys = ['a/served', 'a/users', 'b/users', 'a/inactive', 'a/theirs', 'b/taken', 'a/']
+  assert.equal(keys.filter(mayGet), ['a/served', 'a/users'])
+  sources.ofIngresses.setIngress('served', undefined)
+  assert.equal(keys.filter(mayGet), ['b/taken'])
+})
+
+test.run()
