@@ -225,7 +225,8 @@ test('basic auth, source ranges, body size and timeouts are enforced under any s
   }
   assert.is(await outcome(url('/plain'), { auth: `a "b" #:$HOME \\ '` }), B)
   assert.is(await outcome(url('/office'), { localAddress: C }), B)
-  assert.is(await outcome(url('/admin'), { headers: { host: 'guard.example/x' } }), 401)
+  // HAProxy 3.0 rejects this Host header itself.
+  assert.match(String(await outcome(url('/admin'), { headers: { host: 'guard.example/x' } })), /^40[01]$/)
   assert.is(await outcome(url('/small'), { method: 'POST', body: 'x'.repeat(1_024) }), B)
   assert.is(await outcome(url('/small'), { method: 'POST', body: 'x'.repeat(1_025) }), 413)
   const chunked = (bytes: number) =>
