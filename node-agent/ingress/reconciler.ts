@@ -12,12 +12,11 @@ import { createProblemReporter } from '../../lib/ingress/report.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createWaker } from '../waker.ts'
 import { createWarnOnce } from '../warn-once.ts'
-import type { IngressOptions } from './index.ts'
 import { planProxy } from './plan.ts'
 import { PORTS } from './process.ts'
 import { createProxy, type IngressProxy } from './proxy.ts'
 import { type WatchedSources, watchSources } from './sources.ts'
-import { type ProxyState, ProxyUnavailable } from './state.ts'
+import { type IngressOptions, type ProxyState, ProxyUnavailable } from './state.ts'
 
 /** No event signals a freed port, a newly installed HAProxy or a stopped one. */
 const RESYNC_MS = 5_000

@@ -1,8 +1,23 @@
 /** What the rest of the product knows about the machine's proxy. */
+import type { Logger } from 'pino'
+import type { ApiReader } from '../../lib/client/client.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
 
 export const PROXY_SERVICE = 'flotilla-ingress.service'
 /** The configuration, keys and sockets. It is in memory, so that private keys never reach the disk. */
 export const RUN_DIRECTORY = '/run/flotilla-ingress'
+
+export interface IngressOptions {
+  readonly client: ApiReader
+  readonly driver: { readonly kind: string }
+  readonly network: { own(): unknown }
+  /** Stops the proxy when the agent stops. */
+  readonly isTemporary?: boolean
+  readonly events: Pick<EventRecorder, 'record'>
+  /** Null if there is nothing to serve. */
+  readonly onState: (state: ProxyState | null) => void
+  readonly log: Logger
+}
 
 /** Becomes the Machine's `IngressReady` condition. */
 export interface ProxyState {

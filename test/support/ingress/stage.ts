@@ -11,6 +11,7 @@ import { createInformer } from '../../../lib/client/informer.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
+import { RUN_DIRECTORY } from '../../../node-agent/ingress/state.ts'
 import { buildTestProgram } from '../built-program.ts'
 import { type RunningProcess, startProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'
@@ -65,7 +66,7 @@ export async function startStage(): Promise<Stage> {
     admin: client,
     kubeconfig: server.kubeconfigPath,
     machine,
-    directory: `/proc/${machine.pid}/root/run/flotilla-ingress`,
+    directory: `/proc/${machine.pid}/root${RUN_DIRECTORY}`,
     expose: async (name, port, addresses = [ADDRESS], namespace = 'default') => {
       await client.create(Service, { metadata: { name }, spec: { ports: [{ name: 'web', port: 80 }] } }, { namespace })
       const metadata = { name, labels: { 'kubernetes.io/service-name': name } }
