@@ -10,9 +10,12 @@ import { isReady } from '../../support/pods/pods-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { removeTree } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
+import { certificateScenarios } from './certificates.ts'
 import { failuresDuring, IN_DEFAULT, type IngressFleet, SLOW, startIngressFleet, untilAnswered } from './fleet.ts'
 
-const test = suiteOf('Ingress on three machines', { needs: [...FAULT_REQUIREMENTS, 'docker', 'kubectl', 'haproxy'] })
+const test = suiteOf('Ingress on three machines', {
+  needs: [...FAULT_REQUIREMENTS, 'docker', 'kubectl', 'haproxy', 'pebble'],
+})
 let lab: LabFleet
 let fleet: IngressFleet
 let faults: LabFaults
@@ -38,6 +41,8 @@ function untilPods(what: string, isWanted: (pod: Pod) => boolean): Promise<unkno
 }
 
 const proxyPid = (machine: string) => faults.inside(machine, 'systemctl show -P MainPID flotilla-ingress')
+
+certificateScenarios(test, () => fleet)
 
 test('a rolling update loses no request', async () => {
   await untilPods('three pods', () => true)
