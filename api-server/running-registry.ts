@@ -1,4 +1,5 @@
 /** Starts the registry and its background loops: the store watch, CRDs, migrations, RBAC, quotas and Event expiry. */
+import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import { KINDS } from '../crds/index.ts'
 import { startAdmission } from './admission/index.ts'
@@ -42,6 +43,7 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
   registry.conversion.webhook = createWebhookConverter(registry, webhooks)
   const custom = createCustomKinds(registry, log)
   const stop = new AbortController()
+  setMaxListeners(0, stop.signal) // one listener for each loop and migration
   let failing: string | undefined
   let closing = false
   await feed.load()

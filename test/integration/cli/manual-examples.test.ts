@@ -20,11 +20,19 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-async function succeeds(...args: string[]): Promise<void> {
+async function succeeds(...args: string[]): Promise<string> {
   const env = { KUBECONFIG: api.server.kubeconfigPath }
   const { code, stdout, stderr } = await runProcess([process.execPath, BUNDLE, ...args], { env, timeoutMs: 30_000 })
   assert.is(code, 0, stdout + stderr)
   assert.not.match(stderr, /unknown field/)
+  return stdout
+}
+
+/** Replaces the placeholder that a page has the reader replace. */
+async function withBootstrapUrl(example: string): Promise<string> {
+  if (!example.includes('DISCOVERY_URL')) return example
+  const url = await succeeds('token', 'create', '--bootstrap', '--size', '3', '--peers', '10.0.0.1,10.0.0.2,10.0.0.3')
+  return example.replace('DISCOVERY_URL', url.trim())
 }
 
 const pages = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).filter((name) =>
@@ -36,7 +44,7 @@ for (const page of ['README.md', ...pages.map((name) => `docs/${name}`)]) {
   for (const { 1: example = '', index } of text.matchAll(YAML_BLOCK))
     test(`${page}:${text.slice(0, index).split('\n').length}`, async () => {
       const file = join(tempDir(), 'example.yaml')
-      writeFileSync(file, example)
+      writeFileSync(file, await withBootstrapUrl(example))
       if (/^(#cloud-config|variant:)/.test(example)) await succeeds('cloud-config', 'validate', file)
       else if (example.startsWith('# image.yaml')) await loadConfig(file)
       // A fragment of a kubeconfig is not an API object.
