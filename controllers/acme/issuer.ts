@@ -1,5 +1,5 @@
 /** Obtains a certificate: loads the account, has the machines answer its challenges, and places the order. */
-
+import { setMaxListeners } from 'node:events'
 import { IngressClass } from '../../crds/kubernetes/network.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { ACME_THUMBPRINT } from '../../lib/fleet/acme.ts'
@@ -18,6 +18,8 @@ export function createIssuer(client: ApiClient, port: number): Issuer {
   /** Shared by concurrent orders, which would otherwise race to create the account. */
   let registration: { readonly inputs: string; readonly url: Promise<string> } | undefined
   return async ({ hosts, addresses }, settings, signal) => {
+    // Requests for several hosts and machines run concurrently, and each listens to the signal.
+    setMaxListeners(0, signal)
     const invalid = checkSettings(settings)
     if (invalid !== undefined) throw new Error(`${invalid}; run "flotilla acme enable" with valid settings`)
     const { key: accountKey, thumbprint } = await loadAccount(client, settings.directory, signal)

@@ -45,7 +45,7 @@ interface Session extends Disposable {
 export async function register(connection: Connection): Promise<string> {
   using session = openSession(connection, undefined)
   const { email } = connection.settings
-  await session.client.createAccount({ termsOfServiceAgreed: true, ...(email && { contact: [`mailto:${email}`] }) })
+  await session.client.createAccount({ termsOfServiceAgreed: true, contact: email ? [`mailto:${email}`] : [] })
   return session.client.getAccountUrl()
 }
 

@@ -16,7 +16,7 @@ import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
-import { challengeThumbprint } from '../../../lib/fleet/acme.ts'
+import { ACME_EMAIL, challengeThumbprint } from '../../../lib/fleet/acme.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
 import { renewalDueMs } from '../../../lib/pki/certificates.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
@@ -85,7 +85,11 @@ async function certificateOf(name: string): Promise<X509Certificate> {
   return new X509Certificate(Buffer.from(data?.['tls.crt'] ?? '', 'base64'))
 }
 
-const issued = (name: string) => until(() => certificateOf(name), { what: `a certificate for ${name}`, ...SLOW })
+const issued = (name: string) =>
+  until(() => certificateOf(name), { what: `a certificate for ${name}`, ...SLOW }).catch(async (error: Error) => {
+    const details = [JSON.stringify(await attemptOf(name)), ...proxy.lines, ...pebble.lines.slice(-10)]
+    throw new Error([error.message, ...details].join('\n'))
+  })
 const attemptOf = async (name: string) =>
   attemptsOf((await fleet.client.get(Ingress, name, { namespace })).metadata).get(name)
 const failed = (name: string, count = 1) =>
@@ -244,6 +248,13 @@ test('nothing is ordered while disabled, and an untrusted CA is reported', async
   assert.equal(relay.ordersOf('waiting.example'), [])
   await enable()
   await issued('waiting')
+})
+
+test('an existing account keeps working without an email address', async () => {
+  const body = { metadata: { annotations: { [ACME_EMAIL]: null } } }
+  await fleet.client.patch(IngressClass, CLASS_NAME, { type: 'merge', body })
+  await changeLeader()
+  await issueAnother('anonymous')
 })
 
 test('invalid settings are rejected, and only an administrator can change them', async () => {
