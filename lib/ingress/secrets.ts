@@ -55,6 +55,8 @@ const MAX_FIELD_BYTES = 256
 /** The proxy hashes the password on every request, and an expensive hash would stall the requests of other Ingresses. */
 const MAX_BCRYPT_COST = 10
 const MAX_SHA_ROUNDS = 100_000
+/** It also checks every hash at each reload. */
+const MAX_LOAD_MS = 2_500
 
 /** Reads an htpasswd file in `auth`, a Secret of type `kubernetes.io/basic-auth`, or one hash per key. */
 export function readUsers(secret: SecretData | undefined): { readonly users: readonly User[] } | Unusable {
@@ -74,7 +76,17 @@ export function readUsers(secret: SecretData | undefined): { readonly users: rea
       }
     users.push({ name, scheme, password })
   }
+  if (users.reduce((sum, user) => sum + checkTimeMs(user), 0) > MAX_LOAD_MS)
+    return { problem: 'has password hashes that take too long to load (use fewer users or a lower cost)' }
   return { users }
+}
+
+/** A rough estimate. */
+function checkTimeMs({ scheme, password }: User): number {
+  if (scheme !== 'crypt') return 0
+  const [, id = '', parameter = ''] = password.split('$')
+  if (id.startsWith('2')) return 2 ** Number(parameter) / 16
+  return (parameter.startsWith('rounds=') ? Number(parameter.slice('rounds='.length)) : 5_000) / 2_000
 }
 
 const isField = (text: string) => text !== '' && Buffer.byteLength(text) <= MAX_FIELD_BYTES && !/\p{Cc}/u.test(text)

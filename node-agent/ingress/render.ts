@@ -82,8 +82,9 @@ export function render(plan: ProxyPlan, hasIpv6: boolean): Rendered {
     section('frontend http', [...binds(80), ...frontendRules('http', 80, routes)]),
     section('frontend https', [...binds(443, tls), ...frontendRules('https', 443, routes)]),
     ...fixedBackends(plan.thumbprint),
+    ...new Set(plan.backends.map(({ users }) => userlistOf(users)?.text ?? '')),
   ].join('')
-  const backends = plan.backends.map((backend) => ({ backend, text: backendSections(backend) }))
+  const backends = plan.backends.map((backend) => ({ backend, text: backendSection(backend) }))
   const version = hashOf([...global, shared, ...backends.map(({ text }) => text)].join('\n'))
   const config = [
     '# Written by the Flotilla agent, which overwrites any change.\n',
@@ -162,11 +163,10 @@ function fixedBackends(thumbprint: string | undefined): string[] {
   ]
 }
 
-function backendSections({ name, settings, redirectsToHttps, users }: Backend): string {
+function backendSection({ name, settings, redirectsToHttps, users }: Backend): string {
   const { connectTimeoutS, readTimeoutS, sendTimeoutS, maxBodyBytes, allowedRanges, deniedRanges } = settings
   // HAProxy has one inactivity timeout for both directions.
   const idleS = sendTimeoutS ? Math.max(sendTimeoutS, readTimeoutS ?? DEFAULT_TIMEOUT_S) : readTimeoutS
-  const listed = (users ?? []).filter(({ scheme }) => scheme === 'plain' || scheme === 'crypt')
   const rules = [
     ...(connectTimeoutS ? [`timeout connect ${connectTimeoutS}s`] : []),
     ...(idleS ? [`timeout server ${idleS}s`, `timeout tunnel ${Math.max(idleS, DEFAULT_TUNNEL_TIMEOUT_S)}s`] : []),
@@ -175,14 +175,21 @@ function backendSections({ name, settings, redirectsToHttps, users }: Backend): 
       ? [...allowedRanges.map((range) => `acl allowed src ${range}`), 'http-request deny unless allowed']
       : []),
     ...(redirectsToHttps ? ['http-request redirect scheme https code 308 unless { ssl_fc }'] : []),
-    ...(users ? authRules(users, listed.length > 0 ? name : undefined, settings.authRealm) : []),
+    ...(users ? authRules(users, settings.authRealm) : []),
     ...(maxBodyBytes ? bodyLimitRules(maxBodyBytes) : []),
   ]
-  const userLine = ({ name: user, scheme, password }: User) =>
-    `user ${word(user)} ${scheme === 'plain' ? 'insecure-password' : 'password'} ${word(password)}`
-  return (
-    (listed.length > 0 ? section(`userlist ${name}`, listed.map(userLine)) : '') + section(`backend ${name}`, rules)
-  )
+  return section(`backend ${name}`, rules)
+}
+
+/** Named after its content: HAProxy checks every hash at each reload, so backends with the same users share one list. */
+function userlistOf(users: readonly User[] = []): { readonly name: string; readonly text: string } | undefined {
+  const lines = users.flatMap(({ name, scheme, password }) => {
+    if (scheme !== 'plain' && scheme !== 'crypt') return []
+    return `user ${word(name)} ${scheme === 'plain' ? 'insecure-password' : 'password'} ${word(password)}`
+  })
+  if (lines.length === 0) return undefined
+  const name = hashOf(lines.join('\n'))
+  return { name, text: section(`userlist ${name}`, lines) }
 }
 
 function bodyLimitRules(bytes: number): string[] {
@@ -193,7 +200,8 @@ function bodyLimitRules(bytes: number): string[] {
   ]
 }
 
-function authRules(users: readonly User[], userlist: string | undefined, realm = 'Restricted'): string[] {
+function authRules(users: readonly User[], realm = 'Restricted'): string[] {
+  const userlist = userlistOf(users)?.name
   const accept = (condition: string) => `http-request set-var(txn.authenticated) bool(1) if ${condition}`
   const ofHtpasswd = users.flatMap(({ name, scheme, password }) => {
     const isUser = `{ http_auth_user,hex -m str ${hex(name)} }`

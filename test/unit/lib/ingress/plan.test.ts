@@ -109,8 +109,12 @@ for (const [key, value, expected] of [
   })
 
 test('a password hash that would stall the proxy is refused', () => {
-  const isUsable = (cost: string) => 'users' in readUsers({ data: { auth: btoa(`a:$2y$${cost}$${'x'.repeat(53)}`) } })
-  assert.equal(['05', '20'].map(isUsable), [true, false])
+  const isUsable = (cost: string, count: number) =>
+    'users' in readUsers({ data: { auth: btoa(`a:$2y$${cost}$${'x'.repeat(53)}\n`.repeat(count)) } })
+  assert.equal(
+    [isUsable('05', 1_000), isUsable('10', 1), isUsable('20', 1), isUsable('10', 100)],
+    [true, true, false, false],
+  )
 })
 
 test('a machine can read only the TLS and basic-auth Secrets of served Ingresses', () => {
