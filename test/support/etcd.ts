@@ -1,6 +1,7 @@
 /** Real etcd clusters on loopback, with optional TLS, whose members can be killed, frozen and restarted. */
-import { createServer } from 'node:net'
+
 import { join } from 'node:path'
+import { freePorts } from './free-ports.ts'
 import { type RunningProcess, runProcess, startProcess } from './process.ts'
 import { commandPath } from './requirements.ts'
 import { tempDir } from './temp-dir.ts'
@@ -43,19 +44,6 @@ export interface EtcdMember extends AsyncDisposable {
 }
 
 const START_TIMEOUT_MS = 20_000
-
-export async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer())
-  const ports = servers.map(
-    (server) =>
-      new Promise<number>((resolve) =>
-        server.listen(0, '127.0.0.1', () => resolve((server.address() as { port: number }).port)),
-      ),
-  )
-  const found = await Promise.all(ports)
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))))
-  return found
-}
 
 function clientArgs(files: EtcdFiles | undefined): string[] {
   if (files === undefined) return []

@@ -2,6 +2,7 @@
  * kube-apiserver for comparison, with its own etcd, on loopback. KUBE_APISERVER names the binary. It is configured as
  * in a cluster: TLS, client certificates, RBAC and default admission.
  */
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import {
@@ -12,7 +13,7 @@ import {
   signLeaf,
   validity,
 } from '../../../lib/pki/certificates.ts'
-import { freePorts } from '../../support/etcd.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'

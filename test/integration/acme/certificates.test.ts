@@ -3,6 +3,7 @@
  * The ACME controller, with its own role, against Pebble. One HAProxy stands in for the machines and answers from the
  * published thumbprint; test/faults/ingress covers the agents' proxies.
  */
+
 import { X509Certificate } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -19,13 +20,14 @@ import { group } from '../../../lib/controller/runnable.ts'
 import { ACME_EMAIL, challengeThumbprint } from '../../../lib/fleet/acme.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
 import { renewalDueMs } from '../../../lib/pki/certificates.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { startFleet, type TestFleet } from '../cli/fleet.ts'
 import { runCommand } from '../cli/run.ts'
-import { createCertificate, freePorts, type Pebble, startPebble } from './pebble.ts'
+import { createCertificate, type Pebble, startPebble } from './pebble.ts'
 import { type Relay, startRelay } from './relay.ts'
 
 const test = suiteOf('automatic certificates', { needs: ['pebble', 'haproxy'] })

@@ -1,8 +1,7 @@
 /** Pebble, an ACME server for tests, with its own DNS server. Both listen only on loopback. */
-import { once } from 'node:events'
+
 import { writeFileSync } from 'node:fs'
 import { get } from 'node:https'
-import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import {
@@ -13,6 +12,7 @@ import {
   signLeaf,
   validity,
 } from '../../../lib/pki/certificates.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import { startProcess } from '../../support/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -29,14 +29,6 @@ export interface Pebble extends AsyncDisposable {
   readonly lines: readonly string[]
   /** Replaces the address of a host. Other hosts resolve to 127.0.0.1. */
   resolve(host: string, address: string): Promise<void>
-}
-
-export async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
-  await Promise.all(servers.map((server) => once(server, 'listening')))
-  const ports = servers.map((server) => (server.address() as AddressInfo).port)
-  await Promise.all(servers.map((server) => once(server.close(), 'close')))
-  return ports
 }
 
 /** A certificate for `names`, and the new CA that signed it. */

@@ -1,4 +1,5 @@
 /** Ready, annotated Pods and Units appear as keys to the real etcdctl. */
+
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -14,8 +15,8 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { expandVariables } from '../../../node-agent/units/process/command-line.ts'
 import { parseService } from '../../../node-agent/units/process/service-spec.ts'
-import { freePorts } from '../../support/etcd.ts'
 import { etcdV2Client } from '../../support/etcd-v2/json-client.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import { runProcess, startProcess } from '../../support/process.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'

@@ -1,19 +1,8 @@
-/** Real etcd processes that bootstrap from a discovery URL. */
-import { once } from 'node:events'
-import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
+import { freePorts } from '../free-ports.ts'
 import { type RunningProcess, startProcess } from '../process.ts'
 import { commandPath } from '../requirements.ts'
 import { tempDir } from '../temp-dir.ts'
-
-/** Holds all ports until the last one is allocated, to avoid duplicates. */
-async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
-  await Promise.all(servers.map((server) => once(server, 'listening')))
-  const ports = servers.map((server) => (server.address() as AddressInfo).port)
-  await Promise.all(servers.map((server) => once(server.close(), 'close')))
-  return ports
-}
 
 export interface NewMember {
   readonly clientUrl: string

@@ -1,4 +1,5 @@
 /** Mutual authentication of the bootstrap channel, over real TLS connections. */
+
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import { connect, createServer, type TLSSocket } from 'node:tls'
@@ -7,7 +8,7 @@ import * as assert from 'uvu/assert'
 import { call, createIdentity, type Identity, listen } from '../../../../../bin/install/bootstrap/channel.ts'
 import { parseBootstrapUrl } from '../../../../../bin/install/bootstrap/url.ts'
 import { generatePrivateKey } from '../../../../../lib/pki/certificates.ts'
-import { freePorts } from '../../../../support/etcd.ts'
+import { freePorts } from '../../../../support/free-ports.ts'
 
 const test = suite('bootstrap channel')
 const SECRET = '0123456789abcdef'
