@@ -5,8 +5,7 @@ import { BUSYBOX } from '../support/vm/workloads.ts'
 
 const EXPORT = `mkdir -p /srv/share/site; echo hello >/srv/share/site/greeting
 echo '/srv/share 10.0.2.15(rw,no_root_squash,no_subtree_check)' >/etc/exports
-systemctl start nfs-server
-echo Y >/proc/fs/nfsd/v4_end_grace || true`
+systemctl start nfs-server`
 
 const OBJECTS = `
 apiVersion: v1

@@ -29,6 +29,8 @@ esac
 `,
   '/usr/lib/systemd/system/broken.service':
     '[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nExecStart=/usr/bin/broken\n',
+  // The release lacks Flotilla and Docker, and their restart loops would leave no idle time to skip.
+  '/usr/lib/systemd/system/service.d/no-restart.conf': '[Service]\nRestart=no\n',
   '/usr/lib/systemd/system/local-fs.target.d/broken.conf': '[Unit]\nRequires=broken.service\nAfter=broken.service\n',
 }
 
