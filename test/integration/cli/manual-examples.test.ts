@@ -54,7 +54,8 @@ for (const page of ['README.md', ...pages.map((name) => `docs/${name}`)]) {
 }
 
 for (const directory of ['quickstart', 'tutorial', 'examples'])
-  test(`manifests/${directory}`, () =>
-    succeeds('apply', '--dry-run=server', '-R', '-f', join(ROOT, 'manifests', directory)))
+  test(`manifests/${directory}`, async () => {
+    await succeeds('apply', '--dry-run=server', '-R', '-f', join(ROOT, 'manifests', directory))
+  })
 
 test.run()
