@@ -2,9 +2,12 @@
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { createServer } from 'node:net'
+import { networkInterfaces } from 'node:os'
 import { run, runOrThrow, toolEnv, waitFor } from '../../lib/os/command.ts'
+import { isDockerBridge, isPodNetworkLink } from '../network/names.ts'
+import { isRoutable } from '../services/endpoints.ts'
 import { isNotListening, runningVersion, sendCommand } from './admin-socket.ts'
-import { CONFIG_FILE } from './render.ts'
+import { CONFIG_FILE, type Listeners } from './render.ts'
 import { PROXY_SERVICE, ProxyUnavailable, RUN_DIRECTORY } from './state.ts'
 
 export const PORTS = [80, 443]
@@ -33,10 +36,19 @@ export function findHaproxy(): string {
   throw new ProxyUnavailable('HAProxyMissing', 'HAProxy is not installed; run "apt-get install haproxy" on the machine')
 }
 
+/** Port 443 cannot be bound to the wildcard address, because the agent listens on it at the API's Service address. */
+export function findListeners(): Listeners {
+  const addresses = Object.entries(networkInterfaces())
+    .filter(([link]) => !isPodNetworkLink(link) && !isDockerBridge(link))
+    .flatMap(([, entries = []]) => entries.map(({ address }) => address).filter(isRoutable))
+  return { tlsAddresses: ['127.0.0.1', ...new Set(addresses.sort())], hasIpv6: existsSync('/proc/net/if_inet6') }
+}
+
 export async function startProxy(hasSystemd: boolean): Promise<void> {
   // systemd may still be restarting an earlier instance.
   await stopProxy(hasSystemd)
-  for (const port of PORTS) await requireFreePort(port)
+  await requireFreePort(80)
+  for (const address of findListeners().tlsAddresses) await requireFreePort(443, address)
   const options = { timeoutMs: LOAD_TIMEOUT_MS }
   if (!hasSystemd) return void (await runOrThrow(findHaproxy(), ['-W', '-D', ...ARGUMENTS], options))
   const unit = [`--unit=${PROXY_SERVICE}`, '--collect', ...SERVICE_PROPERTIES.map((each) => `--property=${each}`)]
@@ -65,8 +77,8 @@ export async function stopProxy(hasSystemd: boolean): Promise<void> {
   await waitFor(isStopped, { timeoutMs: LOAD_TIMEOUT_MS, what: 'stopping HAProxy' })
 }
 
-async function requireFreePort(port: number): Promise<void> {
-  const server = createServer((socket) => socket.destroy()).listen(port)
+async function requireFreePort(port: number, address?: string): Promise<void> {
+  const server = createServer((socket) => socket.destroy()).listen(port, address)
   try {
     await once(server, 'listening')
   } catch (error) {

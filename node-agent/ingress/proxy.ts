@@ -6,7 +6,7 @@ import { generatePrivateKey, publicKeyOf, signLeaf, validity } from '../../lib/p
 import { systemClock } from '../../lib/time/clock.ts'
 import { createServerSync, runningVersion } from './admin-socket.ts'
 import type { ProxyPlan } from './plan.ts'
-import { findHaproxy, LOAD_TIMEOUT_MS, reloadProxy, startProxy, stopProxy } from './process.ts'
+import { findHaproxy, findListeners, LOAD_TIMEOUT_MS, reloadProxy, startProxy, stopProxy } from './process.ts'
 import { CHROOT, CONFIG_FILE, DATA_DIRECTORY, type Rendered, render, SELF_SIGNED_FILE } from './render.ts'
 import { RUN_DIRECTORY } from './state.ts'
 
@@ -26,7 +26,6 @@ const RELOAD_INTERVAL_MS = 1_000
 export function createProxy(hasSystemd: boolean): IngressProxy {
   const rejected = new Set<string>()
   const syncServers = createServerSync()
-  const hasIpv6 = existsSync('/proc/net/if_inet6')
   let loadedAtMs = Number.NEGATIVE_INFINITY
   let written: string | undefined
   let isRunning = false
@@ -37,7 +36,7 @@ export function createProxy(hasSystemd: boolean): IngressProxy {
     // Endpoints never wait for a reload.
     if (isRunning) await syncServers(plan.backends, nowMs)
     else beforeStart()
-    const rendered = render(plan, hasIpv6)
+    const rendered = render(plan, findListeners())
     if (running === rendered.version) {
       // systemd restarts a crashed HAProxy from this file, even while the agent is down.
       if (written !== rendered.config) await replaceFile(CONFIG_FILE, rendered.config)

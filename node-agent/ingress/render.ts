@@ -58,7 +58,13 @@ const DEFAULTS = [
   'retry-on conn-failure empty-response',
 ]
 
-export function render(plan: ProxyPlan, hasIpv6: boolean): Rendered {
+export interface Listeners {
+  /** The IPv4 addresses for port 443. */
+  readonly tlsAddresses: readonly string[]
+  readonly hasIpv6: boolean
+}
+
+export function render(plan: ProxyPlan, { tlsAddresses, hasIpv6 }: Listeners): Rendered {
   const files = new Map<string, string>()
   const file = (extension: string, content: string, id = hashOf(content)): string => {
     const path = `${DATA_DIRECTORY}/${id}.${extension}`
@@ -68,8 +74,8 @@ export function render(plan: ProxyPlan, hasIpv6: boolean): Rendered {
   const routes = file('map', routeMap(plan.matches))
   const certificates = plan.certificates.map(({ id, pem, hosts }) => ({ path: file('pem', pem, id), hosts }))
   const tls = ` ssl crt-list ${file('list', certificateList(certificates))} alpn h2,http/1.1`
-  const binds = (port: number, options = '') => [
-    `bind 0.0.0.0:${port}${options}`,
+  const binds = (addresses: readonly string[], port: number, options = '') => [
+    `bind ${addresses.map((address) => `${address}:${port}`).join()}${options}`,
     ...(hasIpv6 ? [`bind :::${port} v6only${options}`] : []),
   ]
   const scripts = [
@@ -79,8 +85,8 @@ export function render(plan: ProxyPlan, hasIpv6: boolean): Rendered {
   const global = [...GLOBAL, ...scripts.map((script) => `lua-load-per-thread ${file('lua', script)}`)]
   const shared = [
     section('defaults', DEFAULTS),
-    section('frontend http', [...binds(80), ...frontendRules('http', 80, routes)]),
-    section('frontend https', [...binds(443, tls), ...frontendRules('https', 443, routes)]),
+    section('frontend http', [...binds(['0.0.0.0'], 80), ...frontendRules('http', 80, routes)]),
+    section('frontend https', [...binds(tlsAddresses, 443, tls), ...frontendRules('https', 443, routes)]),
     ...fixedBackends(plan.thumbprint),
     ...new Set(plan.backends.map(({ users }) => userlistOf(users)?.text ?? '')),
   ].join('')

@@ -14,6 +14,7 @@ import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { ACME_DIRECTORY, ACME_THUMBPRINT } from '../../../lib/fleet/acme.ts'
 import { CLAIMS } from '../../../lib/ingress/claims.ts'
 import type * as builtIn from '../../../lib/ingress/class.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
 import { generatePrivateKey, publicKeyOf, signLeaf, validity } from '../../../lib/pki/certificates.ts'
 import { sendCommand } from '../../../node-agent/ingress/admin-socket.ts'
 import { backendOf, pathTo, ruleOf, send } from '../../support/ingress/objects.ts'
@@ -39,8 +40,13 @@ const backend = createServer(answer)
 new WebSocketServer({ server: backend }).on('connection', (socket) => socket.on('message', (data) => socket.send(data)))
 const portOf = (server: { address(): unknown }) => (server.address() as AddressInfo).port
 
+/** Every agent in a pod network listens there. */
+const apiAddress = createTcpServer().unref()
+
 test.before(async () => {
   stage = await startStage()
+  await runOrThrow('ip', ['address', 'add', '10.96.0.1/32', 'dev', 'lo'])
+  await once(apiAddress.listen(443, '10.96.0.1'), 'listening')
   await once(backend.listen(0, '0.0.0.0'), 'listening')
   await stage.admin.create(Namespace, { metadata: { name: 'other' } })
   await stage.expose('a', portOf(backend), [A])
@@ -286,7 +292,7 @@ test('challenges are answered only for hosts that Flotilla orders, and a solver 
 })
 
 test('a taken port is reported on the Ingress, and used once it is free', async () => {
-  const other = createTcpServer().listen(443, '0.0.0.0')
+  const other = createTcpServer().listen(443, ADDRESS)
   await once(other, 'listening')
   await create('waiting', { defaultBackend: backendOf('a') })
   assert.match(await warning('waiting', 'PortInUse'), 'on m1: port 443 is in use')
