@@ -163,6 +163,8 @@ async function appArmorProblem(pod: Readonly<Pod>, container: PodContainer, feat
 async function seLinuxProblem(pod: Readonly<Pod>, container: PodContainer, features: GetFeatures) {
   const label = seLinuxOf(pod, container)
   if (label.size === 0 || UNCONFINED_SELINUX_TYPES.includes(label.get('type') ?? '')) return undefined
+  // A level without categories separates the container from nothing.
+  if (label.size === 1 && label.get('level') === 's0') return undefined
   if ((await features()).seLinux) return undefined
   return "cannot enforce seLinuxOptions: SELinux is not enabled in the machine's Docker; enable it or remove the field"
 }

@@ -66,6 +66,7 @@ test('a field that asks for nothing the machine lacks is accepted', async () => 
       { hostUsers: true, os: { name: 'linux' } },
       { securityContext: { procMount: 'Default', seLinuxOptions: {} } },
     ),
+    secured({ seLinuxOptions: { level: 's0' } }),
     secured({ appArmorProfile: { type: 'Unconfined' }, seLinuxOptions: { type: 'spc_t', level: 's0' } }),
     podOf({}, { volumeMounts: [{ name: 'v', recursiveReadOnly: 'IfPossible' }] }),
   ]
