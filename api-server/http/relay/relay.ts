@@ -121,6 +121,7 @@ export async function relayRequest(relay: Relay, caller: Caller, reply: FastifyR
   const response = await responseOf(relay, incoming)
   client.writeHead(response.code, response.headers).flushHeaders()
   reply.hijack()
+  client.setMaxListeners(0) // the filters and the pipeline together exceed Node's default
   pipeline(response.body, client).catch(() => client.destroy())
 }
 
