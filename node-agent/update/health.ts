@@ -53,7 +53,7 @@ export function machineHealth(options: HealthOptions): Health {
       running: (await workloads(signal)).filter(({ isRunning }) => isRunning).map(({ name }) => name),
     }),
     illness: async ({ gates, before, timeoutMs = UPDATE_DEFAULTS.gateMs }, signal) => {
-      // Nobody could roll back a release that is confirmed without a server.
+      // A release that is confirmed without a server could not be rolled back remotely.
       const unreachable = await runCheck(async (cut) => void (await reachServer(cut)), signal)
       const answers = gates.map(async (gate) => {
         const reasons = await Promise.all(
