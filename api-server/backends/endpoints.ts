@@ -4,6 +4,8 @@
  */
 import { EndpointSlice, Pod, Service, Unit } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
+import { isMirror } from '../../crds/machine/mirror.ts'
+import { UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
 import type { TunnelTarget } from '../../lib/fleet/tunnel.ts'
 import { objectOf } from '../registry/entry.ts'
 import { badRequest, StatusError, unavailable } from '../registry/errors.ts'
@@ -38,9 +40,6 @@ export class UnresolvedService extends StatusError {
 }
 
 export const SERVICE_NAME_LABEL = 'kubernetes.io/service-name'
-const MIRROR_ANNOTATION = 'kubernetes.io/config.mirror'
-/** Only the Services of this namespace can select units. */
-const UNITS_NAMESPACE = 'default'
 const HTTP_PORT = 80
 
 const isTcp = ({ protocol = 'TCP' }: { readonly protocol?: string | undefined }): boolean => protocol === 'TCP'
@@ -60,12 +59,11 @@ function declaredPorts({ spec }: Readonly<Pod>): number[] {
 }
 
 function backendOfPod(pod: Readonly<Pod>, port: number): Backend | StatusError {
-  const { namespace = '', name, uid, annotations = {} } = pod.metadata
+  const { namespace = '', name, uid } = pod.metadata
   const { nodeName: machine, hostNetwork } = pod.spec
   if (!machine) return badRequest(`pod ${name} does not have a host assigned`)
   // A mirror pod does not share the UID of its static pod.
-  if (!hostNetwork)
-    return { machine, port, pod: { namespace, name, ...(!(MIRROR_ANNOTATION in annotations) && { uid }) } }
+  if (!hostNetwork) return { machine, port, pod: { namespace, name, ...(!isMirror(pod) && { uid }) } }
   if (!declaredPorts(pod).includes(port))
     return badRequest(
       `pod ${name} uses the host network, so only its declared ports are reachable; add containerPort ${port}`,
