@@ -1,8 +1,10 @@
 /** Requests to the extension server of one APIService, on behalf of a user or of the API server itself. */
+
 import { once } from 'node:events'
 import type { ClientRequest, IncomingMessage, OutgoingHttpHeaders } from 'node:http'
 import { type Agent, request } from 'node:https'
 import type { APIService } from '../../crds/kubernetes/api-service.ts'
+import { readResponseBody } from '../../lib/http/response-body.ts'
 import type { KeyPair } from '../../lib/pki/certificates.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
@@ -66,17 +68,11 @@ async function readJson(outgoing: ClientRequest, signal: AbortSignal): Promise<u
   if (signal.aborted) outgoing.destroy()
   signal.addEventListener('abort', () => outgoing.destroy(), { once: true })
   const [incoming] = (await once(outgoing.end(), 'response', { signal })) as [IncomingMessage]
-  const pieces: Buffer[] = []
-  let bytes = 0
-  for await (const piece of incoming as AsyncIterable<Buffer>) {
-    bytes += piece.length
-    if (bytes > MAX_RESPONSE_BYTES) throw new Error(`the response is larger than ${MAX_RESPONSE_BYTES} bytes`)
-    pieces.push(piece)
-  }
+  const body = await readResponseBody(incoming, MAX_RESPONSE_BYTES)
   const { statusCode = 0 } = incoming
   if (statusCode >= 300) throw new Error(`the extension server responded with status ${statusCode}`)
   try {
-    return JSON.parse(Buffer.concat(pieces).toString())
+    return JSON.parse(body.toString())
   } catch {
     throw new Error('the response is not JSON')
   }

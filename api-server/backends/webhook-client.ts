@@ -1,7 +1,9 @@
 /** POSTs a review to an admission or conversion webhook, which is a URL or a Service. */
+
 import type { IncomingMessage } from 'node:http'
 import { Agent, request } from 'node:https'
 import { parseJson, toJson } from '../../lib/encoding/json.ts'
+import { readResponseBody } from '../../lib/http/response-body.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import type { BackendDialer } from './dialer.ts'
 import { createServiceAgent, serviceHost } from './service-agent.ts'
@@ -91,14 +93,7 @@ function send(url: string, agent: Agent, body: string, signal: AbortSignal): Pro
 }
 
 async function readJson(incoming: IncomingMessage): Promise<unknown> {
-  const pieces: Buffer[] = []
-  let bytes = 0
-  for await (const piece of incoming as AsyncIterable<Buffer>) {
-    bytes += piece.length
-    if (bytes > MAX_RESPONSE_BYTES) throw new Error(`the response is larger than ${MAX_RESPONSE_BYTES} bytes`)
-    pieces.push(piece)
-  }
-  const text = Buffer.concat(pieces).toString()
+  const text = (await readResponseBody(incoming, MAX_RESPONSE_BYTES)).toString()
   const { statusCode = 0 } = incoming
   const excerpt = JSON.stringify(text.slice(0, MAX_ERROR_LENGTH))
   if (statusCode < 200 || statusCode > 299)

@@ -2,6 +2,7 @@
  * Polls the channel of each UpdatePolicy. It owns `status.channel` and the ChannelReady condition. A failed poll keeps
  * the last accepted index, so a rollout continues while the channel is unreachable.
  */
+
 import { readFile } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { durationOr } from '../../crds/kind/duration.ts'
@@ -13,6 +14,7 @@ import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { ChannelError, type ChannelIndex, verifyIndex } from '../../lib/fleet/channel-index.ts'
+import { readResponseBody } from '../../lib/http/response-body.ts'
 import { aborted, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import type { UpdateOptions } from './options.ts'
@@ -142,14 +144,8 @@ async function download(url: string, signal: AbortSignal): Promise<string> {
     const hint = status === 404 ? '; check spec.channel, or publish a release with "flotilla os publish"' : ''
     throw new ChannelError('Unreachable', `returned status ${status}${hint}`)
   }
-  const chunks: Uint8Array[] = []
-  let size = 0
-  for await (const chunk of body as AsyncIterable<Uint8Array>) {
-    size += chunk.length
-    if (size > MAX_INDEX_BYTES) throw new ChannelError('InvalidIndex', `is larger than ${MAX_INDEX_BYTES} bytes`)
-    chunks.push(chunk)
-  }
-  return Buffer.concat(chunks).toString('utf8')
+  const tooLarge = () => new ChannelError('InvalidIndex', `is larger than ${MAX_INDEX_BYTES} bytes`)
+  return (await readResponseBody(body, MAX_INDEX_BYTES, tooLarge)).toString()
 }
 
 function hostKeyring(): Promise<string> {

@@ -1,6 +1,8 @@
 /** Finds the cloud-config at boot: on the kernel command line, on a drive, in a local file or in a metadata service. */
+
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { readResponseBody } from '../../lib/http/response-body.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { MAX_BYTES } from './format.ts'
 import { type Metadata, type Request, readMetadataService, readNoCloud, readOpenStack } from './platforms.ts'
@@ -63,23 +65,13 @@ async function download(url: string, signal: AbortSignal, options: FetchOptions 
     if (response.status === 404 || absentOn.includes(response.status)) return undefined
     if (response.status >= 500) throw new Error(`the server returned ${response.status}`)
     if (!response.ok) throw new RangeError(`${url} returned ${response.status}: check that the file is at this URL`)
-    return boundedBody(response, url, maxBytes)
+    const tooLarge = () => new RangeError(`${url} sends more than ${Math.floor(maxBytes / 1024 / 1024)} MiB`)
+    return readResponseBody(response.body ?? [], maxBytes, tooLarge)
   }).catch((cause: Error) => {
     if (signal.aborted || cause instanceof RangeError) throw cause
     const why = cause.cause instanceof Error ? cause.cause.message : cause.message
     throw new SourceUnavailableError(`${url} cannot be fetched: ${why}`, { cause })
   })
-}
-
-async function boundedBody({ body }: Response, url: string, maxBytes: number): Promise<Buffer> {
-  const chunks: Uint8Array[] = []
-  let size = 0
-  for await (const chunk of body ?? []) {
-    size += chunk.length
-    if (size > maxBytes) throw new RangeError(`${url} sends more than ${Math.floor(maxBytes / 1024 / 1024)} MiB`)
-    chunks.push(chunk)
-  }
-  return Buffer.concat(chunks)
 }
 
 async function read(path: string): Promise<Buffer | undefined> {

@@ -1,6 +1,8 @@
 /** HTTPS requests to an OpenID provider, with a deadline and a response size limit. */
+
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
+import { readResponseBody } from '../../../lib/http/response-body.ts'
 
 const DEADLINE_MS = 10_000
 const MAX_DOCUMENT_BYTES = 1024 * 1024
@@ -34,7 +36,7 @@ export async function fetchProviderJson(
   const signal = AbortSignal.timeout(DEADLINE_MS)
   try {
     const response = await send(new URL(url), { ca, signal })
-    const text = await textOf(response)
+    const text = (await readResponseBody(response, MAX_DOCUMENT_BYTES)).toString()
     if (response.statusCode !== 200) throw new Error(`responded with status ${response.statusCode}`)
     const value: unknown = JSON.parse(text)
     if (typeof value === 'object' && value !== null) return value as Readonly<Record<string, unknown>>
@@ -54,15 +56,4 @@ function send(
       .on('error', reject)
       .end()
   })
-}
-
-async function textOf(response: IncomingMessage): Promise<string> {
-  const pieces: Buffer[] = []
-  let bytes = 0
-  for await (const piece of response as AsyncIterable<Buffer>) {
-    bytes += piece.length
-    if (bytes > MAX_DOCUMENT_BYTES) throw new Error(`the response is larger than ${MAX_DOCUMENT_BYTES} bytes`)
-    pieces.push(piece)
-  }
-  return Buffer.concat(pieces).toString()
 }

@@ -1,0 +1,15 @@
+/** Reads a whole response body. Stops reading and throws `tooLarge()` as soon as it exceeds `maxBytes`. */
+export async function readResponseBody(
+  body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  maxBytes: number,
+  tooLarge = (): Error => new Error(`the response is larger than ${maxBytes} bytes`),
+): Promise<Buffer> {
+  const chunks: Uint8Array[] = []
+  let bytes = 0
+  for await (const chunk of body) {
+    bytes += chunk.length
+    if (bytes > maxBytes) throw tooLarge()
+    chunks.push(chunk)
+  }
+  return Buffer.concat(chunks)
+}
