@@ -17,7 +17,7 @@ import { ContainerError } from '../start-failure.ts'
 import { createDnsFiles, type DnsFiles } from './dns-files.ts'
 import { type DockerQueries, dockerQueries, isLegacySandbox } from './docker-queries.ts'
 import { readMachineMemory } from './resources.ts'
-import { containerRefusal, podRefusal, type Refusal, sysctlRefusal } from './security.ts'
+import { containerRefusal, podRefusal, type Refusal, seLinuxWarning, sysctlRefusal } from './security.ts'
 
 export interface SandboxesOptions {
   readonly client: Pick<ApiClient, 'get'>
@@ -46,6 +46,8 @@ export function createSandboxes(options: SandboxesOptions): Sandboxes {
   const { engine, events, allowedUnsafeSysctls = [] } = options
   const docker = dockerQueries(engine)
   const memory = readMachineMemory()
+  const onWarning = ({ metadata }: Readonly<Pod>, warning: { reason: string; message: string }) =>
+    events.record({ apiVersion: 'v1', kind: 'Pod', metadata }, { type: 'Warning', ...warning })
   return {
     rejection: (pod) => rejectionOf(pod, allowedUnsafeSysctls),
     async sandboxOptions(pod, attempt, network) {
@@ -66,14 +68,11 @@ export function createSandboxes(options: SandboxesOptions): Sandboxes {
             `the pod sandbox uses the runtime "${runtime}", not that of its RuntimeClass; recreate the pod`,
           )
       }
+      const warning = await seLinuxWarning(pod, container, docker.features)
+      if (warning) onWarning(pod, warning)
       return containerOptions(request, { memory, runtime })
     },
-    dns: createDnsFiles({
-      ...options,
-      docker,
-      onWarning: ({ metadata }, warning) =>
-        events.record({ apiVersion: 'v1', kind: 'Pod', metadata }, { type: 'Warning', ...warning }),
-    }),
+    dns: createDnsFiles({ ...options, docker, onWarning }),
   }
 }
 

@@ -119,9 +119,23 @@ export async function containerRefusal(
     unsupportedField(pod, container, imageUser) ??
     (await seccompProblem(pod, container, features)) ??
     (await appArmorProblem(pod, container, features)) ??
-    (await seLinuxProblem(pod, container, features)) ??
     (await mountProblem(container, features))
   return message === undefined ? undefined : { reason: 'CreateContainerConfigError', message }
+}
+
+/** A machine without SELinux ignores the label, as in Kubernetes. Returns the warning for that case. */
+export async function seLinuxWarning(
+  pod: Readonly<Pod>,
+  container: PodContainer,
+  features: GetFeatures,
+): Promise<{ reason: string; message: string } | undefined> {
+  const label = seLinuxOf(pod, container)
+  if (label.size === 0 || UNCONFINED_SELINUX_TYPES.includes(label.get('type') ?? '')) return undefined
+  if ((await features()).seLinux) return undefined
+  return {
+    reason: 'SELinuxNotEnabled',
+    message: `container "${container.name}" runs without its seLinuxOptions: SELinux is not enabled in the machine's Docker`,
+  }
 }
 
 function unsupportedField({ spec }: Readonly<Pod>, container: PodContainer, imageUser: string): string | undefined {
@@ -158,15 +172,6 @@ async function appArmorProblem(pod: Readonly<Pod>, container: PodContainer, feat
     return `${prefix}: invalid profile name "${name}"`
   if ((await features()).appArmor) return undefined
   return `${prefix}: AppArmor is not enabled on the machine; enable it or remove the profile`
-}
-
-async function seLinuxProblem(pod: Readonly<Pod>, container: PodContainer, features: GetFeatures) {
-  const label = seLinuxOf(pod, container)
-  if (label.size === 0 || UNCONFINED_SELINUX_TYPES.includes(label.get('type') ?? '')) return undefined
-  // A level without categories separates the container from nothing.
-  if (label.size === 1 && label.get('level') === 's0') return undefined
-  if ((await features()).seLinux) return undefined
-  return "cannot enforce seLinuxOptions: SELinux is not enabled in the machine's Docker; enable it or remove the field"
 }
 
 async function mountProblem({ volumeMounts = [] }: PodContainer, features: GetFeatures) {

@@ -165,7 +165,7 @@ test("an older agent's pod keeps running and restarting, and leaves Docker's res
   await make('network', {})
   await machine.seen('network', isReady)
   await machine.stopAgent()
-  const containers = [shell(IDLE, { securityContext: { seLinuxOptions: { level: 's0:c1' } } })]
+  const containers = [shell(IDLE, { securityContext: { procMount: 'Unmasked' } })]
   const sandbox = await makeLegacySandbox('legacy', { ...UNSAFE, hostUsers: false, containers })
   await makeLegacySandbox('unstarted', { hostUsers: false })
   const id = await engine.create({

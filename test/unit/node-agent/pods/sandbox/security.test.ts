@@ -8,6 +8,7 @@ import {
   featuresOf,
   podRefusal,
   securityOptions,
+  seLinuxWarning,
 } from '../../../../../node-agent/pods/sandbox/security.ts'
 import { forbiddenSysctl, parseAllowedSysctls } from '../../../../../node-agent/pods/sandbox/sysctls.ts'
 
@@ -37,7 +38,6 @@ test('a field that depends on the daemon is refused only where the daemon lacks 
     [secured({ appArmorProfile: { type: 'RuntimeDefault' } }), /^AppArmor: .* not enabled/],
     [podOf({}, {}, { [ANNOTATION]: 'localhost/web' }), /^AppArmor: .* not enabled/],
     [secured({ seccompProfile: { type: 'RuntimeDefault' } }), /seccomp is disabled/],
-    [secured({ seLinuxOptions: { level: 's0:c1,c2' } }), /SELinux is not enabled/],
     [podOf({}, { volumeMounts: [{ name: 'v', recursiveReadOnly: 'Enabled' }] }), /requires Docker 25/],
   ]
   for (const [pod, expected] of cases) {
@@ -66,12 +66,23 @@ test('a field that asks for nothing the machine lacks is accepted', async () => 
       { hostUsers: true, os: { name: 'linux' } },
       { securityContext: { procMount: 'Default', seLinuxOptions: {} } },
     ),
-    secured({ seLinuxOptions: { level: 's0' } }),
+    secured({ seLinuxOptions: { level: 's0:c1,c2' } }),
     secured({ appArmorProfile: { type: 'Unconfined' }, seLinuxOptions: { type: 'spc_t', level: 's0' } }),
     podOf({}, { volumeMounts: [{ name: 'v', recursiveReadOnly: 'IfPossible' }] }),
   ]
   for (const pod of pods) assert.is(await refusal(pod, BARE), '')
   assert.is(await refusal(secured({ supplementalGroupsPolicy: 'Strict' }), BARE, '1:2'), '')
+})
+
+test('an SELinux label gets a warning where the machine ignores it', async () => {
+  const warning = async (seLinuxOptions: object, info: object) => {
+    const container = { name: 'c', securityContext: { seLinuxOptions } }
+    return (await seLinuxWarning(podOf({}, container), container, async () => featuresOf(info)))?.reason
+  }
+  assert.is(await warning({ level: 's0:c1,c2' }, BARE), 'SELinuxNotEnabled')
+  assert.is(await warning({ level: 's0:c1,c2' }, FULL), undefined)
+  assert.is(await warning({ type: 'spc_t' }, BARE), undefined)
+  assert.is(await warning({}, BARE), undefined)
 })
 
 test("a container's AppArmor field wins over its annotation, and that over the pod's field", () => {
