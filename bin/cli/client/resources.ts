@@ -242,6 +242,49 @@ export const EVENTS: ResourceType = {
   singular: 'event',
 }
 
+function namespacedType(group: string, kind: string, ...shortNames: string[]): ResourceType {
+  const singular = kind.toLowerCase()
+  const plural = singular.endsWith('s') ? `${singular}es` : `${singular}s`
+  return {
+    group,
+    version: 'v1',
+    versions: ['v1'],
+    kind,
+    plural,
+    singular,
+    shortNames,
+    categories: [],
+    namespaced: true,
+  }
+}
+
+export const DEPLOYMENTS = namespacedType('apps', 'Deployment', 'deploy')
+export const REPLICA_SETS = namespacedType('apps', 'ReplicaSet', 'rs')
+export const STATEFUL_SETS = namespacedType('apps', 'StatefulSet', 'sts')
+export const DAEMON_SETS = namespacedType('apps', 'DaemonSet', 'ds')
+export const JOBS = namespacedType('batch', 'Job')
+export const CRON_JOBS = namespacedType('batch', 'CronJob', 'cj')
+
+/** The kinds that own pods. */
+export const WORKLOAD_TYPES = [DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS, JOBS, CRON_JOBS] as const
+
+const KNOWN_TYPES: readonly ResourceType[] = [
+  UNITS,
+  MACHINES,
+  PODS,
+  ...WORKLOAD_TYPES,
+  SERVICES,
+  namespacedType('networking.k8s.io', 'Ingress', 'ing'),
+  CLAIMS,
+  VOLUMES,
+  UPDATE_POLICIES,
+]
+
+/** Resolves the name of a machine, workload, Service, Ingress, volume or UpdatePolicy type without discovery. */
+export function knownType(word: string): ResourceType | undefined {
+  return KNOWN_TYPES.find((type) => namesOf(type).includes(word.toLowerCase()))
+}
+
 // Argument forms: `units`, `unit a b`, `unit/a machine/m1`, `units,machines`.
 
 export interface Target {

@@ -1,0 +1,125 @@
+/** The diagnosis API: what the API server reports about the fleet or about single objects. Runs in browsers too. */
+
+/** GET returns a `FleetReport`. POST takes an `ObjectQuery` and returns an `ObjectReport`. */
+export const DIAGNOSIS_PATH = '/flotilla.dev/diagnosis'
+
+export interface ObjectRef {
+  /** Such as `Deployment`, or `CONTROL_PLANE`. */
+  readonly kind: string
+  /** '' or absent for the core group. A query may omit it for a kind that has health checks. */
+  readonly group?: string | undefined
+  readonly namespace?: string | undefined
+  readonly name: string
+}
+
+/** The kind of control plane checks, which have no API object. The name is that of the check, such as `leader`. */
+export const CONTROL_PLANE = 'ControlPlane'
+
+/** `progressing` needs only time. An object that is stopped, paused or scaled to zero on purpose is healthy. */
+export type Health = 'healthy' | 'progressing' | 'failed'
+
+export interface Explanation {
+  /** Completes a sentence that starts with the object's name. */
+  readonly verdict: string
+  readonly tone: 'good' | 'warn' | 'bad'
+  /** The causes, one per line. */
+  readonly because: readonly string[]
+  /** Suggested commands or actions. */
+  readonly next: readonly string[]
+}
+
+/** The deepest failure that the caller may see. */
+export interface Cause {
+  readonly object: ObjectRef
+  /** Machine-readable, such as `CrashLoopBackOff`, `Unschedulable` or `MachineNotReady`. */
+  readonly reason: string
+  readonly message: string
+  readonly machine?: string | undefined
+  readonly container?: string | undefined
+  readonly exitCode?: number | undefined
+  /** When the failure began, in RFC 3339 format. */
+  readonly since?: string | undefined
+  /** The API path of the log that shows the failure. */
+  readonly logPath?: string | undefined
+  /** The objects whose changes can explain the failure: the top-level owner and its configuration. */
+  readonly inputs?: readonly ObjectRef[] | undefined
+}
+
+export interface Assessment extends Explanation {
+  readonly object: ObjectRef
+  readonly health: Health
+  /** Set exactly if `health` is `failed`. */
+  readonly cause?: Cause | undefined
+  /** The number of failed pods, instances or routes behind it, if it has any. */
+  readonly affected?: number | undefined
+  /** For a Service: the connections that the client can test from the machines. */
+  readonly probes?: { readonly machines: readonly string[]; readonly endpoints: readonly ReadyEndpoint[] } | undefined
+}
+
+/** A failed top-level object. */
+export interface Problem {
+  readonly object: ObjectRef
+  /** Completes a sentence that starts with the object's name. */
+  readonly summary: string
+  readonly cause: Cause
+  /** The number of failed pods, instances or routes; at least 1. */
+  readonly affected: number
+}
+
+/** Worth knowing, but not a failure. */
+export interface Notice {
+  readonly object: ObjectRef
+  readonly message: string
+}
+
+export interface FleetReport {
+  readonly machines: { readonly total: number; readonly ready: number; readonly cordoned: number }
+  readonly units: { readonly total: number; readonly byState: Readonly<Record<string, number>> }
+  /** The number of objects by kind, for pod workloads, Services, Ingresses and claims. */
+  readonly counts: Readonly<Record<string, number>>
+  /** Likely root causes first: the control plane, machines, updates, volumes, workloads, Services, Ingresses. */
+  readonly problems: readonly Problem[]
+  /** Exceeds the length of `problems` if `?limit=` cut it. */
+  readonly problemCount: number
+  /** Top-level objects that are starting or rolling out; at most 100. */
+  readonly progressing: readonly Notice[]
+  readonly notices: readonly Notice[]
+  /** The kinds that the caller may not list in every namespace, and `CONTROL_PLANE`. */
+  readonly notChecked: readonly string[]
+}
+
+export interface ObjectQuery {
+  /** At most 1,000. */
+  readonly objects: readonly ObjectRef[]
+  /** Also runs the scheduler's rules for each machine, which is too slow for polling. */
+  readonly detailed?: boolean | undefined
+  /** The results of `Assessment.probes`. */
+  readonly attempts?: readonly Attempt[] | undefined
+}
+
+export interface ObjectReport {
+  /** In the order of the query. A missing or forbidden object has failed, with the reason `NotFound` or `Forbidden`. */
+  readonly assessments: readonly Assessment[]
+}
+
+export interface ReadyEndpoint {
+  readonly address: string
+  readonly port: number
+  readonly protocol: string
+  readonly machine: string | undefined
+  /** `pod/NAME` or `unit/NAME`; its address where it is neither. */
+  readonly target: string
+}
+
+/** The result of a connection attempt from one machine. */
+export interface Attempt {
+  readonly machine: string
+  readonly address: string
+  readonly port: number
+  readonly answer: 'open' | 'refused' | 'silent'
+}
+
+/** `deployment/default/shop`, as the CLI accepts it. */
+export function formatRef({ kind, namespace, name }: ObjectRef): string {
+  return `${kind.toLowerCase()}/${namespace === undefined ? '' : `${namespace}/`}${name}`
+}
