@@ -19,6 +19,7 @@ import { type KubeconfigContent, renderKubeconfig, writeKubeconfig } from './aut
 import { createIdTokens, type IdTokens, type OidcOptions } from './auth/oidc/id-tokens.ts'
 import { openPki, type Pki } from './auth/pki.ts'
 import { type Backends, connectAgents } from './backends/index.ts'
+import { type BackupSchedule, startBackups } from './backups/index.ts'
 import {
   announcedServers,
   findServersWithoutCa,
@@ -67,6 +68,8 @@ export interface ApiServerOptions extends LegacyApiOptions {
   readonly oidc?: OidcOptions
   /** `false` disables the audit log. Defaults to `audit.log` in the data directory. */
   readonly audit?: Partial<AuditOptions> | false
+  /** Enables scheduled backups. */
+  readonly backups?: BackupSchedule | undefined
   /** The participants of a CA rotation, if the servers manage their own etcd. */
   readonly servers?: Servers
   /** An already opened PKI. Defaults to the one in the data directory. */
@@ -159,6 +162,9 @@ async function assemble(
   const kubeconfigPath = await maintainCredentials(options, pki, at(advertiseHost, url), cleanups)
   const servers = options.servers ?? serversOf(running.registry, advertise, url)
   cleanups.push(startCaRotation({ ...running, pki, servers, oldClients: serving.oldClients.seen, log }))
+  const backups = startBackups(options.backups, { dataDir, store, registry: running.registry, pki, log })
+  cleanups.push(backups.stop)
+  metrics.addBackups(backups.samples)
   await writeEndpoints(dataDir, { api: url, etcdV2: told.etcdV2Url, fleetV1: told.fleetV1Url })
   return {
     url,

@@ -3,6 +3,7 @@ import { availableParallelism } from 'node:os'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { UpFlags } from '../up/up.ts'
 import type { AgentFlags } from './agent.ts'
+import { backupOptions } from './backup-flags.ts'
 import type { ControllersFlags } from './controllers.ts'
 import { etcdOptions, ownEtcdOptions } from './etcd-flags.ts'
 import { CONFIG_DIR, dataDirOption, kubeconfigOption, leaseDurationOption, logLevelOption } from './flags.ts'
@@ -104,6 +105,7 @@ export const serverOptions = () => [
   ...listenOptions(),
   ...oidcOptions(),
   ...auditOptions(),
+  ...backupOptions(),
   ...ownEtcdOptions(),
 ]
 
@@ -117,7 +119,7 @@ function addServer(program: Command): void {
   command
     .addHelpText(
       'after',
-      '\nExamples:\n  $ flotilla server --listen 0.0.0.0:6443\n  $ flotilla server --data-dir /tmp/f --listen 127.0.0.1:0\n  $ flotilla server --store etcd --etcd-endpoints http://127.0.0.1:2379\n  $ flotilla server --store etcd --cluster-init --listen 10.0.0.1:6443\n  $ flotilla server --store etcd --join admin.kubeconfig --listen 10.0.0.2:6443',
+      '\nExamples:\n  $ flotilla server --listen 0.0.0.0:6443\n  $ flotilla server --data-dir /tmp/f --listen 127.0.0.1:0\n  $ flotilla server --backup-interval 1h --backup-dir /srv/backups\n  $ flotilla server --store etcd --etcd-endpoints http://127.0.0.1:2379\n  $ flotilla server --store etcd --cluster-init --listen 10.0.0.1:6443\n  $ flotilla server --store etcd --join admin.kubeconfig --listen 10.0.0.2:6443',
     )
     .action(async (flags: ServerFlags) => {
       const { server } = await import('./server.ts')

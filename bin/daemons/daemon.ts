@@ -1,9 +1,10 @@
 /** Shared setup for long-running processes: stop signal, logger and data directory. */
 import { setMaxListeners } from 'node:events'
 import { constants } from 'node:fs'
-import { access, mkdir, stat } from 'node:fs/promises'
-import { dirname, resolve } from 'node:path'
+import { access } from 'node:fs/promises'
+import { resolve } from 'node:path'
 import pino, { type Logger } from 'pino'
+import { createDirectory } from '../../lib/os/directory.ts'
 import { describeFileError } from '../cli/terminal/failure.ts'
 
 /** Aborts on the first SIGINT, SIGTERM or SIGHUP. A second signal exits immediately. */
@@ -40,16 +41,4 @@ export async function openDataDir(dataDir: string): Promise<void> {
     const why = isMissing ? 'a directory cannot be created there' : describeFileError(cause)
     throw new Error(`cannot use data directory ${dataDir}: ${why}; fix it or choose another --data-dir`, { cause })
   }
-}
-
-/** Creates one level at a time: recursive mkdir loops forever on file systems such as /proc. */
-async function createDirectory(directory: string): Promise<void> {
-  const found = await stat(directory).catch((error: NodeJS.ErrnoException) => {
-    if (error.code !== 'ENOENT') throw error
-  })
-  if (found?.isDirectory()) return
-  if (found === undefined) await createDirectory(dirname(directory))
-  await mkdir(directory, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
-    if (found || error.code !== 'EEXIST') throw error // otherwise created concurrently
-  })
 }

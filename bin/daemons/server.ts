@@ -1,7 +1,9 @@
 /** `flotilla server`: runs the API server, with a managed etcd if requested. */
 import { join } from 'node:path'
+import { readKeyFile } from '../../api-server/backups/key-files.ts'
 import { startApiServer } from '../../api-server/main.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
+import { type BackupScheduleFlags, describeBackups, isSystemdService, resolveBackupSchedule } from './backup-flags.ts'
 import { createLog, openDataDir, stopped, stopSignal } from './daemon.ts'
 import {
   type EtcdFlags,
@@ -23,7 +25,7 @@ import {
 } from './server-flags.ts'
 import { certificateNamesOf, openSharedConsole } from './shared-console.ts'
 
-export interface ServerFlags extends ListenFlags, EtcdFlags, OwnEtcdFlags, OidcFlags, AuditFlags {
+export interface ServerFlags extends ListenFlags, EtcdFlags, OwnEtcdFlags, OidcFlags, AuditFlags, BackupScheduleFlags {
   readonly dataDir: string
   readonly logLevel: string
   readonly store: 'embedded' | 'etcd' | 'memory'
@@ -38,6 +40,8 @@ async function serve(flags: ServerFlags): Promise<void> {
   const signal = stopSignal()
   const log = createLog(flags.logLevel, 'server')
   const etcdV2 = await etcdV2Settings(flags)
+  const backups = resolveBackupSchedule(flags, isSystemdService())
+  if (backups?.keyFile !== undefined) await readKeyFile(backups.keyFile)
   const own = await startManagedEtcdFromFlags(flags, log, signal)
   try {
     const etcd = own ? own.etcd : await resolveEtcdFlags(flags)
@@ -49,6 +53,7 @@ async function serve(flags: ServerFlags): Promise<void> {
       legacyListen: legacyListen(flags),
       fleetListen: fleetListen(flags),
       etcdV2,
+      backups,
       ...(await resolveOidcFlags(flags)),
       ...resolveAuditFlags(flags),
       ...(etcd && { etcd }),
@@ -63,6 +68,7 @@ async function serve(flags: ServerFlags): Promise<void> {
       throw error
     })
     for (const sentence of running.notices) console.log(sentence)
+    if (backups) console.log(describeBackups(backups, flags.dataDir))
     console.log(`ready: kubeconfig ${running.kubeconfigPath}`)
     const closeConsole = await openSharedConsole(flags, running, log, console.log)
     const failure = await Promise.race([stopped(signal), running.failed])

@@ -44,6 +44,7 @@ function addInstallServer(install: Command, io: Io): void {
     'flotilla install server',
     'flotilla install server --cluster-init          with a managed etcd that other servers can join',
     'flotilla install server --advertise-host fleet.example.com',
+    'flotilla install server --backup-dir /srv/backups --backup-interval 1h --backup-retention 48',
   ])
 }
 
@@ -105,5 +106,5 @@ function recordSettings(
 
 /** Paths must be made absolute, because services run in another working directory. */
 function isPath({ flags }: Option, text: string | null): text is string {
-  return text !== null && text !== 'none' && /<(?:file|kubeconfig)>/.test(flags)
+  return text !== null && text !== '' && text !== 'none' && /<(?:file|directory|kubeconfig)>/.test(flags)
 }

@@ -17,9 +17,11 @@ import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
 import { removeStandIns } from '../../node-agent/stand-ins/generator.ts'
 import { openApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
+import { describeBackups } from '../daemons/backup-flags.ts'
 import { createLog } from '../daemons/daemon.ts'
 import { CONFIG_DIR } from '../daemons/flags.ts'
 import { machineNameFor } from '../daemons/machine-name.ts'
+import { installedSchedule, prepareBackups, removeBackupDropIn } from './backups.ts'
 import { join } from './join.ts'
 import type { JoinCredentials } from './join-credentials.ts'
 
@@ -50,7 +52,8 @@ const PRIVATE = 0o600
 /** Enables and starts the API server and the controllers. */
 export async function installServer(settings: Settings, { say: print, signal }: InstallContext): Promise<void> {
   requireHost()
-  const hidden = [...settings.values()].find((value) => /^\/(?:home|root|tmp|var\/tmp)\//.test(value))
+  const files = [...settings].flatMap(([name, value]) => (name === 'FLOTILLA_BACKUP_DIR' ? [] : value))
+  const hidden = files.find((value) => /^\/(?:home|root|tmp|var\/tmp)\//.test(value))
   if (hidden !== undefined)
     throw new Error(`the service cannot access home or temporary directories: move ${hidden} to ${CONFIG_DIR}`)
   if (settings.get('FLOTILLA_STORE') === 'etcd' && existsSync(joinPath(DATA_DIR, 'store')))
@@ -59,7 +62,10 @@ export async function installServer(settings: Settings, { say: print, signal }: 
     )
   const kubeconfig = joinPath(DATA_DIR, 'kubeconfig')
   const forControllers = joinPath(DATA_DIR, 'controllers.kubeconfig')
-  await install('server', { settings, isOutdated: !existsSync(forControllers) }, print)
+  const backups = installedSchedule((await textOf(settingsOf('server'))) ?? '', settings, DATA_DIR)
+  const hasNewSandbox = await prepareBackups(backups, DATA_DIR)
+  if (hasNewSandbox) await systemctl('daemon-reload')
+  await install('server', { settings, isOutdated: hasNewSandbox || !existsSync(forControllers) }, print)
   await waitUntilReady('server', signal, async () => {
     const api = openApi({ kubeconfig }, {})
     await api.request('GET', '/version', { signal }).finally(() => api.close())
@@ -67,6 +73,7 @@ export async function installServer(settings: Settings, { say: print, signal }: 
   })
   const lease = new Map([...settings].filter(([name]) => name === 'FLOTILLA_LEASE_DURATION'))
   await install('controllers', { settings: lease }, print)
+  if (backups) await print(describeBackups(backups, DATA_DIR))
   await print(`ready: kubeconfig ${kubeconfig}`)
   await print('next: run "flotilla token create" to get the command that joins a machine to this fleet')
 }
@@ -125,6 +132,7 @@ export async function uninstall({ say: print }: Pick<InstallContext, 'say'>): Pr
   await systemctl('stop', PROXY_SERVICE).catch(() => undefined) // it exists only while there is an Ingress
   await rm(RUN_DIRECTORY, { recursive: true, force: true })
   await removeStandIns()
+  await removeBackupDropIn()
   await systemctl('daemon-reload')
   if (existsSync(joinPath(DATA_DIR, 'agent/units'))) {
     const { openUnitDriver } = await import('../../node-agent/units/open.ts')

@@ -11,6 +11,7 @@ import {
   PROCESS_METRICS,
   renderMetrics,
 } from '../../../lib/controller/metrics.ts'
+import type { BackupSamples } from '../../backups/index.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Priority } from '../filters/priority.ts'
 import type { WatchStreams } from '../handlers/watches.ts'
@@ -48,9 +49,24 @@ const SERVER_METRICS = {
   ),
 }
 
+const BACKUP_METRICS: Readonly<Record<keyof BackupSamples, MetricDefinition>> = {
+  intervalSeconds: defineMetric(
+    'gauge',
+    'flotilla_backup_interval_seconds',
+    'Time between scheduled backups; 0 if they are off.',
+  ),
+  lastSuccessSeconds: defineMetric(
+    'gauge',
+    'flotilla_backup_last_success_timestamp_seconds',
+    "Time of this server's newest verified backup since the Unix epoch; 0 if there is none.",
+  ),
+  bytes: defineMetric('gauge', 'flotilla_backup_size_bytes', 'Size of the newest verified backup.'),
+  failures: defineMetric('counter', 'flotilla_backup_failures_total', 'Failed attempts at a scheduled backup.'),
+}
+
 /** Every metric, grouped by component, for the generated reference. */
 export const METRIC_DEFINITIONS: Readonly<Record<'server' | 'controllers' | 'process', readonly MetricDefinition[]>> = {
-  server: Object.values(SERVER_METRICS),
+  server: [...Object.values(SERVER_METRICS), ...Object.values(BACKUP_METRICS)],
   controllers: Object.values(CONTROLLER_METRICS),
   process: Object.values(PROCESS_METRICS),
 }
@@ -62,6 +78,8 @@ export interface Metrics {
   addSources(registry: Registry, priority: Priority): void
   /** Adds the watches of one listener. */
   addStreams(streams: WatchStreams): void
+  /** Adds the state of scheduled backups. `read` returns undefined while they are off. */
+  addBackups(read: () => BackupSamples | undefined): void
   render(): Promise<string>
 }
 
@@ -92,6 +110,10 @@ export function createMetrics(): Metrics {
       addPriorityMetrics(metrics, priority)
     },
     addStreams: (added) => void streams.push(added),
+    addBackups: (read) => {
+      for (const [field, definition] of Object.entries(BACKUP_METRICS))
+        addCollected(metrics, definition, () => read()?.[field as keyof BackupSamples] ?? 0)
+    },
     render: () => renderMetrics(metrics),
   }
 }

@@ -56,7 +56,7 @@ function addRestore(program: Command, io: Io): void {
     .description(
       'Restores a backup into a new data directory or an etcd cluster. No server may be running on the target. The whole file is verified before anything is written. Clients relist and continue; new resourceVersions exceed all earlier ones.',
     )
-    .argument('<file>', 'file created by "flotilla backup"')
+    .argument('<file>', 'a scheduled backup, or a file created by "flotilla backup"')
     .addOption(
       new Option('--store <backend>', 'store to restore into').choices(['embedded', 'etcd']).default('embedded'),
     )
@@ -80,7 +80,7 @@ function addRestore(program: Command, io: Io): void {
     'flotilla restore fleet.backup --data-dir /var/lib/flotilla',
     'flotilla restore fleet.backup --data-dir /var/lib/flotilla --store etcd --etcd-endpoints http://127.0.0.1:2379',
     'flotilla restore fleet.backup --data-dir /var/lib/flotilla --store etcd --cluster-init --advertise-host 10.0.0.1',
-    'flotilla restore fleet.backup --data-dir /srv/new --decrypt-with /etc/flotilla/backup.key',
+    'flotilla restore fleet.backup --data-dir /srv/new --decrypt-with backup.key     a scheduled backup, with your copy of pki/backup.key',
   ])
 }
 

@@ -63,9 +63,13 @@ async function verify(file: string, options: RestoreOptions) {
   try {
     return await verifySnapshot(file, options)
   } catch (error) {
-    const hint = `: pass --decrypt-with KEYFILE, or set the passphrase in ${PASSPHRASE_VARIABLE}`
-    const isLocked = error instanceof Error && error.message.includes('is encrypted')
-    throw isLocked ? new Error(`${error.message}${hint}`, { cause: error }) : error
+    if (!(error instanceof Error)) throw error
+    const scheduled = "A scheduled backup needs your copy of the server's pki/backup.key, or of its --backup-key-file"
+    const hint = `pass --decrypt-with KEYFILE, or set the passphrase in ${PASSPHRASE_VARIABLE}`
+    if (error.message.includes('is encrypted'))
+      throw new Error(`${error.message}: ${hint}. ${scheduled}`, { cause: error })
+    if (error.message.includes('the key is not')) throw new Error(`${error.message}. ${scheduled}`, { cause: error })
+    throw error
   }
 }
 

@@ -6,9 +6,19 @@
  */
 import { createPrivateKey } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { chmod, mkdir, readdir, readFile } from 'node:fs/promises'
+import { chmod, mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { openPki } from '../../../../api-server/auth/pki.ts'
+import {
+  authorityKeysIn,
+  CA_KEY,
+  CA_KEYS,
+  PKI_DIRECTORY,
+  PKI_FILE_NAME,
+  parseKey,
+  readKeyFile,
+  readPkiFiles,
+} from '../../../../api-server/backups/key-files.ts'
 import {
   encodeWrappedRecord,
   ForeignCaError,
@@ -20,21 +30,10 @@ import { withSecretKeys } from '../../../../api-server/store/sealed/sealed.ts'
 import type { KeyValue, SnapshotContent, SnapshotSource, StoredFile } from '../../../../api-server/store/store.ts'
 import { writeDurable } from '../../../../lib/os/durable-file.ts'
 
-const DIRECTORY = 'pki'
-const AUTHORITY = 'ca.key'
-/** There are two during a CA rotation. */
-const AUTHORITIES = [AUTHORITY, 'old-ca.key']
-const NAME = /^[\w.-]+\.(?:key|crt)$/
-
 /** Throws if the keys are missing or unreadable. */
 export async function readPki(dataDir: string): Promise<StoredFile[]> {
-  const directory = join(dataDir, DIRECTORY)
   try {
-    const names = (await readdir(directory)).filter((name) => NAME.test(name)).sort()
-    if (!names.includes(AUTHORITY)) throw new Error(`${join(directory, AUTHORITY)} does not exist`)
-    return await Promise.all(
-      names.map(async (name) => ({ path: `${DIRECTORY}/${name}`, content: await readFile(join(directory, name)) })),
-    )
+    return await readPkiFiles(dataDir)
   } catch (error) {
     throw new Error(
       `cannot read the control plane keys (${messageOf(error)}): run --with-pki on the server's host, as its user, with its --data-dir`,
@@ -43,33 +42,27 @@ export async function readPki(dataDir: string): Promise<StoredFile[]> {
   }
 }
 
-/** The CA keys among the files, PEM, the newest first. */
-export function authorityKeysIn(files: readonly StoredFile[]): string[] {
-  const found = AUTHORITIES.flatMap((name) => files.find(({ path }) => path === `${DIRECTORY}/${name}`) ?? [])
-  return found.map(({ content }) => Buffer.from(content).toString())
-}
-
 /** Refuses to replace different keys, which agents and kubeconfigs may rely on, unless forced. */
 export async function checkPki(files: readonly StoredFile[], dataDir: string, force: boolean): Promise<void> {
-  const authority = files.find(({ path }) => path === `${DIRECTORY}/${AUTHORITY}`)
-  const present = join(dataDir, DIRECTORY, AUTHORITY)
+  const authority = files.find(({ path }) => path === `${PKI_DIRECTORY}/${CA_KEY}`)
+  const present = join(dataDir, PKI_DIRECTORY, CA_KEY)
   if (authority === undefined || force || !existsSync(present)) return
   if (!(await readFile(present)).equals(authority.content))
     throw new Error(
-      `${join(dataDir, DIRECTORY)} contains the keys of another control plane: restore into another --data-dir, or pass --force to replace them`,
+      `${join(dataDir, PKI_DIRECTORY)} contains the keys of another control plane: restore into another --data-dir, or pass --force to replace them`,
     )
 }
 
 export async function writePki(files: readonly StoredFile[], dataDir: string): Promise<void> {
-  const directory = join(dataDir, DIRECTORY)
+  const directory = join(dataDir, PKI_DIRECTORY)
   if (files.length === 0) return
   await mkdir(directory, { recursive: true, mode: 0o700 })
   await chmod(directory, 0o700)
   // Write the CA key last, because its presence marks the directory as complete.
-  const ordered = files.toSorted((a, b) => Number(a.path.endsWith(AUTHORITY)) - Number(b.path.endsWith(AUTHORITY)))
+  const ordered = files.toSorted((a, b) => Number(a.path.endsWith(CA_KEY)) - Number(b.path.endsWith(CA_KEY)))
   for (const { path, content } of ordered) {
-    const name = path.slice(DIRECTORY.length + 1)
-    if (!path.startsWith(`${DIRECTORY}/`) || !NAME.test(name))
+    const name = path.slice(PKI_DIRECTORY.length + 1)
+    if (!path.startsWith(`${PKI_DIRECTORY}/`) || !PKI_FILE_NAME.test(name))
       throw new Error(`the backup contains an unexpected file: ${path}`)
     await writeDurable(join(directory, name), Buffer.from(content).toString(), 0o600)
   }
@@ -86,7 +79,7 @@ export async function readStoreContent(
   { keys: keysFile, dataDir }: { readonly keys?: string; readonly dataDir?: string },
   signal: AbortSignal,
 ): Promise<SnapshotContent> {
-  const own = dataDir === undefined ? [] : AUTHORITIES.map((name) => join(dataDir, DIRECTORY, name)).filter(existsSync)
+  const own = dataDir === undefined ? [] : CA_KEYS.map((name) => join(dataDir, PKI_DIRECTORY, name)).filter(existsSync)
   const files = keysFile === undefined ? own : [keysFile]
   const authorityKeys = await Promise.all(files.map((file) => readFile(file, 'utf8')))
   const wrong = files.find((_, at) => !isPrivateKey(authorityKeys[at]))
@@ -128,25 +121,12 @@ function messageOf(error: unknown): string {
 
 export const PASSPHRASE_VARIABLE = 'FLOTILLA_BACKUP_PASSPHRASE'
 
-const MIN_BYTES = 12
-
 /** Undefined if neither is set. Throws if the key is too short. */
 export async function readBackupKey(
   keyFile: string | undefined,
   env: Readonly<Record<string, string | undefined>>,
 ): Promise<Uint8Array | undefined> {
+  if (keyFile !== undefined) return readKeyFile(keyFile)
   const passphrase = env[PASSPHRASE_VARIABLE]
-  if (keyFile === undefined && !passphrase) return undefined
-  const bytes = keyFile === undefined ? Buffer.from(passphrase ?? '') : await readFile(keyFile)
-  const secret = withoutLineEnd(bytes)
-  if (secret.length >= MIN_BYTES) return secret
-  throw new Error(
-    `${keyFile ?? PASSPHRASE_VARIABLE} is too short for a key (${secret.length} of at least ${MIN_BYTES} bytes): generate one with openssl rand -base64 32 > key`,
-  )
-}
-
-/** Makes a file written by `echo` or an editor equivalent to the variable. */
-function withoutLineEnd(bytes: Buffer): Buffer {
-  const end = bytes.at(-1) === 0x0a ? (bytes.at(-2) === 0x0d ? 2 : 1) : 0
-  return bytes.subarray(0, bytes.length - end)
+  return passphrase ? parseKey(Buffer.from(passphrase), PASSPHRASE_VARIABLE) : undefined
 }

@@ -1,10 +1,10 @@
 /** `backup --with-pki` reads keys from a directory and objects from a server or store. Both must be of one fleet. */
 import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
+import { authorityKeysIn } from '../../../../api-server/backups/key-files.ts'
 import { caFingerprint } from '../../../../api-server/store/sealed/record.ts'
 import type { KeyValue, SnapshotContent, StoredFile } from '../../../../api-server/store/store.ts'
 import { keyHash, splitPemCertificates } from '../../../../lib/pki/certificates.ts'
-import { authorityKeysIn } from './secrets.ts'
 
 /** Servers publish their CA in every namespace. Tenants cannot write to this one. */
 const PUBLISHED_CA = '/r/core/configmaps/kube-system/kube-root-ca.crt'
