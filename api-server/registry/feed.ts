@@ -71,6 +71,11 @@ export class Feed {
     return this.#revision
   }
 
+  /** Drops the changes up to `revision` from all caches. */
+  expireChanges(revision: Revision): void {
+    for (const cache of this.#caches.values()) cache.expireChanges(revision)
+  }
+
   /** Throws 404 for a custom kind that has been removed. */
   cache(kind: Pick<Kind, 'key'>): KindCache {
     const cache = this.#caches.get(kind.key)

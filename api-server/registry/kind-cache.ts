@@ -140,13 +140,18 @@ export class KindCache {
   #publish(change: Change): void {
     this.#ring.push(change)
     this.#ringBytes += change.sizeBytes
-    if (this.#ringBytes > MAX_RING_BYTES || this.#ring.length > MAX_RING_CHANGES) this.#trim()
+    // Drops the older half at once, so that the amortized cost per event is constant.
+    if (this.#ringBytes > MAX_RING_BYTES || this.#ring.length > MAX_RING_CHANGES) this.#drop(this.#ring.length >> 1)
     this.#watchers.deliver(change)
   }
 
-  /** Drops the older half at once, so that the amortized cost per event is constant. */
-  #trim(): void {
-    const dropped = this.#ring.splice(0, this.#ring.length >> 1)
+  /** Drops the changes up to `version` from the ring. */
+  expireChanges(version: bigint): void {
+    this.#drop(this.#ring.findLastIndex((change) => change.version <= version) + 1)
+  }
+
+  #drop(count: number): void {
+    const dropped = this.#ring.splice(0, count)
     for (const change of dropped) this.#ringBytes -= change.sizeBytes
     this.#ringStart = dropped.at(-1)?.version ?? this.#ringStart
   }
