@@ -151,7 +151,11 @@ async function runOnce(options: ChildOptions, state: State, signal: AbortSignal)
   signal.addEventListener('abort', stop, { once: true })
   if (signal.aborted) stop()
   try {
-    if (child.pid !== undefined) await writeFile(pidFile, String(child.pid), { mode: 0o600 })
+    // etcd is already running, so it must stay supervised even if the disk is full.
+    if (child.pid !== undefined)
+      await writeFile(pidFile, String(child.pid), { mode: 0o600 }).catch((err: unknown) =>
+        log.warn({ err, pidFile }, 'cannot write the pid file of etcd'),
+      )
     const [code, signalName] = await closed
     return signalName === null ? `exited with ${code}` : `was killed by ${signalName}`
   } finally {
