@@ -16,6 +16,7 @@ import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { SERVER_SLICES, WRITTEN_BY_SERVERS } from '../../crds/subnet/server-slices.ts'
 import { CLUSTER_ADDRESS, CLUSTER_PORT } from '../../lib/fleet/cluster-address.ts'
 import { type Address, addressText, parseAddress } from '../address.ts'
+import { createStatusAnnotation, parseServerStatus, SERVER_STATUS_ANNOTATION } from '../diagnosis/server-status.ts'
 import { objectOf, storeKey } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import { createChangeNotifier } from '../registry/kind-cache.ts'
@@ -44,6 +45,15 @@ type Renewals = Map<string, Renewal>
 interface Announced extends Address {
   /** Identifies the server's CA, which determines the encrypted Secrets that it can read. */
   readonly authority: () => string
+  readonly status: (() => string) | undefined
+}
+
+interface AnnounceOptions {
+  readonly host: string
+  readonly url: string
+  readonly authority: () => string
+  /** Enables publishing the server's version, disk space and certificate expiry. */
+  readonly dataDir?: string
 }
 
 export function announcedServers(registry: Registry): string[] {
@@ -51,14 +61,31 @@ export function announcedServers(registry: Registry): string[] {
   return leases.map((entry) => (objectOf(entry) as { spec?: { holderIdentity?: string } }).spec?.holderIdentity ?? '')
 }
 
+/** What the announced servers publish about themselves, and the addresses of those that publish nothing. */
+export function announcedStatuses(registry: Registry) {
+  const entries = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
+  const servers = entries.map((entry) => {
+    const { metadata, spec } = objectOf(entry) as unknown as Partial<StoredLease>
+    return {
+      address: spec?.holderIdentity ?? '',
+      status: parseServerStatus(metadata?.annotations?.[SERVER_STATUS_ANNOTATION]),
+    }
+  })
+  return {
+    statuses: servers.flatMap(({ status }) => status ?? []),
+    olderServers: servers.flatMap(({ address, status }) => (status ? [] : address)),
+  }
+}
+
 /** Announces `host` with the port of `url` until the returned function is called. */
 export function startAnnouncing(
   registry: Registry,
-  { host, url, authority }: { readonly host: string; readonly url: string; readonly authority: () => string },
+  { host, url, authority, dataDir }: AnnounceOptions,
   log: Logger,
 ): () => Promise<void> {
   const stop = new AbortController()
-  const self = { host, port: Number(new URL(url).port || 443), authority }
+  const status = dataDir === undefined ? undefined : createStatusAnnotation(dataDir)
+  const self = { host, port: Number(new URL(url).port || 443), authority, status }
   const announcing = announce(registry, self, log, stop.signal)
   return () => {
     stop.abort()
@@ -100,10 +127,13 @@ const ignoreRace = ignoreStatus(404, 409)
 
 const leaseAt = (name: string): ObjectLocation => ({ kind: LEASE, namespace: LEASES_NAMESPACE, name })
 
-async function renew(registry: Registry, name: string, { authority, ...address }: Announced): Promise<void> {
+async function renew(registry: Registry, name: string, { authority, status, ...address }: Announced): Promise<void> {
   const renewTime = `${new Date().toISOString().slice(0, -1)}000Z`
   const spec = { holderIdentity: addressText(address), leaseDurationSeconds: LEASE_DURATION_MS / 1000, renewTime }
-  const annotations = { [AUTHORITY]: authorityMark(authority(), renewTime) }
+  const annotations = {
+    [AUTHORITY]: authorityMark(authority(), renewTime),
+    ...(status && { [SERVER_STATUS_ANNOTATION]: status() }),
+  }
   if (registry.find(leaseAt(name)) === undefined) {
     const metadata = { name, namespace: LEASES_NAMESPACE, annotations }
     const lease = { apiVersion: LEASE.apiVersion, kind: LEASE.kind, metadata, spec } as unknown as ApiObject

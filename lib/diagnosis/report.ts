@@ -88,8 +88,10 @@ export interface FleetReport {
   readonly notChecked: readonly string[]
 }
 
+export const MAX_QUERIED_OBJECTS = 1_000
+
 export interface ObjectQuery {
-  /** At most 1,000. */
+  /** At most `MAX_QUERIED_OBJECTS`. */
   readonly objects: readonly ObjectRef[]
   /** Also runs the scheduler's rules for each machine, which is too slow for polling. */
   readonly detailed?: boolean | undefined

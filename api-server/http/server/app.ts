@@ -7,6 +7,7 @@ import { closeOnCertificateExpiry } from '../../../lib/http/serve.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import type { Backends } from '../../backends/index.ts'
+import type { DiagnosisService } from '../../diagnosis/index.ts'
 import type { UserEventRecorder } from '../../people/index.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { readBody } from '../body.ts'
@@ -25,6 +26,7 @@ import { createProxyRelays } from '../relay/proxies.ts'
 import type { FindRelay } from '../relay/relay.ts'
 import { Backups, backupRoutes } from '../routes/backup.ts'
 import { type ControlPlane, controlPlaneRoutes } from '../routes/control-plane.ts'
+import { diagnosisRoutes } from '../routes/diagnosis.ts'
 import { issuerRoutes } from '../routes/issuer.ts'
 import { type LegacyApi, legacyRoutes } from '../routes/legacy-routes.ts'
 import {
@@ -60,6 +62,7 @@ export interface Services {
   /** Records user actions that do not write an object. */
   readonly people: Pick<UserEventRecorder, 'acted'>
   readonly foresight?: Foresight | undefined
+  readonly diagnosis?: DiagnosisService | undefined
   readonly metrics: Metrics
   /** Undefined if audit logging is disabled. */
   readonly audit: AuditLog | undefined
@@ -113,6 +116,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(backupRoutes, { backups, access })
   app.register(secretKeysRoutes, { keys: services.secretKeys, access })
   app.register(controlPlaneRoutes, { plane: services.controlPlane, access, log })
+  app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access })
   app.register(reviewRoutes, { access })
   app.register(resourceRoutes, { resources, proxy, people: services.people })
   // biome-ignore-end lint/nursery/noMisusedPromises: end of the plugins

@@ -17,7 +17,7 @@ import { MACHINES, objectPath, UNITS } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
-import { type LocalVolume, volumesOnlyOn } from '../why/volumes.ts'
+import { type LocalVolume, volumesOnlyOn } from './local-volumes.ts'
 
 export interface DrainOptions {
   readonly timeout: string

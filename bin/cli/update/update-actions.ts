@@ -1,4 +1,6 @@
 /** `flotilla update pause|resume|approve|rollback` and `flotilla reboot`: record requests for the update controller. */
+
+import { policyOf } from '../../../controllers/diagnosis/explain/update.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { REBOOT_REQUEST, wantsReboot } from '../../../crds/update-policy/reboot-locks.ts'
@@ -7,7 +9,6 @@ import { readObject } from '../client/objects.ts'
 import { MACHINES, objectPath, type ResourceType, UPDATE_POLICIES } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
 import { machineNameOf } from '../machines/drain.ts'
-import { policyOf } from '../why/why-update.ts'
 import { type PlannedPatch, ROLLOUT_ACTIONS, type Step } from './update-patches.ts'
 import { allPolicies, NO_POLICY, namedPolicies, type Policy } from './update-policies.ts'
 

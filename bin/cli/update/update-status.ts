@@ -1,5 +1,6 @@
 /** `flotilla update status`: summarizes each UpdatePolicy and its machines. */
 
+import { summarizeUpdate } from '../../../controllers/diagnosis/explain/update.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { assignMachines } from '../../../lib/fleet/reboot-membership.ts'
@@ -8,7 +9,6 @@ import { MACHINES } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
 import { type Output, printable, type Tone } from '../terminal/output.ts'
 import { tablePrinter } from '../terminal/table.ts'
-import { summarizeUpdate } from '../why/why-update.ts'
 import { allPolicies, NO_POLICY, namedPolicies, type Policy } from './update-policies.ts'
 
 export interface UpdateStatusOptions {

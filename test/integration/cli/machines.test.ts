@@ -49,7 +49,10 @@ test('status summarizes the fleet and lists problems with a command for details'
   assert.match(stdout, /^Server {4}https:\/\/127\.0\.0\.1:\d+ \(v/m)
   assert.match(stdout, /^Machines {2}1: 1 ready$/m)
   assert.match(stdout, /^Units {5}2: .*1 active/m)
-  assert.match(stdout, /unit\/broken\.service: exit-code: .*status=7\n {2}flotilla why unit\/broken\.service/)
+  assert.match(
+    stdout,
+    /unit\/broken\.service: exit-code: .*status=7\n {2}\| no such luck\n(?:.*\n)? {2}flotilla why unit\/broken\.service/,
+  )
   const summary = JSON.parse((await flotilla('status -o json')).stdout)
   assert.equal(summary.machines, { total: 1, ready: 1, cordoned: 0 })
 })

@@ -3,12 +3,11 @@
  * closed immediately, without sending data.
  */
 import { isApiError } from '../../../lib/client/api-error.ts'
+import type { Attempt, ReadyEndpoint } from '../../../lib/diagnosis/report.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import type { Session } from '../client/session.ts'
 import { captureOutput } from '../machines/exec.ts'
-import type { Attempt, ReadyEndpoint } from './why-service.ts'
 
-const MAX_MACHINES = 16
 const MAX_ENDPOINTS = 16
 /** Per machine. */
 const TIMEOUT_MS = 5_000
@@ -29,9 +28,7 @@ export async function probeEndpoints(
   machines: readonly string[],
   endpoints: readonly ReadyEndpoint[],
 ): Promise<Attempt[] | undefined> {
-  const answers = await Promise.all(
-    machines.slice(0, MAX_MACHINES).map((name) => probeFromMachine(session, name, endpoints)),
-  )
+  const answers = await Promise.all(machines.map((name) => probeFromMachine(session, name, endpoints)))
   return answers.includes(undefined) ? undefined : answers.flatMap((answer) => answer ?? [])
 }
 

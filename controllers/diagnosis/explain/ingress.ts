@@ -1,11 +1,10 @@
 /** Explains where requests to an Ingress fail: class, machines, host, certificate, Service or endpoints. Pure. */
-import { lastAttempt } from '../../../controllers/acme/attempts.ts'
-import { isRouted } from '../../../controllers/acme/plan.ts'
-import { settingsOf } from '../../../controllers/acme/settings.ts'
+
 import { activationCommand } from '../../../crds/kind/inactive.ts'
 import type { Secret, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import type { Explanation } from '../../../lib/diagnosis/report.ts'
 import { usesCertManager } from '../../../lib/fleet/acme.ts'
 import { resolvePort } from '../../../lib/ingress/backends.ts'
 import {
@@ -19,11 +18,19 @@ import {
 } from '../../../lib/ingress/class.ts'
 import { planIngresses, type Route, type Verdict } from '../../../lib/ingress/plan.ts'
 import { readUsers } from '../../../lib/ingress/secrets.ts'
-import { describeCertificate, type Finding } from '../ingress/certificate-state.ts'
-import { FORBIDDEN, type Routing } from '../ingress/objects.ts'
-import type { Explanation } from './why-unit.ts'
+import { lastAttempt } from '../../acme/attempts.ts'
+import { isRouted } from '../../acme/plan.ts'
+import { settingsOf } from '../../acme/settings.ts'
+import { describeCertificate, type Finding, FORBIDDEN } from './certificate.ts'
+
+export interface Routing {
+  /** Of all namespaces in which the caller may list them. */
+  readonly ingresses: readonly Readonly<Ingress>[]
+  readonly classes: readonly Readonly<IngressClass>[] | typeof FORBIDDEN
+}
 
 export interface Backend {
+  readonly isHidden?: boolean
   readonly service: Readonly<Service> | undefined
   /** Undefined if the Service is missing, or the user may not read what it selects. */
   readonly explanation: Explanation | undefined
@@ -40,18 +47,24 @@ export interface IngressSnapshot extends Routing {
 }
 
 const MAX_SHOWN = 8
+/** The problems of a served Ingress that cost it a route. */
+const LOST_ROUTES = new Set(['HostTaken', 'PathTaken', 'InvalidHost', 'InvalidPath', 'UnsupportedBackend'])
+export const NO_ADDRESS = 'NoAddress'
 
 /** A user who may not list the classes gets the answer for a fleet that has only the built-in one. */
-export function verdictOf(ingress: Ingress, { ingresses, classes }: Routing): Verdict {
-  const { name, namespace } = ingress.metadata
+export function verdictsOf({ ingresses, classes }: Routing): ReadonlyMap<string, Verdict> {
   const annotations = { 'ingressclass.kubernetes.io/is-default-class': 'true' }
   const builtIn = { metadata: { name: CLASS_NAME, annotations }, spec: { controller: CONTROLLER_NAME } }
   const known = classes === FORBIDDEN ? [builtIn as unknown as IngressClass] : classes
-  const others = ingresses.filter(({ metadata }) => metadata.name !== name || metadata.namespace !== namespace)
-  return planIngresses([...others, ingress], known).verdicts.get(`${namespace}/${name}`) as Verdict
+  return planIngresses(ingresses, known).verdicts
 }
 
-export function explainIngress(snapshot: IngressSnapshot): Explanation {
+export interface IngressExplanation extends Explanation {
+  /** A failure of the Ingress itself, as opposed to the endpoints of its Services. */
+  readonly failure?: Finding | undefined
+}
+
+export function explainIngress(snapshot: IngressSnapshot): IngressExplanation {
   const { state, problems, ingress } = snapshot.verdict
   const { name, namespace } = ingress.metadata
   if (state === 'OtherClass') return explainOtherClass(snapshot)
@@ -62,14 +75,17 @@ export function explainIngress(snapshot: IngressSnapshot): Explanation {
   const edit = `kubectl edit ingress ${name} -n ${namespace}`
   if (state === 'Blocked') {
     const because = problems.length > 0 ? problems.map(({ message }) => message) : ['it has no routes']
-    return { verdict: 'is not served', tone: 'bad', because, next: [edit] }
+    const failure = { tone: 'bad', reason: problems[0]?.reason ?? 'NoRoutes', fact: because.join('; ') } as const
+    return { verdict: 'is not served', tone: 'bad', because, next: [edit], failure }
   }
   const proxies = checkProxies(snapshot)
   const routes = snapshot.verdict.routes.map((route) => checkRoute(snapshot, route))
   const authentication = checkAuthentication(snapshot)
   const findings: Finding[] = [
     ...proxies,
-    ...problems.map(({ message }) => ({ tone: 'warn' as const, fact: message, next: edit })),
+    ...problems.map(({ reason, message }): Finding => {
+      return { tone: 'warn', fact: message, next: edit, reason: LOST_ROUTES.has(reason) ? reason : undefined }
+    }),
     ...authentication,
     ...checkCertificates(snapshot),
     ...routes.flat(),
@@ -84,6 +100,7 @@ export function explainIngress(snapshot: IngressSnapshot): Explanation {
     tone: isDown ? 'bad' : failures.length > 0 ? 'warn' : 'good',
     because: summarize(findings),
     next: [...new Set(steps)].slice(0, MAX_SHOWN),
+    failure: findings.findLast(({ reason }) => reason !== undefined),
   }
 }
 
@@ -98,7 +115,7 @@ function summarize(findings: readonly Finding[]): string[] {
   ]
 }
 
-function explainOtherClass({ verdict: { ingress }, classes }: IngressSnapshot): Explanation {
+function explainOtherClass({ verdict: { ingress }, classes }: IngressSnapshot): IngressExplanation {
   const { name, namespace } = ingress.metadata
   const known = classes === FORBIDDEN ? [] : classes
   const className = classNameOf(ingress) ?? defaultClassOf(known)?.metadata.name
@@ -115,7 +132,8 @@ function explainOtherClass({ verdict: { ingress }, classes }: IngressSnapshot): 
       ? 'it names no class, and no class is the default'
       : `IngressClass ${className} does not exist`
   const isOwn = className === CLASS_NAME
-  return { verdict: 'is not served', tone: 'bad', because: [fact], next: isOwn ? [CHECK_CONTROLLERS] : next }
+  const failure = { tone: 'bad', reason: 'ClassNotFound', fact } as const
+  return { verdict: 'is not served', tone: 'bad', because: [fact], next: isOwn ? [CHECK_CONTROLLERS] : next, failure }
 }
 
 const CHECK_CONTROLLERS = 'check that "flotilla up" or "flotilla controllers" is running'
@@ -139,7 +157,8 @@ function checkProxies({ verdict, machines = [] }: IngressSnapshot): Finding[] {
     return [{ tone: 'good', fact }, ...failures]
   }
   const next = failures.length > 0 ? undefined : 'check that a machine is Ready: flotilla get machines'
-  return [{ tone: 'bad', fact: 'it has no address, because no machine reports a running proxy', next }, ...failures]
+  const fact = 'it has no address, because no machine reports a running proxy'
+  return [{ tone: 'bad', reason: NO_ADDRESS, fact, next }, ...failures]
 }
 
 function checkAuthentication({ verdict: { settings, ingress }, secrets }: IngressSnapshot): Finding[] {
@@ -149,7 +168,8 @@ function checkAuthentication({ verdict: { settings, ingress }, secrets }: Ingres
   const read = readUsers(secret)
   if (!('problem' in read)) return []
   const fact = `all requests are refused, because the basic authentication Secret ${name} ${read.problem}`
-  return [{ tone: 'bad', fact, next: `create or fix Secret ${name} in the namespace ${ingress.metadata.namespace}` }]
+  const next = `create or fix Secret ${name} in the namespace ${ingress.metadata.namespace}`
+  return [{ tone: 'bad', reason: 'AuthSecretUnusable', fact, next }]
 }
 
 function checkCertificates({
@@ -159,6 +179,7 @@ function checkCertificates({
   secrets,
   now,
 }: IngressSnapshot): Finding[] {
+  if (tls.length === 0) return []
   const settings =
     classes === FORBIDDEN ? classes : settingsOf(classes.find(({ metadata }) => metadata.name === CLASS_NAME)?.metadata)
   const neighbors = ingresses.filter(({ metadata }) => metadata.namespace === ingress.metadata.namespace)
@@ -170,7 +191,14 @@ function checkCertificates({
     const [secret, attempt] = [secrets.get(secretName), lastAttempt(neighbors, secretName)]
     const finding = describeCertificate({ hosts, secret, settings, attempt, isOfCertManager, now })
     const fact = `certificate ${secretName} for ${hosts.join(', ') || 'any host'}: ${finding.fact}`
-    return [...unrouted, { ...finding, fact }]
+    const isOrdering = attempt !== undefined && attempt.error === undefined
+    const reason =
+      finding.tone === 'good' || isOrdering
+        ? undefined
+        : finding.tone === 'bad'
+          ? 'CertificateUnusable'
+          : 'CertificateNotRenewed'
+    return [...unrouted, { ...finding, fact, reason }]
   })
 }
 
@@ -183,12 +211,13 @@ function describeUnrouted(host: string): Finding {
 function checkRoute({ backends }: IngressSnapshot, { host, path, pathType, backend, namespace }: Route): Finding[] {
   const route = pathType === 'Default' ? `${host || '*'} (default backend)` : `${host || '*'}${path}`
   if (backend === undefined) return [{ tone: 'bad', fact: `${route} has no Service` }]
-  const { service, explanation } = backends.get(backend.name) ?? {}
+  const { service, explanation, isHidden } = backends.get(backend.name) ?? {}
+  if (isHidden) return [{ tone: 'good', fact: `${route} goes to service/${backend.name}, which you may not read` }]
   const resolved = resolvePort(service, backend)
-  if ('problem' in resolved)
-    return [
-      { tone: 'bad', fact: `${route}: ${resolved.problem.message}`, next: `kubectl get services -n ${namespace}` },
-    ]
+  if ('problem' in resolved) {
+    const { reason, message } = resolved.problem
+    return [{ tone: 'bad', reason, fact: `${route}: ${message}`, next: `kubectl get services -n ${namespace}` }]
+  }
   const subject = `${route} goes to service/${backend.name} port ${backend.port}`
   if (explanation === undefined) return [{ tone: 'good', fact: `${subject}; you may not inspect its endpoints` }]
   const tone = explanation.tone === 'good' || explanation.tone === 'bad' ? explanation.tone : 'warn'

@@ -1,12 +1,12 @@
 /** `flotilla why pod/…` reports the obstacle and the next step, using the scheduler's rules. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { explainPod } from '../../../../../bin/cli/why/why-pod.ts'
-import { asUnits } from '../../../../../controllers/scheduler/pods.ts'
-import { diagnose } from '../../../../../controllers/scheduler/simulate.ts'
-import type { Pod } from '../../../../../crds/kubernetes/index.ts'
-import type { Machine } from '../../../../../crds/machine/machine.ts'
-import { type MachineFacts, machine } from '../../../../support/objects.ts'
+import { explainPod } from '../../../../controllers/diagnosis/explain/pod.ts'
+import { asUnits } from '../../../../controllers/scheduler/pods.ts'
+import { diagnose } from '../../../../controllers/scheduler/simulate.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import { type MachineFacts, machine } from '../../../support/objects.ts'
 
 const test = suite('why a pod does not run')
 

@@ -1,11 +1,14 @@
 /** Describes the certificate in a TLS Secret, and the state of its order or renewal. Pure. */
-import type { Attempt } from '../../../controllers/acme/attempts.ts'
-import type { Settings } from '../../../controllers/acme/settings.ts'
+
 import type { Secret } from '../../../crds/kubernetes/index.ts'
 import { isIssuedByFlotilla, isOrderable } from '../../../lib/fleet/acme.ts'
 import { readCertificate } from '../../../lib/ingress/secrets.ts'
 import { renewalDueMs } from '../../../lib/pki/certificates.ts'
-import { FORBIDDEN } from './objects.ts'
+import type { Attempt } from '../../acme/attempts.ts'
+import type { Settings } from '../../acme/settings.ts'
+
+/** Stands for objects that the caller may not read. */
+export const FORBIDDEN = 'forbidden'
 
 export interface CertificateSnapshot {
   readonly hosts: readonly string[]
@@ -21,6 +24,8 @@ export interface Finding {
   readonly tone: 'good' | 'warn' | 'bad'
   readonly fact: string
   readonly next?: string | undefined
+  /** Set if the finding makes the Ingress fail. */
+  readonly reason?: string | undefined
 }
 
 const ENABLE = 'flotilla acme enable --directory URL --email ADDRESS'
@@ -36,7 +41,7 @@ export function describeCertificate(snapshot: CertificateSnapshot): Finding {
   const replace = order?.next ?? (isManaged && settings === undefined ? ENABLE : undefined)
   const next = replace ?? (isManaged ? undefined : `replace the certificate in Secret ${secret.metadata.name}`)
   const withOrder = (fact: string) => (order ? `${fact}; ${order.fact}` : fact)
-  const read = readCertificate(secret)
+  const read = readOnce(secret)
   if ('problem' in read) return { tone: 'bad', fact: withOrder(`the Secret ${read.problem}`), next }
   const { leaf: certificate } = read
   const [from, until] = [new Date(certificate.validFrom), new Date(certificate.validTo)]
@@ -50,6 +55,15 @@ export function describeCertificate(snapshot: CertificateSnapshot): Finding {
     return { tone: 'warn', fact: `${valid}, but not renewed, because automatic certificates are disabled`, next }
   if (order) return { tone: 'warn', fact: withOrder(valid), next }
   return { tone: 'good', fact: `${valid}; renewal is due at ${timeOf(new Date(renewalDueMs(certificate)))}` }
+}
+
+const certificates = new WeakMap<object, ReturnType<typeof readCertificate>>()
+
+/** Checking a key takes milliseconds, and every report checks every certificate. */
+export function readOnce(secret: Readonly<Secret>): ReturnType<typeof readCertificate> {
+  const read = certificates.get(secret) ?? readCertificate(secret)
+  certificates.set(secret, read)
+  return read
 }
 
 type Order = Omit<Finding, 'tone'>

@@ -1,10 +1,15 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { explainMachine } from '../../../../../bin/cli/why/why-machine.ts'
-import { explainUpdate, policyOf, suggestUpdateSteps, summarizeUpdate } from '../../../../../bin/cli/why/why-update.ts'
-import type { Machine } from '../../../../../crds/machine/machine.ts'
-import { REBOOT_REQUEST } from '../../../../../crds/update-policy/reboot-locks.ts'
-import type { UpdatePolicy } from '../../../../../crds/update-policy/update-policy.ts'
+import { explainMachine } from '../../../../controllers/diagnosis/explain/machine.ts'
+import {
+  explainUpdate,
+  policyOf,
+  suggestUpdateSteps,
+  summarizeUpdate,
+} from '../../../../controllers/diagnosis/explain/update.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import { REBOOT_REQUEST } from '../../../../crds/update-policy/reboot-locks.ts'
+import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 
 const test = suite('why for pending updates')
 const NOW = new Date('2026-05-01T10:00:00Z')

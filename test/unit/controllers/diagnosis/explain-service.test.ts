@@ -2,13 +2,13 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  type Attempt,
   endpointsToTry,
   explainService,
   type ServiceSnapshot,
-} from '../../../../../bin/cli/why/why-service.ts'
-import type { Machine } from '../../../../../crds/machine/machine.ts'
-import { machine, unit } from '../../../../support/objects.ts'
+} from '../../../../controllers/diagnosis/explain/service.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Attempt } from '../../../../lib/diagnosis/report.ts'
+import { machine, unit } from '../../../support/objects.ts'
 
 const test = suite('why for Services')
 

@@ -1,12 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { summarize } from '../../../../../bin/cli/status/status.ts'
-import { explainMachine } from '../../../../../bin/cli/why/why-machine.ts'
-import { explainUnit } from '../../../../../bin/cli/why/why-unit.ts'
-import type { Condition } from '../../../../../crds/kind/metadata.ts'
-import type { Machine } from '../../../../../crds/machine/machine.ts'
-import type { Unit } from '../../../../../crds/unit/unit.ts'
-import type { UpdatePolicy } from '../../../../../crds/update-policy/update-policy.ts'
+import { explainMachine } from '../../../../controllers/diagnosis/explain/machine.ts'
+import { explainUnit } from '../../../../controllers/diagnosis/explain/unit.ts'
+import type { Condition } from '../../../../crds/kind/metadata.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
 
 const test = suite('why')
 const NOW = new Date('2026-01-01T00:01:00Z')
@@ -146,19 +144,6 @@ test('machines are explained as ready, cordoned, silent or never seen', () => {
   assert.match(explainMachine({ machine: waiting, units: [] }).next[0] ?? '', /relax its disruption budget/)
   assert.match(explainMachine({ machine: LOST, units: [] }).verdict, /stopped sending heartbeats/)
   assert.match(explainMachine({ machine: machine(undefined), units: [] }).verdict, /never reported/)
-})
-
-test('the summary counts states and lists what is wrong', () => {
-  const active = unit({ machineName: 'm1' }, { machineName: 'm1', systemd: { activeState: 'active' } })
-  const halted = { metadata: { name: 'all' }, status: { haltedReason: 'm2 fell back' } } as UpdatePolicy
-  const units = [active, onM1('Failed'), unit({ desiredState: 'inactive' })]
-  const summary = summarize('s', 'v', [READY, LOST], units, [halted])
-  assert.equal(summary.machines, { total: 2, ready: 1, cordoned: 0 })
-  assert.equal(summary.units.byState, { active: 1, 'not started': 1, 'not wanted': 1 })
-  assert.equal(
-    summary.trouble.map(({ look }) => look),
-    ['flotilla why machine/m1', 'flotilla update status all', 'flotilla why unit/web.service'],
-  )
 })
 
 test.run()

@@ -1,49 +1,16 @@
-/** Reads claims and volumes: those of a pod for the scheduler's rules, and those that depend on one machine. */
+/** Finds the volumes that depend on one machine. */
 
 import { claimKeyOf } from '../../../controllers/persistent-volumes/matching.ts'
-import { claimNames, type Storage } from '../../../controllers/scheduler/volume-claims.ts'
-import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
+import { claimNames } from '../../../controllers/scheduler/volume-claims.ts'
+import type { PersistentVolume, Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../../crds/machine/volume-affinity.ts'
 import { directoryMachine, isToBeRemoved } from '../../../crds/machine/volume-directories.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
-import { listObjects, readObject } from '../client/objects.ts'
-import { CLAIMS, MACHINES, PODS, type ResourceType, VOLUMES } from '../client/resources.ts'
+import { listObjects } from '../client/objects.ts'
+import { MACHINES, PODS, VOLUMES } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
-
-/** Undefined if the user may not read them; the storage rules are then skipped. */
-export async function readStorage(
-  { api, signal }: Pick<Session, 'api' | 'signal'>,
-  pod: Readonly<Pod>,
-): Promise<Storage | undefined> {
-  const { namespace = '' } = pod.metadata
-  const claims = new Map<string, Readonly<PersistentVolumeClaim>>()
-  const volumes = new Map<string, Readonly<PersistentVolume>>()
-  const find = async (type: ResourceType, name: string): Promise<unknown> => {
-    try {
-      return await readObject(api, type, name, { signal, ...(type.namespaced && { namespace }) })
-    } catch (error) {
-      if (isApiError(error, 404)) return undefined
-      throw error
-    }
-  }
-  try {
-    for (const name of claimNames(pod)) {
-      const claim = (await find(CLAIMS, name)) as Readonly<PersistentVolumeClaim> | undefined
-      if (claim) claims.set(`${namespace}/${name}`, claim)
-      const { volumeName } = claim?.spec ?? {}
-      const volume = volumeName && ((await find(VOLUMES, volumeName)) as Readonly<PersistentVolume> | undefined)
-      if (volume) volumes.set(volumeName, volume)
-      if (claim && !volumeName)
-        for (const one of await listVolumes({ api, signal })) volumes.set(one.metadata.name, one)
-    }
-    return { claims, volumes: { get: (name) => volumes.get(name), list: () => [...volumes.values()] } }
-  } catch (error) {
-    if (isApiError(error, 403)) return undefined
-    throw error
-  }
-}
 
 async function listVolumes({ api, signal }: Pick<Session, 'api' | 'signal'>): Promise<readonly PersistentVolume[]> {
   return (await listObjects(api, VOLUMES, { signal })).items as unknown as readonly PersistentVolume[]

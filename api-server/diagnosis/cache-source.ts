@@ -1,0 +1,46 @@
+/** Gives the diagnosis read access to the watch cache. */
+import type { Handle, ObjectSource } from '../../lib/diagnosis/source.ts'
+import { type Entry, objectOf } from '../registry/entry.ts'
+import type { Feed } from '../registry/feed.ts'
+
+const STATUS = Buffer.from(',"status":{')
+
+/** Every handle that this source returns is an entry. */
+const bytesOf = (handle: Handle): Buffer => (handle as Entry).bytes
+
+export function createCacheSource(feed: Feed): ObjectSource {
+  const needles = new Map<string, Buffer>()
+  return {
+    kinds: () => feed.kinds.all,
+    count: (kind) => feed.cache(kind).entries.size,
+    list: (kind, namespace) => feed.cache(kind).entries.from('', namespace === undefined ? '' : `${namespace}/`),
+    find: (kind, key) => feed.cache(kind).entries.get(key),
+    read: (handle) => objectOf(handle as Entry),
+    readStatus: (handle) => readStatus(bytesOf(handle)),
+    labelsOf: (handle) => (handle as Entry).labels,
+    contains: (handle, text) => {
+      const needle = needles.get(text) ?? Buffer.from(text)
+      needles.set(text, needle)
+      return bytesOf(handle).includes(needle)
+    },
+    revision: () => feed.revision,
+    changedSince: (kind, revision) =>
+      revision > feed.revision
+        ? undefined
+        : feed
+            .cache(kind)
+            .since(revision)
+            ?.map(({ key }) => key),
+  }
+}
+
+/** The status is usually the last field. If it is not, the rest of the text is not one JSON value. */
+export function readStatus(bytes: Buffer): unknown {
+  const at = bytes.lastIndexOf(STATUS)
+  if (at < 0) return undefined
+  try {
+    return JSON.parse(bytes.toString('utf8', at + STATUS.length - 1, bytes.length - 1))
+  } catch {
+    return objectOf({ bytes }).status
+  }
+}

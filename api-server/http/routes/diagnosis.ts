@@ -1,0 +1,75 @@
+/** `/flotilla.dev/diagnosis`: open to every authenticated user, because the report covers only what the caller may read. */
+import type { FastifyInstance, FastifyRequest } from 'fastify'
+import * as z from 'zod'
+import { DIAGNOSIS_PATH, MAX_QUERIED_OBJECTS, type ObjectQuery } from '../../../lib/diagnosis/report.ts'
+import type { Attributes } from '../../auth/authorize.ts'
+import { ANONYMOUS, type Identity } from '../../auth/identity.ts'
+import type { DiagnosisService, Permissions } from '../../diagnosis/index.ts'
+import { badRequest, methodNotAllowed, unauthorized } from '../../registry/errors.ts'
+import { decodeBody } from '../body.ts'
+import type { Access } from '../filters/access.ts'
+import { sendBytes } from '../reply.ts'
+import { addRoute } from '../server/route.ts'
+
+const Name = z.string().max(512)
+const Query = z.object({
+  objects: z
+    .array(z.object({ kind: Name, group: Name.optional(), namespace: Name.optional(), name: Name.min(1) }))
+    .max(MAX_QUERIED_OBJECTS),
+  detailed: z.boolean().optional(),
+  attempts: z
+    .array(z.object({ machine: Name, address: Name, port: z.int(), answer: z.enum(['open', 'refused', 'silent']) }))
+    .max(1_000)
+    .optional(),
+})
+
+interface DiagnosisOptions {
+  readonly access: Access
+  readonly diagnosis: DiagnosisService | undefined
+}
+
+export async function diagnosisRoutes(app: FastifyInstance, { access, diagnosis }: DiagnosisOptions) {
+  if (diagnosis === undefined) return
+  addRoute(app, {
+    method: 'ALL',
+    url: DIAGNOSIS_PATH,
+    authorize: ({ raw, method }) => {
+      const { identity } = access.caller(raw)
+      if (identity.user === ANONYMOUS.user) throw unauthorized()
+      if (method !== 'GET' && method !== 'POST') throw methodNotAllowed()
+      return permissionsOf(identity, access)
+    },
+    serve: async (request, reply, permissions) => {
+      const report =
+        request.method === 'POST'
+          ? await diagnosis.objects(permissions, await readQuery(request))
+          : await reportFleet(diagnosis, permissions, request.record.query.get('limit'))
+      sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
+    },
+  })
+}
+
+function permissionsOf(identity: Identity, { authorizer }: Access): Permissions {
+  const isAllowed = (attributes: Attributes): boolean => {
+    const decision = authorizer.decide(identity, attributes)
+    return decision.allowed && decision.condition === undefined
+  }
+  return {
+    mayRead: ({ group, plural }, namespace, name) =>
+      isAllowed({ verb: name === undefined ? 'list' : 'get', group, resource: plural, namespace, name }),
+    maySeeServers: isAllowed({ verb: 'get', path: '/metrics' }),
+  }
+}
+
+async function reportFleet(diagnosis: DiagnosisService, permissions: Permissions, limit: string | null) {
+  if (limit !== null && !/^\d{1,9}$/.test(limit)) throw badRequest('limit must be a whole number')
+  const report = await diagnosis.fleet(permissions)
+  return limit === null ? report : { ...report, problems: report.problems.slice(0, Number(limit)) }
+}
+
+async function readQuery({ body }: FastifyRequest): Promise<ObjectQuery> {
+  const { data, error } = Query.safeParse((await decodeBody(body, 'application/json', 'diagnosis query')).value)
+  if (data) return data
+  const [issue] = error.issues
+  throw badRequest(`invalid diagnosis query: ${issue?.path.join('.') || 'body'}: ${issue?.message}`)
+}

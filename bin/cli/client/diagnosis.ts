@@ -1,0 +1,104 @@
+/** The CLI's client of the diagnosis API. */
+import { age } from '../../../crds/kind/age.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { type Evidence, gatherEvidence, type RecentChange } from '../../../lib/diagnosis/evidence.ts'
+import {
+  type Assessment,
+  type Cause,
+  DIAGNOSIS_PATH,
+  type FleetReport,
+  formatRef,
+  MAX_QUERIED_OBJECTS,
+  type ObjectQuery,
+  type ObjectRef,
+  type ObjectReport,
+} from '../../../lib/diagnosis/report.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { printable } from '../terminal/output.ts'
+import type { Reference } from './reference.ts'
+import type { Session } from './session.ts'
+
+type Reader = Pick<Session, 'api' | 'signal'>
+
+const EVIDENCE_TIMEOUT_MS = 4_000
+const MAX_EVIDENCE_BYTES = 2 ** 20
+
+/** An older server answers 403 to users who may not get arbitrary paths. */
+const isUnsupported = (error: unknown): boolean => isApiError(error, 403, 404, 405)
+
+async function openLocally(session: Reader, references: readonly Reference[]) {
+  return (await import('./local-diagnosis.ts')).openLocalDiagnosis(session, references)
+}
+
+export async function readFleetReport({ api, signal }: Reader): Promise<FleetReport> {
+  try {
+    return (await api.request('GET', DIAGNOSIS_PATH, { signal })).value as FleetReport
+  } catch (error) {
+    if (!isUnsupported(error)) throw error
+    const [diagnostician, viewer] = await openLocally({ api, signal }, [])
+    return await diagnostician.fleet(viewer)
+  }
+}
+
+/** Returns one assessment for each target, in order. An `ObjectRef` names a control plane check. */
+export async function assess(
+  { api, signal }: Reader,
+  targets: readonly (Reference | ObjectRef)[],
+  options: Omit<ObjectQuery, 'objects'> = {},
+): Promise<Assessment[]> {
+  const objects = targets.map((target) =>
+    'type' in target
+      ? { kind: target.type.kind, group: target.type.group, namespace: target.namespace, name: target.name }
+      : target,
+  )
+  try {
+    const assessments: Assessment[] = []
+    for (let at = 0; at < objects.length; at += MAX_QUERIED_OBJECTS) {
+      const body = { ...options, objects: objects.slice(at, at + MAX_QUERIED_OBJECTS) }
+      const { value } = await api.request('POST', DIAGNOSIS_PATH, { body, signal })
+      assessments.push(...(value as ObjectReport).assessments)
+    }
+    return assessments
+  } catch (error) {
+    if (!isUnsupported(error)) throw error
+    const references = targets.filter((target) => 'type' in target)
+    const [diagnostician, viewer] = await openLocally({ api, signal }, references)
+    return [...(await diagnostician.objects(viewer, { ...options, objects })).assessments]
+  }
+}
+
+/** Omits what is forbidden or does not arrive in time. */
+export function readEvidence({ api, signal }: Reader, cause: Cause, lines?: number): Promise<Evidence> {
+  const readText = (path: string) =>
+    withDeadline(signal, scaledTimeout(EVIDENCE_TIMEOUT_MS), async (signal) => {
+      const chunks: Uint8Array[] = []
+      let bytes = 0
+      for await (const chunk of await api.stream(path, { accept: 'application/json, */*', silenceMs: 0, signal })) {
+        bytes += chunk.length
+        if (bytes > MAX_EVIDENCE_BYTES) break
+        chunks.push(chunk)
+      }
+      return Buffer.concat(chunks).toString()
+    })
+  return gatherEvidence(cause, readText, lines)
+}
+
+/** The root cause, the last log lines and the preceding change, as printable lines. */
+export async function describeCause(session: Reader, cause: Cause, lines?: number): Promise<string[]> {
+  return [formatCause(cause), ...formatEvidence(await readEvidence(session, cause, lines))]
+}
+
+export function formatCause({ object, machine, message }: Cause): string {
+  const where = machine === undefined || object.kind === 'Machine' ? '' : ` on ${machine}`
+  return printable(`${formatRef(object)}${where}: ${message}`)
+}
+
+export function formatEvidence({ log, change }: Evidence): string[] {
+  return [...log.map((line) => `| ${line}`), ...(change ? [formatChange(change)] : [])].map(printable)
+}
+
+function formatChange({ object, action, user, time, summary }: RecentChange): string {
+  const what = `${formatRef(object)} ${action.toLowerCase()}${user ? ` by ${user}` : ''} ${age(time, new Date())} ago`
+  return `last change: ${what}${summary && `: ${summary}`}`
+}

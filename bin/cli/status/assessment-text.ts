@@ -1,0 +1,32 @@
+/** The parts that `flotilla status OBJECT` and `flotilla why` share. */
+import type { Evidence } from '../../../lib/diagnosis/evidence.ts'
+import { type Assessment, CONTROL_PLANE, type ObjectRef } from '../../../lib/diagnosis/report.ts'
+import { formatCause, formatEvidence } from '../client/diagnosis.ts'
+import { type Reference, resolveReference } from '../client/reference.ts'
+import type { Session } from '../client/session.ts'
+import { type Paint, printable } from '../terminal/output.ts'
+
+export function checkFormat(output: string | undefined): void {
+  if (output !== undefined && output !== 'json') throw new Error(`unknown output format "${output}"; use json`)
+}
+
+export const toJsonText = (value: unknown): string => `${JSON.stringify(value, null, 2)}\n`
+
+/** An object, or a control plane check. */
+export async function resolveTarget(session: Session, word: string): Promise<Reference | ObjectRef> {
+  const name = /^control-?plane\/(.+)$/i.exec(word)?.[1]
+  return name === undefined ? await resolveReference(session, word) : { kind: CONTROL_PLANE, name }
+}
+
+export function assessmentLines(assessment: Assessment, evidence: Evidence | undefined, paint: Paint): string[] {
+  const { object, verdict, tone, because, cause } = assessment
+  return [
+    paint(tone, printable(`${object.kind.toLowerCase()}/${object.name} ${verdict}`)),
+    ...because.map((fact) => `  ${printable(fact)}`),
+    ...section('Cause', cause ? [formatCause(cause), ...formatEvidence(evidence ?? { log: [] })] : [], paint),
+  ]
+}
+
+export function section(title: string, lines: readonly string[], paint: Paint): string[] {
+  return lines.length === 0 ? [] : ['', paint('bold', title), ...lines.map((line) => `  ${printable(line)}`)]
+}

@@ -1,0 +1,165 @@
+/** `flotilla status` without arguments: the size of the fleet and its problems. */
+import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
+import type { Evidence } from '../../../lib/diagnosis/evidence.ts'
+import { type FleetReport, formatRef, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
+import { formatCause, formatEvidence, readEvidence, readFleetReport } from '../client/diagnosis.ts'
+import type { Session } from '../client/session.ts'
+import { type Paint, printable } from '../terminal/output.ts'
+import { toJsonText } from './assessment-text.ts'
+import { type InactivePolicy, inactivePolicies } from './inactive-policies.ts'
+
+interface FleetOptions {
+  readonly isJson: boolean
+  readonly isAll: boolean
+  readonly lines: number
+}
+
+/** The short form of a problem. Scripts read these fields. */
+interface Trouble {
+  /** `unit/web.service` */
+  readonly object: string
+  readonly text: string
+  /** The command that shows details. */
+  readonly look: string
+}
+
+interface FleetSummary extends FleetReport {
+  readonly server: string
+  readonly version: string
+  readonly problems: readonly (Problem & Partial<Evidence>)[]
+  readonly trouble: readonly Trouble[]
+  /** Absent if there are none. */
+  readonly inactive?: readonly InactivePolicy[]
+}
+
+/** Also the number of causes whose logs and changes are read. */
+const MAX_SHOWN = 20
+const MAX_NAMED = 5
+
+/** Returns whether there is a problem. */
+export async function fleetStatus(session: Session, { isJson, isAll, lines }: FleetOptions): Promise<boolean> {
+  const { api, out, signal } = session
+  const [version, report, inactive] = await Promise.all([
+    api.request('GET', '/version', { signal }),
+    readFleetReport(session),
+    inactivePolicies(session),
+  ])
+  const roots = groupByCause(report.problems).slice(0, MAX_SHOWN)
+  const evidence = new Map(
+    await Promise.all(roots.map(async ([root]) => [root, await readEvidence(session, root.cause, lines)] as const)),
+  )
+  signal.throwIfAborted()
+  const approvals = report.notices.filter(({ object }) => object.kind === 'UpdatePolicy')
+  const summary: FleetSummary = {
+    server: api.server,
+    version: (version.value as { gitVersion?: string }).gitVersion ?? 'unknown',
+    ...report,
+    problems: report.problems.map((problem) => ({ ...problem, ...evidence.get(problem) })),
+    trouble: [
+      ...report.problems.map(troubleOf),
+      ...approvals.map(({ object, message }) => ({ object: formatRef(object), text: message, look: lookAt(object) })),
+    ],
+    ...(inactive.length > 0 && { inactive }),
+  }
+  await out.write(isJson ? toJsonText(summary) : `${summaryLines(summary, isAll, out.paint).join('\n')}\n`)
+  return report.problemCount > 0
+}
+
+/** Problems with the same root cause, in the order of the report. The first of a group is nearest to the cause. */
+function groupByCause<T extends Problem>(problems: readonly T[]): [T, ...T[]][] {
+  const groups = new Map<string, [T, ...T[]]>()
+  for (const problem of problems) {
+    const key = formatRef(problem.cause.object)
+    const group = groups.get(key)
+    if (group) group.push(problem)
+    else groups.set(key, [problem])
+  }
+  return [...groups.values()]
+}
+
+const isOwnCause = ({ object, cause }: Problem): boolean => formatRef(object) === formatRef(cause.object)
+
+function lookAt(object: Problem['object']): string {
+  return object.kind === 'UpdatePolicy' ? `flotilla update status ${object.name}` : `flotilla why ${formatRef(object)}`
+}
+
+function troubleOf(problem: Problem): Trouble {
+  const { object, summary, cause } = problem
+  if (cause.reason === 'NoLeader') {
+    const look = 'on a server: systemctl status flotilla-controllers'
+    return { object: `lease/${CONTROLLERS_LEASE}`, text: cause.message, look }
+  }
+  const text = isOwnCause(problem) ? cause.message : `${summary}: ${formatCause(cause)}`
+  return { object: formatRef(object), text, look: lookAt(object) }
+}
+
+function summaryLines(summary: FleetSummary, isAll: boolean, paint: Paint): string[] {
+  const {
+    server,
+    version,
+    machines,
+    units,
+    counts,
+    problems,
+    progressing,
+    notices,
+    notChecked,
+    inactive = [],
+  } = summary
+  const states = { ready: machines.ready, 'not ready': machines.total - machines.ready, cordoned: machines.cordoned }
+  const objects = Object.entries(counts).flatMap(([kind, count]) =>
+    count === 0 || kind === 'ReplicaSet' ? [] : `${count} ${kind}${count === 1 ? '' : kind.endsWith('s') ? 'es' : 's'}`,
+  )
+  const lines = [
+    `Server    ${server} (${version})`,
+    ...(notChecked.includes('Machine') ? [] : [`Machines  ${machines.total}${formatCounts(states)}`]),
+    ...(notChecked.includes('Unit') ? [] : [`Units     ${units.total}${formatCounts(units.byState)}`]),
+    ...(objects.length > 0 ? [`Objects   ${objects.join(', ')}`] : []),
+  ]
+  const groups = groupByCause(problems)
+  const shown = isAll ? groups : groups.slice(0, MAX_SHOWN)
+  for (const group of shown) lines.push('', ...problemLines(group, isAll, paint))
+  if (groups.length > shown.length) lines.push('', `and ${groups.length - shown.length} more: flotilla status --all`)
+  lines.push(...noticeLines('In progress', progressing, isAll, paint), ...noticeLines('Notices', notices, isAll, paint))
+  for (const { object, text, activate } of inactive) lines.push('', `${object}: ${text}`, `  ${activate}`)
+  if (notChecked.length > 0) lines.push('', `not checked, or only in some namespaces: ${notChecked.join(', ')}`)
+  if (machines.total === 0 && !notChecked.includes('Machine'))
+    lines.push('', 'no machine has joined: run "flotilla token create" to add one')
+  else if (problems.length + inactive.length === 0) lines.push('', paint('good', 'no problems found'))
+  return lines
+}
+
+function problemLines(
+  [root, ...others]: [FleetSummary['problems'][0], ...Problem[]],
+  isAll: boolean,
+  paint: Paint,
+): string[] {
+  const { object, summary, cause, log = [], change } = root
+  const named = (isAll ? others : others.slice(0, MAX_NAMED)).map((other) => formatRef(other.object))
+  const more = others.length > named.length ? ` and ${others.length - named.length} more` : ''
+  const details = [
+    ...(isOwnCause(root) ? [] : [formatCause(cause)]),
+    ...formatEvidence({ log, change }),
+    ...(named.length > 0 ? [`also affects ${named.join(', ')}${more}`] : []),
+    troubleOf(root).look,
+  ]
+  const headline = `${formatRef(object)}${isOwnCause(root) ? `: ${cause.message}` : ` ${summary}`}`
+  return [paint('bad', printable(headline)), ...details.map((line) => `  ${line}`)]
+}
+
+function noticeLines(title: string, notices: readonly Notice[], isAll: boolean, paint: Paint): string[] {
+  if (notices.length === 0) return []
+  const shown = isAll ? notices : notices.slice(0, MAX_NAMED)
+  const lines = shown.map(({ object, message }) => printable(`  ${formatRef(object)}: ${message}`))
+  return [
+    '',
+    paint('bold', title),
+    ...lines,
+    ...(notices.length > shown.length ? ['  and more: flotilla status --all'] : []),
+  ]
+}
+
+function formatCounts(of: Readonly<Record<string, number>>): string {
+  const parts = Object.entries(of).flatMap(([what, count]) => (count > 0 ? [`${count} ${what}`] : []))
+  return parts.length > 0 ? `: ${parts.join(', ')}` : ''
+}

@@ -1,0 +1,104 @@
+/** `flotilla why`: prints the diagnosis of one object, with the evidence for its cause and its Events. */
+
+import { EVENT_NAMESPACE, USER_ACTION_SOURCE } from '../../../crds/group.ts'
+import { age } from '../../../crds/kind/age.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Event } from '../../../crds/kubernetes/index.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { type Assessment, formatRef, type ObjectRef } from '../../../lib/diagnosis/report.ts'
+import { fieldEquals } from '../../../lib/http/query.ts'
+import { assess, readEvidence } from '../client/diagnosis.ts'
+import { listObjects, readObject } from '../client/objects.ts'
+import type { Reference } from '../client/reference.ts'
+import { EVENTS } from '../client/resources.ts'
+import type { Session } from '../client/session.ts'
+import { assessmentLines, checkFormat, resolveTarget, section, toJsonText } from './assessment-text.ts'
+import { probeEndpoints } from './probe-endpoints.ts'
+
+const SHOWN_EVENTS = 8
+/** User actions have their own quota, or newer Events would always displace them. */
+const SHOWN_USER_EVENTS = 4
+const SHOWN_LOG_LINES = 10
+
+export async function why(
+  session: Session,
+  word: string,
+  { output }: { readonly output?: string } = {},
+): Promise<void> {
+  const { api, out, signal } = session
+  checkFormat(output)
+  const target = await resolveTarget(session, word)
+  const { namespace, name } = target
+  const object = 'type' in target ? await readObject(api, target.type, name, { namespace, signal }) : undefined
+  const { probes: _, ...assessment } = await assessWithProbes(session, target)
+  const { cause } = assessment
+  if (object === undefined && cause?.reason === 'NotFound') throw new Error(`${word} ${assessment.verdict}`)
+  const [evidence, events] = await Promise.all([
+    cause && readEvidence(session, cause, SHOWN_LOG_LINES),
+    object ? eventsOf(session, object) : [],
+  ])
+  const { change } = evidence ?? {}
+  const isRevertible = change?.canUndo && change.action !== 'Created'
+  const next = [
+    ...assessment.next,
+    ...(isRevertible ? [`to revert the last change: flotilla undo ${formatRef(change.object)}`] : []),
+  ]
+  if (output === 'json') return await out.write(toJsonText({ ...assessment, next, ...evidence }))
+  const now = new Date()
+  const lines = [
+    ...assessmentLines(assessment, evidence, out.paint),
+    ...section(
+      'Events (newest last)',
+      newest(events).map((event) => eventLine(event, now)),
+      out.paint,
+    ),
+    ...section('Next', next, out.paint),
+  ]
+  await out.line(lines.join('\n'))
+}
+
+/** Connections are tested with the user's permission to exec, so the client does it and asks again with the results. */
+async function assessWithProbes(session: Session, target: Reference | ObjectRef): Promise<Assessment> {
+  const [first] = await assess(session, [target], { detailed: true })
+  if (first === undefined) throw new Error('the server returned no assessment')
+  const attempts = first.probes && (await probeEndpoints(session, first.probes.machines, first.probes.endpoints))
+  if (attempts === undefined) return first
+  const [second = first] = await assess(session, [target], { detailed: true, attempts })
+  return second
+}
+
+function newest(events: readonly Readonly<Event>[]): readonly Readonly<Event>[] {
+  const isUserAction = ({ source }: Readonly<Event>) => source?.component === USER_ACTION_SOURCE
+  const others = events.filter((event) => !isUserAction(event)).slice(-SHOWN_EVENTS)
+  const shown = new Set([...others, ...events.filter(isUserAction).slice(-SHOWN_USER_EVENTS)])
+  return events.filter((event) => shown.has(event))
+}
+
+function eventLine(event: Readonly<Event>, now: Date): string {
+  const { lastTimestamp, eventTime, count = 1, reason = '', message = '', metadata } = event
+  const when = age(lastTimestamp ?? eventTime ?? metadata.creationTimestamp, now)
+  const times = count > 1 ? ` (${count} times)` : ''
+  return `${when.padStart(6)} ago${times}  ${reason}: ${message}`
+}
+
+/** Empty if the user may not list Events. */
+async function eventsOf({ api, signal }: Session, object: ApiObject): Promise<Readonly<Event>[]> {
+  const { kind, metadata } = object
+  const fieldSelector = [
+    fieldEquals('involvedObject.kind', kind),
+    fieldEquals('involvedObject.name', metadata.name),
+  ].join(',')
+  const namespace = metadata.namespace ?? EVENT_NAMESPACE
+  const { items } = await listObjects(api, EVENTS, { fieldSelector, namespace, signal }).catch((error: unknown) => {
+    if (isApiError(error, 403)) return { items: [] }
+    throw error
+  })
+  const events = items as unknown as readonly Readonly<Event>[]
+  // Skip Events of an earlier object with the same name.
+  const own = events.filter(({ involvedObject: { uid } }) => uid === undefined || uid === metadata.uid)
+  return own.toSorted((a, b) => lastSeenMs(a) - lastSeenMs(b))
+}
+
+function lastSeenMs(event: Readonly<Event>): number {
+  return Date.parse(event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp ?? '') || 0
+}

@@ -1,0 +1,140 @@
+/**
+ * The indexes of the diagnosis. `bySuspicion` screens every object once per version, mostly by its status alone, so that
+ * the health checks run only for the few that may be unhealthy. A screen must not depend on the time or on other objects.
+ */
+import type {
+  DaemonSet,
+  Deployment,
+  EndpointSlice,
+  Event,
+  Job,
+  PersistentVolume,
+  PersistentVolumeClaim,
+  Pod,
+  ReplicaSet,
+  StatefulSet,
+} from '../../crds/kubernetes/index.ts'
+import { directoryMachine, directoryState } from '../../crds/machine/volume-directories.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { PROGRESSING, READY } from '../../crds/unit/unit-conditions.ts'
+import { isParent } from '../../crds/unit/unit-set.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import type { Handle, ObjectSource } from '../../lib/diagnosis/source.ts'
+import { isUnitHealthy } from '../../lib/fleet/unit-state.ts'
+import type { Grouping } from './object-index.ts'
+
+/** A container or unit with this many restarts may be in a crash loop even while it runs. */
+export const LOOP_RESTARTS = 2
+export const UNIT_STATE = 'state:'
+/** Groups the volumes whose directories are on a machine. */
+export const ON_MACHINE = 'machine:'
+/** Suspects are grouped by namespace; cluster-scoped ones are in this group. */
+export const NO_NAMESPACE = '-'
+
+type Screen = (handle: Handle, source: ObjectSource) => boolean
+
+function byStatus<T extends { readonly status?: unknown }>(
+  isSettled: (status: NonNullable<T['status']>) => boolean,
+): Screen {
+  return (handle, source) => isSettled((source.readStatus(handle) ?? {}) as NonNullable<T['status']>)
+}
+
+const hasAllReplicas = byStatus<ReplicaSet>(
+  ({ replicas = 0, readyReplicas = 0, conditions = [] }) => replicas === readyReplicas && conditions.length === 0,
+)
+
+const IS_SETTLED: Readonly<Record<string, Screen>> = {
+  Pod: byStatus<Pod>(
+    ({ phase, conditions, containerStatuses = [], initContainerStatuses = [] }) =>
+      phase === 'Succeeded' ||
+      (conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') === true &&
+        [...containerStatuses, ...initContainerStatuses].every(({ restartCount }) => restartCount < LOOP_RESTARTS)),
+  ),
+  Deployment: byStatus<Deployment>(
+    ({ replicas = 0, updatedReplicas = 0, unavailableReplicas = 0, conditions = [] }) =>
+      unavailableReplicas === 0 &&
+      replicas === updatedReplicas &&
+      conditions.some(({ reason }) => reason === 'NewReplicaSetAvailable') &&
+      !conditions.some(({ type }) => type === 'ReplicaFailure'),
+  ),
+  ReplicaSet: hasAllReplicas,
+  ReplicationController: hasAllReplicas,
+  StatefulSet: (handle, source) => {
+    const { spec, status } = source.read(handle) as unknown as StatefulSet
+    const counts = [status?.replicas, status?.availableReplicas, status?.updatedReplicas]
+    return counts.every((count = 0) => count === (spec.replicas ?? 1))
+  },
+  DaemonSet: byStatus<DaemonSet>(({ desiredNumberScheduled = 0, numberAvailable = 0, updatedNumberScheduled = 0 }) =>
+    [numberAvailable, updatedNumberScheduled].every((count) => count === desiredNumberScheduled),
+  ),
+  Job: byStatus<Job>(({ conditions = [] }) =>
+    conditions.some(({ type, status }) => type === 'Complete' && status === 'True'),
+  ),
+  PersistentVolumeClaim: byStatus<PersistentVolumeClaim>(({ phase }) => phase === 'Bound'),
+}
+
+export const bySuspicion: Grouping = (handle, source, { kind }) => {
+  if (kind === 'Unit') return groupUnit(source.read(handle) as unknown as Unit)
+  if (kind === 'PersistentVolume') return groupVolume(source.read(handle) as unknown as PersistentVolume)
+  const isSettled = !source.contains(handle, '"deletionTimestamp":') && (IS_SETTLED[kind]?.(handle, source) ?? true)
+  return isSettled ? [] : [handle.namespace ?? NO_NAMESPACE]
+}
+
+function groupUnit(unit: Readonly<Unit>): string[] {
+  const state = UNIT_STATE + stateOf(unit)
+  return isUnitSettled(unit) ? [state] : [state, NO_NAMESPACE]
+}
+
+function stateOf(unit: Readonly<Unit>): string {
+  const { spec, status } = unit
+  if (spec.desiredState === 'inactive') return 'not wanted'
+  if (isParent(unit)) return 'parents'
+  if (!spec.machineName) return 'not placed'
+  return status?.systemd?.activeState ?? 'not started'
+}
+
+function isUnitSettled(unit: Readonly<Unit>): boolean {
+  const { metadata, spec, status } = unit
+  if (metadata.deletionTimestamp) return false
+  if (spec.desiredState === 'inactive') return true
+  if (isParent(unit)) return findCondition(status?.conditions, PROGRESSING)?.reason === 'Complete'
+  const isUnready = findCondition(status?.conditions, READY)?.status === 'False'
+  return isUnitHealthy(unit) && !isUnready && (status?.systemd?.restarts ?? 0) < LOOP_RESTARTS
+}
+
+function groupVolume(volume: Readonly<PersistentVolume>): string[] {
+  const machine = directoryMachine(volume)
+  const isBroken = volume.status?.phase === 'Failed' || directoryState(volume) === 'Missing'
+  return [
+    ...(isBroken || volume.metadata.deletionTimestamp ? [NO_NAMESPACE] : []),
+    ...(machine === undefined ? [] : [ON_MACHINE + machine]),
+  ]
+}
+
+export const labelGroups = (labels: Readonly<Record<string, string>> = {}): string[] =>
+  Object.entries(labels).map(([key, value]) => `${key}=${value}`)
+
+export const byLabel: Grouping = (handle, source) => labelGroups(source.labelsOf(handle))
+
+export const byTemplateLabel: Grouping = (handle, source) =>
+  labelGroups((source.read(handle) as unknown as Deployment).spec.template?.metadata?.labels ?? {})
+
+/** Units and pods, by the machine to which they are bound. */
+export const byMachine: Grouping = (handle, source) => {
+  const { machineName, nodeName } = source.read(handle).spec as { machineName?: string; nodeName?: string }
+  return [machineName ?? nodeName ?? '']
+}
+
+/** Warning Events, by the UID of their object. */
+export const byWarnedObject: Grouping = (handle, source) =>
+  source.contains(handle, '"type":"Warning"')
+    ? [(source.read(handle) as unknown as Event).involvedObject.uid ?? '']
+    : []
+
+/** EndpointSlices, by `NAMESPACE/SERVICE`, and by `NAMESPACE/SERVICE:PORT` for each port that has a ready endpoint. */
+export const byService: Grouping = (handle, source) => {
+  const { metadata, endpoints, ports } = source.read(handle) as unknown as EndpointSlice
+  const service = `${metadata.namespace}/${metadata.labels?.['kubernetes.io/service-name']}`
+  const isServing = endpoints?.some(({ conditions }) => conditions?.ready !== false)
+  return [service, ...(isServing ? (ports ?? []).map(({ name = '' }) => `${service}:${name}`) : [])]
+}

@@ -1,0 +1,184 @@
+/** The health of the control plane: leader, store, disk space, certificates, versions and backups. */
+import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
+import { Lease, Machine } from '../../../crds/index.ts'
+import { humanDuration } from '../../../crds/kind/age.ts'
+import { type Assessment, CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
+import type { ControlPlaneState, ServerStatus } from '../../../lib/diagnosis/source.ts'
+import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../../lib/fleet/backup-status.ts'
+import type { View } from '../view.ts'
+
+interface Failure {
+  readonly reason: string
+  readonly message: string
+  readonly since?: string | undefined
+}
+
+interface Result {
+  /** Describes the state if nothing has failed. */
+  readonly verdict: string
+  readonly failures: readonly Failure[]
+  readonly next: string
+  /** Set if the verdict is worth a notice. */
+  readonly isNotable?: boolean
+}
+
+/** A leader renews at least this often, whatever duration the Lease claims. */
+const MAX_RENEWAL_GAP_MS = 120_000
+/** Covers a failover, and small differences between the servers' clocks. */
+const ELECTION_GRACE_MS = 5_000
+const MIN_FREE_BYTES = 2 * 2 ** 30
+const MIN_FREE_SHARE = 0.1
+/** Certificates are renewed with a third of their lifetime left, so one with less than this share is overdue. */
+const OVERDUE_SHARE = 1 / 6
+const MAX_EXPIRY_WARNING_MS = 60 * 86_400_000
+const BACKUP_MARGIN_MS = 60_000
+const MAX_NAMED = 5
+
+/** One assessment for each check that the caller may see. `state` is undefined if the servers' state is hidden. */
+export function assessControlPlane(state: ControlPlaneState | undefined, view: View): Assessment[] {
+  const results: Readonly<Record<string, Result | undefined>> = {
+    store: state && { verdict: 'is available', failures: state.storeFailures, next: 'flotilla cluster status' },
+    leader: checkLeader(view),
+    disk: state && checkDisks(state.servers),
+    certificates: state && checkCertificates(state.servers, view.now.getTime()),
+    versions: state && checkVersions(state, view),
+    backup: checkBackups(view),
+  }
+  return Object.entries(results).flatMap(([name, result]): Assessment[] => {
+    if (result === undefined) return []
+    const object = { kind: CONTROL_PLANE, name }
+    const [first, ...others] = result.failures
+    const because = others.map(({ message }) => message)
+    if (first === undefined)
+      return [
+        {
+          object,
+          health: 'healthy',
+          verdict: result.verdict,
+          tone: result.isNotable ? 'warn' : 'good',
+          because,
+          next: [],
+        },
+      ]
+    const [cause, affected] = [{ object, ...first }, result.failures.length]
+    return [
+      { object, health: 'failed', verdict: 'is unhealthy', tone: 'bad', because, next: [result.next], cause, affected },
+    ]
+  })
+}
+
+function checkLeader(view: View): Result | undefined {
+  if (!view.mayGet(Lease, 'default', CONTROLLERS_LEASE)) return undefined
+  const lease = view.get<Lease>(Lease, 'default', CONTROLLERS_LEASE)
+  const { holderIdentity, renewTime, leaseDurationSeconds } = lease?.spec ?? {}
+  const result = { verdict: `is ${holderIdentity}`, next: 'on a server: systemctl status flotilla-controllers' }
+  const failure = (cause: string): Result => {
+    const message = `no controllers are running, so nothing is scheduled or replaced: ${cause}`
+    return { ...result, failures: [{ reason: 'NoLeader', message, since: renewTime ?? undefined }] }
+  }
+  if (lease === undefined) return failure('no leader has been elected')
+  if (!holderIdentity) return failure('the last leader stopped')
+  const durationMs = Math.min((leaseDurationSeconds ?? 0) * 1_000, MAX_RENEWAL_GAP_MS) + ELECTION_GRACE_MS
+  if (Math.abs(view.now.getTime() - Date.parse(renewTime ?? '')) <= durationMs) return { ...result, failures: [] }
+  const renewal = `last renewed it at ${renewTime ?? 'no known time'}, and it is ${view.now.toISOString()} here`
+  return failure(`${holderIdentity} holds the leader lease but ${renewal}`)
+}
+
+const mebibytes = (bytes: number): string => `${Math.round(bytes / 2 ** 20)} MiB`
+
+function checkDisks(servers: readonly ServerStatus[]): Result {
+  const failures = servers.flatMap(({ name, disk }) => {
+    if (disk === undefined || disk.freeBytes >= Math.min(MIN_FREE_BYTES, disk.totalBytes * MIN_FREE_SHARE)) return []
+    const space = `${mebibytes(disk.freeBytes)} of ${mebibytes(disk.totalBytes)}`
+    return [
+      {
+        reason: 'DiskSpaceLow',
+        message: `server ${name} has ${space} free for ${disk.path}; a full disk stops writes`,
+      },
+    ]
+  })
+  return {
+    verdict: 'has enough free space',
+    failures,
+    next: 'free space on that disk, but delete nothing in store/ or etcd/',
+  }
+}
+
+function checkCertificates(servers: readonly ServerStatus[], nowMs: number): Result {
+  const failures = servers.flatMap(({ name, certificates }) =>
+    certificates.flatMap(({ file, validFrom, validTo }) => {
+      const endMs = Date.parse(validTo)
+      if (endMs - nowMs > Math.min((endMs - Date.parse(validFrom)) * OVERDUE_SHARE, MAX_EXPIRY_WARNING_MS)) return []
+      const [reason, when] =
+        endMs < nowMs
+          ? ['CertificateExpired', `expired at ${validTo}`]
+          : ['CertificateExpiring', `expires in ${humanDuration(endMs - nowMs)}`]
+      return [{ reason, message: `${file} of server ${name} ${when}` }]
+    }),
+  )
+  const next =
+    'for ca.crt: flotilla authority rotate; for other files, look for renewal errors in the log of the server'
+  return { verdict: 'are valid', failures, next }
+}
+
+/** How many minor releases `version` is ahead of `base`; infinite across major releases, NaN if either is unknown. */
+function minorDistance(version: string, base: string): number {
+  const [[major = Number.NaN, minor = 0] = [], [baseMajor = Number.NaN, baseMinor = 0] = []] = [version, base].map(
+    (text) => text.split('.').map((part) => Number.parseInt(part, 10)),
+  )
+  return major === baseMajor ? minor - baseMinor : (major - baseMajor) * Number.POSITIVE_INFINITY
+}
+
+/** An upgrade goes through one minor release at a time, servers first. Skew within those bounds is only a notice. */
+function checkVersions({ servers, olderServers }: ControlPlaneState, view: View): Result {
+  const base = servers[0]?.version ?? ''
+  const newest = servers.map(({ version }) => version).sort((a, b) => minorDistance(b, a))[0] ?? base
+  const components = [
+    ...servers.map(({ name, version }) => ({ name: `server ${name}`, version })),
+    ...view
+      .list<Machine>(Machine)
+      .flatMap(({ metadata, status }) =>
+        status?.agentVersion ? [{ name: `the agent of ${metadata.name}`, version: status.agentVersion }] : [],
+      ),
+  ]
+  const failures = components.flatMap(({ name, version }) => {
+    const distance = minorDistance(version, newest)
+    const relation = distance > 0 ? 'newer than' : distance < -1 ? 'more than one minor release behind' : undefined
+    return relation
+      ? [{ reason: 'VersionSkew', message: `${name} runs ${version}, which is ${relation} the server's ${newest}` }]
+      : []
+  })
+  const different = [
+    ...components.filter(({ version }) => version !== base).map(({ name, version }) => `${name} runs ${version}`),
+    ...olderServers.map((address) => `server ${address} runs an older release`),
+  ]
+  const more = different.length > MAX_NAMED ? ` and ${different.length - MAX_NAMED} more differ` : ''
+  const mixed = `are mixed: this server runs ${base}, ${different.slice(0, MAX_NAMED).join(', ')}${more}`
+  const next = 'upgrade the servers first and then the agents, one minor release at a time'
+  return { verdict: different.length > 0 ? mixed : `are all ${base}`, failures, next, isNotable: different.length > 0 }
+}
+
+function checkBackups(view: View): Result | undefined {
+  if (!view.mayList(Lease, BACKUP_LEASE_NAMESPACE)) return undefined
+  const statuses = view.list(Lease, BACKUP_LEASE_NAMESPACE).flatMap((lease) => readBackupStatus(lease) ?? [])
+  const next = 'on the server: journalctl -u flotilla-server'
+  const failures: Failure[] = statuses.flatMap(({ server, lastFailure }) =>
+    lastFailure
+      ? [{ reason: 'BackupFailed', message: `on ${server}: ${lastFailure.message}`, since: lastFailure.time }]
+      : [],
+  )
+  const [newest] = statuses
+    .flatMap(({ lastSuccess, intervalSeconds }) => (lastSuccess ? [{ ...lastSuccess, intervalSeconds }] : []))
+    .sort((a, b) => Date.parse(b.time) - Date.parse(a.time))
+  if (newest === undefined)
+    return { verdict: statuses.length > 0 ? 'is being taken' : 'is not scheduled', failures, next }
+  const [age, intervalMs] = [
+    humanDuration(view.now.getTime() - Date.parse(newest.time)),
+    newest.intervalSeconds * 1_000,
+  ]
+  if (view.isOlder(newest.time, 2 * intervalMs + BACKUP_MARGIN_MS)) {
+    const message = `the last backup is ${age} old, but one is due every ${humanDuration(intervalMs)}`
+    failures.push({ reason: 'BackupOverdue', message, since: newest.time })
+  }
+  return { verdict: `was last taken ${age} ago: ${newest.file}`, failures, next }
+}

@@ -1,0 +1,73 @@
+/** The result of a health check, and helpers that all checks share. */
+import type { Kind } from '../../../crds/kind/kind.ts'
+import type { Assessment, Cause, Explanation, Health, ObjectRef } from '../../../lib/diagnosis/report.ts'
+import type { Subject, View } from '../view.ts'
+
+export interface Judgement {
+  readonly health: Health
+  readonly cause?: Cause | undefined
+  readonly affected?: number | undefined
+}
+
+export const HEALTHY: Judgement = { health: 'healthy' }
+export const PROGRESSING: Judgement = { health: 'progressing' }
+
+/** Objects that are applied together arrive in any order, so a missing reference is not a failure at once. */
+export const APPLY_GRACE_MS = 5_000
+/** How long a controller may take to react. */
+export const CONTROLLER_GRACE_MS = 30_000
+/** Longer than systemd's default stop timeout. */
+const DELETION_GRACE_MS = 120_000
+
+export function refOf({ apiVersion, kind, metadata: { namespace, name } }: Subject): ObjectRef {
+  return { kind, group: apiVersion.slice(0, Math.max(0, apiVersion.indexOf('/'))), namespace, name }
+}
+
+export function refTo({ kind, group }: Kind, namespace: string | undefined, name: string): ObjectRef {
+  return { kind, group, namespace, name }
+}
+
+export type Details = Omit<Cause, 'object' | 'reason' | 'message'>
+
+export function failed(object: Subject, reason: string, message: string, details: Details = {}): Judgement {
+  const ref = refOf(object)
+  return { health: 'failed', cause: { object: ref, reason, message, inputs: [ref], ...details } }
+}
+
+/** Progressing until the failure has lasted for `graceMs`. */
+export function afterGrace(failure: Judgement, graceMs: number, view: View): Judgement {
+  const since = failure.cause?.since
+  return since === undefined || view.isOlder(since, graceMs) ? failure : PROGRESSING
+}
+
+/** The failure of the first failed part, with the number of failed parts. */
+export function firstFailure(parts: readonly Judgement[]): Judgement | undefined {
+  const failures = parts.filter(({ health }) => health === 'failed')
+  return failures[0] && { health: 'failed', cause: failures[0].cause, affected: failures.length }
+}
+
+export function isAnyProgressing(parts: readonly Judgement[]): boolean {
+  return parts.some(({ health }) => health === 'progressing')
+}
+
+/** Undefined unless the object is being deleted. */
+export function judgeDeletion(object: Subject, view: View): Judgement | undefined {
+  const { deletionTimestamp: since, finalizers = [] } = object.metadata
+  if (!since) return undefined
+  const holder = finalizers.length > 0 ? `the finalizer ${finalizers.join(', ')}` : 'its machine'
+  const failure = failed(object, 'StuckTerminating', `its deletion is waiting for ${holder}`, { since })
+  return afterGrace(failure, DELETION_GRACE_MS, view)
+}
+
+export function toAssessment(object: Subject, explanation: Explanation, judgement: Judgement): Assessment {
+  const { health, cause, affected } = judgement
+  const { verdict, because, next } = explanation
+  const tone = health === 'failed' ? 'bad' : explanation.tone
+  return { object: refOf(object), verdict, tone, because, next, health, cause, affected }
+}
+
+/** Explains an object that has no explanation of its own, from its judgement. */
+export function assessPlainly(object: Subject, verdict: string, judgement: Judgement, next: string[] = []): Assessment {
+  const tone = judgement.health === 'healthy' ? 'good' : 'warn'
+  return toAssessment(object, { verdict, tone, because: [], next: judgement.cause ? next : [] }, judgement)
+}

@@ -1,0 +1,137 @@
+/** The health of machines and of UpdatePolicies. */
+import { Machine, Pod, Unit, UpdatePolicy } from '../../../crds/index.ts'
+import type { Condition } from '../../../crds/kind/metadata.ts'
+import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
+import { DRAINED } from '../../../crds/machine/drain.ts'
+import { isPressure } from '../../../crds/machine/machine-pressure.ts'
+import { CERTIFICATE_EXPIRED } from '../../../crds/machine/machine-removal.ts'
+import { CHANNEL_READY } from '../../../crds/update-policy/release.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import { explainMachine } from '../explain/machine.ts'
+import { policyOf } from '../explain/update.ts'
+import { byMachine } from '../groupings.ts'
+import type { Subject, View } from '../view.ts'
+import {
+  APPLY_GRACE_MS,
+  afterGrace,
+  assessPlainly,
+  CONTROLLER_GRACE_MS,
+  failed,
+  firstFailure,
+  HEALTHY,
+  isAnyProgressing,
+  type Judgement,
+  PROGRESSING,
+  toAssessment,
+} from './judgement.ts'
+
+/** The conditions that are a problem while False, with their reason and grace period. */
+const REQUIRED: Readonly<Record<string, readonly [reason: string, graceMs: number]>> = {
+  DockerReady: ['DockerNotReady', APPLY_GRACE_MS],
+  NetworkReady: ['NetworkNotReady', CONTROLLER_GRACE_MS],
+  NamesReady: ['DNSNotReady', CONTROLLER_GRACE_MS],
+  IngressReady: ['IngressNotReady', CONTROLLER_GRACE_MS],
+  Reachable: ['AgentUnreachable', CONTROLLER_GRACE_MS],
+  ManifestsRead: ['InvalidManifest', 0],
+  UniqueMachineID: ['DuplicateMachineID', 0],
+}
+const DRAIN_GRACE_MS = 10 * 60_000
+const REBOOT_GRACE_MS = 15 * 60_000
+
+export const isMachineReady = ({ status }: Readonly<Machine>): boolean =>
+  findCondition(status?.conditions, 'Ready')?.status === 'True'
+
+/** Whether the machine holds a reboot slot, and has not been gone for longer than a reboot takes. */
+export function isRebooting(machine: Readonly<Machine>, view: View): boolean {
+  const since = findCondition(machine.status?.conditions, 'Ready')?.lastTransitionTime
+  const isOverdue = !isMachineReady(machine) && view.isOlder(since, REBOOT_GRACE_MS)
+  return machine.spec?.desiredUpdate?.allowReboot === true && !isOverdue
+}
+
+/** Undefined if the machine is ready. */
+function judgeReadiness(machine: Readonly<Machine>, view: View): Judgement | undefined {
+  if (isMachineReady(machine)) return undefined
+  if (isRebooting(machine, view)) return PROGRESSING
+  const { name, creationTimestamp } = machine.metadata
+  const ready = findCondition(machine.status?.conditions, 'Ready')
+  const details = { machine: name, since: ready?.lastTransitionTime ?? creationTimestamp ?? undefined, inputs: [] }
+  if (ready === undefined)
+    return afterGrace(failed(machine, 'MachineNotReady', 'its agent has never reported', details), APPLY_GRACE_MS, view)
+  const reason = ready.reason === CERTIFICATE_EXPIRED ? ready.reason : 'MachineNotReady'
+  return failed(machine, reason, `not ready: ${ready.message}`, details)
+}
+
+/** Judges a unit or pod by the machine that it is bound to. Undefined if the machine is ready or hidden. */
+export function judgeHost(workload: Subject, name: string, view: View): Judgement | undefined {
+  const machine = view.get<Machine>(Machine, undefined, name)
+  if (machine) return judgeReadiness(machine, view)
+  if (!view.mayGet(Machine, undefined, name)) return undefined
+  return failed(workload, 'MachineNotFound', `its machine ${name} does not exist`, { machine: name })
+}
+
+export function judgeMachine(machine: Readonly<Machine>, view: View): Judgement {
+  const down = judgeReadiness(machine, view)
+  if (down) return down
+  const { conditions = [], update } = machine.status ?? {}
+  const parts = conditions.map((condition) => judgeCondition(machine, condition, view))
+  if (update?.phase === 'Failed' || update?.phase === 'FellBack') {
+    const message = `update: ${update.phase}: ${update.message ?? 'the agent reported no cause'}`
+    parts.push(failed(machine, `Update${update.phase}`, message, { since: update.since, inputs: [] }))
+  }
+  const isBusy = isAnyProgressing(parts) || isRebooting(machine, view)
+  return { ...(firstFailure(parts) ?? (isBusy ? PROGRESSING : HEALTHY)), affected: undefined }
+}
+
+function judgeCondition(machine: Readonly<Machine>, condition: Condition, view: View): Judgement {
+  const { type, status, reason, message, lastTransitionTime: since } = condition
+  const failure = (name: string) =>
+    failed(machine, name, `${type}: ${message}`, { machine: machine.metadata.name, since, inputs: [] })
+  if (isPressure(type)) return status === 'True' ? failure(type) : HEALTHY
+  if (isDockerOverlayProblem(condition)) return failure(reason)
+  // A machine that runs only units needs no Docker.
+  if (status !== 'False' || reason === 'NoDocker') return HEALTHY
+  if (type === DRAINED)
+    return reason === 'Held' ? afterGrace(failure('DrainBlocked'), DRAIN_GRACE_MS, view) : PROGRESSING
+  // Every machine fails to reach one that is down, and that machine is the problem.
+  if (reason === 'PeersUnreachable' && isAnyMachineDown(view)) return HEALTHY
+  const [name, graceMs = 0] = (Object.hasOwn(REQUIRED, type) && REQUIRED[type]) || []
+  if (name === undefined) return HEALTHY
+  return isRebooting(machine, view) ? PROGRESSING : afterGrace(failure(name), graceMs, view)
+}
+
+function isAnyMachineDown(view: View): boolean {
+  return view.once('any machine down', () => !view.list<Machine>(Machine).every(isMachineReady))
+}
+
+export async function assessMachine(machine: Readonly<Machine>, view: View): Promise<Assessment> {
+  const { name } = machine.metadata
+  const bound = async <T>(kind: typeof Unit | typeof Pod) => (view.query ? view.group<T>(kind, byMachine, name) : [])
+  const policy = view.query && policyOf(machine, view.list<UpdatePolicy>(UpdatePolicy))
+  const snapshot = { machine, policy, units: await bound<Unit>(Unit), pods: await bound<Pod>(Pod) }
+  return toAssessment(machine, explainMachine(snapshot), judgeMachine(machine, view))
+}
+
+/** A rollout that waits for approval is healthy. */
+export function assessUpdatePolicy(policy: Readonly<UpdatePolicy>, view: View): Assessment {
+  const {
+    phase = 'new',
+    updated = 0,
+    total = 0,
+    haltedReason,
+    awaiting,
+    conditions,
+    holders = [],
+  } = policy.status ?? {}
+  const channel = findCondition(conditions, CHANNEL_READY)
+  const next = [`flotilla update status ${policy.metadata.name}`]
+  const counts = `${updated} of ${total} machines updated`
+  if (haltedReason !== undefined)
+    return assessPlainly(policy, `is halted: ${counts}`, failed(policy, 'UpdateHalted', haltedReason), next)
+  if (channel?.status === 'False') {
+    const failure = failed(policy, 'ChannelNotReady', channel.message, { since: channel.lastTransitionTime })
+    return assessPlainly(policy, 'cannot read its channel', afterGrace(failure, APPLY_GRACE_MS, view), next)
+  }
+  const assessment = assessPlainly(policy, `is ${phase}: ${counts}`, holders.length > 0 ? PROGRESSING : HEALTHY)
+  return awaiting ? { ...assessment, because: [awaiting.message], next } : assessment
+}

@@ -1,0 +1,153 @@
+/** The health of units and unit sets. */
+import { ConfigMap, Machine, Secret, Unit } from '../../../crds/index.ts'
+import type { Condition } from '../../../crds/kind/metadata.ts'
+import { ACTIVE, READY, PROGRESSING as ROLLOUT, SCHEDULED } from '../../../crds/unit/unit-conditions.ts'
+import { isParent } from '../../../crds/unit/unit-set.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
+import { UNITS_NAMESPACE } from '../../../lib/fleet/disruption.ts'
+import { explainUnit } from '../explain/unit.ts'
+import { LOOP_RESTARTS } from '../groupings.ts'
+import { suspectsOwnedBy, topOwnerOf } from '../owners.ts'
+import type { View } from '../view.ts'
+import {
+  APPLY_GRACE_MS,
+  afterGrace,
+  failed,
+  firstFailure,
+  HEALTHY,
+  isAnyProgressing,
+  type Judgement,
+  judgeDeletion,
+  PROGRESSING,
+  refOf,
+  refTo,
+  toAssessment,
+} from './judgement.ts'
+import { judgeHost } from './machine.ts'
+import { RECOVERY_MS, readinessGraceMs } from './pod.ts'
+import { diagnoseScheduling, judgeUnscheduled } from './scheduling.ts'
+
+export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Assessment> {
+  const name = unit.spec.machineName
+  const machine = name ? view.get<Machine>(Machine, undefined, name) : undefined
+  const isMachineHidden = !view.mayGet(Machine, undefined, name ?? '')
+  const isPending = !name && !isParent(unit) && unit.spec.desiredState !== 'inactive'
+  const diagnosis = isPending ? await diagnoseScheduling(unit, view) : undefined
+  const explanation = explainUnit({ unit, machine, isMachineHidden, diagnosis, now: view.now })
+  return toAssessment(unit, explanation, await judgeUnit(unit, view))
+}
+
+export async function judgeUnit(unit: Readonly<Unit>, view: View): Promise<Judgement> {
+  const judgement = judgeDeletion(unit, view) ?? (isParent(unit) ? await judgeSet(unit, view) : judgeOne(unit, view))
+  const { cause } = judgement
+  return cause?.object.kind === unit.kind
+    ? { ...judgement, cause: { ...cause, inputs: inputsOf(unit, view) } }
+    : judgement
+}
+
+function inputsOf(unit: Readonly<Unit>, view: View): ObjectRef[] {
+  const { environment = [], credentials = [] } = unit.spec
+  const configMaps = new Set(environment.flatMap(({ configMapKeyRef }) => configMapKeyRef?.name ?? []))
+  const secrets = new Set(credentials.map(({ secretKeyRef }) => secretKeyRef.name))
+  return [
+    refOf(topOwnerOf(unit, view)),
+    ...[...configMaps].map((name) => refTo(ConfigMap, UNITS_NAMESPACE, name)),
+    ...[...secrets].map((name) => refTo(Secret, UNITS_NAMESPACE, name)),
+  ]
+}
+
+function isCurrent({ metadata, status }: Readonly<Unit>, { observedGeneration }: Condition): boolean {
+  return (observedGeneration ?? status?.observedGeneration ?? metadata.generation) === metadata.generation
+}
+
+async function judgeSet(set: Readonly<Unit>, view: View): Promise<Judgement> {
+  const rollout = findCondition(set.status?.conditions, ROLLOUT)
+  if (rollout === undefined) return set.spec.desiredState === 'inactive' ? HEALTHY : PROGRESSING
+  if (set.status?.observedGeneration !== set.metadata.generation) return PROGRESSING
+  const instances = await suspectsOwnedBy<Unit>(set, Unit, view)
+  const parts = instances.map((instance) => judgeDeletion(instance, view) ?? judgeOne(instance, view))
+  const failure = firstFailure(parts)
+  if (failure) return failure
+  if (rollout.reason === 'Held') return HEALTHY
+  // The set reports a failed instance before that instance's grace period has ended.
+  if (isAnyProgressing(parts)) return PROGRESSING
+  if (rollout.status === 'False')
+    return failed(set, rollout.reason, rollout.message, { since: rollout.lastTransitionTime })
+  return rollout.reason === 'Complete' ? HEALTHY : PROGRESSING
+}
+
+function judgeOne(unit: Readonly<Unit>, view: View): Judgement {
+  const { spec, status } = unit
+  if (spec.desiredState === 'inactive') return status?.machineName ? PROGRESSING : HEALTHY
+  if (!spec.machineName) {
+    const scheduled = findCondition(status?.conditions, SCHEDULED)
+    if (scheduled && (scheduled.status !== 'False' || !isCurrent(unit, scheduled))) return PROGRESSING
+    return judgeUnscheduled(unit, scheduled, view)
+  }
+  const host = judgeHost(unit, spec.machineName, view)
+  if (host) return host
+  const active = findCondition(status?.conditions, ACTIVE)
+  if (active?.reason === 'MachineLost' && !view.mayGet(Machine, undefined, spec.machineName))
+    return failed(unit, 'MachineNotReady', active.message, { since: active.lastTransitionTime })
+  const holder = status?.machineName
+  // An exclusive unit waits until its previous machine has stopped it.
+  if (holder !== spec.machineName) return (holder && judgeHost(unit, holder, view)) || PROGRESSING
+  return active && isCurrent(unit, active) ? judgeProcess(unit, active, view) : PROGRESSING
+}
+
+function judgeProcess(unit: Readonly<Unit>, active: Condition, view: View): Judgement {
+  const { reason, message, lastTransitionTime: since } = active
+  const { subState, result, restarts = 0 } = unit.status?.systemd ?? {}
+  switch (reason) {
+    case 'Failed':
+      return failedWithLog(unit, reason, message, since)
+    case 'Refused':
+    case 'NotSupported':
+      return failed(unit, reason, message, { machine: unit.spec.machineName, since })
+    case 'ConfigMissing':
+      return afterGrace(failed(unit, reason, message, { machine: unit.spec.machineName, since }), APPLY_GRACE_MS, view)
+    case 'Starting':
+      if (subState !== 'auto-restart') return PROGRESSING
+      // With Restart=always and RestartSec, a service that succeeds runs periodically.
+      if (result === 'success') return HEALTHY
+      return restarts > 0 ? failedWithLog(unit, 'CrashLoop', message, since) : PROGRESSING
+    case 'Stopped':
+      return judgeStopped(unit, active, view)
+    case 'Running':
+      return judgeRunning(unit, active, view)
+    default:
+      return active.status === 'Unknown' ? PROGRESSING : HEALTHY
+  }
+}
+
+function failedWithLog(unit: Readonly<Unit>, reason: string, message: string, since: string): Judgement {
+  const { metadata, spec, status } = unit
+  const logPath = `/apis/${Unit.apiVersion}/units/${encodeURIComponent(metadata.name)}/log?output=json`
+  const exitCode = status?.systemd?.exitStatus || undefined
+  return failed(unit, reason, message, { machine: spec.machineName, since, exitCode, logPath })
+}
+
+function judgeStopped(unit: Readonly<Unit>, { message, lastTransitionTime }: Condition, view: View): Judgement {
+  const { spec, status } = unit
+  if (spec.desiredState === 'loaded') return status?.currentState === 'loaded' ? HEALTHY : PROGRESSING
+  if (status?.currentState !== 'launched' || status.systemd?.activeState === 'deactivating') return PROGRESSING
+  return afterGrace(failedWithLog(unit, 'Stopped', message, lastTransitionTime), APPLY_GRACE_MS, view)
+}
+
+function judgeRunning(unit: Readonly<Unit>, { lastTransitionTime: since }: Condition, view: View): Judgement {
+  const { spec, status } = unit
+  const restarts = status?.systemd?.restarts ?? 0
+  if (restarts >= LOOP_RESTARTS && !view.isOlder(since, RECOVERY_MS))
+    return failedWithLog(
+      unit,
+      'CrashLoop',
+      `it was restarted ${restarts} times, most recently a few seconds ago`,
+      since,
+    )
+  const ready = findCondition(status?.conditions, READY)
+  if (spec.readinessProbe === undefined || ready?.status === 'True') return HEALTHY
+  const graceMs = readinessGraceMs(spec.readinessProbe)
+  if (!view.isOlder(since, graceMs) || !view.isOlder(ready?.lastTransitionTime, graceMs)) return PROGRESSING
+  return failedWithLog(unit, 'NotReady', `its readiness probe fails: ${ready?.message}`, since)
+}

@@ -1,0 +1,45 @@
+/**
+ * Finds what is unhealthy in a fleet, and why. It is not a control loop: it runs on request, in the API server, and
+ * writes nothing. `flotilla status`, `flotilla why`, the console and the `flotilla_problems` metric all use it.
+ */
+import { type Assessment, CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
+import type { Diagnostician, ObjectSource, Viewer } from '../../lib/diagnosis/source.ts'
+import { assess } from './assess.ts'
+import { reportFleet } from './fleet.ts'
+import { assessControlPlane } from './health/control-plane.ts'
+import { forEachSliced, Indexes } from './object-index.ts'
+import { View } from './view.ts'
+
+export function createDiagnostician(source: ObjectSource, now: () => Date = () => new Date()): Diagnostician {
+  const shared = { source, indexes: new Indexes(source), parsed: new WeakMap() }
+  return {
+    fleet: (viewer) => reportFleet(new View(shared, viewer.mayRead, now()), viewer),
+    objects: async (viewer, query) => {
+      const view = new View(shared, viewer.mayRead, now(), query)
+      const assessments: Assessment[] = []
+      await forEachSliced(query.objects, async (ref) => void assessments.push(await assessRef(ref, view, viewer)))
+      return { assessments }
+    },
+  }
+}
+
+async function assessRef(ref: ObjectRef, view: View, viewer: Viewer): Promise<Assessment> {
+  if (ref.kind === CONTROL_PLANE) {
+    const checks = await view.once('control plane', async () => assessControlPlane(await viewer.controlPlane?.(), view))
+    const known = checks.map(({ object }) => object.name).join(', ') || 'none'
+    const check = checks.find(({ object }) => object.name === ref.name)
+    return check ?? unavailable(ref, 'NotFound', `is not among the checks that you may see: ${known}`)
+  }
+  const kind = view.kindOf(ref)
+  if (kind === undefined) return unavailable(ref, 'NotFound', 'is of an unknown kind')
+  const namespace = kind.scope === 'Namespaced' ? (ref.namespace ?? 'default') : undefined
+  if (!view.mayGet(kind, namespace, ref.name))
+    return unavailable(ref, 'Forbidden', 'cannot be read with your permissions')
+  const object = view.get(kind, namespace, ref.name)
+  return object ? await assess(object, view) : unavailable(ref, 'NotFound', 'does not exist')
+}
+
+function unavailable(object: ObjectRef, reason: string, verdict: string): Assessment {
+  const cause = { object, reason, message: `it ${verdict}` }
+  return { object, health: 'failed', verdict, tone: 'bad', because: [], next: [], cause }
+}

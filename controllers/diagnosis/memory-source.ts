@@ -1,0 +1,35 @@
+/** A source over objects that have already been read. */
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { type Handle, keyOf, type ObjectSource } from '../../lib/diagnosis/source.ts'
+import { toJson } from '../../lib/encoding/json.ts'
+
+interface Held extends Handle {
+  readonly object: ApiObject
+}
+
+export function createMemorySource(kinds: readonly Kind[], objects: readonly ApiObject[]): ObjectSource {
+  const byKind = new Map<string, Map<string, Held>>()
+  const entriesOf = ({ apiVersion, kind }: Pick<ApiObject, 'apiVersion' | 'kind'>): Map<string, Held> => {
+    const entries = byKind.get(`${apiVersion} ${kind}`) ?? new Map<string, Held>()
+    byKind.set(`${apiVersion} ${kind}`, entries)
+    return entries
+  }
+  for (const object of objects) {
+    const { namespace, name } = object.metadata
+    const key = keyOf(namespace, name)
+    entriesOf(object).set(key, { key, namespace, name, object })
+  }
+  const read = (handle: Handle): ApiObject => (handle as Held).object
+  return {
+    kinds: () => kinds,
+    count: (kind) => entriesOf(kind).size,
+    list: (kind, namespace) => [...entriesOf(kind).values()].filter((one) => !namespace || one.namespace === namespace),
+    find: (kind, key) => entriesOf(kind).get(key),
+    read,
+    readStatus: (handle) => read(handle).status,
+    labelsOf: (handle) => read(handle).metadata.labels,
+    contains: (handle, text) => toJson(read(handle)).includes(text),
+    revision: () => 0n,
+    changedSince: () => [],
+  }
+}

@@ -1,0 +1,161 @@
+/** One request's view of the fleet. Every read goes through it, so the checks see only what the caller may read. */
+
+import { EVENT_NAMESPACE } from '../../crds/group.ts'
+import { Event, Namespace } from '../../crds/index.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import type { ObjectQuery, ObjectRef } from '../../lib/diagnosis/report.ts'
+import { type Handle, keyOf, type MayRead, type ObjectSource } from '../../lib/diagnosis/source.ts'
+import { bySuspicion, byWarnedObject, labelGroups, NO_NAMESPACE } from './groupings.ts'
+import { forEachSliced, type Grouping, type Indexes, type ObjectIndex } from './object-index.ts'
+
+export type Subject = Pick<ApiObject, 'apiVersion' | 'kind' | 'metadata'>
+
+export interface Shared {
+  readonly source: ObjectSource
+  readonly indexes: Indexes
+  readonly parsed: WeakMap<Handle, ApiObject>
+}
+
+export class View {
+  readonly now: Date
+  /** Undefined in a report about the whole fleet, which needs no explanations. */
+  readonly query: ObjectQuery | undefined
+  readonly #shared: Shared
+  readonly #mayRead: MayRead
+  readonly #memo = new Map<string, unknown>()
+
+  constructor(shared: Shared, mayRead: MayRead, now: Date, query?: ObjectQuery) {
+    this.#shared = shared
+    this.#mayRead = mayRead
+    this.now = now
+    this.query = query
+  }
+
+  /** Computes a value once per request. */
+  once<T>(key: string, compute: () => T): T {
+    if (!this.#memo.has(key)) this.#memo.set(key, compute())
+    return this.#memo.get(key) as T
+  }
+
+  /** False for a missing or invalid time. */
+  isOlder(time: string | null | undefined, ageMs: number): boolean {
+    return this.now.getTime() - Date.parse(time ?? '') > ageMs
+  }
+
+  /** Without a group, prefers the kind that is served first. */
+  kindOf({ kind, group }: Pick<ObjectRef, 'kind' | 'group'>): Kind | undefined {
+    return this.once(`kind ${kind} ${group}`, () =>
+      this.#shared.source.kinds().find((each) => each.kind === kind && (group === undefined || each.group === group)),
+    )
+  }
+
+  mayList(kind: Kind, namespace?: string): boolean {
+    return (
+      this.once(`may ${kind.key}`, () => this.#mayRead(kind)) ||
+      (namespace !== undefined && this.once(`may ${kind.key} ${namespace}`, () => this.#mayRead(kind, namespace)))
+    )
+  }
+
+  mayGet(kind: Kind, namespace: string | undefined, name: string): boolean {
+    return this.mayList(kind, namespace) || this.#mayRead(kind, namespace, name)
+  }
+
+  /** Undefined if the object is missing or hidden. */
+  get<T = ApiObject>(kind: Kind, namespace: string | undefined, name: string): Readonly<T> | undefined {
+    return this.mayGet(kind, namespace, name) ? this.#read<T>(kind, [keyOf(namespace, name)])[0] : undefined
+  }
+
+  handles(kind: Kind, namespace?: string): Handle[] {
+    const { source } = this.#shared
+    if (this.mayList(kind, namespace)) return [...source.list(kind, namespace)]
+    if (namespace !== undefined || kind.scope !== 'Namespaced') return []
+    const allowed = [...source.list(Namespace)].filter(({ name }) => this.mayList(kind, name))
+    return allowed.flatMap(({ name }) => [...source.list(kind, name)])
+  }
+
+  count(kind: Kind): number {
+    return this.mayList(kind) ? this.#shared.source.count(kind) : this.handles(kind).length
+  }
+
+  /** Keeps the parsed objects, so use it only for kinds with few objects, or with a limit. */
+  list<T = ApiObject>(kind: Kind, namespace?: string, limit?: number): readonly Readonly<T>[] {
+    return this.once(`list ${kind.key} ${namespace} ${limit}`, () =>
+      this.handles(kind, namespace)
+        .slice(0, limit)
+        .map((handle) => this.#parse(handle) as T),
+    )
+  }
+
+  /** Parses all objects of a kind without keeping them. */
+  async scan<T>(kind: Kind): Promise<Readonly<T>[]> {
+    const objects: T[] = []
+    await forEachSliced(this.handles(kind), (handle) => void objects.push(this.#shared.source.read(handle) as T))
+    return objects
+  }
+
+  /** Not filtered by permission: check `mayList` before reporting anything from it. */
+  index(kind: Kind, grouping: Grouping, namespace?: string): Promise<ObjectIndex> {
+    const key = `index ${kind.key} ${grouping.name} ${namespace}`
+    return this.once(key, () => this.#shared.indexes.get(kind, grouping, namespace))
+  }
+
+  async group<T>(kind: Kind, grouping: Grouping, group: string, namespace?: string): Promise<Readonly<T>[]> {
+    return this.#readListable(kind, (await this.index(kind, grouping, namespace)).keys(group))
+  }
+
+  /** The objects in all of the selector's label groups. An empty selector matches nothing. */
+  async select<T>(
+    kind: Kind,
+    grouping: Grouping,
+    selector: Readonly<Record<string, string>>,
+    namespace?: string,
+  ): Promise<Readonly<T>[]> {
+    if (!this.mayList(kind, namespace)) return []
+    const index = await this.index(kind, grouping, namespace)
+    const [smallest = [], ...others] = labelGroups(selector)
+      .map((group) => index.keys(group))
+      .sort((a, b) => a.size - b.size)
+    return this.#read(kind, [...smallest].filter((key) => others.every((keys) => keys.has(key))).sort())
+  }
+
+  /** The objects that may be unhealthy, in one namespace or in all. */
+  async suspects<T = ApiObject>(kind: Kind, namespace?: string): Promise<Readonly<T>[]> {
+    const index = await this.index(kind, bySuspicion)
+    const groups = kind.scope !== 'Namespaced' ? [NO_NAMESPACE] : namespace ? [namespace] : [...index.groups.keys()]
+    const found: Readonly<T>[] = []
+    const keys = groups.flatMap((group) => [...index.keys(group)]).sort()
+    await forEachSliced(keys, (key) => void found.push(...this.#readListable<T>(kind, [key])))
+    return found
+  }
+
+  /** The message of the object's latest Warning Event that `accept` takes. */
+  async warning({ metadata }: Subject, accept: (event: Readonly<Event>) => boolean): Promise<string | undefined> {
+    const namespace = metadata.namespace ?? EVENT_NAMESPACE
+    const events = await this.group<Event>(Event, byWarnedObject, metadata.uid ?? '', namespace)
+    const timeOf = (event: Readonly<Event>) => Date.parse(event.lastTimestamp ?? event.eventTime ?? '') || 0
+    return events
+      .filter(accept)
+      .sort((a, b) => timeOf(a) - timeOf(b))
+      .at(-1)?.message
+  }
+
+  #readListable<T>(kind: Kind, keys: Iterable<string>): Readonly<T>[] {
+    const isListable = (key: string) =>
+      this.mayList(kind, kind.scope === 'Namespaced' ? key.slice(0, key.indexOf('/')) : undefined)
+    return this.#read(kind, [...keys].filter(isListable))
+  }
+
+  #read<T>(kind: Kind, keys: readonly string[]): Readonly<T>[] {
+    return keys.flatMap((key) => {
+      const handle = this.#shared.source.find(kind, key)
+      return handle ? [this.#parse(handle) as T] : []
+    })
+  }
+
+  #parse(handle: Handle): ApiObject {
+    const { parsed, source } = this.#shared
+    const object = parsed.get(handle) ?? source.read(handle)
+    parsed.set(handle, object)
+    return object
+  }
+}

@@ -1,0 +1,65 @@
+/** What the diagnosis needs from its host: the API server, or the CLI when the server predates the diagnosis API. */
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import type { FleetReport, ObjectQuery, ObjectReport } from './report.ts'
+
+/** A handle to one version of an object. */
+export interface Handle {
+  /** `<namespace or ->/<name>` */
+  readonly key: string
+  readonly name: string
+  readonly namespace: string | undefined
+}
+
+/** Read access to all objects. The partial reads exist because parsing every object of a large fleet takes seconds. */
+export interface ObjectSource {
+  kinds(): readonly Kind[]
+  count(kind: Kind): number
+  list(kind: Kind, namespace?: string): Iterable<Handle>
+  find(kind: Kind, key: string): Handle | undefined
+  read(handle: Handle): ApiObject
+  readStatus(handle: Handle): unknown
+  labelsOf(handle: Handle): Readonly<Record<string, string>> | undefined
+  /** Whether the object's JSON contains the text. */
+  contains(handle: Handle, text: string): boolean
+  revision(): bigint
+  /** The keys that changed after `revision`, or undefined if they are no longer known. */
+  changedSince(kind: Kind, revision: bigint): readonly string[] | undefined
+}
+
+/** Without a name, asks about listing. Without a namespace, asks about all namespaces. */
+export type MayRead = (kind: Kind, namespace?: string, name?: string) => boolean
+
+/** What one API server knows about its own host. */
+export interface ServerStatus {
+  readonly name: string
+  readonly version: string
+  /** The file system of the data directory. */
+  readonly disk?: { readonly path: string; readonly freeBytes: number; readonly totalBytes: number } | undefined
+  readonly certificates: readonly { readonly file: string; readonly validFrom: string; readonly validTo: string }[]
+}
+
+export interface ControlPlaneState {
+  /** The server that answers comes first. */
+  readonly servers: readonly ServerStatus[]
+  /** The addresses of the servers that publish no status, because they run an older release. */
+  readonly olderServers: readonly string[]
+  readonly storeFailures: readonly { readonly reason: string; readonly message: string }[]
+}
+
+export interface Viewer {
+  readonly mayRead: MayRead
+  /** Undefined if the caller may not see the servers' state. Never rejects. */
+  readonly controlPlane: (() => Promise<ControlPlaneState>) | undefined
+}
+
+/** Keeps indexes of its source between calls, and does no work between them. */
+export interface Diagnostician {
+  fleet(viewer: Viewer): Promise<FleetReport>
+  objects(viewer: Viewer, query: ObjectQuery): Promise<ObjectReport>
+}
+
+export type LoadDiagnostician = (source: ObjectSource) => Promise<Diagnostician>
+
+export function keyOf(namespace: string | undefined, name: string): string {
+  return `${namespace ?? '-'}/${name}`
+}
