@@ -1,6 +1,7 @@
 /** Unit commands, modeled on systemctl and fleetctl. */
 import type { Command } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
+import { addStatus, addWhy } from '../status/commands.ts'
 import { type Io, processIo } from '../terminal/io.ts'
 import type { DesiredState } from './desired-state.ts'
 
@@ -15,25 +16,6 @@ export function addUnitCommands(program: Command, io: Io = processIo): void {
   addRestart(program, io)
   addKill(program, io)
   addDesiredStates(program, io)
-}
-
-function addStatus(program: Command, io: Io): void {
-  const command = withKubeconfig(
-    program.command('status').description('show a summary of the fleet, or the status of units'),
-  )
-    .argument('[unit...]', 'unit names; ".service" is optional')
-    .option('-n, --lines <count>', 'number of log lines to show', '10')
-    .option('--all', 'show all instances of a set instead of the first 20')
-    .option('-o, --output <format>', 'output format: json')
-    .action((units, options) =>
-      runClient(io, options, async (session) => (await import('../status/status.ts')).status(session, units, options)),
-    )
-  withExamples(command, [
-    'flotilla status',
-    'flotilla status web.service',
-    'flotilla status web@.service --all',
-    'flotilla status -o json',
-  ])
 }
 
 function addTop(program: Command, io: Io): void {
@@ -80,25 +62,6 @@ function addJournal(program: Command, io: Io): void {
     'flotilla journal web@.service -f              all current and future instances',
     'flotilla journal web --since 10m -o cat | grep error',
     'flotilla journal machine/m1 -f',
-  ])
-}
-
-function addWhy(program: Command, io: Io): void {
-  const command = withKubeconfig(
-    program
-      .command('why')
-      .description('explain the state of a unit, pod, Service, Ingress or machine and suggest a fix'),
-  )
-    .argument('<object>', 'unit/NAME, machine/NAME, a unit name, or pod/, service/ or ingress/[NAMESPACE/]NAME')
-    .action((object, options) =>
-      runClient(io, options, async (session) => (await import('../why/why.ts')).why(session, object)),
-    )
-  withExamples(command, [
-    'flotilla why web.service',
-    'flotilla why pod/default/web',
-    'flotilla why service/web                      trace the path to its endpoints',
-    'flotilla why ingress/web                      check its hosts, certificates and Services',
-    'flotilla why machine/m1',
   ])
 }
 
