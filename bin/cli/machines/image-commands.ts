@@ -14,6 +14,7 @@ export function addImageCommands(program: Command, io: Io = processIo): void {
   withExamples(command, [
     'docker save web:1 -o web.tar',
     'flotilla image load web.tar',
-    'flotilla image load web.tar --machine m1',
+    'flotilla image load web.tar --machine m1 m2',
+    'flotilla image load --machine m1 web.tar',
   ])
 }
