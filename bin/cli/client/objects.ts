@@ -1,6 +1,7 @@
 /** Reads objects and tables from the API and renders them as YAML, JSON or names. */
 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { toYaml } from '../../../lib/encoding/yaml.ts'
 import type { Row, Table } from '../terminal/table.ts'
@@ -34,6 +35,15 @@ export async function readObject(
 ): Promise<ApiObject> {
   const { value } = await api.request('GET', objectPath(type, name, namespace), { ...(signal && { signal }) })
   return value as ApiObject
+}
+
+export async function readObjectIfExists(...call: Parameters<typeof readObject>): Promise<ApiObject | undefined> {
+  try {
+    return await readObject(...call)
+  } catch (error) {
+    if (isApiError(error, 404)) return undefined
+    throw error
+  }
 }
 
 export async function listObjects(

@@ -5,15 +5,21 @@ import { type Api, openApi } from '../client/api.ts'
 import type { KubeconfigChoice } from '../client/kubeconfig.ts'
 import {
   collectionPath,
+  DAEMON_SETS,
+  DEPLOYMENTS,
   discover,
+  knownType,
   MACHINES,
   NAMESPACES,
   PODS,
+  REPLICA_SETS,
   type ResourceType,
   resolveTypes,
   SERVICES,
+  STATEFUL_SETS,
   UNITS,
   UPDATE_POLICIES,
+  WORKLOAD_TYPES,
 } from '../client/resources.ts'
 import type { Io } from '../terminal/io.ts'
 import { type CommandDescription, describeProgram } from './scripts.ts'
@@ -70,10 +76,8 @@ async function candidatesOf(
       return await kindsAndNames(requestContext, before, current)
     case 'watch':
       return before.length > 1 ? [] : await kindsAndNames(requestContext, before, current)
-    case 'status':
     case 'cat':
     case 'reload':
-    case 'restart':
     case 'kill':
     case 'start':
     case 'stop':
@@ -81,7 +85,15 @@ async function candidatesOf(
     case 'unload':
       return await namesOf(requestContext, UNITS)
     case 'journal':
-      return await pairs(requestContext, current, ['machine'], UNITS)
+    case 'logs':
+      return await references(requestContext, current, RUNNING)
+    case 'restart':
+      return await references(requestContext, current, RESTARTABLE)
+    case 'status':
+      return await references(requestContext, current, EXPLAINED)
+    case 'history':
+    case 'undo':
+      return before.length > 0 ? [] : await references(requestContext, current, await editedKinds(requestContext))
     case 'drain':
       return before.length > 0 ? [] : await namesOf(requestContext, MACHINES)
     case 'cordon':
@@ -91,9 +103,9 @@ async function candidatesOf(
     case 'update':
       return await namesOf(requestContext, UPDATE_POLICIES)
     case 'why':
-      return before.length > 0 ? [] : await completeWhy(requestContext, current)
+      return before.length > 0 ? [] : await references(requestContext, current, EXPLAINED)
     case 'top':
-      return before.length > 0 ? [] : ['machines', 'pods', 'units']
+      return [...(before.length > 0 ? [] : TOP_LISTS), ...(await references(requestContext, current, RUNNING))]
     case 'exec':
       return before.length > 0 ? [] : await pairs(requestContext, current, ['unit'], MACHINES)
     default:
@@ -127,24 +139,39 @@ async function pairs(
   return type ? await prefixedNames(requestContext, type, kind) : []
 }
 
-const DEFAULT_NAMESPACE = 'default'
-const EXPLAINED = [UNITS, MACHINES, PODS, SERVICES]
+const singulars = (types: readonly ResourceType[]): string[] => types.map(({ singular }) => singular)
 
-/** Arguments of `why`: a unit name, `kind/name`, or `kind/namespace/name`. */
-async function completeWhy(requestContext: RequestContext, current: string): Promise<string[]> {
+const RUNNING = singulars([UNITS, MACHINES, PODS, SERVICES, ...WORKLOAD_TYPES])
+const RESTARTABLE = singulars([UNITS, PODS, DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS])
+const EXPLAINED = [...RUNNING, 'ingress', 'persistentvolumeclaim', 'persistentvolume', 'updatepolicy']
+const TOP_LISTS = [MACHINES, PODS, UNITS, ...WORKLOAD_TYPES].map(({ plural }) => plural)
+
+async function editedKinds({ api, signal }: RequestContext): Promise<string[]> {
+  const types = await discover(api, { signal })
+  return [...new Set(singulars(types.filter(({ group }) => group !== 'metrics.k8s.io')))]
+}
+
+/** A unit name, `kind/name`, or `kind/namespace/name`. `kinds` are offered before the first slash. */
+async function references(
+  requestContext: RequestContext,
+  current: string,
+  kinds: readonly string[],
+): Promise<string[]> {
+  const { api, signal } = requestContext
   const [kind = '', ...rest] = current.split('/')
+  // Users who may not list units still get the kinds.
   if (rest.length === 0)
-    return [...(await namesOf(requestContext, UNITS)), ...EXPLAINED.map(({ singular }) => `${singular}/`)]
-  const type = only(EXPLAINED, kind)
+    return [...(await namesOf(requestContext, UNITS).catch(() => [])), ...kinds.map((each) => `${each}/`)]
+  const type = knownType(kind) ?? only(await discover(api, { signal }), kind)
   if (!type.namespaced) return await prefixedNames(requestContext, type, kind)
   const [namespace] = rest
   if (rest.length > 1) return await prefixedNames(requestContext, type, `${kind}/${namespace}`, namespace)
   const [names, namespaces] = await Promise.all([
-    prefixedNames(requestContext, type, kind, DEFAULT_NAMESPACE),
+    prefixedNames(requestContext, type, kind),
     // Users who may not list namespaces still get the names.
     namesOf(requestContext, NAMESPACES).catch(() => []),
   ])
-  return [...names, ...namespaces.filter((each) => each !== DEFAULT_NAMESPACE).map((each) => `${kind}/${each}/`)]
+  return [...names, ...namespaces.filter((each) => each !== api.namespace).map((each) => `${kind}/${each}/`)]
 }
 
 function only(types: readonly ResourceType[], word: string): ResourceType {

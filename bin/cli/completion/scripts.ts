@@ -17,19 +17,19 @@ export interface CommandDescription {
   readonly choices: readonly string[]
 }
 
-/** Hidden commands and options stay hidden. */
+/** Hidden commands and options stay hidden. An alias is described as a command of its own. */
 export function describeProgram(program: Command): CommandDescription[] {
   return program
     .createHelp()
     .visibleCommands(program)
     .filter((command) => command.name() !== 'help')
-    .map(describeCommand)
+    .flatMap((command) => [command.name(), ...command.aliases()].map((name) => describeCommand(command, name)))
 }
 
-function describeCommand(command: Command): CommandDescription {
+function describeCommand(command: Command, name: string): CommandDescription {
   const help = command.createHelp()
   return {
-    name: command.name(),
+    name,
     description: command.description(),
     options: help.visibleOptions(command).flatMap(({ long, short, description, required, flags }) => {
       if (!long) return []

@@ -1,5 +1,5 @@
 /**
- * Reads and formats the log of one unit or machine. After any disconnect, reading resumes from the last line's cursor.
+ * Reads and formats the log of one unit, container or machine. After a disconnect, reading resumes at its cursor.
  */
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
@@ -13,16 +13,24 @@ import { MACHINES, objectPath, UNITS } from '../client/resources.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
 import { holderOf } from '../units/units.ts'
+import { type Container, readContainerLog } from './pod-log.ts'
 
 export interface JournalLine extends JournalEntry {
   readonly machine: string
-  /** The Unit object's name; absent in a machine's own journal. */
+  /** The Unit object's name; absent for a pod and in a machine's own journal. */
   readonly unit?: string
+  readonly namespace?: string
+  readonly pod?: string
+  readonly container?: string
 }
 
 export interface Source {
-  /** Absent for a machine's whole journal. */
+  /** With neither `unit` nor `container`, the source is a machine's whole journal. */
   readonly unit?: string
+  /** Replaced as the pod's status changes. */
+  container?: Container
+  /** Set when the pod is gone. Its log is not reopened, because the name may belong to a new pod. */
+  isDeleted?: boolean
   readonly machine: string
   /** The cursor of the last line returned. */
   cursor: string | undefined
@@ -48,11 +56,21 @@ const NOTED_BREAK = 2
 /** A followed log sends a keepalive every 10 s; a plain read may first search for a while. */
 const SILENCE_MS = { followed: 45_000, read: 180_000 }
 
-export function sourceName({ unit, machine }: Source): string {
+/** A unit's name, `pod/NAMESPACE/NAME` or `machine/NAME`. */
+export function subjectName({ unit, container, machine }: Source): string {
+  return unit ?? (container ? `pod/${container.namespace}/${container.pod}` : `machine/${machine}`)
+}
+
+export function sourceName(source: Source): string {
+  const { unit, container, machine } = source
+  if (container) return `${subjectName(source)} (${container.name}) on ${machine}`
   return unit === undefined ? machine : `${unit} on ${machine}`
 }
 
-/** Yields batches of lines until the log ends or the signal aborts. Rejects on a permanent error. */
+/**
+ * Yields batches of lines until the log ends or the signal aborts. A followed log ends only when its container has
+ * exited. Rejects on a permanent error.
+ */
 export async function* readSource(
   api: Api,
   source: Source,
@@ -61,16 +79,20 @@ export async function* readSource(
   const { follow, signal, onNotice } = options
   const backoff = createBackoff({ firstMs: 100, maxMs: 3_000 })
   const state = { breaks: 0, hasOpened: false }
-  while (!signal.aborted) {
+  const onOpen = (): void => {
+    if (state.breaks >= NOTED_BREAK) onNotice('connected again')
+    Object.assign(state, { breaks: 0, hasOpened: true })
+  }
+  while (!signal.aborted && !source.isDeleted) {
     try {
-      for await (const texts of openLog(api, source, options, state)) {
+      const { container } = source
+      for await (const lines of openLog(api, source, options, onOpen)) {
         if (signal.aborted) return
-        const lines = decodeLines(source, texts)
         if (lines.length === 0) continue
         backoff.reset()
         yield lines
       }
-      if (!follow) return
+      if (!follow || hasExited(container, source)) return
     } catch (error) {
       if (signal.aborted) return
       recordDisconnect(source, error, options, state)
@@ -80,17 +102,35 @@ export async function* readSource(
   }
 }
 
+/** Whether the container had exited before it was read, and has not restarted since. */
+function hasExited(read: Container | undefined, { container }: Source): boolean {
+  return read?.isRunning === false && read.id === container?.id
+}
+
+function openLog(
+  api: Api,
+  source: Source,
+  options: ReadOptions,
+  onOpen: () => void,
+): AsyncIterable<readonly JournalLine[]> {
+  const { container } = source
+  return container
+    ? readContainerLog(api, source, container, options, onOpen)
+    : readJournal(api, source, options, onOpen)
+}
+
 interface State {
   breaks: number
   hasOpened: boolean
 }
 
-async function* openLog(
+async function* readJournal(
   api: Api,
-  { unit, machine, cursor, notBeforeUs }: Source,
+  source: Source,
   { follow, lines, signal, onNotice }: ReadOptions,
-  state: State,
-): AsyncGenerator<readonly string[]> {
+  onOpen: () => void,
+): AsyncGenerator<readonly JournalLine[]> {
+  const { unit, machine, cursor, notBeforeUs } = source
   const path = unit === undefined ? objectPath(MACHINES, machine) : objectPath(UNITS, unit)
   const query = {
     output: 'json',
@@ -101,9 +141,9 @@ async function* openLog(
   }
   const silenceMs = follow ? SILENCE_MS.followed : SILENCE_MS.read
   const body = await api.stream(`${path}/log`, { query, signal, silenceMs })
-  if (state.breaks >= NOTED_BREAK) onNotice('connected again')
-  Object.assign(state, { breaks: 0, hasOpened: true })
-  yield* lineBatches(body, MAX_LINE_BYTES, () => onNotice(`skipped a line of more than ${MAX_LINE_BYTES} bytes`))
+  onOpen()
+  const onTooLong = (): void => onNotice(`skipped a line of more than ${MAX_LINE_BYTES} bytes`)
+  for await (const texts of lineBatches(body, MAX_LINE_BYTES, onTooLong)) yield decodeLines(source, texts)
 }
 
 function decodeLines(source: Source, texts: readonly string[]): JournalLine[] {
@@ -133,7 +173,7 @@ interface RenderOptions {
   readonly output: string
   readonly isTerminal: boolean
   readonly isColoured: boolean
-  /** Lines come from more than one unit. */
+  /** Lines come from more than one unit or pod. */
   readonly isMixed: boolean
 }
 
@@ -156,7 +196,7 @@ export function lineRenderer({
       return (line) => `${clean(line).message}\n`
     case 'short':
       return (line) => {
-        const source = isMixed && line.unit !== undefined ? `${line.machine} ${line.unit}` : line.machine
+        const source = isMixed ? originOf(line) : line.machine
         return renderLine(clean(line), source, (host) => colour(line, host))
       }
     default:
@@ -164,11 +204,16 @@ export function lineRenderer({
   }
 }
 
+function originOf({ machine, unit, namespace, pod }: JournalLine): string {
+  if (pod !== undefined) return `${machine} pod/${namespace}/${pod}`
+  return unit === undefined ? machine : `${machine} ${unit}`
+}
+
 /** Assigns each source a color, cycling through the palette. */
 function colours(): (line: JournalLine, text: string) => string {
   const given = new Map<string, number>()
-  return ({ machine, unit = '' }, text) => {
-    const key = `${machine} ${unit}`
+  return (line, text) => {
+    const key = originOf(line)
     const code = given.get(key) ?? COLOURS[given.size % COLOURS.length] ?? 0
     if (given.size < MAX_REMEMBERED) given.set(key, code)
     return `\u001b[${code}m${text}\u001b[0m`

@@ -1,11 +1,15 @@
 /** `flotilla journal`: prints stored lines by time, then optionally follows. */
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { type Api, describeFailure } from '../client/api.ts'
 import type { Session } from '../client/session.ts'
 import { mapConcurrentlyInOrder, plain } from '../terminal/output.ts'
-import { holderOf } from '../units/units.ts'
-import { findUnits, followLogs, MAX_OPEN, resolveLogSubjects, type Subjects } from './journal-follow.ts'
+import { listMembers } from '../workloads/members.ts'
+import { followLogs, MAX_OPEN } from './journal-follow.ts'
 import { mergeByTime, newestLines } from './journal-merge.ts'
 import { type JournalLine, lineRenderer, readSource, type Source, sourceName } from './journal-source.ts'
+import { resolveLogSubjects, type Subjects, sourcesOf, uniqueMembers } from './journal-subjects.ts'
+import { containerCursorUs, toContainerCursor } from './pod-log.ts'
 import { parseSinceMs } from './since.ts'
 
 export interface JournalOptions {
@@ -14,6 +18,7 @@ export interface JournalOptions {
   readonly since?: string
   readonly afterCursor?: string
   readonly selector?: string
+  readonly container?: string
   readonly output: string
 }
 
@@ -27,37 +32,52 @@ export async function journal(session: Session, words: readonly string[], option
     throw new Error('--after-cursor cannot be combined with --since or -n')
   const lines = linesOf(options)
   const notBeforeUs = options.since === undefined ? 0 : parseSinceMs(options.since, Date.now()) * 1_000
-  const subjects = await resolveLogSubjects(api, words, options.selector, signal)
-  const { units, versions } = await findUnits(api, subjects.selections, signal)
+  const subjects = await resolveLogSubjects(session, words, options)
+  const listings = await Promise.all(subjects.selections.map((selection) => listMembers(session, selection)))
+  const members = uniqueMembers(listings)
+  checkContainerName(members, options.container)
   const sources = [
-    ...subjects.machines.map((machine): Source => ({ machine, cursor: options.afterCursor, notBeforeUs })),
-    ...units.flatMap((unit): Source[] => {
-      const machine = holderOf(unit)
-      return machine ? [{ unit: unit.metadata.name, machine, cursor: options.afterCursor, notBeforeUs }] : []
-    }),
-  ]
+    ...subjects.machines.map((machine): Source => ({ machine, cursor: undefined, notBeforeUs: 0 })),
+    ...members.flatMap((member) => sourcesOf(member, subjects)),
+  ].map((source) => startAt({ ...source, notBeforeUs }, options.afterCursor))
   const follow = options.follow === true
-  if (!follow && sources.length === 0) throw new Error(nothingRuns(words))
+  if (!follow && sources.length === 0) throw new Error(nothingRuns(words, subjects))
   const print = printer(session, options.output, isMixed(subjects, sources))
   const onNotice = (text: string): void => out.note(`-- ${text} --`)
   const request: Reading = { api, sources, lines, onNotice, signal, isStrict: sources.length === 1 }
   const isWhole = await printStoredLines(request, print)
   if (!follow) return isWhole ? 0 : 1
-  for await (const batch of followLogs(api, { subjects, versions, sources, signal, onNotice })) await print(batch)
+  for await (const batch of followLogs(api, { subjects, listings, sources, signal, onNotice })) await print(batch)
   return 0
 }
 
-function nothingRuns(words: readonly string[]): string {
+/** A cursor of one kind of log positions the other kind by its time. */
+function startAt(source: Source, cursor: string | undefined): Source {
+  if (cursor === undefined) return source
+  if (source.container) return { ...source, cursor: toContainerCursor(cursor) }
+  const timeUs = containerCursorUs(cursor)
+  return timeUs === undefined ? { ...source, cursor } : { ...source, notBeforeUs: timeUs + 1 }
+}
+
+function checkContainerName(members: readonly ApiObject[], wanted: string | undefined): void {
+  const names = members.flatMap((member) => {
+    const { initContainers = [], containers = [], ephemeralContainers = [] } = (member as Pod).spec
+    return [...initContainers, ...containers, ...ephemeralContainers].map(({ name }) => name)
+  })
+  if (wanted !== undefined && names.length > 0 && !names.includes(wanted))
+    throw new Error(`no selected pod has a container "${wanted}"; available: ${[...new Set(names)].join(', ')}`)
+}
+
+function nothingRuns(words: readonly string[], { selections }: Subjects): string {
   const [word] = words
-  return word ? `${words.join(', ')} is not on any machine: flotilla why ${word}` : 'no unit matches the selector'
+  if (word === undefined) return 'no unit matches the selector; for pods, name a workload, such as deployment/shop'
+  const isUnits = selections.every(({ type }) => type.kind === 'Unit')
+  const state = isUnits ? 'is not on any machine' : 'has no container that has started'
+  return `${words.join(', ')} ${state}: flotilla why ${word}`
 }
 
 function isMixed({ selections, machines }: Subjects, sources: readonly Source[]): boolean {
-  return (
-    sources.length > 1 ||
-    selections.length + machines.length > 1 ||
-    selections.some(({ single }) => single === undefined)
-  )
+  return sources.length > 1 || selections.length + machines.length > 1 || selections.some(({ isSingle }) => !isSingle)
 }
 
 type Print = (lines: readonly JournalLine[]) => Promise<void>
@@ -91,7 +111,9 @@ interface Reading {
 /** Returns false if any log could not be read. */
 async function printStoredLines(reading: Reading, print: Print): Promise<boolean> {
   const { sources, lines } = reading
-  if (lines !== undefined && sources.length > 1) return await readTails(reading, lines, print)
+  // A container's log can span two instances, and each returns the requested number of lines.
+  if (lines !== undefined && (sources.length > 1 || sources[0]?.container))
+    return await readTails(reading, lines, print)
   if (sources.length > MAX_OPEN)
     throw new Error(
       `${sources.length} logs selected; pass -n or select fewer (at most ${MAX_OPEN} can be read in full)`,

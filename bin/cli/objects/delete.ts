@@ -2,10 +2,10 @@
 
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { ApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { describeFailure } from '../client/api.ts'
-import { listObjects, readObject } from '../client/objects.ts'
+import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import {
   discover,
   objectPath,
@@ -163,16 +163,11 @@ async function waitUntilGone(
   endMs: number,
 ): Promise<string | undefined> {
   for (let pauseMs = FIRST_POLL_MS; ; pauseMs = Math.min(pauseMs * 2, MAX_POLL_MS)) {
-    const object = await readObject(api, type, name, { namespace, signal }).catch(ignoreNotFound)
+    const object = await readObjectIfExists(api, type, name, { namespace, signal })
     if (object === undefined || (uid !== undefined && object.metadata.uid !== uid)) return undefined
     if (performance.now() >= endMs) return describePendingDeletion(type, object)
     if (!(await sleep(systemClock, Math.min(pauseMs, endMs - performance.now()), signal))) return undefined
   }
-}
-
-function ignoreNotFound(error: unknown): undefined {
-  if (error instanceof ApiError && error.code === 404) return undefined
-  throw error
 }
 
 function describePendingDeletion(type: ResourceType, { metadata }: ApiObject): string {

@@ -1,13 +1,19 @@
 /** `flotilla top`: current CPU and memory usage. */
+import { isTerminal } from '../../../controllers/pod-state.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { NodeMetrics, PodMetrics, UnitMetrics } from '../../../crds/machine/resource-metrics.ts'
-import { listObjects, type Selection } from '../client/objects.ts'
-import { MACHINES, type ResourceType } from '../client/resources.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { listObjects, readObject, type Selection } from '../client/objects.ts'
+import { parseReference, type Reference } from '../client/reference.ts'
+import { knownType, MACHINES, PODS, type ResourceType } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
 import { runLiveView } from '../terminal/live-view.ts'
 import { type Row, tablePrinter } from '../terminal/table.ts'
+import { asUnit, holderOf } from '../units/units.ts'
+import { controllerOf, hasPods, listIntermediateOwners, readMembers } from '../workloads/members.ts'
 
 interface TopOptions {
   readonly sortBy: string
@@ -20,6 +26,8 @@ interface TopOptions {
 
 /** Fields that the machine does not report are absent. */
 interface UsageRow {
+  /** `Pod` or `Unit`, where both can appear. */
+  readonly kind?: string
   readonly name: string
   readonly namespace?: string
   readonly machine?: string
@@ -30,6 +38,8 @@ interface UsageRow {
   readonly cpuPercent?: number
   readonly memoryPercent?: number
   readonly tasks?: number
+  /** For a workload: the number of pods that report their usage. */
+  readonly pods?: number
 }
 
 interface Subject {
@@ -38,8 +48,8 @@ interface Subject {
   cells(used: UsageRow): readonly unknown[]
 }
 
-export async function top(session: Session, word: string, options: TopOptions): Promise<number> {
-  const subject = subjectOf(word)
+export async function top(session: Session, words: readonly string[], options: TopOptions): Promise<number> {
+  const subject = subjectOf(words, options, options.namespace ?? session.api.namespace)
   const compare = ORDERS.get(options.sortBy)
   if (compare === undefined) throw new Error(`unknown --sort-by value "${options.sortBy}"; use cpu, memory or name`)
   if (options.output !== undefined && options.output !== 'json')
@@ -112,12 +122,118 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
   },
 }
 
-/** `machine` and `nodes` mean machines, too. */
-function subjectOf(word: string): Subject {
-  const plural = word.replace(/s?$/, 's').replace(/^nodes$/, 'machines')
-  const subject = Object.hasOwn(SUBJECTS, plural) ? SUBJECTS[plural] : undefined
-  if (subject === undefined) throw new Error(`cannot show usage of "${word}"; use machines, units or pods`)
-  return subject
+/** Accepts `KIND`, `KIND NAME…` and references. */
+function subjectOf([first = 'machines', ...rest]: readonly string[], options: TopOptions, namespace: string): Subject {
+  const type = knownType(withoutNodes(first))
+  if (type && rest.length === 0) {
+    const subject = hasPods(type) ? workloadTotals(type) : SUBJECTS[type.plural]
+    if (subject === undefined) throw unknownSubject(first)
+    return subject
+  }
+  if (options.selector !== undefined || options.allNamespaces)
+    throw new Error('-l and -A apply to a kind, such as "pods", and cannot be combined with names')
+  const words = type ? rest.map((name) => `${first}/${name}`) : [first, ...rest]
+  const references = words.map((word) => {
+    const reference = parseReference(withoutNodes(word), namespace)
+    if (reference === undefined) throw unknownSubject(word)
+    return reference
+  })
+  const machines = references.filter((reference) => reference.type === MACHINES)
+  if (machines.length === 0) return memberUsage(references, words)
+  if (machines.length < references.length) throw new Error('machines cannot be combined with other kinds')
+  return namedMachines(machines.map(({ name }) => name))
+}
+
+function withoutNodes(word: string): string {
+  return word.replace(/^nodes?(?=\/|$)/, 'machines')
+}
+
+function unknownSubject(word: string): Error {
+  return new Error(
+    `cannot show usage of "${word}"; use machines, units or pods, a workload kind such as deployments, or KIND/NAME`,
+  )
+}
+
+function namedMachines(names: readonly string[]): Subject {
+  const read: Subject['read'] = async (session, selection) => {
+    await Promise.all(names.map((name) => readObject(session.api, MACHINES, name, selection)))
+    return (await readMachines(session, selection)).filter(({ name }) => names.includes(name))
+  }
+  return { ...(SUBJECTS.machines as Subject), read }
+}
+
+/** One row for each workload of a kind, with the sum of its pods. */
+function workloadTotals(type: ResourceType): Subject {
+  const read: Subject['read'] = async (session, selection) => {
+    const { api } = session
+    const { namespace, signal = session.signal } = selection
+    const [workloads, pods, owners, usage] = await Promise.all([
+      listObjects(api, type, selection),
+      listObjects(api, PODS, { namespace, signal }),
+      listIntermediateOwners({ api, signal }, type.kind, namespace),
+      readPods(session, { namespace, signal }).then(indexByName),
+    ])
+    const totals = new Map(workloads.items.map(({ metadata }) => [metadata.uid, { cpu: 0, memoryBytes: 0, pods: 0 }]))
+    for (const { metadata } of pods.items) {
+      const owner = controllerOf(metadata)?.uid
+      const [total, used] = [totals.get(owners.get(owner) ?? owner), usage.get(nameKey(metadata))]
+      if (total === undefined || used === undefined) continue
+      total.cpu += used.cpu ?? 0
+      total.memoryBytes += used.memoryBytes ?? 0
+      total.pods++
+    }
+    return workloads.items.map(({ metadata: { name, namespace = '', uid } }) => ({
+      name,
+      namespace,
+      ...totals.get(uid),
+    }))
+  }
+  return {
+    columns: ['Namespace', 'Name', 'Pods', 'CPU', 'Memory'],
+    read,
+    cells: (used) => [used.namespace, used.name, used.pods, cpuText(used), memoryText(used)],
+  }
+}
+
+/** One row for each pod and unit of the given objects, except for pods that have finished. */
+function memberUsage(references: readonly Reference[], words: readonly string[]): Subject {
+  const read: Subject['read'] = async (session, { signal = session.signal }) => {
+    const lists = references.map((reference, at) =>
+      readMembers({ api: session.api, signal }, reference).catch((error: unknown) => {
+        const word = words[at] ?? ''
+        // A bare word that names no unit was probably meant as a kind.
+        throw isApiError(error, 404) && !/[./]/.test(word) ? unknownSubject(word) : error
+      }),
+    )
+    const all = (await Promise.all(lists)).flat().filter((member) => !isTerminal(member as Pod))
+    const members = new Map(all.map((member) => [nameKey(member.metadata), member]))
+    const namespaces = [...new Set(all.map(({ metadata }) => metadata.namespace))]
+    const rows = namespaces.map((namespace) => (namespace ? readPods : readUnits)(session, { namespace, signal }))
+    const usage = indexByName((await Promise.all(rows)).flat())
+    return [...members].map(([key, member]) => {
+      const { name, namespace } = member.metadata
+      const machine = namespace ? (member as Pod).spec.nodeName : holderOf(asUnit(member))
+      return { kind: member.kind, name, ...given({ namespace, machine }), ...usage.get(key) }
+    })
+  }
+  return {
+    columns: ['Name', 'Machine', 'CPU', 'Memory'],
+    read,
+    cells: (used) => [
+      used.namespace ? `pod/${nameKey(used)}` : `unit/${used.name}`,
+      used.machine ?? '<none>',
+      cpuText(used),
+      memoryText(used),
+    ],
+  }
+}
+
+function nameKey({ namespace = '', name }: { readonly namespace?: string | undefined; readonly name: string }): string {
+  return `${namespace}/${name}`
+}
+
+function indexByName(rows: readonly UsageRow[]): ReadonlyMap<string, UsageRow> {
+  return new Map(rows.map((row) => [nameKey(row), row]))
 }
 
 async function readMachines({ api }: Session, { labelSelector, signal }: Selection): Promise<readonly UsageRow[]> {

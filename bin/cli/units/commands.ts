@@ -22,11 +22,11 @@ function addTop(program: Command, io: Io): void {
   const command = withKubeconfig(
     program.command('top').description('show CPU and memory usage; in a terminal, refreshes until you press q'),
   )
-    .argument('[what]', 'machines, units or pods', 'machines')
+    .argument('[what...]', 'machines (default), units, pods, a workload kind, or KIND/[NAMESPACE/]NAME')
     .option('--sort-by <what>', 'sort by cpu, memory or name', 'cpu')
     .option('-l, --selector <labels>', 'label selector, such as app=web')
-    .option('-n, --namespace <name>', 'namespace of the pods')
-    .option('-A, --all-namespaces', 'pods of all namespaces')
+    .option('-n, --namespace <name>', 'namespace of the pods or workloads')
+    .option('-A, --all-namespaces', 'pods or workloads of all namespaces')
     .option('--once', 'print once and exit, even in a terminal')
     .option('-o, --output <format>', 'output format: json')
     .action((what, options) =>
@@ -36,18 +36,24 @@ function addTop(program: Command, io: Io): void {
     'flotilla top',
     'flotilla top units --sort-by memory',
     'flotilla top pods -A',
+    'flotilla top deployments -A                  the total of each Deployment',
+    'flotilla top deployment/shop web@.service    their pods and instances',
     'flotilla top units --once | head -5',
   ])
 }
 
 function addJournal(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('journal').description('show the logs of units, sets and machines, merged by time'),
+    program.command('journal').alias('logs').description('show the logs of units, pods and machines, merged by time'),
   )
-    .argument('[what...]', 'units (".service" is optional), sets, or machine/NAME for a machine\'s whole journal')
-    .option('-f, --follow', 'stream new lines, following units that move')
+    .argument(
+      '[what...]',
+      'units (".service" is optional), KIND/[NAMESPACE/]NAME of pods, workloads or Services, or machine/NAME',
+    )
+    .option('-f, --follow', 'stream new lines, following units that move and pods that are replaced')
     .option('-n, --lines <count>', 'number of recent lines, or "all" (default: all; 10 with -f)')
     .option('-l, --selector <labels>', 'label selector for units, such as app=web')
+    .option('-c, --container <name>', 'show only this container of each pod (default: all)')
     .option('--since <when>', 'show entries since a time in journalctl syntax: 10m, "2026-12-18 13:00", yesterday')
     .option('--after-cursor <cursor>', 'show entries after this cursor (see -o json)')
     .option('-o, --output <format>', 'output format: short, json or cat (messages only)', 'short')
@@ -62,6 +68,8 @@ function addJournal(program: Command, io: Io): void {
     'flotilla journal web@.service -f              all current and future instances',
     'flotilla journal web --since 10m -o cat | grep error',
     'flotilla journal machine/m1 -f',
+    'flotilla logs deployment/shop db.service -f   pods and a unit in one stream',
+    'flotilla logs cronjob/billing/report -n 50    a CronJob in the namespace "billing"',
   ])
 }
 

@@ -77,6 +77,7 @@ test('bash completes commands, options, kinds and names with the generated scrip
   }
   assert.equal(await completed('flotilla jour'), ['journal'])
   assert.equal(await completed('flotilla journal --fo'), ['--follow'])
+  assert.equal(await completed('flotilla logs --fo'), ['--follow'])
   assert.equal(await completed('flotilla get names'), ['namespaces'])
   assert.equal(await completed('flotilla get namespaces def'), ['default'])
   assert.equal(await completed('flotilla get namespace/def'), ['namespace/default'])

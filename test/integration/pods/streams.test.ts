@@ -282,6 +282,16 @@ test('flotilla image load imports the images of an archive', async () => {
   assert.match(refused.stderr, /^m1: .+\nm2: .*machines.flotilla.dev "m2" not found\n$/)
 })
 
+test('flotilla logs shows every container of a pod, or a chosen one', async () => {
+  const logs = (line: string) => runCommand(`logs ${line}`.split(' '), { kubeconfig: machine.server.kubeconfigPath })
+  assert.match((await logs('pod/default/web')).stdout, /^(?=.* web: serving\n)(?=.* side: 20\n)/s)
+  assert.is((await logs('pod/web -c side -n 2 -o cat')).stdout, '19\n20\n')
+  assert.match((await logs('pod/web -c nope')).stderr, 'available: web, side')
+  assert.match((await logs('pod/waits')).stderr, 'has no container that has started')
+  // Its selector matches the pod, but it does not own it.
+  assert.is((await logs('deployment/web')).code, 1)
+})
+
 /** Opens the stream as the newest kubectl does, which CI may lack. */
 async function openSocket(path: string, protocol: string): Promise<WebSocket> {
   const kubeconfig = loadKubeconfig(machine.server.kubeconfigPath)

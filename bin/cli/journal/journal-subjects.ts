@@ -1,0 +1,113 @@
+/** Resolves the arguments of `flotilla journal` to logs, and watches the units and pods behind them. */
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { formatReference, resolveReference } from '../client/reference.ts'
+import { MACHINES, PODS } from '../client/resources.ts'
+import { retryTransient } from '../client/retry.ts'
+import { followChanges } from '../client/watch.ts'
+import { asUnit, holderOf } from '../units/units.ts'
+import {
+  type Client,
+  isSameType,
+  listMembers,
+  type Members,
+  selectMembers,
+  selectUnitsByLabel,
+} from '../workloads/members.ts'
+import type { Source } from './journal-source.ts'
+import { containersOf } from './pod-log.ts'
+
+export interface Subjects {
+  readonly machines: readonly string[]
+  readonly selections: readonly Members[]
+  /** Limits pods to the container of this name. */
+  readonly container: string | undefined
+}
+
+interface SubjectOptions {
+  /** Selects units only. */
+  readonly selector?: string
+  readonly container?: string
+}
+
+/** Rejects if an argument is invalid or a named object does not exist. */
+export async function resolveLogSubjects(
+  client: Client,
+  words: readonly string[],
+  { selector, container }: SubjectOptions,
+): Promise<Subjects> {
+  if (words.length === 0 && selector === undefined)
+    throw new Error('specify a unit, KIND/NAME or -l, for example: flotilla journal web deployment/shop -f')
+  const references = await Promise.all(words.map((word) => resolveReference(client, word)))
+  const machines = references.filter(({ type }) => isSameType(type, MACHINES) || type.kind === 'Node')
+  const others = references.filter((reference) => !machines.includes(reference))
+  const selections = (await Promise.all(others.map((reference) => selectMembers(client, reference)))).flat()
+  if (selector !== undefined) selections.push(selectUnitsByLabel(selector))
+  if (container !== undefined && !selections.some(({ type }) => type === PODS))
+    throw new Error('--container requires a pod or a workload, such as deployment/shop')
+  return { machines: [...new Set(machines.map(({ name }) => name))], selections, container }
+}
+
+/** A unit's name, or `pod/NAMESPACE/NAME`. */
+export function memberName({ kind, metadata: { namespace, name } }: ApiObject): string {
+  return kind === PODS.kind ? formatReference({ type: PODS, namespace, name }) : name
+}
+
+/** The logs of a unit or pod, from their beginning. Empty if it has not run anywhere. */
+export function sourcesOf(member: ApiObject, { container }: Subjects): Source[] {
+  const start = { cursor: undefined, notBeforeUs: 0 }
+  if (member.kind !== PODS.kind) {
+    const machine = holderOf(asUnit(member))
+    return machine ? [{ unit: member.metadata.name, machine, ...start }] : []
+  }
+  const pod = member as Pod
+  return containersOf(pod)
+    .filter(({ name }) => container === undefined || name === container)
+    .map((each) => ({ container: each, machine: pod.spec.nodeName ?? '', ...start }))
+}
+
+/** A selection's members at the resource version at which its watch starts. */
+export type Listing = Awaited<ReturnType<typeof listMembers>>
+
+/** Sorted by name, without duplicates. */
+export function uniqueMembers(listings: readonly Listing[]): ApiObject[] {
+  const found = new Map(listings.flatMap(({ items }) => items.map((item) => [memberName(item), item] as const)))
+  return [...found].toSorted(([a], [b]) => a.localeCompare(b, 'en', { numeric: true })).map(([, item]) => item)
+}
+
+interface MemberListener {
+  readonly see: (member: ApiObject) => void
+  readonly gone: (name: string) => void
+}
+
+/** Reports changes to a selection until aborted. Rejects on a permanent error. */
+export async function watchMembers(
+  client: Client,
+  selection: Members,
+  { items, resourceVersion }: Listing,
+  { see, gone }: MemberListener,
+): Promise<void> {
+  const { api, signal } = client
+  const { type, query, matches } = selection
+  const known = new Set(items.map(memberName))
+  const note = (member: ApiObject): void => {
+    known.add(memberName(member))
+    see(member)
+  }
+  const forget = (name: string): void => {
+    if (known.delete(name)) gone(name)
+  }
+  const relist = async (): Promise<string> => {
+    const list = await retryTransient(signal, () => listMembers(client, selection))
+    const names = new Set(list.items.map(memberName))
+    for (const name of known) if (!names.has(name)) forget(name)
+    for (const member of list.items) note(member)
+    return list.resourceVersion
+  }
+  const options = { ...query, accept: 'application/json', resourceVersion, relist, onConnection: () => {}, signal }
+  for await (const change of followChanges(api, type, options)) {
+    const member = { ...change.object, kind: type.kind } as ApiObject
+    if (change.type === 'DELETED') forget(memberName(member))
+    else if (await retryTransient(signal, async () => matches(member))) note(member)
+  }
+}
