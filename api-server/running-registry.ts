@@ -5,6 +5,7 @@ import { KINDS } from '../crds/index.ts'
 import { startAdmission } from './admission/index.ts'
 import type { Authorizer } from './auth/rbac/authorizer.ts'
 import { WebhookClient } from './backends/webhook-client.ts'
+import { runChangeExpiry } from './controllers/change-expiry.ts'
 import { runEventExpiry } from './controllers/event-expiry.ts'
 import { runQuotaStatus } from './controllers/quota-status.ts'
 import { createWebhookConverter } from './custom/conversion-webhook.ts'
@@ -57,7 +58,7 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
     log.fatal({ err: error }, 'the store watch ended; restart the server')
     fail(error instanceof Error ? error : new Error(String(error)))
   })
-  const loops: Promise<unknown>[] = [following]
+  const loops: Promise<unknown>[] = [following, runChangeExpiry(feed, stop.signal)]
   cleanups.push(() => {
     stop.abort()
     webhooks.close()
