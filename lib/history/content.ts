@@ -1,0 +1,70 @@
+/** Separates the part of an object that people edit from the part that the system maintains. Pure. */
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { sameJson } from '../encoding/same-json.ts'
+
+export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
+
+/** Annotations that hold a controller's state or a one-time request. An old value must never be written again. */
+export const STATE_ANNOTATIONS: ReadonlySet<string> = new Set([
+  'control-plane.alpha.kubernetes.io/leader',
+  'deployment.kubernetes.io/revision',
+  'deprecated.daemonset.template.generation',
+  'flotilla.dev/certificates',
+  'flotilla.dev/directory',
+  'flotilla.dev/evict-from',
+  'flotilla.dev/moved-from',
+  'flotilla.dev/reboot',
+  'flotilla.dev/stopped',
+  'flotilla.dev/update-awaited-pods',
+  'flotilla.dev/update-drained',
+  'flotilla.dev/update-postponed',
+  'flotilla.dev/update-turn',
+  'flotilla.dev/update-undo',
+  'flotilla.dev/volume-binding-mode',
+  'volume.kubernetes.io/selected-node',
+  'volume.kubernetes.io/storage-provisioner',
+])
+
+/** The fields of `spec` that are normally assigned after creation. */
+const ASSIGNED_FIELDS: ReadonlyMap<string, readonly string[]> = new Map([
+  ['flotilla.dev/v1 Unit', ['machineName']],
+  ['v1 Namespace', ['finalizers']],
+  ['v1 PersistentVolume', ['claimRef']],
+  ['v1 PersistentVolumeClaim', ['storageClassName', 'volumeName']],
+  ['v1 Pod', ['ephemeralContainers', 'nodeName']],
+])
+
+/** `apps/v1 Deployment` */
+export const typeOf = ({ apiVersion, kind }: Pick<ApiObject, 'apiVersion' | 'kind'>): string => `${apiVersion} ${kind}`
+
+export const assignedFields = (object: ApiObject): readonly string[] => ASSIGNED_FIELDS.get(typeOf(object)) ?? []
+
+export const specOf = ({ spec }: ApiObject): Readonly<Record<string, unknown>> =>
+  (spec ?? {}) as Record<string, unknown>
+
+/** The members of `map` whose key passes the test; undefined if there are none. */
+export function filterKeys<T>(
+  map: Readonly<Record<string, T>> | undefined,
+  isKept: (key: string) => boolean,
+): Record<string, T> | undefined {
+  const kept = Object.entries(map ?? {}).filter(([key]) => isKept(key))
+  return kept.length === 0 ? undefined : Object.fromEntries(kept)
+}
+
+/** The name, labels, annotations and body, without the status and assigned fields. Shares values with `object`. */
+export function editableContent(object: ApiObject): ApiObject {
+  const { status: _status, metadata, ...body } = object
+  const { name, namespace, labels } = metadata
+  const annotations = filterKeys(metadata.annotations, (key) => key !== LAST_APPLIED && !STATE_ANNOTATIONS.has(key))
+  const assigned = assignedFields(object)
+  return {
+    ...body,
+    metadata: { name, ...(namespace && { namespace }), ...(labels && { labels }), ...(annotations && { annotations }) },
+    ...(assigned.length > 0 && { spec: filterKeys(specOf(object), (field) => !assigned.includes(field)) ?? {} }),
+  }
+}
+
+/** Whether two states of an object differ only in fields that the system maintains. */
+export function hasSameContent(one: ApiObject, other: ApiObject): boolean {
+  return sameJson(editableContent(one), editableContent(other))
+}
