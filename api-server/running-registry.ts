@@ -3,6 +3,7 @@ import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import { KINDS } from '../crds/index.ts'
 import { startAdmission } from './admission/index.ts'
+import { isComponentUser } from './auth/identity.ts'
 import type { Authorizer } from './auth/rbac/authorizer.ts'
 import { WebhookClient } from './backends/webhook-client.ts'
 import { runChangeExpiry } from './controllers/change-expiry.ts'
@@ -10,6 +11,7 @@ import { runEventExpiry } from './controllers/event-expiry.ts'
 import { runQuotaStatus } from './controllers/quota-status.ts'
 import { createWebhookConverter } from './custom/conversion-webhook.ts'
 import { createCustomKinds, withDefinitions } from './custom/index.ts'
+import { runHistoryRetention } from './history/retention.ts'
 import type { HealthCheck } from './http/routes/non-resource-routes.ts'
 import { grantAnnouncedNames } from './legacy/etcd-v2/announced/migration.ts'
 import { startMigration } from './migrations/migration.ts'
@@ -40,6 +42,7 @@ export interface RunningRegistry {
 export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup[]): Promise<RunningRegistry> {
   const feed = new Feed(store, withDefinitions(KINDS), log)
   const registry = new Registry(store, feed)
+  registry.history.isComponent = isComponentUser
   const webhooks = new WebhookClient()
   registry.conversion.webhook = createWebhookConverter(registry, webhooks)
   const custom = createCustomKinds(registry, log)
@@ -74,7 +77,7 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
   loops.push(runNamespaceController(registry, log, stop.signal), runQuotaStatus(registry, log, stop.signal))
   const userEvents = createUserEventRecorder(registry, log)
   registry.witness = userEvents.saw
-  loops.push(userEvents.run(stop.signal))
+  loops.push(userEvents.run(stop.signal), runHistoryRetention(registry, log, stop.signal))
   const checks: HealthCheck[] = [
     { name: 'ping', live: true, failing: () => undefined },
     { name: 'store', live: true, failing: () => failing },

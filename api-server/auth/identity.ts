@@ -52,6 +52,13 @@ export function claimsToBeMachine({ user, groups }: Identity): boolean {
   return user.startsWith(MACHINE_PREFIX) || groups.includes(MACHINES_GROUP)
 }
 
+const COMPONENT_PREFIXES = [CONTROLLERS_USER, API_SERVER_USER, MACHINE_PREFIX, 'system:kube-', 'system:node:']
+
+/** Whether the user is a controller or an agent, as opposed to a person or a program that acts for one. */
+export function isComponentUser(user: string): boolean {
+  return COMPONENT_PREFIXES.some((prefix) => user.startsWith(prefix))
+}
+
 const SYSTEM_PREFIXES = ['system:', 'flotilla:', MACHINE_PREFIX, SERVER_PREFIX]
 
 /** Whether a user or group name is reserved for system components. */

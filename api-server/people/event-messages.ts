@@ -22,7 +22,7 @@ export async function describeChange(
 ): Promise<EventDetails> {
   if (action.reason === 'Restarted') return buildUserEvent(author, action, 'it')
   const isSecret = change.kind.kind === 'Secret' && change.kind.group === ''
-  const details = detailsOf(differences, isSecret)
+  const details = summarizeDifferences(differences, isSecret)
   const diff = isSecret ? '' : await diffOf(change)
   return buildUserEvent(author, action, `it${details && `: ${details}`}`, diff)
 }
@@ -39,7 +39,8 @@ export function buildUserEvent(author: Author, { reason, did }: UserAction, what
   }
 }
 
-function detailsOf(differences: readonly Difference[], isSecret: boolean): string {
+/** One line, such as `spec.replicas 3 → 5, data.config`. */
+export function summarizeDifferences(differences: readonly Difference[], isSecret: boolean): string {
   const changeTexts = differences.slice(0, MAX_DETAILS).map((one) => (isSecret ? one.field : formatDifference(one)))
   const more = differences.length - changeTexts.length
   return [...changeTexts, ...(more > 0 ? [`${more} more`] : [])].join(', ')

@@ -4,6 +4,7 @@
  */
 import { setImmediate } from 'node:timers'
 import type { Logger } from 'pino'
+import { isCredentialSecret } from '../../crds/access/credential-secret.ts'
 import { USER_ACTION_SOURCE } from '../../crds/group.ts'
 import {
   APPS,
@@ -12,12 +13,17 @@ import {
   Event,
   FLOTILLA_KINDS,
   NetworkPolicy,
+  PersistentVolume,
+  PersistentVolumeClaim,
   Pod,
+  PodDisruptionBudget,
   Secret,
   Service,
   Unit,
 } from '../../crds/index.ts'
 import type { ApiObject, Author, Change, Kind } from '../../crds/kind/kind.ts'
+import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
+import { Ingress } from '../../crds/kubernetes/network.ts'
 import { ApiError } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import { createLimiter, createRecorder, type RecorderOptions } from '../../lib/controller/events.ts'
@@ -36,10 +42,9 @@ const RECORDED_KINDS: ReadonlySet<Kind> = new Set([
   ...FLOTILLA_KINDS,
   ...APPS,
   ...BATCH,
-  ...([Pod, Service, NetworkPolicy, ConfigMap, Secret] as unknown as Kind[]),
+  ...([Pod, Service, NetworkPolicy, ConfigMap, Secret, Ingress] as unknown as Kind[]),
+  ...([PersistentVolume, PersistentVolumeClaim, HorizontalPodAutoscaler, PodDisruptionBudget] as unknown as Kind[]),
 ])
-/** Secret types that hold credentials. Their writes appear only in the audit log. */
-const TOKENS = /^(?:bootstrap\.kubernetes\.io\/token|flotilla\.dev\/user-token|kubernetes\.io\/service-account-token)$/
 
 const UNIT = Unit as unknown as Kind
 const ACTIONS: ReadonlyMap<string, UserAction> = new Map([
@@ -116,9 +121,11 @@ export function createUserEventRecorder(
   }
 }
 
-function isRecorded({ kind, before, after }: Change): boolean {
+/** Writes of tokens appear only in the audit log. */
+function isRecorded(change: Change): boolean {
+  const { kind } = change
   if (kind.structure !== undefined) return true
-  return RECORDED_KINDS.has(kind) && !(kind.kind === 'Secret' && TOKENS.test(String((after ?? before)?.type)))
+  return RECORDED_KINDS.has(kind) && !(kind.kind === 'Secret' && isCredentialSecret(subjectOf(change)))
 }
 
 function subjectOf({ before, after }: Change): ApiObject {

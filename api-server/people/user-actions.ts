@@ -103,7 +103,7 @@ function compare(field: string, before: unknown, after: unknown, found: Differen
   if (before === after || IGNORED_FIELDS.has(field)) return
   if (Array.isArray(before) && Array.isArray(after) && before.length === after.length)
     for (const [at, value] of before.entries()) compare(`${field}[${at}]`, value, after[at], found)
-  else if (isOptionalMap(before) && isOptionalMap(after))
+  else if (isOptionalMap(before) && isOptionalMap(after) && !isEmptyMapAddedOrRemoved({ field, before, after }))
     for (const key of new Set([...Object.keys(before ?? {}), ...Object.keys(after ?? {})]))
       compare(field === '' ? key : `${field}.${key}`, before?.[key], after?.[key], found)
   else if (!isEmptyValue(before) || !isEmptyValue(after)) found.push({ field, before, after })
@@ -111,4 +111,9 @@ function compare(field: string, before: unknown, after: unknown, found: Differen
 
 const isOptionalMap = (value: unknown): value is Record<string, unknown> | undefined =>
   value === undefined || isRecord(value)
+/** Outside the metadata, an empty map can be significant, such as a selector that matches everything. */
+const isEmptyMapAddedOrRemoved = ({ field, before, after }: Difference) =>
+  !field.startsWith('metadata.') &&
+  (before === undefined || after === undefined) &&
+  Object.keys(before ?? after ?? {}).length === 0
 const isEmptyValue = (value: unknown) => value === undefined || (Array.isArray(value) && value.length === 0)

@@ -4,6 +4,9 @@
  * An object's resourceVersion is the revision of its last write, which is known only after the commit. It is therefore
  * not stored, but spliced in at a fixed offset, and all readers share the resulting buffer. managedFields follow it
  * directly: they are large and rarely needed, so they can be cut out before parsing.
+ *
+ * The stored bytes may have a history stamp before `metadata`. Every release replaces all that precedes `metadata` when
+ * it serves an object, so clients never see the stamp.
  */
 
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
@@ -32,6 +35,8 @@ export interface Entry extends Rendered, Selectable {
   readonly namespace: string | undefined
   /** The stored apiVersion, set if serving the object in another version would need a conversion webhook. */
   readonly storedAs?: string | undefined
+  /** The JSON that describes the object's current revision; see history/records.ts. */
+  readonly stamp?: string | undefined
 }
 
 interface Selectable {
@@ -81,7 +86,7 @@ export function parseWithLazyManagedFields(entry: Entry): ApiObject {
   return object
 }
 
-export type EntryFactory = (key: string, bytes: Buffer, version: bigint, storedAs?: string) => Entry
+export type EntryFactory = (key: string, bytes: Buffer, version: bigint, storedAs?: string, stamp?: string) => Entry
 
 export function createEntryFactory(kind: Kind): EntryFactory {
   const readers = selectablePaths(kind).map((path) => fieldReader(kind, path))
@@ -89,7 +94,7 @@ export function createEntryFactory(kind: Kind): EntryFactory {
     const object = objectOf(entry)
     return { labels: object.metadata.labels, fields: readers.map((read) => read(object)) }
   }
-  return (key, bytes, version, storedAs) => new CachedEntry(key, bytes, version, storedAs, select)
+  return (key, bytes, version, storedAs, stamp) => new CachedEntry(key, bytes, version, storedAs, stamp, select)
 }
 
 /** The selectable booleans and numbers of built-in kinds. An absent one is matched as its zero value. */
@@ -113,6 +118,7 @@ class CachedEntry implements Entry {
   readonly bytes: Buffer
   readonly version: bigint
   readonly storedAs: string | undefined
+  readonly stamp: string | undefined
   readonly #select: (entry: Rendered) => Selectable
   #selectable: Selectable | undefined
 
@@ -121,12 +127,14 @@ class CachedEntry implements Entry {
     bytes: Buffer,
     version: bigint,
     storedAs: string | undefined,
+    stamp: string | undefined,
     select: (entry: Rendered) => Selectable,
   ) {
     this.key = key
     this.bytes = bytes
     this.version = version
     this.storedAs = storedAs
+    this.stamp = stamp
     this.#select = select
   }
 
@@ -235,6 +243,28 @@ export function storedVersion(stored: Uint8Array): string | undefined {
 /** The length varies, because a custom resource may be stored in a different version than it is served in. */
 function headLength(stored: Uint8Array): number {
   return Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength).indexOf(METADATA) + METADATA.length
+}
+
+const STAMP = '"history":'
+const CLOSING_BRACE = 0x7d
+
+/** Inserts a stamp into the result of `encode`. */
+export function withStamp(stored: Buffer, stamp: string | undefined): Buffer {
+  if (stamp === undefined) return stored
+  const at = headLength(stored) - METADATA.length
+  return Buffer.concat([stored.subarray(0, at), Buffer.from(`${STAMP}${stamp},`), stored.subarray(at)])
+}
+
+export function stampIn(stored: Uint8Array): string | undefined {
+  const bytes = Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength)
+  const end = bytes.indexOf(METADATA) - 1
+  return bytes[end - 1] === CLOSING_BRACE ? bytes.toString('utf8', bytes.indexOf(STAMP) + STAMP.length, end) : undefined
+}
+
+/** The bytes from which the entry's cache can rebuild it, without the stamp. */
+export function storedForm(kind: Kind, { bytes, storedAs = kind.apiVersion }: Entry): Buffer {
+  const afterVersion = bytes.indexOf(',', headLength(bytes)) + 1
+  return Buffer.concat([Buffer.from(header(storedAs, kind.kind)), bytes.subarray(afterVersion)])
 }
 
 function encodeRest(object: ApiObject): string {

@@ -19,6 +19,7 @@ import {
 } from '../store/store.ts'
 import { kindPrefix, objectsPrefix } from './entry.ts'
 import { noSuchPath, StatusError } from './errors.ts'
+import { LOGS_PREFIX, LogCache } from './history/records.ts'
 import { KindCache } from './kind-cache.ts'
 import { ServedKinds } from './served-kinds.ts'
 
@@ -32,7 +33,7 @@ interface Waiter {
 
 export class Feed {
   readonly #store: Store
-  readonly #log: Logger
+  readonly log: Logger
   readonly kinds: ServedKinds
   /** Called with `<namespace or ->/<name>` after an object of any kind has changed. Must not throw. */
   onChange: ((key: string, kind: Kind) => void) | undefined
@@ -40,6 +41,7 @@ export class Feed {
   /** By storage prefix, which a kind shares with its other versions and its views. */
   readonly #readers = new Map<string, KindCache[]>()
   readonly #loading = new Set<LoadingCache>()
+  #logs = new LogCache()
   #revision: Revision = 0n
   readonly #waiting = new Set<Waiter>()
   /** Set once the feed has stopped. */
@@ -47,7 +49,7 @@ export class Feed {
 
   constructor(store: Store, kinds: readonly Kind[], log: Logger) {
     this.#store = store
-    this.#log = log
+    this.log = log
     this.kinds = new ServedKinds(kinds)
     for (const kind of kinds) this.#install(new KindCache(kind))
   }
@@ -74,6 +76,17 @@ export class Feed {
   /** Drops the changes up to `revision` from all caches. */
   expireChanges(revision: Revision): void {
     for (const cache of this.#caches.values()) cache.expireChanges(revision)
+  }
+
+  /** The history logs of all objects. */
+  get logs(): LogCache {
+    return this.#logs
+  }
+
+  /** Whether an object of a served kind is stored under the key. */
+  has(storeKey: string): boolean {
+    const { caches, key } = this.#place(storeKey)
+    return caches[0]?.entries.get(key) !== undefined
   }
 
   /** Throws 404 for a custom kind that has been removed. */
@@ -132,7 +145,9 @@ export class Feed {
     let at: Revision = 0n
     for await (const { revision, items } of listPages(this.#store, prefixRange(objectsPrefix))) {
       at = revision
-      for (const { key, value, modified } of items) {
+      for (const item of items) {
+        const { key, value, modified } = item
+        if (key.startsWith(LOGS_PREFIX)) this.#logs.apply(item)
         const place = this.#place(key)
         for (const cache of place.caches) cache.load(place.key, value, modified)
       }
@@ -160,7 +175,7 @@ export class Feed {
       if (signal.aborted) return
       if (error instanceof CompactedError) await this.#reloadWithRetries(signal)
       else if (!(error instanceof SlowWatcherError)) throw error
-      else this.#log.warn({ revision: this.#revision }, 'feed fell behind the store and resumes')
+      else this.log.warn({ revision: this.#revision }, 'feed fell behind the store and resumes')
     }
   }
 
@@ -172,7 +187,7 @@ export class Feed {
         return
       } catch (error) {
         if (error instanceof ReplacedError) throw error
-        this.#log.warn({ err: error }, 'failed to reload the watch cache, will retry')
+        this.log.warn({ err: error }, 'failed to reload the watch cache, will retry')
         await delay(RETRY_MS, undefined, { signal }).catch(() => undefined)
       }
     }
@@ -188,10 +203,14 @@ export class Feed {
       await loading.load(this.#store, at)
       loaded.push([cache, loading])
     }
+    const logs = new LogCache()
+    for await (const { items } of listPages(this.#store, prefixRange(LOGS_PREFIX), at))
+      for (const item of items) logs.apply(item)
+    this.#logs = logs
     for (const loading of this.#loading) loading.invalidate()
     for (const [cache, loading] of loaded) cache.renew(loading.finish(), at)
     this.#advance(at)
-    this.#log.warn({ missedAfter, revision: at }, 'reloaded the watch cache after a compaction')
+    this.log.warn({ missedAfter, revision: at }, 'reloaded the watch cache after a compaction')
   }
 
   /** Resolves once the caches reflect `revision`; rejects with UnavailableError when they never will. */
@@ -224,6 +243,7 @@ export class Feed {
   #apply(batch: readonly Event[]): void {
     for (const loading of this.#loading) loading.note(batch)
     for (const { type, kv } of batch) {
+      if (kv.key.startsWith(LOGS_PREFIX)) this.#logs.apply(kv)
       const place = this.#place(kv.key)
       for (const cache of place.caches)
         if (type === 'put') cache.put(place.key, kv.value, kv.modified)

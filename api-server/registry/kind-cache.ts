@@ -11,6 +11,7 @@ import {
   createEntryFactory,
   type Entry,
   managedFieldsIn,
+  stampIn,
   storedVersion,
   textWithoutManagedFields,
 } from './entry.ts'
@@ -87,10 +88,11 @@ export class KindCache {
     const bytes = this.encoding.render(stored, version)
     const { view, structure, needsWebhook } = this.kind
     const storedAs = needsWebhook ? storedVersion(stored) : undefined
+    const stamp = stampIn(stored)
     if (storedAs !== undefined && storedAs !== this.kind.apiVersion)
-      return this.#makeEntry(key, bytes, version, storedAs)
-    if (view) return this.#makeEntry(key, projectBytes(view, bytes), version)
-    return this.#makeEntry(key, structure ? this.#asStructured(structure, bytes, version) : bytes, version)
+      return this.#makeEntry(key, bytes, version, storedAs, stamp)
+    const served = view ? projectBytes(view, bytes) : structure ? this.#asStructured(structure, bytes, version) : bytes
+    return this.#makeEntry(key, served, version, undefined, stamp)
   }
 
   /** The entry for `object`, which a webhook converted from the version that `from` is stored in. */

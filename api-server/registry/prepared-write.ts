@@ -5,18 +5,22 @@
  */
 import { randomUUID } from 'node:crypto'
 import type { ApiObject } from '../../crds/kind/kind.ts'
-import type { Compare, Operation } from '../store/store.ts'
+import type { Compare, Operation, Transaction } from '../store/store.ts'
 import { finalizersFor, hasFinalizers, markForDeletion, resolveGracePeriod } from './deletion.ts'
-import { type Entry, managedFieldsOf, objectOf, storeKey, withManagedFieldsFrom } from './entry.ts'
+import { type Entry, managedFieldsOf, objectOf, storeKey, withManagedFieldsFrom, withStamp } from './entry.ts'
+import type { Recording } from './history/recorder.ts'
 import { type Ownership, recordOwnership } from './managed-fields/ownership.ts'
 import { isNoOp, prepareCreate, prepareUpdate, updateGeneration } from './prepare.ts'
 import { definitionGuard, type ObjectLocation, type Registry } from './registry.ts'
 import { admit } from './validate.ts'
+import type { Origin } from './writes.ts'
 
 export interface PreparedWrite {
   readonly compare: readonly Compare[]
   /** Empty for a no-op. */
   readonly operations: readonly Operation[]
+  /** Adds the replaced revision to the object's history. The caller may omit it if the transaction has no room. */
+  readonly history?: Transaction | undefined
 }
 
 /** Prepares a create or an update. Throws a StatusError if the object is invalid. */
@@ -25,14 +29,21 @@ export function prepareWrite(
   place: ObjectLocation,
   next: ApiObject,
   ownership: Ownership,
+  origin: Origin = {},
 ): PreparedWrite {
   const entry = registry.find(place)
   return entry === undefined
-    ? prepareNew(registry, place, next, ownership)
-    : prepareChange(registry, place, entry, next, ownership)
+    ? prepareNew(registry, place, next, ownership, origin)
+    : prepareChange(registry, place, entry, next, ownership, origin)
 }
 
-function prepareNew(registry: Registry, place: ObjectLocation, input: ApiObject, ownership: Ownership): PreparedWrite {
+function prepareNew(
+  registry: Registry,
+  place: ObjectLocation,
+  input: ApiObject,
+  ownership: Ownership,
+  origin: Origin,
+): PreparedWrite {
   const { kind } = place
   const now = new Date()
   const { status } = input
@@ -41,7 +52,8 @@ function prepareNew(registry: Registry, place: ObjectLocation, input: ApiObject,
   const write = { kind, before: undefined, after: object, held: () => undefined, given: undefined, now }
   recordOwnership(ownership, write, false)
   const also = definitionGuard(registry.feed, kind)
-  return preparePut(registry, place, object, [{ key: keyOf(place), modified: 0n }, ...also])
+  const compare = [{ key: keyOf(place), modified: 0n }, ...also]
+  return preparePut(registry, place, object, compare, registry.history.created(place, object, origin))
 }
 
 function prepareChange(
@@ -50,6 +62,7 @@ function prepareChange(
   entry: Entry,
   next: ApiObject,
   ownership: Ownership,
+  origin: Origin,
 ): PreparedWrite {
   const { kind } = place
   const current = objectOf(entry)
@@ -61,11 +74,12 @@ function prepareChange(
   const held = () => managedFieldsOf(entry)
   const write = { kind, before: current, after: object, held, given: undefined, now: new Date() }
   const isSame = recordOwnership(ownership, write, isNoOp(current, object))
-  return isSame ? { compare, operations: [] } : preparePut(registry, place, object, compare)
+  if (isSame) return { compare, operations: [] }
+  return preparePut(registry, place, object, compare, registry.history.updated(place, entry, current, object, origin))
 }
 
 /** Removes the object, or marks it as terminating if it has a finalizer or a grace period. Throws 404. */
-export function prepareDelete(registry: Registry, place: ObjectLocation): PreparedWrite {
+export function prepareDelete(registry: Registry, place: ObjectLocation, origin: Origin = {}): PreparedWrite {
   const entry = registry.get(place)
   const object = objectOf(entry)
   const { kind } = place
@@ -73,11 +87,16 @@ export function prepareDelete(registry: Registry, place: ObjectLocation): Prepar
   const graceSeconds = resolveGracePeriod(kind, object, undefined)
   const finalizers = finalizersFor(kind, object, undefined)
   const marked = markForDeletion(kind, object, { graceSeconds, finalizers, now: new Date() })
+  const recording = registry.history.deleted(place, entry, object, origin)
   if (graceSeconds === 0 && !hasFinalizers(marked ?? object))
-    return { compare, operations: [{ do: 'delete', key: keyOf(place) }] }
+    return {
+      compare,
+      operations: [{ do: 'delete', key: keyOf(place) }],
+      history: registry.history.operationsFor(recording),
+    }
   return marked === undefined
     ? { compare, operations: [] }
-    : preparePut(registry, place, withManagedFieldsFrom(entry, marked), compare)
+    : preparePut(registry, place, withManagedFieldsFrom(entry, marked), compare, recording)
 }
 
 function preparePut(
@@ -85,9 +104,11 @@ function preparePut(
   place: ObjectLocation,
   object: ApiObject,
   compare: readonly Compare[],
+  recording: Recording,
 ): PreparedWrite {
-  const value = registry.feed.cache(place.kind).encoding.encode(object)
-  return { compare, operations: [{ do: 'put', key: keyOf(place), value }] }
+  const value = withStamp(registry.feed.cache(place.kind).encoding.encode(object), recording.stamp)
+  const history = registry.history.operationsFor(recording)
+  return { compare, operations: [{ do: 'put', key: keyOf(place), value }], history }
 }
 
 function keyOf({ kind, namespace, name }: ObjectLocation): string {

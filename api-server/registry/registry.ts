@@ -7,11 +7,10 @@
  * a resourceVersion.
  */
 import { randomUUID } from 'node:crypto'
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import { CustomResourceDefinition } from '../../crds/index.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind/kind.ts'
 import { snapshotBytes } from '../store/snapshot/file.ts'
-import { type Compare, MAX_OPERATIONS, type Operation, type Store, type Transaction } from '../store/store.ts'
+import type { Compare, Operation, Store, Transaction } from '../store/store.ts'
 import {
   type AdmissionPlugin,
   type AdmissionTarget,
@@ -22,6 +21,7 @@ import {
   selectPlugins,
 } from './admission.ts'
 import { allocate, releaseAllocations } from './allocation.ts'
+import { commitTransaction } from './commit.ts'
 import { Conversion, contentVersion, isInStorageVersion, needsConversion } from './conversion.ts'
 import {
   checkPreconditions,
@@ -41,9 +41,11 @@ import {
   parseWithLazyManagedFields,
   storeKey,
   withManagedFieldsFrom,
+  withStamp,
 } from './entry.ts'
-import { alreadyExists, conflict, definitionTerminating, noSuchPath, notFound, unavailable } from './errors.ts'
+import { alreadyExists, conflict, definitionTerminating, noSuchPath, notFound } from './errors.ts'
 import { CacheSync, type Feed } from './feed.ts'
+import { HistoryRecorder, NOT_RECORDED, type Recording } from './history/recorder.ts'
 import { KeyedQueue } from './keyed-queue.ts'
 import { AS_APPLIED, recordOwnership, takeManagedFields } from './managed-fields/ownership.ts'
 import { checkObjectSize } from './object-size.ts'
@@ -64,6 +66,7 @@ export class Registry {
   readonly store: Store
   readonly fresh: CacheSync
   readonly conversion: Conversion
+  readonly history: HistoryRecorder
   witness: WriteObserver | undefined
   plugins: readonly AdmissionPlugin[] = []
   readonly #queue = new KeyedQueue()
@@ -73,6 +76,7 @@ export class Registry {
     this.feed = feed
     this.fresh = new CacheSync(store, feed)
     this.conversion = new Conversion(feed)
+    this.history = new HistoryRecorder(store, feed)
   }
 
   find({ kind, namespace, name }: ObjectLocation): Entry | undefined {
@@ -121,7 +125,10 @@ export class Registry {
       checkObjectSize(stored)
       const value = needsConversion(kind) ? await this.#toStorage(kind, given.object) : stored
       const compare = [...definitionGuard(this.feed, kind), ...given.compare]
-      const commit = this.#committer(place, value, 0n, { ...given, compare })
+      const commit = this.#committer(place, value, 0n, this.history.created(place, object, options), {
+        ...given,
+        compare,
+      })
       const version = await (admission ? admission.commit(object, commit) : commit())
       if (version === null) return undefined
       this.#notify(options, write)
@@ -199,18 +206,20 @@ export class Registry {
     options.guard?.(current, object)
     const stored = this.#encode(kind, allocated.object)
     if (isReadyForRemoval(object)) {
-      const isRemoved = await this.#finish(place, entry, options.dryRun)
+      const isRemoved = await this.#finish(place, entry, NOT_RECORDED, options.dryRun)
       if (isRemoved) this.#notify(options, write)
       return isRemoved ? { warnings, gone: isRemoved, ...this.#render(place, stored, entry.version) } : undefined
     }
     const removesFinalizer = finalizerCount(object) < finalizerCount(current)
     checkObjectSize(stored, { before: entry.bytes, isStatus: subresource === 'status', removesFinalizer })
     const value = needsConversion(kind) ? await this.#toStorage(kind, allocated.object) : stored
-    const commit = options.dryRun ? DRY_RUN : this.#committer(place, value, entry.version, allocated)
+    const recording = this.history.updated(place, cached, current, allocated.object, options)
+    const commit = options.dryRun ? DRY_RUN : this.#committer(place, value, entry.version, recording, allocated)
     const version = await (admission ? admission.commit(object, commit) : commit())
     if (options.dryRun) return { warnings, ...this.#render(place, stored, entry.version) }
     if (version === null) {
-      if (expected) throw conflict(kind, name)
+      // If only the history log has changed, the next attempt succeeds.
+      if (expected && !recording.replaced) throw conflict(kind, name)
       return undefined
     }
     this.#notify(options, write)
@@ -237,16 +246,17 @@ export class Registry {
       const graceSeconds = resolveGracePeriod(place.kind, object, options.graceSeconds)
       const finalizers = finalizersFor(place.kind, object, options.propagation)
       const marked = markForDeletion(place.kind, object, { graceSeconds, finalizers, now: new Date() })
+      const recording = this.history.deleted(place, entry, object, options)
       const written = await (graceSeconds > 0 || hasFinalizers(marked ?? object)
-        ? this.#markDeleted(place, entry, marked, options)
-        : this.#remove(place, entry, options))
+        ? this.#markDeleted(place, entry, marked, recording, options)
+        : this.#remove(place, entry, recording, options))
       if (written) this.#notify(options, { kind: place.kind, before: object, after: undefined })
       return written && admission ? { ...written, warnings: admission.warnings } : written
     })
   }
 
-  async #remove(place: ObjectLocation, entry: Entry, { dryRun }: DeleteOptions): Promise<WriteResult | undefined> {
-    const isRemoved = await this.#finish(place, entry, dryRun)
+  async #remove(place: ObjectLocation, entry: Entry, recording: Recording, { dryRun }: DeleteOptions) {
+    const isRemoved = await this.#finish(place, entry, recording, dryRun)
     return isRemoved ? { bytes: entry.bytes, name: place.name, warnings: [], gone: true } : undefined
   }
 
@@ -255,6 +265,7 @@ export class Registry {
     place: ObjectLocation,
     entry: Entry,
     marked: ApiObject | undefined,
+    recording: Recording,
     { dryRun }: DeleteOptions,
   ): Promise<WriteResult | undefined> {
     const { kind, name } = place
@@ -263,17 +274,17 @@ export class Registry {
       ? createEncoding({ ...kind, apiVersion, storedAs: apiVersion })
       : this.feed.cache(kind).encoding
     const stored = encode(withManagedFieldsFrom(entry, marked ?? objectOf(entry)))
-    const version = dryRun || !marked ? entry.version : await this.#committer(place, stored, entry.version)()
+    const version = dryRun || !marked ? entry.version : await this.#committer(place, stored, entry.version, recording)()
     return version === null ? undefined : { warnings: [], name, bytes: render(stored, version) }
   }
 
   /** Removes the key. Returns false if the object was modified concurrently. */
-  async #finish(place: ObjectLocation, entry: Entry, dryRun: boolean | undefined): Promise<boolean> {
+  async #finish(place: ObjectLocation, entry: Entry, recording: Recording, dryRun = false): Promise<boolean> {
     if (dryRun) return true
     const key = storeKey(place.kind, place.namespace, place.name)
     const also = await releaseAllocations(this, place, objectOf(entry))
     const compare = [{ key, modified: entry.version }, ...also.compare]
-    return (await this.#txn(compare, [{ do: 'delete', key }, ...also.operations])) !== null
+    return (await this.#txn(compare, [{ do: 'delete', key }, ...also.operations], recording)) !== null
   }
 
   /** Streams a point-in-time backup. The caller must start reading immediately. */
@@ -314,35 +325,26 @@ export class Registry {
     }
   }
 
-  #committer(place: ObjectLocation, value: Buffer, expected: bigint, own: Transaction = EMPTY_TRANSACTION): Commit {
+  #committer(
+    place: ObjectLocation,
+    stored: Buffer,
+    expected: bigint,
+    recording: Recording,
+    own: Transaction = EMPTY_TRANSACTION,
+  ): Commit {
     const key = storeKey(place.kind, place.namespace, place.name)
+    const value = withStamp(stored, recording.stamp)
     return (also = EMPTY_TRANSACTION) =>
       this.#txn(
         [{ key, modified: expected }, ...own.compare, ...also.compare],
         [{ do: 'put', key, value }, ...own.operations, ...also.operations],
+        recording,
       )
   }
 
-  /**
-   * Returns the new revision, or null if a compare failed. In both cases, waits until the caches reflect the outcome.
-   */
-  async #txn(compare: readonly Compare[], operations: readonly Operation[]): Promise<bigint | null> {
-    if (operations.length > MAX_OPERATIONS)
-      throw unavailable(`a write of ${operations.length} operations is more than one transaction holds`)
-    const result = await this.store.txn({ compare, operations })
-    if (result.ok) {
-      try {
-        await this.feed.reached(result.revision)
-      } catch {
-        // The write is committed even if the server stops before its caches reflect it.
-      }
-      return result.revision
-    }
-    const revisions = result.current.flatMap((current) => current?.modified ?? [])
-    for (const revision of revisions) await this.feed.reached(revision)
-    // The key was deleted concurrently; the feed applies that within this event loop iteration.
-    if (revisions.length < compare.length) await nextTurn()
-    return null
+  #txn(compare: readonly Compare[], operations: readonly Operation[], { replaced }: Recording): Promise<bigint | null> {
+    const write = { compare, operations }
+    return replaced ? this.history.commit(write, replaced) : commitTransaction(this.store, this.feed, write)
   }
 }
 

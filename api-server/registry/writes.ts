@@ -5,9 +5,13 @@ import type { Ownership } from './managed-fields/ownership.ts'
 import type { Strictness } from './validate.ts'
 
 /** How a request reached the registry. */
-interface Origin {
+export interface Origin {
   /** The requesting user; undefined for the server itself. */
   readonly author?: Author | undefined
+  /** The program that sent the request, for the object's history. */
+  readonly client?: string | undefined
+  /** The revision that the write restores. */
+  readonly restored?: number | undefined
   /** The subresource of the request, which determines the mutable fields. */
   readonly by?: string | undefined
   /** The kind of the request, if it is a view of the kind that is written. */

@@ -181,6 +181,9 @@ export class SlowWatcherError extends Error {
 /** The backend cannot accept writes now (disk full, read-only, failed fsync). Reads continue. */
 export class UnavailableError extends Error {}
 
+/** The store has no space for the write. A smaller one, such as a plain delete, may still succeed. */
+export class StoreFullError extends UnavailableError {}
+
 /** The write may have been committed, or may still be. A blind retry could apply it twice. */
 export class UnknownOutcomeError extends UnavailableError {
   constructor(why: string, options?: ErrorOptions) {

@@ -1,6 +1,7 @@
 /** The routes of all resources, including `metrics.k8s.io`. Handlers are generic, so a new kind needs no new route. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { HISTORY } from '../../../crds/machine/resource-metrics.ts'
+import { REVISIONS, UNDO } from '../../../lib/history/api.ts'
 import { admitConnect } from '../../admission/unstored-requests.ts'
 import type { UserEventRecorder } from '../../people/index.ts'
 import { definitionTerminating, methodNotAllowed } from '../../registry/errors.ts'
@@ -14,6 +15,7 @@ import { addRoute } from '../server/route.ts'
 import type { AgentProxy } from '../subresources/agent-proxy.ts'
 import { bind } from '../subresources/binding.ts'
 import { evict } from '../subresources/eviction.ts'
+import { getRevisions, historyVerbOf, objectTargetOf, postUndo } from '../subresources/history.ts'
 import { createToken } from '../subresources/token-request.ts'
 import { patch } from './patch.ts'
 import { get, list, watch } from './read.ts'
@@ -35,7 +37,9 @@ const SUBRESOURCE_HANDLERS: ReadonlyMap<string | undefined, (call: Call) => Prom
   ['binding', bind],
   ['eviction', evict],
   [HISTORY.name, getHistory],
+  [REVISIONS, getRevisions],
   ['token', createToken],
+  [UNDO, postUndo],
 ])
 
 const SUBRESOURCE_VERBS: ReadonlyMap<string, readonly Verb[]> = new Map([
@@ -83,6 +87,13 @@ function planResource(
   if (proxy.handles(target)) {
     record.isLongRunning = true
     return { target, query, verb, guard: access.authorize(raw, verb, target) }
+  }
+  const historyVerb = historyVerbOf(target)
+  if (historyVerb !== undefined) {
+    // An undo authorizes its write once it knows whether the object exists.
+    access.authorize(raw, 'get', objectTargetOf(target))
+    if (verb !== historyVerb) throw methodNotAllowed()
+    return { target, query, verb, guard: undefined }
   }
   const guard = access.authorize(raw, verb, target, query)
   if (!serves(target)) return rejectUnlessProtobuf(request)

@@ -19,7 +19,7 @@ import { fromScale, toScale } from '../../registry/scale.ts'
 import type { WriteOptions, WriteResult } from '../../registry/writes.ts'
 import { ACCEPTED, type Body, decodeBody, mediaTypeOf } from '../body.ts'
 import { authorOf, type Call, formatOf, map, objectRefOf } from '../call.ts'
-import { ownershipOf, parseDeleteOptions, parseListOptions, parseWrite } from '../parameters.ts'
+import { managerOfUserAgent, ownershipOf, parseDeleteOptions, parseListOptions, parseWrite } from '../parameters.ts'
 import { sendBytes, sendList, sendStatus, warningHeaders } from '../reply.ts'
 import { type ResourceRequest, versionIn } from '../request.ts'
 import { evictMirror } from './mirrors.ts'
@@ -32,11 +32,13 @@ export async function bodyOf({ request, target }: Call, type = target.kind.kind)
 }
 
 /** The write options that depend on the caller and on the request's audit record. */
-export function requesterOf(call: Call): Pick<WriteOptions, 'author' | 'annotate' | 'isFromTemplate'> {
+export function requesterOf(call: Call): Pick<WriteOptions, 'author' | 'client' | 'annotate' | 'isFromTemplate'> {
   const author = authorOf(call)
-  const { record } = call.request
+  const { record, headers } = call.request
+  const program = headers['kubectl-command'] ?? headers['user-agent']
   return {
     author,
+    client: program ? managerOfUserAgent(String(program)) : undefined,
     isFromTemplate: author?.user === CONTROLLERS_USER,
     annotate: (key, value) => {
       record.annotations = { ...record.annotations, [key]: value }
@@ -221,7 +223,7 @@ async function optionalBody(call: Call): Promise<unknown> {
 }
 
 /** For the audit log. */
-function recordWrite({ request }: Call, { bytes, name }: Pick<WriteResult, 'bytes' | 'name'>): void {
+export function recordWrite({ request }: Call, { bytes, name }: Pick<WriteResult, 'bytes' | 'name'>): void {
   request.record.wrote = { name, resourceVersion: versionIn(bytes) }
 }
 

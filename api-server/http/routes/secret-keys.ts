@@ -1,9 +1,12 @@
 /**
  * `/flotilla.dev/secret-keys`: administration of the Secret encryption keys. GET lists the keys and the number of
- * Secrets under each. POST starts a background rotation and returns the same report. Key material is never returned.
+ * Secrets under each. POST purges the history of all Secrets, starts a background rotation and returns the same
+ * report. Key material is never returned.
  */
 import type { FastifyInstance } from 'fastify'
+import { purgeSecretHistory } from '../../history/retention.ts'
 import { methodNotAllowed, StatusError } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
@@ -18,10 +21,13 @@ export interface SecretKeysPlane {
 
 export const SECRET_KEYS_PATH = '/flotilla.dev/secret-keys'
 
-export async function secretKeysRoutes(
-  app: FastifyInstance,
-  { keys, access }: { readonly keys: SecretKeysPlane; readonly access: Access },
-) {
+interface Options {
+  readonly keys: SecretKeysPlane
+  readonly access: Access
+  readonly registry?: Registry
+}
+
+export async function secretKeysRoutes(app: FastifyInstance, { keys, access, registry }: Options) {
   addRoute(app, {
     method: 'ALL',
     url: SECRET_KEYS_PATH,
@@ -30,14 +36,16 @@ export async function secretKeysRoutes(
       if (method !== 'GET' && method !== 'POST') throw methodNotAllowed()
     },
     serve: async ({ method }, reply) => {
-      if (method === 'POST') await rotate(keys)
+      if (method === 'POST') await rotate(keys, registry)
       sendBytes(reply, 200, JSON.stringify(await keys.report()), { 'cache-control': 'no-store' })
     },
   })
 }
 
-async function rotate(keys: SecretKeysPlane): Promise<void> {
+async function rotate(keys: SecretKeysPlane, registry: Registry | undefined): Promise<void> {
   const obstacle = await keys.obstacle()
   if (obstacle !== undefined) throw new StatusError(409, 'Conflict', obstacle, {})
+  // Purging comes first, so that the rotation's compaction also removes the purged values from the store's files.
+  if (registry) await purgeSecretHistory(registry)
   await keys.rotate()
 }

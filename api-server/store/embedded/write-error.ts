@@ -1,6 +1,6 @@
 /** Maps a failed disk write to the store's errors. */
 import { statfs } from 'node:fs/promises'
-import { UnavailableError, UnknownOutcomeError } from '../store.ts'
+import { StoreFullError, UnavailableError, UnknownOutcomeError } from '../store.ts'
 
 const FULL_DISK_BYTES = 1024 * 1024
 
@@ -16,10 +16,10 @@ async function isFull(cause: Error, directory: string): Promise<boolean> {
 
 /** `isUndone`: it is certain that nothing was written. */
 export async function toWriteError(cause: Error, directory: string, isUndone = true): Promise<UnavailableError> {
-  const reason = (await isFull(cause, directory))
-    ? 'the disk of the store is full'
-    : `the store cannot write to its disk (${cause.message})`
+  const hasNoSpace = await isFull(cause, directory)
+  const reason = hasNoSpace ? 'the disk of the store is full' : `the store cannot write to its disk (${cause.message})`
+  const Rejected = hasNoSpace ? StoreFullError : UnavailableError
   return isUndone
-    ? new UnavailableError(`${reason}; nothing was written, reads still work`, { cause })
+    ? new Rejected(`${reason}; nothing was written, reads still work`, { cause })
     : new UnknownOutcomeError(`${reason}, reads still work`, { cause })
 }

@@ -10,7 +10,7 @@
  * Unrecognized errors count as unknown, because proxies and grpc-js use the same codes as etcd.
  */
 import { type ServiceError, status } from '@grpc/grpc-js'
-import { InvalidTransactionError, UnavailableError } from '../store.ts'
+import { InvalidTransactionError, StoreFullError, UnavailableError } from '../store.ts'
 
 export type ErrorOutcome = 'refused' | 'not tried' | 'decided' | 'unknown'
 
@@ -41,7 +41,7 @@ export function classifyError({ code, details }: ServiceError): ErrorOutcome {
 }
 
 /** etcd has exceeded its quota. The request may still have been committed. */
-export class NoSpaceError extends UnavailableError {
+export class NoSpaceError extends StoreFullError {
   constructor() {
     super(
       'etcd is out of space: delete unneeded objects, or raise its quota; run "flotilla cluster defrag" ("etcdctl compact" and "etcdctl defrag" for an external etcd), then "flotilla cluster disarm" ("etcdctl alarm disarm")',

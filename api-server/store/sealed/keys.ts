@@ -2,14 +2,18 @@
 import type { KeyObject } from 'node:crypto'
 import { compareKeys } from '../keys.ts'
 import { type Compare, type Event, type KeyValue, type Range, type Revision, UnavailableError } from '../store.ts'
-import { KEY_RECORD, type OpenedRecord, readRecord, SECRETS } from './record.ts'
+import { KEY_RECORD, type OpenedRecord, readRecord, SECRET_HISTORY, SECRETS } from './record.ts'
 import { decrypt, encryptValue, parseEncryptedValue } from './value.ts'
 
-export const isSecret = (key: string): boolean => key.startsWith(SECRETS.start)
+const isSecretHistory = (key: string): boolean => key.startsWith(SECRET_HISTORY.start)
+export const isSecret = (key: string): boolean => key.startsWith(SECRETS.start) || isSecretHistory(key)
+
+const NO_CONTENT = new Uint8Array(0)
 
 /** Whether the range may contain encrypted values or the key record. */
 export function overlapsSecrets({ start, end }: Range): boolean {
-  return compareKeys(start, SECRETS.end) < 0 && compareKeys(end, KEY_RECORD) > 0
+  const overlaps = (from: string, to: string) => compareKeys(start, to) < 0 && compareKeys(end, from) > 0
+  return overlaps(KEY_RECORD, SECRETS.end) || overlaps(SECRET_HISTORY.start, SECRET_HISTORY.end)
 }
 
 export class Keyring {
@@ -73,22 +77,31 @@ export class Keyring {
     })
   }
 
-  /** Encrypts with the newest key. Returns the plaintext while there is no key. */
+  /** Encrypts with the newest key. While there is no key, a Secret stays plaintext and its history is not kept. */
   seal(storageKey: string, value: Uint8Array): Uint8Array {
     const newest = this.#record?.keys[0]
-    return newest === undefined ? value : encryptValue(newest.name, newest.key, value, storageKey)
+    if (newest === undefined) return isSecretHistory(storageKey) ? NO_CONTENT : value
+    return encryptValue(newest.name, newest.key, value, storageKey)
   }
 
   /** Decrypts a stored value. Throws on failure, so that an unreadable Secret is never treated as missing. */
   open<K extends KeyValue | undefined>(kv: K): K {
     if (kv === undefined) return kv
     if (kv.key === KEY_RECORD) this.take(kv)
+    if (isSecretHistory(kv.key)) return { ...kv, value: this.#openHistory(kv) ?? NO_CONTENT }
     const seal = isSecret(kv.key) ? parseEncryptedValue(kv.value) : undefined
     if (seal === undefined) return kv
     const key = this.#byName.get(seal.name)
     const value = key && decrypt(key, seal.sealed, kv.key)
     if (value === undefined) throw decryptionError(kv.key, key === undefined ? seal.name : undefined)
     return { ...kv, value }
+  }
+
+  /** Undefined once its key is dropped: releases without history rotate keys without re-encrypting these values. */
+  #openHistory({ key, value }: KeyValue): Uint8Array | undefined {
+    const seal = parseEncryptedValue(value)
+    const known = this.#record?.keys.find(({ name }) => name === seal?.name)
+    return seal && known && decrypt(known.key, seal.sealed, key)
   }
 
   openEvent(event: Event): Event {

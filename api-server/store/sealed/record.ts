@@ -13,6 +13,8 @@ import { prefixRange, type Range } from '../store.ts'
 import { decrypt, encrypt, KEY_BYTES } from './value.ts'
 
 export const SECRETS: Range = prefixRange('/r/core/secrets/')
+/** The earlier revisions of Secrets. */
+export const SECRET_HISTORY: Range = prefixRange('/history/core/secrets/')
 /**
  * Sorts before all Secrets and is under the registry's watch prefix, so a new key arrives before any value that needs
  * it.

@@ -5,9 +5,17 @@
  */
 import type { Logger } from 'pino'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import type { KeyValue, Store } from '../store.ts'
+import type { KeyValue, Operation, Range, Store } from '../store.ts'
 import type { Keyring } from './keys.ts'
-import { caFingerprint, encodeWrappedRecord, KEY_RECORD, SECRETS, type SecretKeys, withNewKey } from './record.ts'
+import {
+  caFingerprint,
+  encodeWrappedRecord,
+  KEY_RECORD,
+  SECRET_HISTORY,
+  SECRETS,
+  type SecretKeys,
+  withNewKey,
+} from './record.ts'
 import { parseEncryptedValue } from './value.ts'
 
 export interface RotationDeps {
@@ -101,7 +109,7 @@ export class Rotation {
   async report(): Promise<SecretsReport> {
     const { store, known } = this.#deps
     const counts = new Map<string | undefined, number>()
-    for await (const page of listSecretPages(store))
+    for await (const page of listPages(store, SECRETS))
       for (const { value } of page) {
         const name = parseEncryptedValue(value)?.name
         counts.set(name, (counts.get(name) ?? 0) + 1)
@@ -152,7 +160,8 @@ export class Rotation {
     if (record === undefined) return
     let rewritten = 0
     // Repeat until a pass finds nothing, so that no key in use is dropped.
-    for (let found = -1; found !== 0; rewritten += found) found = await this.#rewrite(signal)
+    for (let found = -1; found !== 0; rewritten += found)
+      found = (await this.#rewrite(SECRETS, signal)) + (await this.#rewrite(SECRET_HISTORY, signal))
     if (rewritten > 0 || record.keys.length > 1) {
       const revision = await store.readRevision()
       if (!(await sleep(systemClock, graceMs, signal))) return
@@ -165,11 +174,11 @@ export class Rotation {
       log.info({ key: keys[0]?.name, rewritten }, 'all Secrets are encrypted with the newest key')
   }
 
-  /** Re-encrypts the Secrets that do not use the newest key, and returns their number. */
-  async #rewrite(signal: AbortSignal): Promise<number> {
+  /** Re-encrypts the values that do not use the newest key, and returns their number. */
+  async #rewrite(range: Range, signal: AbortSignal): Promise<number> {
     const { store, known } = this.#deps
     let found = 0
-    for await (const page of listSecretPages(store)) {
+    for await (const page of listPages(store, range)) {
       const due = page.filter(({ value }) => parseEncryptedValue(value)?.name !== known.record?.keys[0]?.name)
       found += due.length
       for (let at = 0; at < due.length; at += REWRITE_CONCURRENCY) {
@@ -184,9 +193,11 @@ export class Rotation {
   async #rewriteOne(kv: KeyValue): Promise<void> {
     const { store, known } = this.#deps
     const { key, modified } = kv
-    const value = known.seal(key, known.open(kv).value)
-    const compare = [{ key, modified }, known.guard]
-    await store.txn({ compare, operations: [{ do: 'put', key, value }] })
+    const { value } = known.open(kv)
+    // Only a revision whose key was dropped is empty.
+    const operation: Operation =
+      value.length > 0 ? { do: 'put', key, value: known.seal(key, value) } : { do: 'delete', key }
+    await store.txn({ compare: [{ key, modified }, known.guard], operations: [operation] })
   }
 
   /** Returns false if another server wrote first. Refreshes the known record in both cases. */
@@ -212,9 +223,9 @@ export function needsRewrap(locked: readonly string[], own: readonly string[]): 
   return newest === locked[0] && (own.length !== locked.length || own.some((name) => !locked.includes(name)))
 }
 
-async function* listSecretPages(store: Store): AsyncGenerator<readonly KeyValue[]> {
-  for (let { start } = SECRETS; ; ) {
-    const { items, more } = await store.list({ start, end: SECRETS.end }, { limit: PAGE })
+async function* listPages(store: Store, range: Range): AsyncGenerator<readonly KeyValue[]> {
+  for (let { start } = range; ; ) {
+    const { items, more } = await store.list({ start, end: range.end }, { limit: PAGE })
     yield items
     const last = items.at(-1)
     if (!more || last === undefined) return

@@ -51,10 +51,14 @@ export const WRITE = { dir: false, recursive: false, value: '', refresh: false, 
 /** Leaves room in the transaction for the log, the index and the operations of one more write. */
 export const MAX_KEYS = 100
 
+/** The part of that room which object history may use. */
+const MAX_HISTORY_OPERATIONS = 8
+
 export class ObjectBatch {
   readonly #compare = new Map<string, Compare>()
   readonly #operations: Operation[] = []
   readonly #keys = new Set<string>()
+  #historyOperations = 0
 
   get compare(): readonly Compare[] {
     return [...this.#compare.values()]
@@ -80,11 +84,15 @@ export class ObjectBatch {
   }
 
   /** Returns false if another write in this batch changes the same object, so this one must wait. */
-  add({ compare, operations }: { compare: readonly Compare[]; operations: readonly Operation[] }): boolean {
+  add({ compare, operations, history }: PreparedWrite): boolean {
     const isTaken = operations.some(({ key }) => this.#operations.some((other) => other.key === key))
     if (isTaken) return false
     for (const one of compare) this.#compare.set(one.key, one)
     this.#operations.push(...operations)
+    if (history && this.#historyOperations + history.operations.length <= MAX_HISTORY_OPERATIONS) {
+      this.#historyOperations += history.operations.length
+      this.add(history)
+    }
     return true
   }
 }

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
+import { recordAt } from '../../../../crds/kubernetes/shared/built-in.ts'
 import {
   type ConditionSubject,
   forbiddenMessage,
@@ -12,6 +13,7 @@ import { storeKey } from '../../../registry/entry.ts'
 import { updatedBy } from '../../../registry/managed-fields/ownership.ts'
 import { type PreparedWrite, prepareDelete, prepareWrite } from '../../../registry/prepared-write.ts'
 import type { ObjectLocation, Registry } from '../../../registry/registry.ts'
+import type { Origin } from '../../../registry/writes.ts'
 import type { Announced } from '../announced/index.ts'
 import { bytesOfText } from '../bytes.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
@@ -190,7 +192,8 @@ export class Projector {
     { identity }: DecisionContext,
   ): PreparedWrite | Failure {
     const { registry, shown, authorizer } = this.#deps
-    if (typeof node === 'string') return claim ? prepareDelete(registry, placeOf(claim)) : failure(100, node)
+    if (typeof node === 'string')
+      return claim ? prepareDelete(registry, placeOf(claim), originOf(claim.object, identity)) : failure(100, node)
     const { key, value, expires } = node
     if (value === undefined) return failure(102, key)
     const nameAt = (other: string) => shown.at(other)?.entry.name
@@ -204,7 +207,8 @@ export class Projector {
     const refused = identity && checkPermission(authorizer, identity, wanted)
     if (refused) return refused
     const copy = structuredClone(next)
-    return prepareWrite(registry, place, { ...copy, metadata: { ...copy.metadata, name: place.name } }, OWNERSHIP)
+    const named = { ...copy, metadata: { ...copy.metadata, name: place.name } }
+    return prepareWrite(registry, place, named, OWNERSHIP, originOf(next, identity))
   }
 
   /** The proposed name may be taken by an object that has a different key, or none. */
@@ -223,8 +227,17 @@ export class Projector {
     return {
       compare: writes.flatMap(({ compare }) => compare),
       operations: writes.flatMap(({ operations }) => operations),
+      history: {
+        compare: writes.flatMap(({ history }) => history?.compare ?? []),
+        operations: writes.flatMap(({ history }) => history?.operations ?? []),
+      },
     }
   }
+}
+
+/** flannel writes and renews the leases, so only the network's configuration has an author in the history. */
+function originOf(subnet: ApiObject, author: Identity | undefined): Origin {
+  return recordAt(subnet, 'spec')?.parent === undefined ? { author, client: 'etcd-v2' } : {}
 }
 
 function verbOf(task: Write | Expiry, claim: Claim | undefined): ObjectVerb {

@@ -102,7 +102,8 @@ export class Semaphores {
     const isChange = typeof verdict !== 'string' && !isFailure(verdict)
     const refused = isChange ? this.#turnRefusal(draft, task, before, context.identity) : undefined
     const written =
-      refused ?? (shown && policy ? this.#written(draft, key, { ...shown, policy }, isChange, now) : NOTHING)
+      refused ??
+      (shown && policy ? this.#written(draft, key, { ...shown, policy }, isChange, now, context.identity) : NOTHING)
     if (!isFailure(written) && context.batch.add(written)) return verdict
     undo()
     return isFailure(written) ? written : 'later'
@@ -142,6 +143,7 @@ export class Semaphores {
     { place, policy }: SemaphorePolicy,
     isChange: boolean,
     now: Date,
+    author: Identity | undefined,
   ): PreparedWrite | Failure {
     const node = draft.get(key)
     const next = isChange ? policyAfter(policy, textOf(node?.value ?? ''), now) : policy
@@ -160,7 +162,9 @@ export class Semaphores {
     const object = structuredClone(
       locks ? { ...next, status: { ...next.status, ...locks } } : next,
     ) as unknown as ApiObject
-    const written = prepared(() => prepareWrite(this.#registry, place, object, OWNERSHIP))
+    const written = prepared(() =>
+      prepareWrite(this.#registry, place, object, OWNERSHIP, { author, client: 'etcd-v2' }),
+    )
     return isFailure(written) ? inBytes(written) : written
   }
 }

@@ -1,0 +1,86 @@
+/** Removes history that has expired, has lost its namespace, or exceeds the size limit. Every server may do so. */
+import type { Logger } from 'pino'
+import { Secret } from '../../crds/index.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { commitTransaction } from '../registry/commit.ts'
+import { kindPrefix } from '../registry/entry.ts'
+import { planRemoval } from '../registry/history/archive.ts'
+import { type Log, sizeOfLog } from '../registry/history/records.ts'
+import type { Registry } from '../registry/registry.ts'
+
+const SIZE_CHECK_MS = 2_000
+const SWEEP_MS = 60_000
+/** Eviction starts below the limit, at which writes are no longer recorded, and frees enough to last a while. */
+const EVICT_ABOVE = 0.875
+const EVICT_TO = 0.75
+const CONCURRENCY = 32
+
+export async function runHistoryRetention(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
+  let sweptMs = performance.now()
+  while (await sleep(systemClock, SIZE_CHECK_MS, signal)) {
+    const isFull = registry.feed.logs.totalBytes > EVICT_ABOVE * registry.history.limits.totalBytes
+    if (!isFull && performance.now() - sweptMs < SWEEP_MS) continue
+    sweptMs = performance.now()
+    await sweepHistory(registry, Date.now(), signal).catch((error: unknown) =>
+      log.warn({ err: error }, 'failed to remove old object history, will retry'),
+    )
+  }
+}
+
+export async function sweepHistory(registry: Registry, nowMs: number, signal?: AbortSignal): Promise<void> {
+  const { feed, history } = registry
+  const { deletedMs, totalBytes } = history.limits
+  const isObsolete = ({ objectKey, scope, changedMs }: Log) =>
+    !history.isInScope(objectKey, scope) || (nowMs - changedMs > deletedMs && !feed.has(objectKey))
+  await removeLogs(registry, [...feed.logs.values()].filter(isObsolete), signal)
+  if (feed.logs.totalBytes <= EVICT_ABOVE * totalBytes) return
+  await removeLogs(registry, chooseEvictions(feed.logs.values(), feed.logs.totalBytes - EVICT_TO * totalBytes), signal)
+}
+
+/**
+ * Frees `excessBytes` from the namespaces that use the most, least recently changed objects first, so that one tenant
+ * cannot erase the history of another.
+ */
+export function chooseEvictions(logs: Iterable<Log>, excessBytes: number): Log[] {
+  const usedBytes = new Map<string, number>()
+  // A log's rank is the size of its namespace at the time when it is the oldest one there.
+  const ranked = [...logs]
+    .sort((a, b) => b.changedMs - a.changedMs)
+    .map((log) => {
+      const rank = (usedBytes.get(log.scope) ?? 0) + sizeOfLog(log)
+      usedBytes.set(log.scope, rank)
+      return { log, rank }
+    })
+    .sort((a, b) => b.rank - a.rank)
+  const chosen: Log[] = []
+  let freedBytes = 0
+  for (const { log } of ranked) {
+    if (freedBytes >= excessBytes) break
+    chosen.push(log)
+    freedBytes += sizeOfLog(log)
+  }
+  return chosen
+}
+
+/** Removes the earlier revisions of all Secrets, including deleted ones. */
+export async function purgeSecretHistory(registry: Registry): Promise<void> {
+  const { feed } = registry
+  const prefix = kindPrefix(Secret)
+  await registry.fresh.ensure()
+  let logs = [...feed.logs.values()].filter(({ objectKey }) => objectKey.startsWith(prefix))
+  while (logs.length > 0) {
+    const changed = await removeLogs(registry, logs)
+    logs = changed.flatMap(({ objectKey }) => feed.logs.get(objectKey) ?? [])
+  }
+}
+
+/** Returns the logs that were changed concurrently and therefore kept. */
+async function removeLogs({ store, feed }: Registry, logs: readonly Log[], signal?: AbortSignal): Promise<Log[]> {
+  const changed: Log[] = []
+  const remove = async (log: Log) => {
+    if ((await commitTransaction(store, feed, planRemoval(log))) === null) changed.push(log)
+  }
+  for (let at = 0; at < logs.length && !signal?.aborted; at += CONCURRENCY)
+    await Promise.all(logs.slice(at, at + CONCURRENCY).map(remove))
+  return changed
+}

@@ -1,0 +1,67 @@
+/** Reads the revisions of one object: those in its log, and the current one. */
+import { qualifiedResource } from '../../crds/kind/kind.ts'
+import type { History } from '../../lib/history/api.ts'
+import { isDeleting } from '../registry/deletion.ts'
+import { type Entry, type ObjectLocation, objectOf, storeKey } from '../registry/entry.ts'
+import { StatusError } from '../registry/errors.ts'
+import { contentKey, type Stamp } from '../registry/history/records.ts'
+import { whyUntracked } from '../registry/history/tracking.ts'
+import type { Registry } from '../registry/registry.ts'
+
+export interface Timeline {
+  readonly state: History['state']
+  /** Oldest first, never empty. */
+  readonly stamps: readonly Stamp[]
+  /** The stored object, in the requested version. */
+  readonly live: Entry | undefined
+  /** The number of the revision that `live` is. */
+  readonly current: number | undefined
+  /** The object as of a revision, in the requested version. Undefined if its content is not kept. */
+  read(revision: number): Promise<Entry | undefined>
+}
+
+/** `deployments.apps "shop"` */
+export const subjectOf = ({ kind, name }: ObjectLocation): string => `${qualifiedResource(kind)} "${name}"`
+
+/** Throws 404 if there is neither an object nor a log, and 405 for an object that never has a history. */
+export async function openTimeline(registry: Registry, place: ObjectLocation): Promise<Timeline> {
+  const { kind, namespace, name } = place
+  await registry.fresh.ensure()
+  const cached = registry.find(place)
+  const untracked = whyUntracked(kind, cached && objectOf(cached))
+  if (untracked !== undefined)
+    throw new StatusError(405, 'MethodNotAllowed', `${subjectOf(place)} has no history: ${untracked}`, {})
+  const earlier = registry.history.earlier(place)
+  if (cached === undefined && earlier.length === 0) {
+    const details = { name, ...(kind.group !== '' && { group: kind.group }), kind: kind.plural }
+    throw new StatusError(404, 'NotFound', `${subjectOf(place)} not found, and no history of it is kept`, details)
+  }
+  const state = cached === undefined ? 'Deleted' : isDeleting(cached) ? 'Terminating' : 'Present'
+  const isLogged = state === 'Terminating' && earlier.at(-1)?.action === 'Deleted'
+  const current = cached && !isLogged ? registry.history.current(place, cached) : undefined
+  const live = cached && (await registry.conversion.entry(kind, cached))
+  const readEarlier = async (revision: number) => {
+    if (!earlier.some((one) => one.revision === revision && one.bytes > 0)) return undefined
+    const { kv } = await registry.store.get(contentKey(storeKey(kind, namespace, name), revision))
+    if (kv === undefined || kv.value.length === 0) return undefined
+    return registry.conversion.entry(kind, registry.feed.cache(kind).entry(`${namespace ?? '-'}/${name}`, kv.value, 0n))
+  }
+  const reads = new Map<number | undefined, Promise<Entry | undefined>>([[current?.revision, Promise.resolve(live)]])
+  return {
+    state,
+    live,
+    current: current?.revision,
+    stamps: [...earlier.map(({ bytes: _bytes, ...stamp }) => stamp), ...(current ? [current] : [])],
+    read: (revision) => {
+      const read = reads.get(revision) ?? readEarlier(revision)
+      reads.set(revision, read)
+      return read
+    },
+  }
+}
+
+/** The revision before the last change by a user, or the last one of a deleted object. */
+export function defaultTarget({ state, stamps }: Pick<Timeline, 'state' | 'stamps'>): number | undefined {
+  const undone = state === 'Present' ? stamps.findLastIndex(({ automatic }) => !automatic) : stamps.length
+  return stamps.slice(0, Math.max(undone, 0)).findLast(({ action }) => action !== 'Deleted')?.revision
+}

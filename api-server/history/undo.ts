@@ -1,0 +1,143 @@
+/** Restores a revision with an ordinary create or update, so that authorization, admission and validation apply. */
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { recordAt, recordsAt } from '../../crds/kubernetes/shared/built-in.ts'
+import type { UndoRequest, UndoResult } from '../../lib/history/api.ts'
+import { specOf, typeOf } from '../../lib/history/content.ts'
+import { hasSameContent, restoredObject, restoreNotes } from '../../lib/history/restore.ts'
+import { type Entry, managedFieldsOf, type ObjectLocation, objectOf } from '../registry/entry.ts'
+import { conflict, StatusError } from '../registry/errors.ts'
+import { type Ownership, sortEntries, storedEntries } from '../registry/managed-fields/ownership.ts'
+import { requireNamespace } from '../registry/namespaces.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { WriteOptions, WriteResult } from '../registry/writes.ts'
+import { describeChanges, NO_CHANGES } from './describe.ts'
+import { defaultTarget, openTimeline, subjectOf, type Timeline } from './timeline.ts'
+
+export interface Undo extends UndoRequest {
+  readonly place: ObjectLocation
+  /** Throws unless the caller may use the verb. */
+  readonly authorize: (verb: 'create' | 'update') => WriteOptions
+}
+
+export interface Undone {
+  readonly result: UndoResult
+  /** Undefined if the object already had the content. */
+  readonly written?: WriteResult
+}
+
+/** Writes the restored object after passing it through `edit`. */
+type Write = (edit: (object: ApiObject) => ApiObject) => Promise<WriteResult>
+
+/** Throws 404 for a revision that is not kept, 409 if the object changes meanwhile, and the errors of the write. */
+export async function undo(registry: Registry, request: Undo): Promise<Undone> {
+  const { place } = request
+  const timeline = await openTimeline(registry, place)
+  const live = timeline.live && objectOf(timeline.live)
+  const allowed = request.authorize(live ? 'update' : 'create')
+  const { to, entry } = await chooseRevision(timeline, request)
+  const earlier = objectOf(entry)
+  if (live && hasSameContent(live, earlier)) return { result: { action: 'Unchanged', to, ...NO_CHANGES, notes: [] } }
+  const ownership = earlierOwnership(entry)
+  const options = { ...allowed, restored: to, ...(ownership && { ownership }) }
+  const write: Write = (edit) => {
+    const next = (current: ApiObject | undefined) => edit(restoredObject(objectOf(entry), current))
+    if (live === undefined) return recreate(registry, place, next(undefined), options)
+    const change = (current: ApiObject) => {
+      checkUpdate(place, live, current, earlier)
+      // Status writes may intervene, so the check above takes the place of the resourceVersion.
+      const { resourceVersion: _version, ...metadata } = current.metadata
+      return next({ ...current, metadata })
+    }
+    return registry.update(place, change, undefined, options)
+  }
+  const notes = restoreNotes(earlier, live)
+  const written = await (typeOf(earlier) === 'v1 Service' ? writeService(write, notes) : write((object) => object))
+  if (live && timeline.stamps.at(-1)?.automatic)
+    notes.push('A controller, such as an autoscaler, made the last change and may make it again.')
+  const changes = live ? await describeChanges(place.kind, live, objectOf(written)) : NO_CHANGES
+  const action = live ? 'Updated' : 'Recreated'
+  return { written, result: { action, to, ...changes, notes: [...notes, ...written.warnings] } }
+}
+
+async function chooseRevision(timeline: Timeline, request: Undo): Promise<{ to: number; entry: Entry }> {
+  const { place, from, to = defaultTarget(timeline) } = request
+  const newest = timeline.stamps.at(-1)?.revision
+  if (timeline.state === 'Terminating') throw conflict(place.kind, place.name, BEING_DELETED)
+  if (from !== undefined && from !== newest)
+    throw conflict(place.kind, place.name, `its newest revision is ${newest}, not ${from}; review its history again`)
+  if (to === undefined)
+    throw new StatusError(404, 'NotFound', `${subjectOf(place)} has no earlier change by a user to undo`, {})
+  const entry = await timeline.read(to)
+  if (entry === undefined) throw revisionNotKept(place, timeline, to)
+  return { to, entry }
+}
+
+const BEING_DELETED = 'it is being deleted; wait until it is gone, then undo the deletion'
+
+export function revisionNotKept(place: ObjectLocation, { stamps }: Timeline, revision: number): StatusError {
+  const action = stamps.find((stamp) => stamp.revision === revision)?.action
+  const [oldest, newest] = [stamps[0]?.revision, stamps.at(-1)?.revision]
+  const why =
+    action === undefined
+      ? `is not in its history, which has ${oldest === newest ? `revision ${newest}` : `revisions ${oldest} to ${newest}`}`
+      : `${action === 'Deleted' ? 'is its deletion' : 'was not kept'}; choose another revision`
+  return new StatusError(404, 'NotFound', `revision ${revision} of ${subjectOf(place)} ${why}`, {})
+}
+
+function recreate(registry: Registry, place: ObjectLocation, object: ApiObject, options: WriteOptions) {
+  const { kind, namespace, name } = place
+  if (namespace !== undefined) requireNamespace(registry, kind, namespace, name)
+  return registry.create(kind, namespace, object, options)
+}
+
+/** `seen` is the state on which the choice of the revision was based. */
+function checkUpdate({ kind, name }: ObjectLocation, seen: ApiObject, current: ApiObject, earlier: ApiObject): void {
+  if (current.metadata.deletionTimestamp !== undefined) throw conflict(kind, name, BEING_DELETED)
+  if (current.metadata.uid !== seen.metadata.uid || !hasSameContent(current, seen))
+    throw conflict(kind, name, 'it was changed during the undo; review its history again')
+  const erases = (volume: ApiObject) => specOf(volume).persistentVolumeReclaimPolicy === 'Delete'
+  const isReleased = typeOf(current) === 'v1 PersistentVolume' && recordAt(current, 'status')?.phase === 'Released'
+  if (isReleased && erases(earlier) && !erases(current))
+    throw conflict(kind, name, 'the volume is released, so the earlier reclaim policy Delete would erase its data')
+}
+
+/** Restores field ownership with the values, so that the next server-side apply does not conflict with the undo. */
+function earlierOwnership(entry: Entry): Ownership | undefined {
+  const earlier = storedEntries(managedFieldsOf(entry)).filter(({ subresource }) => subresource !== 'status')
+  if (earlier.length === 0) return undefined
+  return ({ held }) =>
+    sortEntries([...earlier, ...storedEntries(held()).filter(({ subresource }) => subresource === 'status')])
+}
+
+/** Gives up the addresses and ports that are rejected, and notes them. Each retry has at least one more. */
+async function writeService(write: Write, notes: string[], givenUp: readonly string[] = []): Promise<WriteResult> {
+  try {
+    return await write((service) => withoutAllocations(service, givenUp))
+  } catch (error) {
+    const fields = unavailableFields(error).filter((field) => !givenUp.includes(field))
+    if (fields.length === 0) throw error
+    notes.push(`The earlier value of ${fields.join(', ')} is no longer available, so the Service has a different one.`)
+    return writeService(write, notes, [...givenUp, ...fields])
+  }
+}
+
+const ALLOCATED_FIELD = /^spec\.(?:clusterIP|healthCheckNodePort|ports\[\d+\]\.nodePort)/
+
+/** The address and port fields that a Service was rejected for. */
+function unavailableFields(error: unknown): string[] {
+  const causes = (error instanceof StatusError && error.status.code === 422 && error.status.details?.causes) || []
+  return [...new Set(causes.flatMap(({ field = '' }) => ALLOCATED_FIELD.exec(field)?.[0] ?? []))]
+}
+
+/** Omitted values are kept from the current Service, or allocated. */
+function withoutAllocations(service: ApiObject, fields: readonly string[]): ApiObject {
+  const spec = recordAt(service, 'spec') ?? {}
+  if (fields.includes('spec.clusterIP') && spec.clusterIP !== 'None') {
+    delete spec.clusterIP
+    delete spec.clusterIPs
+  }
+  if (fields.includes('spec.healthCheckNodePort')) delete spec.healthCheckNodePort
+  for (const [at, port] of recordsAt(spec, 'ports').entries())
+    if (fields.includes(`spec.ports[${at}].nodePort`)) delete port.nodePort
+  return service
+}

@@ -1,0 +1,62 @@
+/** The `revisions` and `undo` subresources. They take the permissions of the object itself, not their own. */
+import * as z from 'zod'
+import { toJson } from '../../../lib/encoding/json.ts'
+import { REVISIONS, UNDO } from '../../../lib/history/api.ts'
+import { describeHistory } from '../../history/describe.ts'
+import { openTimeline } from '../../history/timeline.ts'
+import { revisionNotKept, undo } from '../../history/undo.ts'
+import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
+import { updatedBy } from '../../registry/managed-fields/ownership.ts'
+import { type Call, objectRefOf } from '../call.ts'
+import { bodyOf, recordWrite, requesterOf } from '../handlers/write.ts'
+import { parseDryRun } from '../parameters.ts'
+import { sendBytes } from '../reply.ts'
+import type { ResourceRequest, Verb } from '../request.ts'
+
+const VERBS: ReadonlyMap<string | undefined, Verb> = new Map([
+  [REVISIONS, 'get'],
+  [UNDO, 'create'],
+])
+
+/** The verb that the target accepts, if it is one of these subresources. */
+export const historyVerbOf = ({ subresource }: ResourceRequest): Verb | undefined => VERBS.get(subresource)
+
+export const objectTargetOf = (target: ResourceRequest): ResourceRequest => ({ ...target, subresource: undefined })
+
+const NO_STORE = { 'cache-control': 'no-store' }
+
+export async function getRevisions(call: Call): Promise<void> {
+  const place = objectRefOf(call)
+  const [limit, revision] = [positiveInteger(call.query, 'limit'), positiveInteger(call.query, 'revision')]
+  const timeline = await openTimeline(call.registry, place)
+  const stamps = timeline.stamps.filter((stamp) => revision === undefined || stamp.revision === revision)
+  if (revision !== undefined && stamps.length === 0) throw revisionNotKept(place, timeline, revision)
+  const history = await describeHistory(place.kind, timeline, stamps.slice(-(limit ?? 0)), revision !== undefined)
+  sendBytes(call.reply, 200, toJson(history), NO_STORE)
+}
+
+function positiveInteger(query: URLSearchParams, name: string): number | undefined {
+  const text = query.get(name)
+  if (text !== null && !/^[1-9]\d{0,14}$/.test(text)) throw badRequest(`${name} must be a positive integer`)
+  return text === null ? undefined : Number(text)
+}
+
+const UndoBody = z.strictObject({ to: z.int().positive().optional(), from: z.int().positive().optional() })
+
+export async function postUndo(call: Call): Promise<void> {
+  const { registry, access, request, target, query } = call
+  const hasBody = Buffer.isBuffer(request.body) && request.body.length > 0
+  const body = UndoBody.safeParse(hasBody ? (await bodyOf(call, 'UndoRequest')).value : {})
+  if (!body.success) throw badRequest('the body may contain only "to" and "from", which must be revision numbers')
+  const dryRun = parseDryRun(query.getAll('dryRun'), 'UpdateOptions')
+  const authorize = (verb: 'create' | 'update') => {
+    // As in a POST to the collection, a rule with resourceNames does not allow a create.
+    const name = verb === 'create' ? undefined : target.name
+    const guard = access.authorize(request.raw, verb, { ...objectTargetOf(target), name })
+    if (!target.kind.verbs.includes(verb)) throw methodNotAllowed(`${target.kind.plural} do not support ${verb}`)
+    return { ...requesterOf(call), guard, dryRun, ownership: updatedBy({ manager: 'flotilla-undo' }) }
+  }
+  const { result, written } = await undo(registry, { ...body.data, place: objectRefOf(call), authorize })
+  if (written) recordWrite(call, written)
+  sendBytes(call.reply, 200, toJson(result), NO_STORE)
+}

@@ -1,0 +1,210 @@
+/**
+ * Records object history as part of each write. A create only stamps the object. An edit or a deletion also moves the
+ * replaced revision into the object's log, in the same transaction. All other writes keep the stamp as it is.
+ */
+import { Namespace } from '../../../crds/index.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { hasSameContent } from '../../../lib/history/content.ts'
+import {
+  InvalidTransactionError,
+  MAX_OPERATIONS,
+  type Operation,
+  type Store,
+  StoreFullError,
+  type Transaction,
+} from '../../store/store.ts'
+import { commitTransaction } from '../commit.ts'
+import { isDeleting } from '../deletion.ts'
+import { type Entry, managedFieldsOf, type ObjectLocation, objectOf, storedForm, storeKey } from '../entry.ts'
+import type { Feed } from '../feed.ts'
+import { storedEntries } from '../managed-fields/ownership.ts'
+import { type Subresource, timestamp } from '../prepare.ts'
+import type { Origin } from '../writes.ts'
+import { HISTORY_LIMITS, planArchive, type Replaced } from './archive.ts'
+import { logKey, MAX_OVERHEAD_BYTES, type Stamp, type StoredRevision } from './records.ts'
+import { controllerOf, whyUntracked } from './tracking.ts'
+
+/** What a write adds to the history. */
+export interface Recording {
+  /** The JSON of the stamp to store with the object. */
+  readonly stamp: string | undefined
+  readonly replaced?: Replaced | undefined
+}
+
+type UpdateTarget = ObjectLocation & { readonly part?: Subresource }
+
+export const NOT_RECORDED: Recording = { stamp: undefined }
+
+/** Below etcd's default request limit of 1.5 MiB. Larger content is written in a transaction of its own. */
+const MAX_INLINE_BYTES = 1024 * 1024
+const MAX_DEFERRED_ATTEMPTS = 4
+const MAX_NAME_LENGTH = 128
+
+export class HistoryRecorder {
+  limits = HISTORY_LIMITS
+  /** Whether the user is a controller or an agent of the fleet. */
+  isComponent = (_user: string): boolean => false
+  readonly #store: Store
+  readonly #feed: Feed
+
+  constructor(store: Store, feed: Feed) {
+    this.#store = store
+    this.#feed = feed
+  }
+
+  created(place: ObjectLocation, object: ApiObject, origin: Origin): Recording {
+    if (this.#isAutomatic(origin, object) || whyUntracked(place.kind, object) !== undefined) return NOT_RECORDED
+    const last = place.kind.key === Namespace.key ? undefined : this.earlier(place).at(-1)
+    return { stamp: JSON.stringify(newStamp((last?.revision ?? 0) + 1, 'Created', origin, false)) }
+  }
+
+  /** `entry` is as cached, and `before` is its object in the version of `after`. */
+  updated(place: UpdateTarget, entry: Entry, before: ApiObject, after: ApiObject, origin: Origin): Recording {
+    if (place.part === 'status') return { stamp: entry.stamp }
+    const isAutomatic = this.#isAutomatic(origin, before)
+    if (!isRecorded(place.kind, entry, before, isAutomatic) || hasSameContent(before, after))
+      return { stamp: entry.stamp }
+    const stamp = this.current(place, entry)
+    // An autoscaler would otherwise push every edit out of the history.
+    if (isAutomatic && stamp.automatic)
+      return { stamp: JSON.stringify(newStamp(stamp.revision, 'Edited', origin, true)) }
+    return {
+      stamp: JSON.stringify(newStamp(stamp.revision + 1, 'Edited', origin, isAutomatic)),
+      replaced: this.#replaced(place, entry, stamp, undefined),
+    }
+  }
+
+  /** A deletion is recorded when it is requested, not when the last finalizer is removed. */
+  deleted(place: ObjectLocation, entry: Entry, before: ApiObject, origin: Origin): Recording {
+    const isAutomatic = this.#isAutomatic(origin, before)
+    if (!isRecorded(place.kind, entry, before, isAutomatic)) return { stamp: entry.stamp }
+    const stamp = this.current(place, entry)
+    const deletion = newStamp(stamp.revision + 1, 'Deleted', origin, isAutomatic)
+    return { stamp: entry.stamp, replaced: this.#replaced(place, entry, stamp, deletion) }
+  }
+
+  /** The revisions in the object's log, oldest first. */
+  earlier(place: ObjectLocation): readonly StoredRevision[] {
+    const log = this.#feed.logs.get(storeKey(place.kind, place.namespace, place.name))
+    return log && this.isInScope(log.objectKey, log.scope) ? log.revisions : []
+  }
+
+  /** The revision of a stored object. It has no stamp if a controller created it or an earlier release wrote it. */
+  current(place: ObjectLocation, entry: Entry): Stamp {
+    const last = this.earlier(place).at(-1)
+    const stamp = entry.stamp === undefined ? inferStamp(entry, last) : (JSON.parse(entry.stamp) as Stamp)
+    const next = (last?.revision ?? 0) + 1
+    return stamp.revision >= next ? stamp : { ...stamp, revision: next }
+  }
+
+  /** False if the log was written in a namespace that has since been deleted or recreated. */
+  isInScope(objectKey: string, scope: string): boolean {
+    if (scope === '') return true
+    const namespace = this.#namespaceOf(objectKey)
+    // A deleted Namespace keeps its own history until the name is used again.
+    return namespace === undefined ? objectKey.startsWith(NAMESPACES_PREFIX) : uidOf(namespace) === scope
+  }
+
+  /** The operations for a caller that commits the write itself. */
+  operationsFor({ replaced }: Recording): Transaction | undefined {
+    return replaced && planArchive(this.#feed.logs.get(replaced.objectKey), replaced, true, this.limits)
+  }
+
+  /** Commits `write` together with the replaced revision, or alone if the store would reject it only for that reason. */
+  async commit(write: Transaction, replaced: Replaced): Promise<bigint | null> {
+    const bytes = write.operations.reduce((sum, each) => sum + (each.do === 'put' ? each.value.length : 0), 0)
+    const isInline = bytes + replaced.content.length <= MAX_INLINE_BYTES
+    const archive = planArchive(this.#feed.logs.get(replaced.objectKey), replaced, isInline, this.limits)
+    const compare = [...write.compare, ...archive.compare]
+    const operations = [...write.operations, ...archive.operations]
+    try {
+      if (operations.length > MAX_OPERATIONS) throw new InvalidTransactionError('too many operations')
+      const version = await commitTransaction(this.#store, this.#feed, { compare, operations })
+      if (version !== null && archive.deferred) await this.#putContent(replaced, archive.deferred)
+      return version
+    } catch (error) {
+      if (!(error instanceof StoreFullError || error instanceof InvalidTransactionError)) throw error
+      this.#feed.log.warn({ err: error, key: replaced.objectKey }, 'failed to record a revision, writing without it')
+      return commitTransaction(this.#store, this.#feed, write)
+    }
+  }
+
+  /** Writes only while the log lists the revision, so that no content is orphaned. Never rejects. */
+  async #putContent({ objectKey, stamp, scope }: Replaced, put: Operation): Promise<void> {
+    try {
+      for (let left = MAX_DEFERRED_ATTEMPTS; left > 0; left--) {
+        const log = this.#feed.logs.get(objectKey)
+        if (log?.scope !== scope || !log.revisions.some(({ revision }) => revision === stamp.revision)) return
+        const compare = [{ key: logKey(objectKey), modified: log.modified }]
+        const result = await this.#store.txn({ compare, operations: [put] })
+        if (result.ok) return
+        await this.#feed.reached(result.current[0]?.modified ?? 0n)
+      }
+    } catch (error) {
+      this.#feed.log.warn({ err: error, key: objectKey }, 'failed to store the content of a revision')
+    }
+  }
+
+  /** Undefined if the history is at its size limit, or is about to be removed with the namespace. */
+  #replaced(place: ObjectLocation, entry: Entry, stamp: Stamp, deletion: Stamp | undefined): Replaced | undefined {
+    const objectKey = storeKey(place.kind, place.namespace, place.name)
+    const namespace = this.#namespaceOf(objectKey)
+    if (place.namespace !== undefined && (namespace === undefined || isDeleting(namespace))) return undefined
+    if (this.#feed.logs.totalBytes + entry.bytes.length + MAX_OVERHEAD_BYTES > this.limits.totalBytes) return undefined
+    const scope = namespace === undefined ? '' : uidOf(namespace)
+    return { objectKey, scope, changedMs: Date.now(), stamp, deletion, content: storedForm(place.kind, entry) }
+  }
+
+  /** The Namespace that contains the object, or that is the object. */
+  #namespaceOf(objectKey: string): Entry | undefined {
+    const name = objectKey.split('/').at(objectKey.startsWith(NAMESPACES_PREFIX) ? -1 : -2)
+    return this.#feed.cache(Namespace).entries.get(`-/${name}`)
+  }
+
+  /** A ServiceAccount is an ordinary user, such as a deployment pipeline, unless it writes an operator's own object. */
+  #isAutomatic({ author }: Origin, object: ApiObject): boolean {
+    if (author === undefined || this.isComponent(author.user)) return true
+    return author.user.startsWith('system:serviceaccount:') && controllerOf(object) !== undefined
+  }
+}
+
+const NAMESPACES_PREFIX = storeKey(Namespace as Kind, undefined, '')
+
+/** Controllers' writes are recorded only for an object that a user has written. */
+function isRecorded(kind: Kind, entry: Entry, before: ApiObject, isAutomatic: boolean): boolean {
+  if (isAutomatic && entry.stamp === undefined) return false
+  return before.metadata.deletionTimestamp === undefined && whyUntracked(kind, before) === undefined
+}
+
+function newStamp(revision: number, action: Stamp['action'], origin: Origin, isAutomatic: boolean): Stamp {
+  const { author, client, restored } = origin
+  return {
+    revision,
+    action,
+    time: timestamp(new Date()),
+    user: (author?.user ?? 'flotilla:api-server').slice(0, MAX_NAME_LENGTH),
+    impersonatedBy: author?.impersonatedBy?.slice(0, MAX_NAME_LENGTH),
+    client: client?.slice(0, MAX_NAME_LENGTH),
+    automatic: isAutomatic || undefined,
+    restored,
+  }
+}
+
+/** The time is that of the last write that managedFields records. The user is unknown. */
+function inferStamp(entry: Entry, last: Stamp | undefined): Stamp {
+  const created = objectOf(entry).metadata.creationTimestamp ?? ''
+  const times = storedEntries(managedFieldsOf(entry)).flatMap(({ time, subresource }) =>
+    time === undefined || subresource === 'status' ? [] : time,
+  )
+  const time = times.reduce((newest, one) => (one > newest ? one : newest), created)
+  const isNew = time === created && (last === undefined || last.action === 'Deleted')
+  return { revision: 1, action: isNew ? 'Created' : 'Edited', time }
+}
+
+const uids = new WeakMap<Entry, string>()
+
+function uidOf(entry: Entry): string {
+  const uid = uids.get(entry) ?? objectOf(entry).metadata.uid ?? ''
+  uids.set(entry, uid)
+  return uid
+}

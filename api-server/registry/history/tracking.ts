@@ -1,0 +1,40 @@
+/** Decides which objects have a history. */
+
+import { isCredentialSecret } from '../../../crds/access/credential-secret.ts'
+import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
+import { isMirror } from '../../../crds/machine/mirror.ts'
+
+const UNTRACKED_RESOURCES: ReadonlySet<string> = new Set([
+  'certificatesigningrequests.certificates.k8s.io',
+  'controllerrevisions.apps',
+  'events',
+  'leases.coordination.k8s.io',
+])
+
+/** Controllers generate these from their owner, so the history that matters is the owner's. */
+const GENERATED_RESOURCES: ReadonlySet<string> = new Set([
+  'endpointslices.discovery.k8s.io',
+  'jobs.batch',
+  'pods',
+  'replicasets.apps',
+  'units.flotilla.dev',
+])
+
+export const controllerOf = ({ metadata }: ApiObject) => metadata.ownerReferences?.find(({ controller }) => controller)
+
+/** Why the object has no history, or undefined if it has one. Without `object`, checks only the kind. */
+export function whyUntracked(kind: Kind, object: ApiObject | undefined): string | undefined {
+  const resource = qualifiedResource(kind.view?.of ?? kind)
+  if (UNTRACKED_RESOURCES.has(resource) || kind.measures) return `${kind.plural} have no history`
+  if (object === undefined) return undefined
+  if (resource === 'secrets') return whySecretUntracked(object)
+  if (!GENERATED_RESOURCES.has(resource)) return undefined
+  if (isMirror(object)) return 'it is defined by a file on its machine'
+  const owner = controllerOf(object)
+  return owner && `it is generated from ${owner.kind} ${owner.name}; use the history of that object`
+}
+
+function whySecretUntracked(secret: ApiObject): string | undefined {
+  if (isCredentialSecret(secret)) return 'tokens have no history, so that a revoked one cannot be restored'
+  return secret.type === 'helm.sh/release.v1' ? 'it is a Helm release record; use "helm history"' : undefined
+}

@@ -1,0 +1,10 @@
+import type { ApiObject } from '../kind/kind.ts'
+
+const CREDENTIAL_TYPES: ReadonlySet<unknown> = new Set([
+  'bootstrap.kubernetes.io/token',
+  'flotilla.dev/user-token',
+  'kubernetes.io/service-account-token',
+])
+
+/** Whether the Secret holds a token that authenticates to the API server. */
+export const isCredentialSecret = ({ type }: ApiObject): boolean => CREDENTIAL_TYPES.has(type)

@@ -1,0 +1,58 @@
+// ci
+/** History with two API servers on one etcd. */
+import { cpSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { type Api, startApi } from '../api/raw.ts'
+import { base64, CONFIG_MAPS, historyClient, SECRETS } from './client.ts'
+
+const test = suiteOf('history on etcd', { needs: ['etcd'] })
+let etcd: EtcdMember
+let first: Api
+let second: Api
+const [one, other] = [historyClient(() => first), historyClient(() => second)]
+
+test.before(async () => {
+  etcd = await startEtcd()
+  const options = { store: 'etcd', etcd: { endpoints: [etcd.url] } } as const
+  first = await startApi(options)
+  const dataDir = tempDir()
+  cpSync(join(first.dataDir, 'pki'), join(dataDir, 'pki'), { recursive: true })
+  second = await startApi({ ...options, dataDir })
+})
+test.after(async () => {
+  for (const each of [first, second, etcd]) await each[Symbol.asyncDispose]()
+})
+
+test('concurrent edits through both servers become consecutive revisions', async () => {
+  const path = await one.create(CONFIG_MAPS, { metadata: { name: 'shared' } })
+  const edit = (n: number) => (n % 2 ? one : other).patch(path, { data: { [`k${n}`]: 'v' } })
+  await Promise.all(Array.from({ length: 12 }, (_, n) => edit(n)))
+  const rows = await one.rows(path)
+  assert.equal(await other.rows(path), rows)
+  assert.is(rows.length, 13)
+  for (const [at, row] of rows.entries())
+    if (at > 0) assert.match(row, new RegExp(`^${at + 1} Edited admin: \\S+ unset → v$`))
+})
+
+test('a Secret deleted through one server comes back through the other, until either rotates the keys', async () => {
+  const path = await one.create(SECRETS, { metadata: { name: 'db' }, stringData: { a: 'stored-password' } })
+  await one.remove(path)
+  await other.undo(path)
+  assert.is((await one.get(path)).data.a, base64('stored-password'))
+  await one.remove(path)
+  await other.send('POST', '/flotilla.dev/secret-keys')
+  assert.is((await first.ask('GET', `${path}/revisions`)).code, 404)
+})
+
+test("an object and its revision may together exceed etcd's request limit", async () => {
+  const path = await one.create(CONFIG_MAPS, { metadata: { name: 'large' }, data: { a: 'a'.repeat(1_000_000) } })
+  await one.patch(path, { data: { a: 'b'.repeat(1_000_000) } })
+  await other.undo(path)
+  assert.ok((await one.get(path)).data.a === 'a'.repeat(1_000_000))
+})
+
+test.run()
