@@ -8,6 +8,7 @@ import { acceptBeforeVerb } from './cli/client/session.ts'
 import { addStoreCommands } from './cli/cluster/commands.ts'
 import { addCompletion } from './cli/completion/commands.ts'
 import { addEtcdV2Commands } from './cli/etcd-v2/commands.ts'
+import { addHistoryCommands } from './cli/history/commands.ts'
 import { addIngressCommands } from './cli/ingress/commands.ts'
 import { addMachineCommands } from './cli/machines/commands.ts'
 import { addImageCommands } from './cli/machines/image-commands.ts'
@@ -25,7 +26,7 @@ import { addInstallCommands } from './install/commands.ts'
 /** Sections of `flotilla --help`, in order. */
 const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Getting started:': ['up', 'down', 'console'],
-  'Manage objects:': ['apply', 'get', 'watch', 'delete', 'image'],
+  'Manage objects:': ['apply', 'get', 'watch', 'delete', 'history', 'undo', 'image'],
   'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
   'Publish sites:': ['expose', 'acme'],
   'Inspect and troubleshoot:': ['status', 'why', 'journal', 'top', 'exec'],
@@ -60,6 +61,7 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addConsoleCommand(program, io)
   addInstallCommands(program, io)
   addObjectCommands(program, io)
+  addHistoryCommands(program, io)
   addUnitCommands(program, io)
   addIngressCommands(program, io)
   addMachineCommands(program, io)

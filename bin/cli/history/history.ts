@@ -1,0 +1,105 @@
+/** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
+import { age } from '../../../crds/kind/age.ts'
+import { ApiError } from '../../../lib/client/api-error.ts'
+import { toJson } from '../../../lib/encoding/json.ts'
+import { toYaml } from '../../../lib/encoding/yaml.ts'
+import {
+  type FieldChange,
+  type History,
+  REVISIONS,
+  type Revision,
+  UNDO,
+  type UndoResult,
+} from '../../../lib/history/api.ts'
+import { formatReference, resolveReference } from '../client/reference.ts'
+import { objectPath } from '../client/resources.ts'
+import type { Session } from '../client/session.ts'
+import { type Paint, printable } from '../terminal/output.ts'
+
+interface Options {
+  readonly namespace?: string
+  readonly output?: 'json' | 'yaml'
+}
+
+export async function showHistory(
+  session: Session,
+  word: string,
+  options: Options & { readonly revision?: number },
+): Promise<void> {
+  const { api, out, signal } = session
+  const { path, subject } = await locate(session, word, options)
+  const query = { revision: options.revision?.toString() }
+  const response = await api.request('GET', `${path}/${REVISIONS}`, { query, signal }).catch(explainUnsupported)
+  const history = response.value as History
+  if (options.output) return out.write(serialize(history, options))
+  const now = new Date()
+  const blocks = history.revisions.map((revision) => formatRevision(revision, now, out.paint))
+  if (options.revision === undefined) blocks.push([formatNextStep(subject, history)])
+  await out.line(blocks.map((lines) => lines.join('\n')).join('\n\n'))
+}
+
+export async function undo(
+  session: Session,
+  word: string,
+  options: Options & { readonly to?: number; readonly dryRun?: boolean },
+): Promise<void> {
+  const { api, out, signal } = session
+  const { path, subject } = await locate(session, word, options)
+  const request = { body: { to: options.to }, query: { dryRun: options.dryRun ? 'All' : undefined }, signal }
+  const result = (await api.request('POST', `${path}/${UNDO}`, request).catch(explainUnsupported)).value as UndoResult
+  if (options.output) return out.write(serialize(result, options))
+  const outcome = `${subject} ${OUTCOMES[result.action]} revision ${result.to}${options.dryRun ? ' (dry run)' : ''}`
+  const notes = result.notes.map((note) => `${out.paint('warn', 'Note:')} ${printable(note)}`)
+  await out.line([outcome, ...formatChanges(result.changes, out.paint), ...notes].join('\n'))
+}
+
+const OUTCOMES: Readonly<Record<UndoResult['action'], string>> = {
+  Updated: 'restored to',
+  Recreated: 'recreated from',
+  Unchanged: 'already matches',
+}
+
+async function locate({ api, signal }: Session, word: string, { namespace = api.namespace }: Options) {
+  const reference = await resolveReference({ api: { ...api, namespace }, signal }, word)
+  return { path: objectPath(reference.type, reference.name, reference.namespace), subject: formatReference(reference) }
+}
+
+/** Release 0.1.0 and aggregated APIs do not have these subresources. */
+function explainUnsupported(error: unknown): never {
+  if (error instanceof ApiError && error.code === 404 && /could not find the requested resource/.test(error.message))
+    throw new Error(
+      'the server keeps no history of this kind; history needs a Flotilla server of release 0.2.0 or later',
+    )
+  throw error
+}
+
+const serialize = (value: object, { output }: Options) => (output === 'yaml' ? toYaml(value) : `${toJson(value, 2)}\n`)
+
+function formatRevision(revision: Revision, now: Date, paint: Paint): string[] {
+  const { action, time, user = 'an unknown user', impersonatedBy, client, restored, changes, object } = revision
+  const did = restored === undefined ? action.toLowerCase() : `restored to revision ${restored}`
+  const who = `${user}${impersonatedBy ? ` (impersonated by ${impersonatedBy})` : ''}${client ? ` with ${client}` : ''}`
+  const when = paint('dim', `${time} (${age(time, now)} ago)`)
+  const isUnexplained = action === 'Edited' && changes.length === 0
+  return [
+    `${paint('bold', `Revision ${revision.revision}`)}  ${when}  ${did} by ${printable(who)}`,
+    ...(isUnexplained ? [paint('dim', '  no earlier content to compare with')] : formatChanges(changes, paint)),
+    ...(object ? ['', ...toYaml(object).trimEnd().split('\n').map(printable)] : []),
+  ]
+}
+
+function formatChanges(changes: readonly FieldChange[], paint: Paint): string[] {
+  const formatLine = (line: string) => {
+    const [sign = ''] = line
+    const text = printable(`${sign} ${line.slice(1)}`).trimEnd()
+    return `    ${paint(sign === '-' ? 'bad' : sign === '+' ? 'good' : 'dim', text)}`
+  }
+  return changes.flatMap(({ field, lines }) => [`  ${printable(field)}`, ...lines.map(formatLine)])
+}
+
+function formatNextStep(subject: string, { state, undoTo }: History): string {
+  if (state === 'Terminating') return `${subject} is being deleted. Once it is gone, "flotilla undo" brings it back.`
+  if (undoTo === undefined) return `${subject} has no change to undo.`
+  const effect = state === 'Deleted' ? 'recreate it from' : 'restore'
+  return `To ${effect} revision ${undoTo}, run: flotilla undo ${subject}`
+}
