@@ -15,6 +15,7 @@ import { addImageCommands } from './cli/machines/image-commands.ts'
 import { addObjectCommands } from './cli/objects/commands.ts'
 import { addOsCommands } from './cli/os/commands.ts'
 import { type Io, processIo } from './cli/terminal/io.ts'
+import { protectArguments } from './cli/terminal/option-values.ts'
 import { addUnitCommands } from './cli/units/commands.ts'
 import { addUpdateCommands } from './cli/update/commands.ts'
 import { addConsoleCommand } from './console/commands.ts'
@@ -75,6 +76,7 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addStoreCommands(program, io)
   addCompletion(program, io)
   groupCommands(program)
+  protectArguments(program)
   return program
 }
 
