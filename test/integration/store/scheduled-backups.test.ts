@@ -37,14 +37,15 @@ test('the first key restores a backup taken after both key rotations, and retent
   }
   const current = { ...server, admin: connect({ kubeconfigPath: server.kubeconfig }) }
   await nextBackup(current)
-  const newest = await nextBackup(current)
   await current.admin.close()
-  const file = copyAway(newest)
-  assert.is(statSync(newest).mode & 0o777, 0o600)
+  const withoutPki = join(tempDir(), 'manual.backup')
+  await flotilla(['backup', withoutPki], server)
   await until(() => backupsIn(directory).length === 4 && !existsSync(first), {
     what: 'two backups and two other files',
   })
   await server.stop()
+  const file = join(directory, backupsIn(directory).findLast((name) => !foreign.includes(name)) ?? '')
+  assert.is(statSync(file).mode & 0o777, 0o600)
   assert.ok(foreign.every((name) => existsSync(join(directory, name))))
   assert.not.match(readFileSync(file, 'latin1'), /PRIVATE KEY|kube-system/)
 
@@ -55,6 +56,9 @@ test('the first key restores a backup taken after both key rotations, and retent
   assert.match(await refusal('--decrypt-with', server.kubeconfig), /key is not the one .*pki\/backup\.key/)
   assert.match(await refusal('--decrypt-with', `${key}.lost`), /cannot read the backup key .*: it does not exist/)
   assert.not.ok(existsSync(target))
+
+  const { stdout } = await flotilla(['restore', withoutPki, '--data-dir', target], NO_SERVER)
+  assert.match(stdout, 'machines and users then need new credentials')
 
   await using restored = await startRestored(file, key)
   assert.is((await restored.admin.get(Secret, 'db', IN)).data?.password, btoa('hunter2'))

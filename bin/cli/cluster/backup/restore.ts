@@ -38,13 +38,15 @@ export async function restore(
   const onFiles = async (files: readonly StoredFile[]) => {
     if (dataDir) await writePki(files, dataDir)
   }
+  // Checked first, because restoring Secrets creates a CA if there is none.
+  const hadPki = dataDir !== undefined && existsSync(join(dataDir, 'pki'))
   const change = dataDir && verified.hasSecretKeys ? { change: await createKeyRewrapper(dataDir, storedFiles) } : {}
   const done = await inPlace(flags, note, () =>
     target.run(file, { ...options, ...change, verified, onFiles, onProgress: createProgressReporter(note) }),
   )
   const pki = storedFiles.length > 0 && dataDir !== undefined
   const summary = { into: target.into, revision: String(done.revision), keys: done.keys, encrypted: isEncrypted, pki }
-  await say(flags.output === 'json' ? JSON.stringify(summary) : formatRestoreSummary(summary, flags))
+  await say(flags.output === 'json' ? JSON.stringify(summary) : formatRestoreSummary(summary, flags, hadPki))
 }
 
 /** When restoring into etcd, moves any embedded store aside. */
@@ -115,13 +117,14 @@ function ownEtcdTarget(dataDir: string, flags: RestoreFlags): Target {
 function formatRestoreSummary(
   { into, revision, keys, pki }: { into: string; revision: string; keys: number; pki: boolean },
   { store, dataDir, etcdEndpoints }: RestoreFlags,
+  hadPki: boolean,
 ): string {
   const server =
     store === 'etcd'
       ? `flotilla server --store etcd${etcdEndpoints ? ` --etcd-endpoints ${etcdEndpoints}` : ''}${dataDir ? ` --data-dir ${dataDir}` : ''}`
       : `flotilla server --data-dir ${dataDir}`
   const identity =
-    pki || (dataDir && existsSync(join(dataDir, 'pki')))
+    pki || hadPki
       ? 'existing machines and kubeconfigs remain valid'
       : 'the backup contains no control plane keys: a server without keys creates new ones, and machines and users then need new credentials'
   return `restored ${keys} keys into ${into}; the store resumes at revision ${revision}\n${identity}\nnext: ${server}`
