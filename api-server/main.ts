@@ -8,7 +8,7 @@ import type { Server } from 'node:https'
 import { hostname } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { Logger } from 'pino'
-import { CLUSTER_ADDRESS, CLUSTER_NAMES } from '../lib/fleet/cluster-address.ts'
+import type { LoadDiagnostician } from '../lib/diagnosis/source.ts'
 import type { Foresight } from '../lib/fleet/foresight.ts'
 import { cannotListen } from '../lib/http/serve.ts'
 import { writeDurable } from '../lib/os/durable-file.ts'
@@ -29,6 +29,7 @@ import {
 import { startReachabilityProbes } from './controllers/reach.ts'
 import { startRootCaPublisher } from './controllers/root-ca-publisher.ts'
 import { startTokenSecrets } from './controllers/token-secrets.ts'
+import { createDiagnosisService } from './diagnosis/index.ts'
 import { type AuditLog, type AuditOptions, openAuditLog } from './http/filters/audit.ts'
 import { type OldCaClients, trackOldCaClients } from './http/filters/old-ca-clients.ts'
 import { createPriority } from './http/filters/priority.ts'
@@ -40,7 +41,7 @@ import { createApp, type Services } from './http/server/app.ts'
 import { createMetrics, type Metrics } from './http/server/metrics.ts'
 import type { Limits } from './http/server/tls-server.ts'
 import { type LegacyApiOptions, openLegacyApis } from './legacy-apis.ts'
-import { advertisedHost } from './own-etcd/member.ts'
+import { certificateNames, publishedAddress, urlOf, withHost } from './listen-addresses.ts'
 import { applyPendingCaRotation, type Servers, startCaRotation } from './pki/ca-rotation.ts'
 import { startSigner } from './pki/signer.ts'
 import type { Registry } from './registry/registry.ts'
@@ -78,6 +79,8 @@ export interface ApiServerOptions extends LegacyApiOptions {
   readonly certificateDays?: number
   /** Predicts the effects of a dry run. Without it, dry runs report none. */
   readonly foresight?: Foresight
+  /** Enables the diagnosis API and the `flotilla_problems` metric. */
+  readonly diagnosis?: LoadDiagnostician
   /** Client timeouts, for tests. */
   readonly limits?: Partial<Limits>
   readonly log: Logger
@@ -159,7 +162,7 @@ async function assemble(
   cleanups.push(startTokenSecrets({ ...running, ...issuers, pki, log }))
   cleanups.push(await announce(options, running.registry, pki, addresses, urls))
   cleanups.push(async () => running.closing())
-  const kubeconfigPath = await maintainCredentials(options, pki, at(advertiseHost, url), cleanups)
+  const kubeconfigPath = await maintainCredentials(options, pki, withHost(advertiseHost, url), cleanups)
   const servers = options.servers ?? serversOf(running.registry, advertise, url)
   cleanups.push(startCaRotation({ ...running, pki, servers, oldClients: serving.oldClients.seen, log }))
   const backups = startBackups(options.backups, { dataDir, store, registry: running.registry, pki, log })
@@ -230,14 +233,15 @@ async function openEncryptedStore(options: ApiServerOptions, metrics: Metrics, c
 }
 
 async function announce(
-  { advertise, advertiseHost, log }: ApiServerOptions,
+  { advertise, advertiseHost, dataDir, log }: ApiServerOptions,
   registry: Registry,
   pki: Pki,
   addresses: readonly Address[],
   urls: readonly string[],
 ): Promise<Cleanup> {
   const authority = () => pki.caHash
-  if (advertise !== undefined) return startAnnouncing(registry, { host: advertise, url: urls[0] ?? '', authority }, log)
+  if (advertise !== undefined)
+    return startAnnouncing(registry, { host: advertise, url: urls[0] ?? '', authority, dataDir }, log)
   return await maintainKubernetesService(registry, publishedAddress(addresses, urls, advertiseHost), log)
 }
 
@@ -269,14 +273,17 @@ function createIssuers({ oidc, log }: ApiServerOptions, pki: Pki): TokenIssuers 
 }
 
 function createServices(
-  { controlPlane, foresight }: ApiServerOptions,
+  options: ApiServerOptions,
   { registry, authorizer, people: idTokens, checks: own }: RunningRegistry,
   audit: AuditLog | undefined,
   metrics: Metrics,
   { people: provided }: TokenIssuers,
 ): Omit<Services, 'secretKeys'> {
+  const { controlPlane, foresight } = options
   const priority = createPriority(registry)
   metrics.addSources(registry, priority)
+  const diagnosis = createDiagnosisService(options, registry)
+  if (diagnosis) metrics.addProblems(diagnosis.countProblems)
   const checks = [
     ...own,
     ...(controlPlane ? [controlPlane.check] : []),
@@ -287,6 +294,7 @@ function createServices(
     priority,
     people: idTokens,
     foresight,
+    diagnosis,
     metrics,
     audit,
     checks,
@@ -365,36 +373,4 @@ async function writeEndpoints(dataDir: string, endpoints: Endpoints): Promise<vo
 async function adminKubeconfig(pki: Pki, server: string): Promise<KubeconfigContent> {
   const { certificate, key } = await pki.adminCredentials()
   return { server, caCertificate: pki.caCertificate, certificate, key, user: 'admin' }
-}
-
-/** The address to publish: `advertiseHost`, or else the first non-loopback listen address. */
-function publishedAddress(addresses: readonly Address[], urls: readonly string[], advertiseHost?: string): Address {
-  const hosts = addresses.map(({ host }) => advertisedHost(host))
-  const found = hosts.findIndex((host) => !/^(?:127\..*|::1|localhost)$/.test(host))
-  const at = advertiseHost === undefined && found > 0 ? found : 0
-  return { host: advertiseHost ?? hosts[at] ?? '', port: Number(new URL(urls[at] ?? '').port || 443) }
-}
-
-/** Replaces the host of `url`. */
-function at(host: string | undefined, url: string): string {
-  return host === undefined ? url : urlOf(host, { port: Number(new URL(url).port || 443) })
-}
-
-function certificateNames(hosts: readonly string[]): string[] {
-  const any = new Set(['0.0.0.0', '::'])
-  return [
-    'localhost',
-    '127.0.0.1',
-    hostname(),
-    'flotilla',
-    CLUSTER_ADDRESS,
-    ...CLUSTER_NAMES,
-    ...hosts.filter((host) => !any.has(host)),
-  ]
-}
-
-function urlOf(host: string, address: string | { port: number } | null): string {
-  const port = typeof address === 'object' ? address?.port : undefined
-  const shown = host === '0.0.0.0' || host === '::' ? '127.0.0.1' : host
-  return `https://${shown.includes(':') ? `[${shown}]` : shown}:${port}`
 }

@@ -5,6 +5,7 @@ import { startApiServer } from '../../api-server/main.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { type BackupScheduleFlags, describeBackups, isSystemdService, resolveBackupSchedule } from './backup-flags.ts'
 import { createLog, openDataDir, stopped, stopSignal } from './daemon.ts'
+import { diagnosis } from './diagnosis.ts'
 import {
   type EtcdFlags,
   type OwnEtcdFlags,
@@ -49,6 +50,7 @@ async function serve(flags: ServerFlags): Promise<void> {
     const running = await startApiServer({
       ...flags,
       foresight,
+      diagnosis,
       tlsSan: certificateNamesOf(flags),
       legacyListen: legacyListen(flags),
       fleetListen: fleetListen(flags),

@@ -11,6 +11,7 @@ import {
   PROCESS_METRICS,
   renderMetrics,
 } from '../../../lib/controller/metrics.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
 import type { BackupSamples } from '../../backups/index.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Priority } from '../filters/priority.ts'
@@ -37,6 +38,9 @@ const SERVER_METRICS = {
   objects: defineMetric('gauge', 'apiserver_storage_objects', 'Objects in the watch cache.', RESOURCE),
   watchers: defineMetric('gauge', 'flotilla_cache_watchers', 'Watchers of the watch cache.', RESOURCE),
   revision: defineMetric('gauge', 'flotilla_store_revision', 'Latest store revision in the watch cache.'),
+  problems: defineMetric('gauge', 'flotilla_problems', 'Problems that "flotilla status" lists, by top-level kind.', [
+    'kind',
+  ]),
   watches: defineMetric('gauge', 'apiserver_longrunning_requests', 'Open watches.'),
   events: defineMetric('counter', 'apiserver_watch_events_total', 'Events sent to watchers.'),
   inFlight: defineMetric('gauge', 'apiserver_current_inflight_requests', 'Seats in use, by priority level.', LEVEL),
@@ -80,6 +84,8 @@ export interface Metrics {
   addStreams(streams: WatchStreams): void
   /** Adds the state of scheduled backups. `read` returns undefined while they are off. */
   addBackups(read: () => BackupSamples | undefined): void
+  /** Adds the number of problems, which is computed at each scrape. */
+  addProblems(count: () => Promise<ReadonlyMap<string, number>>): void
   render(): Promise<string>
 }
 
@@ -93,6 +99,7 @@ export function createMetrics(): Metrics {
   const transactions = addHistogram(metrics, SERVER_METRICS.transactions)
   const series = new Set<string>()
   const streams: WatchStreams[] = []
+  let refreshProblems: (() => Promise<void>) | undefined
   addCollected(metrics, SERVER_METRICS.watches, () => streams.reduce((sum, { size }) => sum + size, 0))
   addCollected(metrics, SERVER_METRICS.events, () => streams.reduce((sum, { sent }) => sum + sent, 0))
   return {
@@ -114,7 +121,24 @@ export function createMetrics(): Metrics {
       for (const [field, definition] of Object.entries(BACKUP_METRICS))
         addCollected(metrics, definition, () => read()?.[field as keyof BackupSamples] ?? 0)
     },
-    render: () => renderMetrics(metrics),
+    addProblems: (count) => {
+      refreshProblems = addProblemMetric(metrics, count)
+    },
+    render: async () => {
+      await refreshProblems?.()
+      return renderMetrics(metrics)
+    },
+  }
+}
+
+const PROBLEMS_TIMEOUT_MS = 5_000
+
+/** Returns the function that refreshes the gauge. If that fails, the gauge is absent and the other metrics are served. */
+function addProblemMetric(metrics: MetricsRegistry, count: () => Promise<ReadonlyMap<string, number>>) {
+  let counts: Iterable<readonly [string, number]> = []
+  addCollected(metrics, SERVER_METRICS.problems, () => [...counts].map(([kind, value]) => [{ kind }, value] as const))
+  return async (): Promise<void> => {
+    counts = await withDeadline(undefined, PROBLEMS_TIMEOUT_MS, count).catch(() => [])
   }
 }
 
