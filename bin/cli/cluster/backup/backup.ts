@@ -15,6 +15,7 @@ import {
   NODES,
 } from '../../../../api-server/legacy/etcd-v2/records.ts'
 import { parentOf } from '../../../../api-server/legacy/etcd-v2/tree.ts'
+import { LOGS_PREFIX } from '../../../../api-server/registry/history/records.ts'
 import { readEmbeddedStore, storeDirectory } from '../../../../api-server/store/embedded/embedded.ts'
 import { openExistingEtcdStore } from '../../../../api-server/store/etcd/etcd.ts'
 import { KEY_RECORD } from '../../../../api-server/store/sealed/record.ts'
@@ -249,7 +250,7 @@ function countItems(items: Iterable<KeyValue> | AsyncIterable<KeyValue>): {
   const v2 = new V2Keys()
   async function* passing() {
     for await (const item of items) {
-      if (item.key.startsWith('/r/')) objects += Number(item.key !== KEY_RECORD)
+      if (item.key.startsWith('/r/')) objects += Number(item.key !== KEY_RECORD && !item.key.startsWith(LOGS_PREFIX))
       else v2.note(item)
       yield item
     }
