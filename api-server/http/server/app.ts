@@ -114,7 +114,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(openApiRoutes, { kinds, aggregator })
   app.register(issuerRoutes, { accounts: issuers.accounts })
   app.register(backupRoutes, { backups, access })
-  app.register(secretKeysRoutes, { keys: services.secretKeys, access })
+  app.register(secretKeysRoutes, { keys: services.secretKeys, access, registry })
   app.register(controlPlaneRoutes, { plane: services.controlPlane, access, log })
   app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access })
   app.register(reviewRoutes, { access })
