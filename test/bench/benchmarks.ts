@@ -6,6 +6,7 @@ import { failover } from './failover.ts'
 import { fleet } from './fleet.ts'
 import { gets } from './gets.ts'
 import type { Benchmark } from './harness/figure.ts'
+import { history } from './history.ts'
 import { rest } from './idle.ts'
 import { ingress } from './ingress.ts'
 import { join } from './join.ts'
@@ -28,6 +29,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   pods,
   failover,
   creates,
+  history,
   gets,
   etcdV2,
   list,
