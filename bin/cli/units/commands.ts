@@ -105,13 +105,21 @@ function addCat(program: Command, io: Io): void {
 
 function addRestart(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('restart').description('restart units in place and wait until they are up'),
+    program.command('restart').description('restart units, workloads or pods and wait until they are up'),
   )
-    .argument('<unit...>', 'unit names; ".service" is optional. Sets restart within their maxUnavailable')
-    .action((units, options) =>
-      runClient(io, options, async (session) => (await import('./unit-actions.ts')).restart(session, units)),
+    .argument('<what...>', 'units (".service" is optional), or KIND/[NAMESPACE/]NAME of workloads or pods')
+    .option('--timeout <duration>', 'how long to wait for each workload or pod; 0 means no limit', '5m')
+    .action((words, options) =>
+      runClient(io, options, async (session) =>
+        (await import('../workloads/restart.ts')).restart(session, words, options),
+      ),
     )
-  withExamples(command, ['flotilla restart web.service', 'flotilla restart web@.service'])
+  withExamples(command, [
+    'flotilla restart web.service',
+    'flotilla restart web@.service             its instances, within maxUnavailable',
+    'flotilla restart deployment/shop          a rolling restart',
+    'flotilla restart pod/billing/db-0         its StatefulSet replaces it',
+  ])
 }
 
 function addReload(program: Command, io: Io): void {

@@ -1,0 +1,67 @@
+/** A snapshot of the processes behind units and workloads, which shows whether they have started or restarted since. */
+import { isReady, isTerminal } from '../../../controllers/pod-state.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { failure, isAtRest } from '../../../lib/fleet/unit-state.ts'
+import { formatReference, type Reference } from '../client/reference.ts'
+import { CRON_JOBS, JOBS, PODS, UNITS } from '../client/resources.ts'
+import { asUnit } from '../units/units.ts'
+import { type Client, readMembers } from './members.ts'
+
+/** A pod, or a unit that should run. */
+export interface Instance extends Reference {
+  readonly uid: string
+  /** The formatted reference of the object that it runs for. */
+  readonly owner: string
+  /** Automatic restarts only. */
+  readonly restarts: number
+  /** Changes with every start. */
+  readonly runId: string
+  /** A pod that is not ready, or a unit that has failed. */
+  readonly isDown: boolean
+  /** A unit that has exited cleanly or was skipped, other than a completed oneshot. */
+  readonly isAtRest?: boolean
+  readonly labels: Readonly<Record<string, string>>
+}
+
+const AT_ONCE = 8
+
+/** Omits Jobs, whose retries are normal, and objects that are missing or whose pods the caller may not list. */
+export async function readInstances(client: Client, references: readonly Reference[]): Promise<Instance[]> {
+  const read = async (reference: Reference): Promise<Instance[]> => {
+    const members = await readMembers(client, reference).catch(ignoreUnavailable)
+    return members
+      .filter(({ metadata }) => !metadata.deletionTimestamp)
+      .flatMap((member) => instanceOf(member, formatReference(reference)))
+  }
+  const lasting = references.filter(({ type }) => type.kind !== JOBS.kind && type.kind !== CRON_JOBS.kind)
+  const instances: Instance[] = []
+  for (let at = 0; at < lasting.length; at += AT_ONCE)
+    instances.push(...(await Promise.all(lasting.slice(at, at + AT_ONCE).map(read))).flat())
+  return instances
+}
+
+/** Treats a list that is missing or forbidden as empty. */
+export function ignoreUnavailable(error: unknown): never[] {
+  if (isApiError(error, 403, 404)) return []
+  throw error
+}
+
+function instanceOf(member: ApiObject, owner: string): Instance[] {
+  const { name, namespace, uid = '', labels = {} } = member.metadata
+  const common = { name, namespace, uid, labels, owner }
+  if (member.kind === UNITS.kind) {
+    const unit = asUnit(member)
+    const { restarts = 0, mainPID = 0 } = unit.status?.systemd ?? {}
+    const runId = `${uid} ${unit.status?.machineName} ${mainPID}`
+    const isDown = failure(unit) !== undefined
+    if (unit.spec.desiredState !== 'launched') return []
+    return [{ ...common, type: UNITS, restarts, runId, isDown, isAtRest: isAtRest(unit) }]
+  }
+  const pod = member as Pod
+  const containers = [...(pod.status?.initContainerStatuses ?? []), ...(pod.status?.containerStatuses ?? [])]
+  const restarts = containers.reduce((sum, { restartCount = 0 }) => sum + restartCount, 0)
+  const runId = `${uid} ${containers.map(({ containerID }) => containerID).join()}`
+  return isTerminal(pod) ? [] : [{ ...common, type: PODS, restarts, runId, isDown: !isReady(pod) }]
+}

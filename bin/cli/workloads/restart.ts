@@ -1,0 +1,153 @@
+/** `flotilla restart`: restarts units in place, and replaces pods without exceeding what their workload allows. */
+import { isActive, isReady } from '../../../controllers/pod-state.ts'
+import { parseDurationMs } from '../../../crds/kind/duration.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { isMirror } from '../../../crds/machine/mirror.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { readObject } from '../client/objects.ts'
+import { formatReference, parseReference, type Reference } from '../client/reference.ts'
+import { DAEMON_SETS, DEPLOYMENTS, objectPath, PODS, REPLICA_SETS, STATEFUL_SETS, UNITS } from '../client/resources.ts'
+import { retryTransient } from '../client/retry.ts'
+import type { Session } from '../client/session.ts'
+import { restart as restartUnits } from '../units/unit-actions.ts'
+import { controllerOf, readMembers } from './members.ts'
+import { deadlineAfter, printFailure, waitUntilHealthy } from './wait.ts'
+
+interface RestartOptions {
+  /** For each workload or pod. */
+  readonly timeout: string
+}
+
+interface WorkloadSpec {
+  readonly paused?: boolean
+  readonly updateStrategy?: { readonly type?: string; readonly rollingUpdate?: { readonly partition?: number } }
+}
+
+/** The annotation of `kubectl rollout restart`. */
+const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt'
+/** The kinds that replace a deleted pod. */
+const POD_OWNERS = [REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS]
+const RESTARTABLE = [UNITS, PODS, DEPLOYMENTS, ...POD_OWNERS]
+/** Long enough to catch a program that fails immediately. */
+const STABLE_MS = 2_000
+const POLL_MS = 500
+
+/** Stops at the first object that does not come back, and returns 1. */
+export async function restart(session: Session, words: readonly string[], options: RestartOptions): Promise<number> {
+  const timeoutMs = parseDurationMs(options.timeout)
+  const references = words.map((word) => parseRestartable(word, session.api.namespace))
+  for (const reference of references) {
+    const isUp =
+      reference.type === UNITS
+        ? (await restartUnits(session, [reference.name])) === 0
+        : await restartPods(session, reference, deadlineAfter(timeoutMs))
+    if (!isUp) return 1
+  }
+  return 0
+}
+
+function parseRestartable(word: string, namespace: string): Reference {
+  const reference = parseReference(word, namespace)
+  if (reference && RESTARTABLE.includes(reference.type)) return reference
+  const hints: Readonly<Record<string, string>> = {
+    Job: 'a Job runs once; delete it and apply it again',
+    CronJob: `to run it now: kubectl -n ${reference?.namespace} create job NAME --from=cronjob/${reference?.name}`,
+    Machine: `to reboot it: flotilla reboot ${reference?.name}`,
+  }
+  const hint = hints[reference?.type.kind ?? ''] ?? 'name a unit, pod, Deployment, StatefulSet, DaemonSet or ReplicaSet'
+  throw new Error(`cannot restart ${word}: ${hint}`)
+}
+
+async function restartPods(session: Session, reference: Reference, untilMs: number): Promise<boolean> {
+  const { api, out, signal } = session
+  const { type, namespace, name } = reference
+  const label = formatReference(reference)
+  const object = await readObject(api, type, name, { namespace, signal })
+  if (type === PODS) return await replacePod(session, object as Pod, ownerOf(object, label), untilMs)
+  const { paused, updateStrategy } = object.spec as WorkloadSpec
+  if (paused) throw new Error(`${label} is paused: kubectl -n ${namespace} rollout resume deployment/${name}`)
+  const pods = await readActivePods(session, reference)
+  // A template change would not reach all pods of these.
+  if (type === REPLICA_SETS || updateStrategy?.type === 'OnDelete' || updateStrategy?.rollingUpdate?.partition) {
+    for (const pod of pods.toSorted((one, other) => Number(isReady(one)) - Number(isReady(other))))
+      if (!(await replacePod(session, pod, reference, untilMs))) return false
+  } else if (!(await rollOut(session, reference, pods, untilMs))) return false
+  await out.line(pods.length === 0 ? `${label} had no pods to restart` : `${label} restarted`)
+  return true
+}
+
+async function rollOut(session: Session, workload: Reference, pods: readonly Pod[], untilMs: number): Promise<boolean> {
+  const { api, signal } = session
+  await api.request('PATCH', objectPath(workload.type, workload.name, workload.namespace), {
+    query: { fieldManager: 'kubectl-rollout' },
+    contentType: 'application/merge-patch+json',
+    body: { spec: { template: { metadata: { annotations: { [RESTARTED_AT]: new Date().toISOString() } } } } },
+    signal,
+  })
+  // A StatefulSet does not roll out while one of its pods is not ready.
+  if (workload.type === STATEFUL_SETS) for (const pod of pods) if (!isReady(pod)) await evict(session, pod, untilMs)
+  return await waitFor(session, workload, untilMs)
+}
+
+function ownerOf(pod: ApiObject, label: string): Reference {
+  if (isMirror(pod)) throw new Error(`${label} runs from a file on ${(pod as Pod).spec.nodeName}: change it there`)
+  const owner = controllerOf(pod.metadata)
+  const type = POD_OWNERS.find(({ kind, group }) => kind === owner?.kind && owner.apiVersion.startsWith(`${group}/`))
+  if (owner && type) return { type, namespace: pod.metadata.namespace, name: owner.name }
+  throw new Error(
+    `cannot restart ${label}: no Deployment, StatefulSet or DaemonSet would replace it; delete it and apply it again`,
+  )
+}
+
+async function readActivePods(session: Session, owner: Reference): Promise<Pod[]> {
+  return ((await readMembers(session, owner)) as Pod[]).filter(isActive)
+}
+
+async function replacePod(session: Session, pod: Pod, owner: Reference, untilMs: number): Promise<boolean> {
+  const { out, signal } = session
+  const referenceOf = ({ metadata: { namespace, name } }: Pod): Reference => ({ type: PODS, namespace, name })
+  const label = formatReference(referenceOf(pod))
+  const known = new Set((await readActivePods(session, owner)).map(({ metadata }) => metadata.uid))
+  if (!known.has(pod.metadata.uid)) {
+    out.note(`${label} has already stopped`)
+    return await waitFor(session, owner, untilMs)
+  }
+  await evict(session, pod, untilMs)
+  out.note(`  ${label} is stopping`)
+  while (performance.now() < untilMs) {
+    const pods = await retryTransient(signal, () => readActivePods(session, owner), { untilMs })
+    const successor = pods.find(({ metadata }) => !known.has(metadata.uid))
+    if (successor) {
+      const isUp = await waitFor(session, referenceOf(successor), untilMs)
+      if (isUp) await out.line(`${label} replaced by ${formatReference(referenceOf(successor))}`)
+      return isUp
+    }
+    await sleep(systemClock, POLL_MS, signal)
+    signal.throwIfAborted()
+  }
+  throw new Error(`timed out: ${label} was not replaced: flotilla why ${formatReference(owner)}`)
+}
+
+/** Waits while a PodDisruptionBudget forbids the eviction. */
+async function evict({ api, out, signal }: Session, { metadata }: Pod, untilMs: number): Promise<void> {
+  const { name, namespace, uid } = metadata
+  const deleteOptions = { preconditions: { uid } }
+  const body = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name, namespace }, deleteOptions }
+  let hasReported = false
+  const onRetry = (error: unknown): void => {
+    if (!hasReported) out.note(`  pod/${namespace}/${name}: ${(error as Error).message} (retrying)`)
+    hasReported = true
+  }
+  const request = () => api.request('POST', `${objectPath(PODS, name, namespace)}/eviction`, { body, signal })
+  await retryTransient(signal, request, { untilMs, onRetry }).catch((error: unknown) => {
+    if (!isApiError(error, 404, 409)) throw error
+  })
+}
+
+async function waitFor(session: Session, reference: Reference, untilMs: number): Promise<boolean> {
+  const failure = await waitUntilHealthy(session, [reference], { untilMs, stableMs: STABLE_MS })
+  if (failure) await printFailure(session, failure)
+  return failure === undefined
+}

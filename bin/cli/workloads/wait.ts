@@ -1,0 +1,198 @@
+/** Waits until units and workloads are healthy and stay so, and shows their progress on standard error. */
+import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import { describeFailure } from '../client/api.ts'
+import { assess, describeCause } from '../client/diagnosis.ts'
+import { formatReference, type Reference } from '../client/reference.ts'
+import type { Session } from '../client/session.ts'
+import { isTransientError } from '../client/watch.ts'
+import { printable } from '../terminal/output.ts'
+import { type Instance, readInstances } from './instances.ts'
+
+export interface WaitTarget extends Reference {
+  /** A Job with `ttlSecondsAfterFinished` can finish and be deleted between two checks. */
+  readonly mayExpire?: boolean
+  /** For a unit: a clean exit, which is otherwise healthy, is a failure. */
+  readonly mustKeepRunning?: boolean
+}
+
+export interface WaitOptions {
+  /** The time by which everything must be healthy, on the monotonic clock. The stable period may end later. */
+  readonly untilMs: number
+  /** How long everything must stay healthy without a restart. */
+  readonly stableMs: number
+  /** Runs after each check, and returns whether it has more to do. With it, no failure counts as final. */
+  readonly repair?: (healthy: ReadonlySet<string>) => Promise<boolean>
+}
+
+export interface WaitFailure {
+  /** A phrase such as "timed out". */
+  readonly summary: string
+  readonly unhealthy: readonly Checked[]
+  /** Further waiting cannot help. */
+  readonly isFinal?: boolean
+}
+
+export interface Checked {
+  readonly target: WaitTarget
+  readonly assessment: Assessment
+}
+
+/** The period in which everything has been healthy. */
+interface StablePeriod {
+  readonly endMs: number
+  readonly instances: readonly Instance[]
+}
+
+const POLL_MS = 500
+const MAX_EXPLAINED = 5
+const EXPLAIN_MS = 10_000
+/** Failures of a unit or of the object itself that no controller retries. Others, such as a crash loop, may pass. */
+const FINAL_REASONS = new Set([
+  'Failed',
+  'Forbidden',
+  'NotFound',
+  'NotSupported',
+  'ProgressDeadlineExceeded',
+  'Refused',
+])
+
+/** As in kubectl, a timeout of 0 means no limit. */
+export function deadlineAfter(timeoutMs: number): number {
+  return timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
+}
+
+export async function checkHealth(session: Session, targets: readonly WaitTarget[]): Promise<Checked[]> {
+  const assessments = await assess(session, targets)
+  return targets.map((target, at) => ({ target, assessment: assessments[at] as Assessment }))
+}
+
+/** Resolves to undefined on success. Outlasts server outages. Rejects on abort or on a permanent error. */
+export async function waitUntilHealthy(
+  session: Session,
+  targets: readonly WaitTarget[],
+  options: WaitOptions,
+): Promise<WaitFailure | undefined> {
+  const { out, signal } = session
+  const waiter = createWaiter(session, targets, options)
+  let isReachable = true
+  while (targets.length > 0) {
+    let failure: WaitFailure | undefined
+    try {
+      const state = await waiter.check()
+      isReachable = true
+      if (state === 'done') break
+      if (state !== 'settling' && state.isFinal && options.repair === undefined) return state
+      if (state !== 'settling') failure = state
+    } catch (error) {
+      if (signal.aborted || !isTransientError(error)) throw error
+      if (isReachable) out.note(`${describeFailure(error)} (retrying)`)
+      isReachable = false
+      waiter.reset()
+      failure = { summary: 'timed out, because the server is unavailable', unhealthy: [] }
+    }
+    if (failure && performance.now() >= options.untilMs) return failure
+    await sleep(systemClock, POLL_MS, signal)
+    signal.throwIfAborted()
+  }
+  return undefined
+}
+
+function isFinal({ target, assessment: { cause, verdict } }: Checked): boolean {
+  // The cause of a failed Job is the pod that it gave up on.
+  if (target.type.kind === 'Job' && verdict.startsWith('has failed')) return true
+  if (cause === undefined || !FINAL_REASONS.has(cause.reason)) return false
+  return cause.object.kind === 'Unit' || (cause.object.kind === target.type.kind && cause.object.name === target.name)
+}
+
+function createWaiter(session: Session, targets: readonly WaitTarget[], { stableMs, repair }: WaitOptions) {
+  const { out } = session
+  const report = createProgress(session)
+  let period: StablePeriod | undefined
+  let hasRelapsed = false
+  const relapse = (summary: string, unhealthy: readonly Checked[]): WaitFailure => {
+    hasRelapsed ||= period !== undefined
+    period = undefined
+    return { summary, unhealthy }
+  }
+  const check = async (): Promise<'done' | 'settling' | WaitFailure> => {
+    const checked = (await checkHealth(session, targets)).filter((each) => !hasExpired(each))
+    report(checked)
+    const healthy = checked.filter(({ assessment }) => assessment.health === 'healthy')
+    const isRepairing = await repair?.(new Set(healthy.map(({ target }) => formatReference(target))))
+    const unhealthy = checked.filter(({ assessment }) => assessment.health !== 'healthy')
+    const final = unhealthy.filter(isFinal).map(({ target }) => formatReference(target))
+    if (final.length > 0) return { ...relapse(`${final.join(', ')} failed`, unhealthy), isFinal: true }
+    if (unhealthy.length > 0 || isRepairing) return relapse('timed out', unhealthy)
+    if (stableMs === 0) return 'done'
+    if (period !== undefined && performance.now() < period.endMs) return 'settling'
+    const instances = await readInstances(session, targets)
+    const exited = findExited(targets, instances).join(', ')
+    if (exited !== '')
+      return { summary: `${exited} ran before, but has now exited or was skipped`, unhealthy: [], isFinal: true }
+    if (period === undefined) {
+      // A program that has failed once must last longer, or a slow crash loop would eventually pass.
+      const lengthMs = hasRelapsed ? 2 * stableMs : stableMs
+      out.note(`waiting ${lengthMs / 1_000} s to confirm that nothing crashes`)
+      period = { endMs: performance.now() + lengthMs, instances }
+      return 'settling'
+    }
+    const restarted = findRestarted(period.instances, instances).join(', ')
+    if (restarted === '') return 'done'
+    out.note(`${restarted} restarted`)
+    return relapse(`timed out: ${restarted} restarted after becoming healthy`, [])
+  }
+  const reset = (): void => {
+    period = undefined
+  }
+  return { check, reset }
+}
+
+function hasExpired({ target, assessment }: Checked): boolean {
+  return target.mayExpire === true && assessment.cause?.reason === 'NotFound'
+}
+
+function findExited(targets: readonly WaitTarget[], instances: readonly Instance[]): string[] {
+  const required = new Set(targets.filter(({ mustKeepRunning }) => mustKeepRunning).map(formatReference))
+  return instances.filter(({ owner, isAtRest }) => isAtRest && required.has(owner)).map(formatReference)
+}
+
+function findRestarted(before: readonly Instance[], now: readonly Instance[]): string[] {
+  const counts = new Map(before.map(({ uid, restarts }) => [uid, restarts]))
+  return now.filter(({ uid, restarts }) => restarts > (counts.get(uid) ?? 0)).map(formatReference)
+}
+
+/** Prints an object's state whenever it changes. */
+function createProgress({ out }: Session): (checked: readonly Checked[]) => void {
+  const shown = new Map<WaitTarget, string>()
+  return (checked) => {
+    for (const each of checked) {
+      const line = describeState(each)
+      if (shown.get(each.target) !== line) out.note(`  ${line}`)
+      shown.set(each.target, line)
+    }
+  }
+}
+
+function describeState({ target, assessment }: Checked): string {
+  return printable(`${formatReference(target)} ${assessment.verdict}`)
+}
+
+/** Prints the root causes with their last log lines. Call it before the failed pods are replaced. Never rejects. */
+export async function printFailure(session: Session, { summary, unhealthy }: WaitFailure): Promise<void> {
+  const { out } = session
+  const isFailed = ({ assessment }: Checked): number => Number(assessment.health === 'failed')
+  const ordered = unhealthy.toSorted((one, other) => isFailed(other) - isFailed(one))
+  const details = await Promise.all(ordered.slice(0, MAX_EXPLAINED).map((each) => explain(session, each)))
+  out.note(`error: ${summary}`)
+  for (const [at, each] of ordered.entries())
+    out.note([describeState(each), ...(details[at] ?? []).map((line) => `  ${line}`)].join('\n'))
+}
+
+async function explain(session: Session, { assessment: { cause, because } }: Checked): Promise<readonly string[]> {
+  if (cause === undefined) return because.map(printable)
+  return await withDeadline(session.signal, EXPLAIN_MS, (signal) => describeCause({ ...session, signal }, cause)).catch(
+    () => [printable(cause.message)],
+  )
+}
