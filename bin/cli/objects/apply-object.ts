@@ -12,16 +12,21 @@ export interface ApplyOptions {
   readonly fieldManager?: string | undefined
   /** Use server-side apply instead of computing the patch here. */
   readonly serverSide?: { readonly force: boolean } | undefined
+  /** Makes the write conditional on the version that was read, so that `before` is exact. */
+  readonly isConditional?: boolean | undefined
   readonly signal: AbortSignal
 }
 export interface Applied {
   readonly outcome: 'created' | 'configured' | 'unchanged' | 'serverside-applied'
   /** The server's current object, or the dry-run result. */
   readonly object: ApiObject
+  /** The object as read before the write; undefined if it was created. Server-side apply reads only if conditional. */
+  readonly before: ApiObject | undefined
   readonly warnings: readonly string[]
 }
 
-const MAX_ATTEMPTS = 5
+/** A conditional write also conflicts with status updates, which are frequent during a rollout. */
+const MAX_ATTEMPTS = 20
 
 /** Idempotent. Rejects with `ApiError`. */
 export async function applyObject(
@@ -30,14 +35,15 @@ export async function applyObject(
   object: ApiObject,
   options: ApplyOptions,
 ): Promise<Applied> {
-  if (options.serverSide) return await applyOnServer(api, type, object, options)
   for (let attempt = 1; ; attempt++) {
     try {
+      if (options.serverSide) return await applyOnServer(api, type, object, options)
       return await applyOnce(api, type, withLastApplied(object), options)
     } catch (error) {
       // Retry if another client created, changed or deleted the object between the read and the write.
       const isRace = isApiError(error, 409) || (isApiError(error, 404) && error.reason === 'NotFound')
-      if (!isRace || attempt === MAX_ATTEMPTS || isNamespaceMissing(error, object)) throw error
+      const isFinal = options.serverSide ? !options.isConditional || isFieldConflict(error) : false
+      if (!isRace || isFinal || attempt === MAX_ATTEMPTS || isNamespaceMissing(error, object)) throw error
     }
   }
 }
@@ -62,13 +68,28 @@ async function applyOnServer(
   object: ApiObject,
   options: ApplyOptions,
 ): Promise<Applied> {
-  const { value, warnings } = await api.request('PATCH', pathOf(type, object), {
-    query: { ...writeQuery(options, 'kubectl'), force: String(options.serverSide?.force ?? false) },
+  const before = options.isConditional ? await find(api, type, object, options) : undefined
+  const { code, value, warnings } = await api.request('PATCH', pathOf(type, object), {
+    query: { ...writeQuery(options), force: String(options.serverSide?.force ?? false) },
     contentType: 'application/apply-patch+yaml',
-    body: object,
+    body: withVersionOf(before, object),
     signal: options.signal,
   })
-  return { outcome: 'serverside-applied', object: value as ApiObject, warnings }
+  const applied = value as ApiObject
+  // If another client created the object just now, its earlier state is unknown and it must never be deleted.
+  const known = before ?? (options.isConditional && code !== 201 ? applied : undefined)
+  return { outcome: 'serverside-applied', object: applied, before: known, warnings }
+}
+
+/** A version in the manifest is the user's own precondition, and takes precedence. */
+function withVersionOf(current: ApiObject | undefined, body: Json): Json {
+  if (current === undefined) return body
+  return { ...body, metadata: { resourceVersion: current.metadata.resourceVersion, ...(body.metadata as Json) } }
+}
+
+function isFieldConflict(error: unknown): boolean {
+  const { details } = ((error as { status?: unknown }).status ?? {}) as { details?: { causes?: readonly unknown[] } }
+  return (details?.causes?.length ?? 0) > 0
 }
 
 function isNamespaceMissing(error: unknown, object: ApiObject): boolean {
@@ -87,11 +108,11 @@ async function applyOnce(
   const last = lastApplied(current)
   const patch = threeWayPatch(last ?? {}, current, wanted)
   const warnings = last === undefined ? [NOT_APPLIED_WARNING] : []
-  if (patch === undefined) return { outcome: 'unchanged', object: current, warnings }
+  if (patch === undefined) return { outcome: 'unchanged', object: current, before: current, warnings }
   const answer = await api.request('PATCH', pathOf(type, wanted), {
     query: writeQuery(options),
     contentType: 'application/merge-patch+json',
-    body: patch,
+    body: options.isConditional ? withVersionOf(current, patch) : patch,
     signal: options.signal,
   })
   const object = answer.value as ApiObject
@@ -99,6 +120,7 @@ async function applyOnce(
   return {
     outcome: changed || options.dryRun ? 'configured' : 'unchanged',
     object,
+    before: current,
     warnings: [...warnings, ...answer.warnings],
   }
 }
@@ -126,15 +148,22 @@ async function create(api: Requests, type: ResourceType, wanted: ApiObject, opti
     body: wanted,
     signal: options.signal,
   })
-  return { outcome: 'created', object: value as ApiObject, warnings }
+  return { outcome: 'created', object: value as ApiObject, before: undefined, warnings }
 }
 
 function pathOf(type: ResourceType, { metadata }: ApiObject): string {
   return objectPath(type, metadata.name, metadata.namespace)
 }
 
-function writeQuery({ dryRun, fieldManager }: ApplyOptions, usual = 'kubectl-client-side-apply') {
-  return { fieldManager: fieldManager ?? usual, fieldValidation: 'Strict', ...(dryRun && { dryRun: 'All' }) }
+function writeQuery(options: ApplyOptions) {
+  return { fieldManager: fieldManagerOf(options), fieldValidation: 'Strict', ...(options.dryRun && { dryRun: 'All' }) }
+}
+
+export function fieldManagerOf(options: {
+  readonly fieldManager?: string | undefined
+  readonly serverSide?: unknown
+}): string {
+  return options.fieldManager ?? (options.serverSide ? 'kubectl' : 'kubectl-client-side-apply')
 }
 
 // The last-applied annotation matches kubectl's byte for byte, so either tool sees the other's object as unchanged.

@@ -19,26 +19,31 @@ export interface ApplyCommandOptions {
   readonly forceConflicts?: boolean
   readonly fieldManager?: string
   readonly output?: string
+  readonly atomic?: boolean
+  readonly wait?: boolean
+  readonly timeout?: string
+  readonly minReady?: string
 }
 
 type Item = Manifest | ManifestError
-interface ApplyOutcome {
+export interface ApplyOutcome {
   readonly line?: string
   readonly type?: ResourceType
   readonly object?: ApiObject
+  readonly before?: ApiObject | undefined
+  readonly error?: unknown
   readonly notes: readonly string[]
   readonly isFailed: boolean
 }
 
 /** Enough to fill the server's group commit, but few enough to limit the errors from a bad file. */
-const CONCURRENCY = 16
+export const CONCURRENCY = 16
 /** Kinds that other objects depend on. */
 const FIRST = new Set(['Namespace', 'CustomResourceDefinition'])
 
 export async function apply(session: Session, options: ApplyCommandOptions): Promise<number> {
   checkOptions(options)
-  const items = await readManifests(options.filename, { recursive: options.recursive, stdin: session.io.stdin })
-  if (items.length === 0) throw new Error('no objects to apply')
+  const items = await readItems(session, options)
   const types = await createTypeLookup(session, items)
   const applied: ApiObject[] = []
   let failures = 0
@@ -47,30 +52,58 @@ export async function apply(session: Session, options: ApplyCommandOptions): Pro
       wave,
       CONCURRENCY,
       (item) => applyItem(session, types, item, options),
-      async ({ line, type, object, notes, isFailed }) => {
-        for (const note of notes) session.out.note(note)
-        if (isFailed) failures++
-        if (options.output === 'name' && type && object) await session.out.write(renderName(type, object))
-        else if (options.output !== undefined && object) applied.push(object)
-        else if (line !== undefined) await session.out.line(line)
+      async (outcome) => {
+        if (outcome.isFailed) failures++
+        if (options.output !== undefined && outcome.object) applied.push(outcome.object)
+        await printOutcome(session, outcome, options)
       },
     )
   }
-  const { output } = options
-  if ((output === 'json' || output === 'yaml') && applied.length > 0)
-    await session.out.write(renderObjects(applied, output, applied.length > 1))
+  await printObjects(session, applied, options)
   return failures > 0 ? 1 : 0
 }
 
-function checkOptions({ output, serverSide, forceConflicts }: ApplyCommandOptions): void {
+/** Rejects if there is nothing to apply. */
+export async function readItems({ io }: Session, { filename, recursive }: ApplyCommandOptions): Promise<Item[]> {
+  const items = await readManifests(filename, { recursive, stdin: io.stdin })
+  if (items.length === 0) throw new Error('no objects to apply')
+  return items
+}
+
+export async function printOutcome(
+  { out }: Session,
+  { line, type, object, notes }: ApplyOutcome,
+  { output }: ApplyCommandOptions,
+): Promise<void> {
+  for (const note of notes) out.note(note)
+  if (output === 'name' && type && object) await out.write(renderName(type, object))
+  else if (output === undefined && line !== undefined) await out.line(line)
+}
+
+/** Prints only for `-o json` and `-o yaml`. */
+export async function printObjects(
+  { out }: Session,
+  objects: readonly ApiObject[],
+  { output }: ApplyCommandOptions,
+): Promise<void> {
+  if ((output === 'json' || output === 'yaml') && objects.length > 0)
+    await out.write(renderObjects(objects, output, objects.length > 1))
+}
+
+export function checkOptions(options: ApplyCommandOptions): void {
+  const { output, serverSide, forceConflicts, atomic, wait } = options
+  if (!(atomic || wait) && (options.timeout ?? options.minReady) !== undefined)
+    throw new Error('--timeout and --min-ready only work with --atomic or --wait')
+  if ((atomic || wait) && isDryRun(options.dryRun))
+    throw new Error('--dry-run cannot be combined with --atomic or --wait, which start with a dry run of their own')
   if (output !== undefined && !isObjectFormat(output))
     throw new Error(`unknown output format "${output}"; use yaml, json or name`)
   if (forceConflicts && !serverSide) throw new Error('--force-conflicts only works with --server-side')
 }
 
 /** Splits the list into sequential batches: around dependencies, and before a repeated object. */
-export function splitIntoBatches(items: readonly Item[]): Item[][] {
-  const waves: Item[][] = [[]]
+export function splitIntoBatches<T extends Item>(items: readonly T[]): T[][] {
+  const waves: T[][] = [[]]
   let seen = new Set<string>()
   for (const item of items) {
     const key = keyOf(item)
@@ -93,10 +126,10 @@ function keyOf(item: Item): string {
   return JSON.stringify([apiVersion, kind, metadata.namespace, metadata.name])
 }
 
-type TypeLookup = (apiVersion: string, kind: string) => Promise<ResourceType>
+export type TypeLookup = (apiVersion: string, kind: string) => Promise<ResourceType>
 
 /** Repeats discovery for an unknown kind, because an earlier manifest may have just defined it. */
-async function createTypeLookup({ api, signal }: Session, items: readonly Item[]): Promise<TypeLookup> {
+export async function createTypeLookup({ api, signal }: Session, items: readonly Item[]): Promise<TypeLookup> {
   const isNeeded = items.some((item) => 'object' in item)
   let types = isNeeded ? await discover(api, { signal }) : []
   return async (apiVersion, kind) => {
@@ -109,7 +142,7 @@ async function createTypeLookup({ api, signal }: Session, items: readonly Item[]
   }
 }
 
-async function applyItem(
+export async function applyItem(
   { api, signal }: Session,
   types: TypeLookup,
   item: Item,
@@ -126,22 +159,24 @@ async function applyItem(
     const {
       outcome,
       warnings,
+      before,
       object: now,
     } = await applyObject(api, type, object, {
       dryRun,
       fieldManager,
       serverSide,
+      isConditional: options.atomic || options.wait,
       signal,
     })
     const repeated = item.repeated.map((field) => `duplicate field ${field} in ${item.source}; the last value is used`)
     const notes = [...repeated, ...warnings].map((warning) => `Warning: ${name}: ${warning}`)
     const line = `${name} ${outcome}${dryRun ? ' (server dry run)' : ''}`
-    return { line, type, object: now, notes, isFailed: false }
+    return { line, type, object: now, before, notes, isFailed: false }
   } catch (error) {
     signal.throwIfAborted()
     const isConflict = options.serverSide && !options.forceConflicts && isApiError(error, 409)
     const hint = isConflict ? '\n  --force-conflicts takes ownership of these fields' : ''
-    return { notes: [`${describeFailure(error)}${hint}\n  (${item.source})`], isFailed: true }
+    return { notes: [`${describeFailure(error)}${hint}\n  (${item.source})`], error, isFailed: true }
   }
 }
 

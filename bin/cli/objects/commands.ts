@@ -21,14 +21,23 @@ function addApply(program: Command, io: Io): void {
     .option('--server-side', 'use server-side apply, which tracks field ownership')
     .option('--force-conflicts', 'with --server-side: take ownership of conflicting fields')
     .option('--field-manager <name>', 'manager name recorded for field ownership')
+    .option('--wait', 'dry-run everything, apply it, and wait until all units and workloads are healthy')
+    .option('--atomic', 'like --wait, but revert every change if they do not become healthy')
+    .option('--timeout <duration>', 'how long they may take to become healthy; 0 means no limit (default: 5m)')
+    .option('--min-ready <duration>', 'how long they must then stay healthy without a restart (default: 10s)')
     .option('-o, --output <format>', 'output format: yaml, json or name')
     .action((options) =>
-      runClient(io, options, async (session) => (await import('./apply.ts')).apply(session, options)),
+      runClient(io, options, async (session) =>
+        options.atomic || options.wait
+          ? (await import('./atomic/apply-and-wait.ts')).applyAndWait(session, options)
+          : (await import('./apply.ts')).apply(session, options),
+      ),
     )
   withExamples(command, [
     'flotilla apply -f web.service.yaml',
     'flotilla apply -f web.service',
     'flotilla apply -R -f units/ --dry-run',
+    'flotilla apply -f shop/ --atomic --timeout 2m',
     'flotilla get unit web.service -o yaml | flotilla apply -f -',
   ])
 }

@@ -10,6 +10,8 @@ export interface BreakableEndpoint {
   readonly kubeconfig: string
   /** Resets every connection that is open now. */
   cut(): void
+  /** While true, also resets every new connection. */
+  refuse(isRefusing: boolean): void
   close(): Promise<void>
 }
 
@@ -17,7 +19,9 @@ export async function openBreakableEndpoint(kubeconfig: string): Promise<Breakab
   const text = readFileSync(kubeconfig, 'utf8')
   const [server = '', port] = /https:\/\/127\.0\.0\.1:(\d+)/.exec(text) ?? []
   const sockets = new Set<Socket>()
+  let isDown = false
   const relay = createServer((near) => {
+    if (isDown) return void near.resetAndDestroy()
     const far = connect(Number(port), '127.0.0.1')
     for (const [one, other] of [
       [near, far],
@@ -44,6 +48,10 @@ export async function openBreakableEndpoint(kubeconfig: string): Promise<Breakab
   return {
     kubeconfig: path,
     cut,
+    refuse: (isRefusing) => {
+      isDown = isRefusing
+      if (isDown) cut()
+    },
     close: async () => {
       cut()
       relay.close()

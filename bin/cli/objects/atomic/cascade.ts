@@ -1,0 +1,129 @@
+/** Keeps the deletion of a newly created object from taking volumes or other clients' objects with it. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { recordAt, recordsAt } from '../../../../crds/kubernetes/shared/built-in.ts'
+import { ApiError } from '../../../../lib/client/api-error.ts'
+import { specOf, typeOf } from '../../../../lib/history/content.ts'
+import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import { listObjects, readObject } from '../../client/objects.ts'
+import { formatReference, type Reference } from '../../client/reference.ts'
+import { CLAIMS, discover, objectPath, type ResourceType, STATEFUL_SETS } from '../../client/resources.ts'
+import { ignoreUnavailable } from '../../workloads/instances.ts'
+import type { Client } from '../../workloads/members.ts'
+import { RETENTION, STATEFUL_SET } from './revert-plan.ts'
+
+const MERGE = 'application/merge-patch+json'
+const POLL_MS = 200
+/** Kinds that only record or mirror other objects. */
+const DERIVED_KINDS = new Set(['Event', 'Endpoints', 'Lease', 'PodMetrics'])
+const IN_EVERY_NAMESPACE = new Set(['ServiceAccount default', 'ConfigMap kube-root-ca.crt'])
+
+/** Returns why the deletion would destroy something else, if it would. Call it once its own contents are deleted. */
+export async function findDependents(client: Client, object: ApiObject): Promise<string | undefined> {
+  const { api, signal } = client
+  const { name } = object.metadata
+  if (typeOf(object) === 'v1 Namespace') {
+    const types = (await discover(api, { signal })).filter(
+      ({ namespaced, kind }) => namespaced && !DERIVED_KINDS.has(kind),
+    )
+    // Objects with an owner disappear with it, except for claims, which hold data.
+    const isPrecious = ({ kind, metadata }: ApiObject): boolean =>
+      kind === CLAIMS.kind || !(metadata.ownerReferences?.length || IN_EVERY_NAMESPACE.has(`${kind} ${metadata.name}`))
+    const found = await findObject(client, types, name, isPrecious)
+    return found && `it contains ${found}`
+  }
+  if (object.kind === 'CustomResourceDefinition') {
+    const types = (await discover(api, { signal })).filter(({ plural, group }) => `${plural}.${group}` === name)
+    const found = await findObject(client, types, undefined, () => true)
+    return found && `it defines ${found}`
+  }
+  const found = await findOwnedClaim(client, object)
+  return found && `deleting it would delete ${found}`
+}
+
+async function findObject(
+  { api, signal }: Client,
+  types: readonly ResourceType[],
+  namespace: string | undefined,
+  isPrecious: (object: ApiObject) => boolean,
+): Promise<string | undefined> {
+  for (const type of types) {
+    const { items } = await listObjects(api, type, { namespace, signal })
+    const found = items.find((item) => !item.metadata.deletionTimestamp && isPrecious(item))
+    if (found) return formatReference({ type, namespace: found.metadata.namespace, name: found.metadata.name })
+  }
+  return undefined
+}
+
+/** Finds a claim that the object owns directly or, as operators do, through a StatefulSet. */
+async function findOwnedClaim({ api, signal }: Client, object: ApiObject): Promise<string | undefined> {
+  // `detachClaims` handles the former. The latter own only ephemeral volumes, which never outlive a pod.
+  if (typeOf(object) === STATEFUL_SET || typeOf(object) === 'v1 Pod') return undefined
+  const { namespace, uid } = object.metadata
+  const list = (type: ResourceType) =>
+    listObjects(api, type, { namespace, signal }).then(({ items }) => items, ignoreUnavailable)
+  const claims = (await list(CLAIMS)).filter(({ metadata }) => metadata.ownerReferences?.length)
+  if (claims.length === 0) return undefined
+  const sets = (await list(STATEFUL_SETS)).filter((set) => isOwnedBy(set, [uid]))
+  const claim = claims.find((each) => isOwnedBy(each, [uid, ...sets.map(({ metadata }) => metadata.uid)]))
+  return claim && formatReference({ type: CLAIMS, namespace: claim.metadata.namespace, name: claim.metadata.name })
+}
+
+function isOwnedBy({ metadata }: ApiObject, uids: readonly (string | undefined)[]): boolean {
+  return metadata.ownerReferences?.some(({ uid }) => uids.includes(uid)) === true
+}
+
+/** Whether the StatefulSet's controller makes it, or its pods, the owner of its claims. */
+function ownsClaims(object: ApiObject): boolean {
+  return typeOf(object) === STATEFUL_SET && Object.values(recordAt(object.spec, RETENTION) ?? {}).includes('Delete')
+}
+
+/** The object as `detachClaims` leaves it. */
+export function withRetainedClaims(object: ApiObject): ApiObject {
+  if (!ownsClaims(object)) return object
+  return { ...object, spec: { ...specOf(object), [RETENTION]: { whenDeleted: 'Retain', whenScaled: 'Retain' } } }
+}
+
+/**
+ * Makes the claims of a StatefulSet outlive it, and returns their names and the set's new version. Does nothing for
+ * other kinds. Rejects with a conflict if the set changes meanwhile.
+ */
+export async function detachClaims(
+  client: Client,
+  { type, namespace, name }: Reference,
+  found: ApiObject,
+  untilMs: number,
+): Promise<{ readonly object: ApiObject; readonly claims: readonly string[] }> {
+  const { api, signal } = client
+  const prefixes = recordsAt(found.spec, 'volumeClaimTemplates').map(
+    (each) => `${recordAt(each, 'metadata')?.name}-${name}-`,
+  )
+  if (typeOf(found) !== STATEFUL_SET || prefixes.length === 0) return { object: found, claims: [] }
+  let object = found
+  if (ownsClaims(found)) {
+    const options = { body: withRetainedClaims(found), signal }
+    object = (await api.request('PUT', objectPath(type, name, namespace), options)).value as ApiObject
+  }
+  // Until the controller has seen the new policy, it may still create claims with an owner.
+  const { generation = 0 } = object.metadata
+  while (generation > 1 && Number(recordAt(object, 'status')?.observedGeneration ?? 0) < generation) {
+    if (performance.now() >= untilMs) throw new Error('its controller has not confirmed that it retains the claims')
+    await sleep(systemClock, POLL_MS, signal)
+    const newest = await readObject(api, type, name, { namespace, signal })
+    if (newest.metadata.generation !== generation) throw new ApiError(409, { message: 'it changed meanwhile' })
+    object = newest
+  }
+  const { items } = await listObjects(api, CLAIMS, { namespace, signal })
+  const isOwn = ({ metadata }: ApiObject): boolean =>
+    prefixes.some((prefix) => metadata.name.startsWith(prefix) && /^\d+$/.test(metadata.name.slice(prefix.length)))
+  const claims = items.filter(isOwn)
+  for (const claim of claims) await disown(client, claim, found)
+  return { object, claims: claims.map(({ metadata }) => metadata.name) }
+}
+
+async function disown({ api, signal }: Client, { metadata }: ApiObject, set: ApiObject): Promise<void> {
+  const { name, namespace, resourceVersion, ownerReferences: owners = [] } = metadata
+  const ownerReferences = owners.filter(({ uid, kind }) => uid !== set.metadata.uid && kind !== 'Pod')
+  if (ownerReferences.length === owners.length) return
+  const body = { metadata: { resourceVersion, ownerReferences } }
+  await api.request('PATCH', objectPath(CLAIMS, name, namespace), { contentType: MERGE, body, signal })
+}

@@ -1,0 +1,99 @@
+/** Finds the units and workloads that read a ConfigMap or Secret, and so are affected when it changes. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
+import { CONTAINER_LISTS } from '../../../../crds/kubernetes/pod/spec.ts'
+import { recordAt, recordsAt } from '../../../../crds/kubernetes/shared/built-in.ts'
+import { parentUid } from '../../../../crds/unit/unit-set.ts'
+import { isSameStored } from '../../../../lib/encoding/json.ts'
+import { UNITS_NAMESPACE } from '../../../../lib/fleet/disruption.ts'
+import { listObjects } from '../../client/objects.ts'
+import { formatReference, type Reference } from '../../client/reference.ts'
+import { DAEMON_SETS, DEPLOYMENTS, STATEFUL_SETS, UNITS } from '../../client/resources.ts'
+import { asUnit } from '../../units/units.ts'
+import { ignoreUnavailable } from '../../workloads/instances.ts'
+import type { Client } from '../../workloads/members.ts'
+import type { Change } from './transaction.ts'
+
+export interface Reader extends Reference {
+  /** The changed objects that it reads only when it starts. */
+  readonly readAtStart: readonly string[]
+  /** How long its probes take to notice a changed file; 0 if it mounts none of the changed objects. */
+  readonly detectionMs: number
+}
+
+/** Allows for the agent to update the files and report the result. */
+const UPDATE_SLACK_MS = 3_000
+
+export function isConfiguration({ type }: Pick<Change, 'type'>): boolean {
+  return type.group === '' && (type.kind === 'ConfigMap' || type.kind === 'Secret')
+}
+
+export function changesValues(change: Change): boolean {
+  const { before, after } = change
+  const isSame = (field: string): boolean => isSameStored(before?.[field], after[field])
+  return isConfiguration(change) && before !== undefined && !(isSame('data') && isSame('binaryData'))
+}
+
+/** Skips kinds that the caller may not list. */
+export async function findReaders({ api, signal }: Client, changes: readonly Change[]): Promise<Reader[]> {
+  const changed = changes.filter(changesValues)
+  const names = new Set(changed.map(formatReference))
+  const readers: Reader[] = []
+  for (const namespace of new Set(changed.map((change) => change.namespace))) {
+    for (const type of [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, ...(namespace === UNITS_NAMESPACE ? [UNITS] : [])]) {
+      const objects = await listObjects(api, type, { namespace, signal }).then(({ items }) => items, ignoreUnavailable)
+      for (const object of objects) {
+        const read = configurationOf(object).filter((name) => names.has(name))
+        if (read.length === 0 || parentUid(object) !== undefined) continue
+        const readAtStart = configurationOf(object, 'start').filter((name) => names.has(name))
+        const isMounted = configurationOf(object, 'live').some((name) => names.has(name))
+        const { name, namespace } = object.metadata
+        readers.push({ type, namespace, name, readAtStart, detectionMs: isMounted ? detectionMsOf(object) : 0 })
+      }
+    }
+  }
+  return readers
+}
+
+/** The ConfigMaps and Secrets of a unit, pod or workload as formatted references, optionally by when they are read. */
+export function configurationOf(object: ApiObject, when?: 'start' | 'live'): string[] {
+  const format = (kind: string, names: readonly (string | undefined)[]): string[] =>
+    names.flatMap((name) => (name ? [`${kind}/${object.metadata.namespace ?? UNITS_NAMESPACE}/${name}`] : []))
+  if (object.kind === UNITS.kind) {
+    const { environment = [], credentials = [] } = when === 'live' ? {} : asUnit(object).spec
+    const configMaps = environment.map(({ configMapKeyRef }) => configMapKeyRef?.name)
+    const secrets = credentials.map(({ secretKeyRef }) => secretKeyRef.name)
+    return [...new Set([...format('configmap', configMaps), ...format('secret', secrets)])]
+  }
+  const spec = podSpecOf(object)
+  const mounts = containersOf(spec).flatMap((container) => recordsAt(container, 'volumeMounts'))
+  // A subPath mount is a copy that is never updated.
+  const mounted = (isCopy: boolean) =>
+    recordsAt(spec, 'volumes').filter(({ name }) =>
+      mounts.some((mount) => mount.name === name && Boolean(mount.subPath || mount.subPathExpr) === isCopy),
+    )
+  const parts = { start: { ...spec, volumes: mounted(true), imagePullSecrets: [] }, live: { volumes: mounted(false) } }
+  const { configMaps, secrets } = podSources(when ? parts[when] : spec)
+  return [...format('configmap', configMaps), ...format('secret', secrets)]
+}
+
+function podSpecOf(object: ApiObject): Record<string, unknown> {
+  const owner = recordAt(recordAt(object.spec, 'jobTemplate'), 'spec') ?? object.spec
+  return recordAt(recordAt(owner, 'template') ?? object, 'spec') ?? {}
+}
+
+function containersOf(spec: unknown): Record<string, unknown>[] {
+  return CONTAINER_LISTS.flatMap((list) => recordsAt(spec, list))
+}
+
+function detectionMsOf(workload: ApiObject): number {
+  const probes = containersOf(podSpecOf(workload)).flatMap((container) =>
+    ['readinessProbe', 'livenessProbe']
+      .map((field) => recordAt(container, field))
+      .filter((probe) => probe !== undefined),
+  )
+  const seconds = probes.map(
+    ({ periodSeconds = 10, failureThreshold = 3 }) => Number(periodSeconds) * Number(failureThreshold),
+  )
+  return Math.max(0, ...seconds) * 1_000 + UPDATE_SLACK_MS
+}

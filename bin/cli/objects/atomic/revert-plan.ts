@@ -1,0 +1,128 @@
+/** Decides how to take back one write without overwriting later edits or destroying volume data. Pure. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { isRecord, recordAt } from '../../../../crds/kubernetes/shared/built-in.ts'
+import { isSameStored } from '../../../../lib/encoding/json.ts'
+import { assignedFields, hasSameContent, STATE_ANNOTATIONS, specOf, typeOf } from '../../../../lib/history/content.ts'
+
+/** Whether an autoscaler controls the replicas, and whether that autoscaler outlasts the revert. */
+export type Autoscaling = 'none' | 'kept' | 'removed'
+
+export interface Versions {
+  readonly before: ApiObject
+  readonly after: ApiObject
+  readonly current: ApiObject
+}
+
+export type RevertPlan =
+  | { readonly do: 'nothing' }
+  | { readonly do: 'keep'; readonly reason: string }
+  /** `object` carries the current resource version. */
+  | { readonly do: 'update'; readonly object: ApiObject; readonly notes: readonly string[] }
+
+export const STATEFUL_SET = 'apps/v1 StatefulSet'
+export const RETENTION = 'persistentVolumeClaimRetentionPolicy'
+const SERVER_METADATA = ['resourceVersion', 'generation', 'managedFields']
+const MAX_FIELDS_SHOWN = 3
+
+/**
+ * Restores the fields that the write changed and keeps all others. If another client has since changed one of the same
+ * fields, the whole object is left to that client. Messages name fields, never values.
+ */
+export function planRestore(versions: Versions, autoscaling: Autoscaling): RevertPlan {
+  const { current } = versions
+  if (current.metadata.uid !== versions.after.metadata.uid)
+    return { do: 'keep', reason: 'another client has deleted and recreated it' }
+  if (current.metadata.deletionTimestamp) return { do: 'keep', reason: 'another client is deleting it' }
+  const before = autoscaling === 'kept' ? withReplicasOf(current, versions.before) : versions.before
+  const after = autoscaling === 'none' ? versions.after : withReplicasOf(current, versions.after)
+  const conflicts: string[] = []
+  const reverted = revertValue([], [before, after, current], (path) => {
+    if (!isSystemField(current, path)) conflicts.push(path.join('.'))
+  }) as ApiObject
+  if (conflicts.length > 0)
+    return { do: 'keep', reason: `another client has since changed ${conflicts.slice(0, MAX_FIELDS_SHOWN).join(', ')}` }
+  const { object, notes } = protectData(reverted, current)
+  if (isSameStored(object, current)) return notes[0] ? { do: 'keep', reason: notes[0] } : { do: 'nothing' }
+  const kept = hasSameContent(reverted, before) ? [] : ['later changes to other fields are kept']
+  return { do: 'update', object, notes: [...kept, ...notes] }
+}
+
+function revertValue(
+  path: readonly string[],
+  values: readonly [before: unknown, after: unknown, current: unknown],
+  onConflict: (path: readonly string[]) => void,
+): unknown {
+  const [before, after, current] = values
+  const isServerField = path[0] === 'status' || (path[0] === 'metadata' && SERVER_METADATA.includes(path[1] ?? ''))
+  if (isServerField || isSameStored(before, after) || isSameStored(before, current)) return current
+  if (path.length > 1 && isSameStored(after, current)) return before
+  if (!values.every((value) => value === undefined || isRecord(value))) {
+    if (isSameStored(after, current)) return before
+    onConflict(path)
+    return current
+  }
+  const maps = values.map((value) => new Map(Object.entries(value ?? {})))
+  const entries = [...new Set(maps.flatMap((map) => [...map.keys()]))].map((key) => {
+    const [first, second, third] = maps.map((map) => map.get(key))
+    return [key, revertValue([...path, key], [first, second, third], onConflict)] as const
+  })
+  const present = entries.filter(([, value]) => value !== undefined)
+  return present.length === 0 && (before === undefined || current === undefined)
+    ? undefined
+    : Object.fromEntries(present)
+}
+
+/** Controllers write these fields, so a new value is not somebody's edit. */
+function isSystemField(object: ApiObject, [section, field = '', key = '']: readonly string[]): boolean {
+  if (section === 'spec') return assignedFields(object).includes(field)
+  if (section === 'rules') return object.aggregationRule !== undefined
+  return section === 'metadata' && (field === 'finalizers' || (field === 'annotations' && STATE_ANNOTATIONS.has(key)))
+}
+
+function withSpec(object: ApiObject, fields: Readonly<Record<string, unknown>>): ApiObject {
+  return { ...object, spec: { ...specOf(object), ...fields } }
+}
+
+function withReplicasOf(source: ApiObject, object: ApiObject): ApiObject {
+  return withSpec(object, { replicas: specOf(source).replicas })
+}
+
+/** Whether changing a StatefulSet from `from` to `to` makes its controller delete claims. */
+export function deletesClaims(from: ApiObject, to: ApiObject): boolean {
+  if (typeOf(to) !== STATEFUL_SET || recordAt(to.spec, RETENTION)?.whenScaled !== 'Delete') return false
+  const [before, after] = [ordinalsOf(from), ordinalsOf(to)]
+  return before.end > before.start && (after.start > before.start || after.end < before.end)
+}
+
+function ordinalsOf(set: ApiObject): { readonly start: number; readonly end: number } {
+  const start = Number(recordAt(set.spec, 'ordinals')?.start ?? 0)
+  return { start, end: start + Number(specOf(set).replicas ?? 1) }
+}
+
+function protectData(reverted: ApiObject, current: ApiObject): { object: ApiObject; notes: string[] } {
+  if (deletesClaims(current, reverted))
+    return {
+      object: withSpec(reverted, { [RETENTION]: { ...recordAt(reverted.spec, RETENTION), whenScaled: 'Retain' } }),
+      notes: [`spec.${RETENTION}.whenScaled is now Retain, so that the claims of the removed pods keep their data`],
+    }
+  const policy = specOf(current).persistentVolumeReclaimPolicy
+  const isReleased = typeOf(current) === 'v1 PersistentVolume' && recordAt(current, 'status')?.phase === 'Released'
+  if (isReleased && policy !== specOf(reverted).persistentVolumeReclaimPolicy)
+    return {
+      object: withSpec(reverted, { persistentVolumeReclaimPolicy: policy }),
+      notes: ['its reclaim policy is kept, because the volume is released and may hold data'],
+    }
+  return { object: reverted, notes: [] }
+}
+
+/** Why an object that the apply created must not be deleted, as far as the object itself shows. */
+export function reasonToKeep(after: ApiObject, current: ApiObject, autoscaling: Autoscaling): string | undefined {
+  const spec = specOf(current)
+  const type = typeOf(current)
+  if (type === 'v1 PersistentVolumeClaim' && spec.volumeName) return 'its volume may hold data'
+  if (type === 'v1 PersistentVolume' && (spec.claimRef || spec.persistentVolumeReclaimPolicy !== 'Retain'))
+    return 'it may hold data'
+  const scaled = autoscaling === 'none' ? after : withReplicasOf(current, after)
+  const expected = current.aggregationRule === undefined ? scaled : { ...scaled, rules: current.rules }
+  return hasSameContent(expected, current) ? undefined : 'another client has since changed it'
+}

@@ -1,0 +1,163 @@
+// deadline: 120 s
+/** `apply --atomic` and `--wait` with real processes as units. Pods are covered by test/faults/workloads. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { ConfigMap, Namespace, PersistentVolumeClaim, Secret, StatefulSet } from '../../../crds/kubernetes/index.ts'
+import { Unit } from '../../../crds/unit/unit.ts'
+import { isActive } from '../../../lib/fleet/unit-state.ts'
+import { until } from '../../support/until.ts'
+import { openBreakableEndpoint } from './breakable-endpoint.ts'
+import { startFleet, type TestFleet } from './fleet.ts'
+import { type Run, type RunningCommand, runCommand, startCommand } from './run.ts'
+
+const test = suite('flotilla apply --atomic')
+const IN_DEFAULT = { namespace: 'default' }
+let fleet: TestFleet
+
+test.before(async () => {
+  fleet = await startFleet()
+  await Promise.all([fleet.startControllers(), fleet.startMachine('m1')])
+})
+test.after(() => fleet.close())
+
+const SLEEP = 'exec sleep 1000'
+const unit = (name: string, script: string, spec: object = {}) => ({
+  apiVersion: 'flotilla.dev/v1',
+  kind: 'Unit',
+  metadata: { name: `${name}.service` },
+  spec: { content: `[Service]\nExecStart=/bin/sh -c "${script}"\n`, ...spec },
+})
+/** Stays pending, which keeps the apply waiting. */
+const pending = (name: string) => unit(name, SLEEP, { resources: { requests: { cpu: '100000' } } })
+const core = (kind: string, name: string, body: object = {}, namespace?: string) => ({
+  apiVersion: 'v1',
+  kind,
+  metadata: { name, namespace },
+  ...body,
+})
+const config = (name: string, data: object, namespace?: string) => core('ConfigMap', name, { data }, namespace)
+
+function startApply(flags: string, objects: readonly object[], kubeconfig = fleet.kubeconfig): RunningCommand {
+  const stdin = objects.map((each) => JSON.stringify(each)).join('\n')
+  return startCommand(['apply', '-f', '-', ...flags.split(' ').filter(Boolean)], { kubeconfig, stdin })
+}
+
+async function apply(code: number, flags: string, ...objects: readonly object[]): Promise<Run> {
+  const run = await startApply(flags, objects).ended
+  assert.is(run.code, code, run.stderr)
+  return run
+}
+
+const exists = async (...words: string[]): Promise<boolean> =>
+  (await runCommand(['get', ...words], { kubeconfig: fleet.kubeconfig })).code === 0
+const dataOf = async (name: string) => (await fleet.client.get(ConfigMap, name, IN_DEFAULT)).data
+
+test('one invalid object keeps all others from being applied', async () => {
+  const { stderr } = await apply(1, '--atomic', config('valid', {}), unit('invalid', SLEEP, { contents: '' }))
+  assert.match(stderr, /unknown field[\s\S]*nothing was changed/)
+  assert.not(await exists('configmap', 'valid'))
+  assert.match((await apply(1, '--timeout 1s', config('valid', {}))).stderr, /only work with --atomic or --wait/)
+})
+
+test('a unit that crashes after starting is reverted with its configuration, and no secret is printed', async () => {
+  const secret = (password: string) => core('Secret', 'web', { stringData: { password } })
+  const good = [config('web', { a: '1' }), secret('first-password'), unit('web', SLEEP)]
+  const first = await apply(0, '--atomic --min-ready 0 -o yaml', ...good)
+  const bad = [config('web', { b: '2' }), secret('second-password'), unit('web', 'echo no database; sleep 1; exit 3')]
+  const { stdout, stderr } = await apply(1, '--atomic', ...bad, unit('extra', SLEEP))
+  assert.match(stderr, /no database[\s\S]*unit\/web.service restored[\s\S]*the previous versions are healthy again/)
+  assert.not.match(first.stdout + stdout + stderr, /-password|Zmlyc3Qt|c2Vjb25k/)
+  assert.ok(isActive(await fleet.client.get(Unit, 'web.service')))
+  assert.equal(await dataOf('web'), { a: '1' })
+  assert.is((await fleet.client.get(Secret, 'web', IN_DEFAULT)).data?.password, btoa('first-password'))
+  assert.not(await exists('unit', 'extra.service'))
+  assert.not.match((await apply(0, '', ...good)).stdout, /configured|created/)
+})
+
+test('a service that ran before must not exit, even cleanly', async () => {
+  await apply(0, '--wait --min-ready 0', unit('exits', SLEEP))
+  const { stderr } = await apply(1, '--wait --min-ready 1s', unit('exits', 'true'))
+  assert.match(stderr, 'unit/exits.service ran before, but has now exited')
+})
+
+test('--wait fails without reverting', async () => {
+  const { stderr } = await apply(1, '--wait --timeout 500ms', pending('waits'))
+  assert.match(stderr, /error: timed out[\s\S]*the changes remain applied/)
+  assert.ok(await exists('unit', 'waits.service'))
+})
+
+test("Ctrl-C reverts across a lost connection, and keeps other clients' changes", async () => {
+  await apply(0, '', config('same', { a: '1' }), config('other', { a: '1' }))
+  const endpoint = await openBreakableEndpoint(fleet.kubeconfig)
+  const objects = [config('same', { a: '2' }), config('other', { a: '2' }), config('new', {}), pending('blocks')]
+  const command = startApply('--atomic', objects, endpoint.kubeconfig)
+  await command.see(/ {2}unit\/blocks.service /)
+  for (const [name, data] of Object.entries({ same: { a: '3' }, other: { b: '3' }, new: { b: '3' } }))
+    await fleet.client.patch(ConfigMap, name, { ...IN_DEFAULT, type: 'merge', body: { data } })
+  const ended = command.interrupt()
+  endpoint.refuse(true)
+  await command.see(/retrying/)
+  endpoint.refuse(false)
+  const { code, stderr } = await ended
+  await endpoint.close()
+  assert.is(code, 130)
+  assert.match(stderr, 'configmap/default/same kept: another client has since changed data.a')
+  assert.equal(await Promise.all(['same', 'other', 'new'].map(dataOf)), [{ a: '3' }, { a: '1', b: '3' }, { b: '3' }])
+  assert.not(await exists('unit', 'blocks.service'))
+})
+
+test('a reverted server-side apply leaves no field ownership behind', async () => {
+  await apply(0, '--server-side', config('owned', { a: '1' }))
+  await apply(1, '--server-side --atomic --timeout 1ms', config('owned', { a: '2' }), pending('owned'))
+  assert.equal(await dataOf('owned'), { a: '1' })
+  await apply(0, '--server-side', config('owned', { a: '3' }))
+})
+
+const DEFINITION = {
+  apiVersion: 'apiextensions.k8s.io/v1',
+  kind: 'CustomResourceDefinition',
+  metadata: { name: 'gadgets.example.org' },
+  spec: {
+    group: 'example.org',
+    scope: 'Namespaced',
+    names: { kind: 'Gadget', plural: 'gadgets' },
+    versions: [{ name: 'v1', served: true, storage: true, schema: { openAPIV3Schema: { type: 'object' } } }],
+  },
+}
+const GADGET = { apiVersion: 'example.org/v1', kind: 'Gadget', metadata: { name: 'one', namespace: 'fresh' } }
+
+test('objects may depend on a Namespace and a definition of the same apply', async () => {
+  const objects = [GADGET, config('inner', {}, 'fresh'), core('Namespace', 'fresh'), DEFINITION]
+  const { stdout } = await apply(1, '--atomic', ...objects, { ...GADGET, unknown: 1 })
+  assert.not.match(stdout, /configmap/)
+  assert.not(await exists('namespace', 'fresh'))
+  assert.not(await exists('crd', DEFINITION.metadata.name))
+  await apply(0, '--atomic', ...objects)
+  assert.ok(await exists('gadget', 'one', '-n', 'fresh'))
+})
+
+test('the claims of a new StatefulSet survive the revert, and so does their Namespace', async () => {
+  const labels = { app: 'db' }
+  const claim = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Mi' } } }
+  const spec = {
+    selector: { matchLabels: labels },
+    persistentVolumeClaimRetentionPolicy: { whenDeleted: 'Delete' },
+    volumeClaimTemplates: [{ metadata: { name: 'data' }, spec: claim }],
+    template: {
+      metadata: { labels },
+      spec: { nodeSelector: { no: 'where' }, containers: [{ name: 'c', image: 'a' }] },
+    },
+  }
+  const set = { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name: 'db', namespace: 'data' }, spec }
+  const command = startApply('--atomic', [core('Namespace', 'data'), set])
+  const owners = async () =>
+    (await fleet.client.get(PersistentVolumeClaim, 'data-db-0', { namespace: 'data' })).metadata.ownerReferences ?? []
+  await until(async () => (await owners()).length === 1, { what: 'the set to own its claim' })
+  const { stderr } = await command.interrupt()
+  assert.match(stderr, 'namespace/data kept: it contains persistentvolumeclaim/data/data-db-0')
+  assert.equal((await fleet.client.list(StatefulSet, { namespace: 'data' })).items, [])
+  assert.equal(await owners(), [])
+  assert.not((await fleet.client.get(Namespace, 'data')).metadata.deletionTimestamp)
+})
+
+test.run()
