@@ -3,7 +3,7 @@
 import { copyFileSync, existsSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { Secret } from '../../../crds/index.ts'
+import { ConfigMap, Secret } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { flotilla, startProduct } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -31,6 +31,8 @@ test('the first key restores a backup taken after both key rotations, and retent
   const foreign = ['manual.backup', basename(first).replace(/-\d{8}T/, '-20200101T')]
   for (const name of foreign) copyFileSync(key, join(directory, name))
   await server.admin.create(Secret, { metadata: { name: 'db' }, stringData: { password: 'hunter2' } }, IN)
+  const settings = await server.admin.create(ConfigMap, { metadata: { name: 'app' }, data: { mode: 'before' } }, IN)
+  await server.admin.update(ConfigMap, { ...settings, data: { mode: 'after' } }, IN)
   for (const command of ['secrets rotate', 'authority replace', 'authority finish --force']) {
     const { code, stderr } = await flotilla(command.split(' '), { ...server, timeoutMs: 60_000 })
     assert.is(code, 0, stderr)
@@ -62,6 +64,8 @@ test('the first key restores a backup taken after both key rotations, and retent
 
   await using restored = await startRestored(file, key)
   assert.is((await restored.admin.get(Secret, 'db', IN)).data?.password, btoa('hunter2'))
+  const undone = await flotilla(['undo', 'configmap/app'], restored)
+  assert.is((await restored.admin.get(ConfigMap, 'app', IN)).data?.mode, 'before', undone.stderr)
   for (const name of ['pki/ca.key', 'pki/backup.key'])
     assert.is(readFileSync(join(restored.dataDir, name), 'utf8'), readFileSync(join(server.dataDir, name), 'utf8'))
   await until(async () => (await backupStatuses(restored)).length === 0, { what: 'the old status to be deleted' })
