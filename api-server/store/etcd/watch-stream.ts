@@ -43,12 +43,13 @@ export async function* watchChangesAfter(
   position: Position,
   signal: AbortSignal,
 ): AsyncGenerator<readonly EtcdEvent[], void, undefined> {
-  const { endpoints, layout } = deps
+  const { endpoints } = deps
   let { seen, from = seen } = position
+  const start = { timeoutMs: endpoints.timeouts.attemptMs }
   while (!signal.aborted) {
     const endpoint = endpoints.current
     try {
-      for await (const events of readStream(endpoints, endpoint, layout, from > 0n ? from : 1n, signal)) {
+      for await (const events of readStream(deps, endpoint, from > 0n ? from : 1n, start, signal)) {
         const unseen = events.filter(({ kv }) => BigInt(kv.mod_revision) > seen)
         const last = unseen.at(-1)
         if (last === undefined) continue
@@ -98,26 +99,32 @@ async function failOver(endpoints: Endpoints, endpoint: Endpoint, error: unknown
 /** The current endpoint changed, or this one did not start the watch in time. */
 class EndpointChangedError extends Error {}
 
+/**
+ * Every attempt needs a new connection and TLS handshake, which an overloaded host may never finish within a fixed time.
+ * `start.timeoutMs` therefore doubles with each timeout, until a watch starts.
+ */
 async function* readStream(
-  endpoints: Endpoints,
+  { endpoints, layout: { all } }: StreamDeps,
   endpoint: Endpoint,
-  { all }: Layout,
   from: bigint,
+  start: { timeoutMs: number },
   signal: AbortSignal,
 ): AsyncGenerator<readonly EtcdEvent[], void, undefined> {
   const { stream, close } = endpoint.watch()
   const end = (error: Error) => stream.destroy(error)
   const cancel = () => end(new EndpointChangedError())
   const beginTimeout = setTimeout(() => {
+    start.timeoutMs = Math.min(2 * start.timeoutMs, endpoints.timeouts.callMs)
     endpoints.leave(endpoint, 'timed out starting a watch')
     cancel()
-  }, endpoints.timeouts.attemptMs)
+  }, start.timeoutMs)
   const forget = endpoints.onLeft((left) => left === endpoint && cancel())
   signal.addEventListener('abort', cancel, { once: true })
   try {
     stream.write({ create_request: { ...all, start_revision: String(from), prev_kv: true, fragment: true } })
     yield* joinFragments(stream, (answer) => {
       clearTimeout(beginTimeout)
+      start.timeoutMs = endpoints.timeouts.attemptMs
       endpoints.check(endpoint, answer)
     })
   } finally {
