@@ -66,7 +66,12 @@ async function chooseRevision(timeline: Timeline, request: Undo): Promise<{ to: 
   if (from !== undefined && from !== newest)
     throw conflict(place.kind, place.name, `its newest revision is ${newest}, not ${from}; review its history again`)
   if (to === undefined)
-    throw new StatusError(404, 'NotFound', `${subjectOf(place)} has no earlier change by a user to undo`, {})
+    throw new StatusError(
+      404,
+      'NotFound',
+      `the history of ${subjectOf(place)} has no earlier change by a user to undo`,
+      {},
+    )
   const entry = await timeline.read(to)
   if (entry === undefined) throw revisionNotKept(place, timeline, to)
   return { to, entry }

@@ -25,7 +25,7 @@ export const controllerOf = ({ metadata }: ApiObject) => metadata.ownerReference
 /** Why the object has no history, or undefined if it has one. Without `object`, checks only the kind. */
 export function whyUntracked(kind: Kind, object: ApiObject | undefined): string | undefined {
   const resource = qualifiedResource(kind.view?.of ?? kind)
-  if (UNTRACKED_RESOURCES.has(resource) || kind.measures) return `${kind.plural} have no history`
+  if (UNTRACKED_RESOURCES.has(resource) || kind.measures) return 'this kind is not recorded'
   if (object === undefined) return undefined
   if (resource === 'secrets') return whySecretUntracked(object)
   if (!GENERATED_RESOURCES.has(resource)) return undefined
@@ -35,6 +35,6 @@ export function whyUntracked(kind: Kind, object: ApiObject | undefined): string 
 }
 
 function whySecretUntracked(secret: ApiObject): string | undefined {
-  if (isCredentialSecret(secret)) return 'tokens have no history, so that a revoked one cannot be restored'
+  if (isCredentialSecret(secret)) return 'tokens are not recorded, so that a revoked one cannot be restored'
   return secret.type === 'helm.sh/release.v1' ? 'it is a Helm release record; use "helm history"' : undefined
 }
