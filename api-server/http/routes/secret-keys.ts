@@ -24,7 +24,7 @@ export const SECRET_KEYS_PATH = '/flotilla.dev/secret-keys'
 interface Options {
   readonly keys: SecretKeysPlane
   readonly access: Access
-  readonly registry?: Registry
+  readonly registry: Registry
 }
 
 export async function secretKeysRoutes(app: FastifyInstance, { keys, access, registry }: Options) {
@@ -42,10 +42,10 @@ export async function secretKeysRoutes(app: FastifyInstance, { keys, access, reg
   })
 }
 
-async function rotate(keys: SecretKeysPlane, registry: Registry | undefined): Promise<void> {
+async function rotate(keys: SecretKeysPlane, registry: Registry): Promise<void> {
   const obstacle = await keys.obstacle()
   if (obstacle !== undefined) throw new StatusError(409, 'Conflict', obstacle, {})
   // Purging comes first, so that the rotation's compaction also removes the purged values from the store's files.
-  if (registry) await purgeSecretHistory(registry)
+  await purgeSecretHistory(registry)
   await keys.rotate()
 }
