@@ -1,0 +1,32 @@
+/** The etcd store on a host where connecting takes longer than one attempt may. */
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { pipeline } from 'node:stream'
+import { openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
+import { put, write } from '../../suites/store-backend.ts'
+import { startEtcd } from '../../support/etcd.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+import { watching } from './watching.ts'
+
+const TIMEOUTS = { attemptMs: 400, callMs: 10_000 }
+const CONNECT_MS = 600
+
+const test = suiteOf('etcd store: slow connections', { needs: ['etcd'] })
+
+test('the watch starts although every connection exceeds the timeout of an attempt', async () => {
+  await using etcd = await startEtcd()
+  const relay = createServer((near) => {
+    near.on('error', () => undefined)
+    setTimeout(() => pipeline(near, connect(Number(new URL(etcd.url).port), '127.0.0.1'), near, () => {}), CONNECT_MS)
+  })
+  await once(relay.listen(0, '127.0.0.1').unref(), 'listening')
+  const endpoints = [`http://127.0.0.1:${(relay.address() as AddressInfo).port}`]
+  await using store = await openEtcdStore({ endpoints, timeouts: TIMEOUTS })
+  const watcher = watching(store, await store.readRevision())
+  await write(store, put('/a'))
+  await until(() => watcher.seen.length === 1, { what: 'the event' })
+  await watcher.stop()
+})
+
+test.run()
