@@ -1,5 +1,10 @@
-/** Predicates on a pod's phase and readiness. */
+/** A pod's machine, phase and readiness. */
 import type { Pod } from '../crds/kubernetes/index.ts'
+
+/** Returns '' for an unscheduled pod. A grouping function for `inGroup`. */
+export function machineOfPod({ spec }: Readonly<Pod>): string {
+  return spec.nodeName ?? ''
+}
 
 /** The pod has succeeded or failed, and its containers will not restart. */
 export function isTerminal({ status }: Readonly<Pod>): boolean {

@@ -1,22 +1,21 @@
-/** Collects the objects that a PodDisruptionBudget is evaluated against from the informers. */
+/** Looks up the owners of a PodDisruptionBudget's pods and units in the informers. */
 
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import { Deployment, type Pod, ReplicaSet, ReplicationController, StatefulSet } from '../../crds/kubernetes/index.ts'
+import { Deployment, ReplicaSet, ReplicationController, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { type Informer, namespaceOf } from '../../lib/client/informer.ts'
-import { type BudgetContext, UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
+import type { Informer } from '../../lib/client/informer.ts'
+import type { BudgetContext } from '../../lib/fleet/disruption.ts'
 
 export interface BudgetSources {
-  readonly pods: Pick<Informer<Pod>, 'inGroup'>
-  readonly units: Pick<Informer<Unit>, 'get' | 'list'>
+  readonly units: Pick<Informer<Unit>, 'get'>
   readonly deployments: Pick<Informer<Deployment>, 'get'>
   readonly sets: Pick<Informer<ReplicaSet>, 'get'>
   readonly controllers: Pick<Informer<ReplicationController>, 'get'>
   readonly statefulSets: Pick<Informer<StatefulSet>, 'get'>
 }
 
-export function getBudgetContext(namespace: string, counted: BudgetSources): BudgetContext {
-  const { pods, units, deployments, sets, controllers, statefulSets } = counted
+export function createOwnerLookup(namespace: string, sources: BudgetSources): BudgetContext['find'] {
+  const { units, deployments, sets, controllers, statefulSets } = sources
   const owners = new Map<unknown, Pick<Informer<ApiObject>, 'get'>>([
     [Deployment, deployments],
     [ReplicaSet, sets],
@@ -24,9 +23,5 @@ export function getBudgetContext(namespace: string, counted: BudgetSources): Bud
     [StatefulSet, statefulSets],
     [Unit, units],
   ])
-  return {
-    pods: pods.inGroup(namespaceOf, namespace),
-    units: namespace === UNITS_NAMESPACE ? units.list() : [],
-    find: (kind: Kind, name) => owners.get(kind)?.get(kind.scope === 'Cluster' ? name : `${namespace}/${name}`),
-  }
+  return (kind: Kind, name) => owners.get(kind)?.get(kind.scope === 'Cluster' ? name : `${namespace}/${name}`)
 }

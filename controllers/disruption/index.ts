@@ -1,10 +1,11 @@
 /**
  * The disruption controller maintains the status of PodDisruptionBudgets from Pods, Units and their owners. The API
  * server and the drain controller also record disruptions there, so every write is conditional on the version that it
- * was computed from.
+ * was computed from. A change to a pod or unit reconciles only the budgets that select it.
  */
 import type { Logger } from 'pino'
-import { PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import { type Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
@@ -13,15 +14,16 @@ import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
 import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
-import { type BudgetSources, getBudgetContext } from './context.ts'
+import { createSelectorIndex, type SelectorIndex } from '../selector-index.ts'
+import { type BudgetSources, createOwnerLookup } from './context.ts'
 import { plan } from './plan.ts'
 
-type Subscribable = Pick<Informer<unknown>, 'subscribe'>
+type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 
 export interface DisruptionOptions extends BudgetSources {
   readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'update'>
-  readonly pods: BudgetSources['pods'] & Subscribable
-  readonly units: BudgetSources['units'] & Subscribable
+  readonly pods: Source<Pod>
+  readonly units: Source<Unit>
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
@@ -36,14 +38,23 @@ const PAUSE_FACTOR = 4
 /** Must be started by the leader. Its informer runs only while it does. */
 export function createDisruption(options: DisruptionOptions): Runnable {
   const { client, pods, units, log, clock = systemClock } = options
-  const budgets = createInformer({ client, kind: PodDisruptionBudget, log, onChange: (key) => controller.enqueue(key) })
+  const [selectedPods, selectedUnits] = [createSelectorIndex(), createSelectorIndex()]
+  const onBudget = (key: string): void => {
+    for (const index of [selectedPods, selectedUnits]) index.setSelector(key, budgets.get(key)?.spec?.selector)
+    controller.enqueue(key)
+  }
+  const budgets = createInformer({ client, kind: PodDisruptionBudget, log, onChange: onBudget })
   let restUntilMs = 0
   const reconcile: Reconcile = async ({ name: key }, { signal, log }) => {
     const budget = budgets.get(key)
     if (budget === undefined) return DONE
     const begunMs = clock.monotonicMs()
     if (begunMs < restUntilMs) return { requeueAfterMs: restUntilMs - begunMs }
-    const around = getBudgetContext(budget.metadata.namespace ?? '', options)
+    const around = {
+      pods: selectedPods.targetsOf(key).flatMap((pod) => pods.get(pod) ?? []),
+      units: selectedUnits.targetsOf(key).flatMap((unit) => units.get(unit) ?? []),
+      find: createOwnerLookup(budget.metadata.namespace ?? '', options),
+    }
     const { report, againAtMs } = plan({ budget, around, now: clock.now() })
     restUntilMs = clock.monotonicMs() + PAUSE_FACTOR * (clock.monotonicMs() - begunMs)
     if (report !== undefined) {
@@ -54,16 +65,19 @@ export function createDisruption(options: DisruptionOptions): Runnable {
   }
   const warnings = { events: options.events, objectOf: budgets.get }
   const controller = createController({ name: 'disruption', reconcile, log, clock, workers: WORKERS, warnings })
-  const enqueueIn = (namespace: string): void => {
-    for (const budget of budgets.list()) if (budget.metadata.namespace === namespace) controller.enqueue(keyOf(budget))
+  const follow = (source: Source<Pod | Unit>, index: SelectorIndex): (() => void) => {
+    const onChange = (key: string): void => {
+      const metadata = source.get(key)?.metadata
+      const target = metadata && { namespace: metadata.namespace ?? UNITS_NAMESPACE, labels: metadata.labels ?? {} }
+      for (const budget of index.setTarget(key, target)) controller.enqueue(budget)
+    }
+    for (const object of source.list()) onChange(keyOf(object))
+    return source.subscribe(onChange)
   }
   const following: Runnable = {
     name: 'disruption trigger',
     start: async (signal) => {
-      const unsubscribes = [
-        pods.subscribe((key) => enqueueIn(key.slice(0, key.indexOf('/')))),
-        units.subscribe(() => enqueueIn(UNITS_NAMESPACE)),
-      ]
+      const unsubscribes = [follow(pods, selectedPods), follow(units, selectedUnits)]
       await aborted(signal)
       for (const unsubscribe of unsubscribes) unsubscribe()
     },

@@ -13,7 +13,7 @@ import { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { type ApiError, isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
-import { createInformer, type Informer, versionOf } from '../../lib/client/informer.ts'
+import { createInformer, type Informer, touching, versionOf } from '../../lib/client/informer.ts'
 import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import {
   createController,
@@ -26,7 +26,7 @@ import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { type BudgetSources, getBudgetContext } from '../disruption/context.ts'
+import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
 import { type Action, plan } from './plan.ts'
 import { podName } from './pods.ts'
 
@@ -34,7 +34,7 @@ export interface DrainOptions extends BudgetSources {
   readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'patch' | 'post' | 'update'>
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'subscribe'>
-  readonly pods: Pick<Informer<Pod>, 'get' | 'list' | 'inGroup' | 'subscribe'>
+  readonly pods: Pick<Informer<Pod>, 'get' | 'list' | 'subscribe'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
@@ -64,7 +64,7 @@ export function createDrain(options: DrainOptions): Runnable {
       refused.clear()
       return DONE
     }
-    const { find } = getBudgetContext(UNITS_NAMESPACE, options)
+    const find = createOwnerLookup(UNITS_NAMESPACE, options)
     const observed = { machines: all, units: seen, pods: pods.list(), budgets: budgets.list(), refused, find }
     const actions = plan({ ...observed, now: clock.now() })
     restUntilMs = clock.monotonicMs() + Math.max(PAUSE_MS, PAUSE_FACTOR * (clock.monotonicMs() - begunMs))
@@ -89,11 +89,8 @@ export function createDrain(options: DrainOptions): Runnable {
       subscribe: machines.subscribe,
       matters: (name: string) => interest.isMoving || existsAnd(machines.get(name), concernsMachine),
     },
-    { subscribe: units.subscribe, matters: (name: string) => matters(units.get(name), interest) },
-    {
-      subscribe: pods.subscribe,
-      matters: (key: string) => interest.machines.size > 0 && isRelevantPod(pods.get(key), interest),
-    },
+    touching(units, (unit) => matters(unit, interest)),
+    touching(pods, ({ spec }) => interest.machines.has(spec.nodeName ?? '')),
     { subscribe: budgets.subscribe, matters: () => interest !== NO_INTEREST },
   ]
   const trigger = createTrigger('drain trigger', sources, () => controller.enqueue(ROUND))
@@ -139,12 +136,8 @@ function isOnOne({ spec, status }: Readonly<Unit>, machines: ReadonlySet<string>
   return machines.has(spec.machineName ?? '') || machines.has(status?.machineName ?? '')
 }
 
-function matters(unit: Readonly<Unit> | undefined, { isMoving, machines }: Interest): boolean {
-  return isMoving || (unit === undefined ? machines.size > 0 : isMarked(unit) || isOnOne(unit, machines))
-}
-
-function isRelevantPod(pod: Readonly<Pod> | undefined, { machines }: Interest): boolean {
-  return pod === undefined || machines.has(pod.spec.nodeName ?? '')
+function matters(unit: Readonly<Unit>, { isMoving, machines }: Interest): boolean {
+  return isMoving || isMarked(unit) || isOnOne(unit, machines)
 }
 
 function toLogFields(action: Action): object {

@@ -14,9 +14,9 @@ import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
 import { createMutationCache } from '../mutation-cache.ts'
+import { createSelectorIndex } from '../selector-index.ts'
 import { type Backend, backendOfPod, backendOfUnit } from './backends.ts'
 import { createMachineAddresses } from './machine-addresses.ts'
-import { createMembers } from './members.ts'
 import { createRound, selectorOf, serviceOf } from './reconcile.ts'
 import type { WriterOptions } from './writer.ts'
 
@@ -24,7 +24,7 @@ export interface EndpointSliceOptions {
   readonly client: ApiReader & WriterOptions['client']
   readonly services: Observed<Service>
   readonly pods: Observed<Pod>
-  readonly units: Observed<Unit>
+  readonly units: Observed<Unit> & Pick<Informer<Unit>, 'inGroup'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
@@ -38,13 +38,15 @@ const UNITS_NAMESPACE = 'default'
 /** Prefix that distinguishes unit names from pod keys. */
 const UNIT = 'unit '
 
+const holderOf = ({ status }: Readonly<Unit>) => status?.machineName
+
 /** Must be started by the leader. Its informers run only while it does. */
 export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
   const { client, services, pods, units, log, clock = systemClock } = options
   const slices = createInformer({ client, kind: EndpointSlice, log })
   const classics = createInformer({ client, kind: Endpoints, log })
   const subnets = createInformer({ client, kind: Subnet, log })
-  const members = createMembers()
+  const members = createSelectorIndex()
   const backendAt = (service: Readonly<Service>, key: string): Backend | undefined => {
     const unit = key.startsWith(UNIT) ? units.get(key.slice(UNIT.length)) : undefined
     const pod = unit ? undefined : pods.get(key)
@@ -59,7 +61,7 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
     ...newest,
     client,
     serviceAt: services.get,
-    backendsOf: (service) => members.of(keyOf(service)).flatMap((key) => backendAt(service, key) ?? []),
+    backendsOf: (service) => members.targetsOf(keyOf(service)).flatMap((key) => backendAt(service, key) ?? []),
   })
   const warnings = { events: options.events, objectOf: services.get }
   const controller = createController({ name: 'endpoint-slices', reconcile, log, clock, workers: WORKERS, warnings })
@@ -70,11 +72,12 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
   }
   const onService = (key: string): void => {
     const service = services.get(key)
-    members.setService(key, service && selectorOf(service))
+    const matchLabels = service && selectorOf(service)
+    members.setSelector(key, matchLabels && { matchLabels })
     controller.enqueue(key)
   }
   const addresses = createMachineAddresses(subnets, (machine) => {
-    for (const { metadata, status } of units.list()) if (status?.machineName === machine) onUnit(metadata.name)
+    for (const { metadata } of units.inGroup(holderOf, machine)) onUnit(metadata.name)
   })
   const following = followAll([
     { source: services, onChange: onService },

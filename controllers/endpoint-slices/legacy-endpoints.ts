@@ -30,7 +30,9 @@ export function buildEndpoints(service: Readonly<Service>, backends: readonly Ba
     const { addresses, hostname, nodeName, targetRef, conditions } = endpoint
     const address = { ip: addresses[0] ?? '', ...(hostname && { hostname }), ...(nodeName && { nodeName }), targetRef }
     const field = conditions?.ready ? 'addresses' : 'notReadyAddresses'
-    subsets.set(key, { ...subset, [field]: [...(subset[field] ?? []), address] })
+    subset[field] ??= []
+    subset[field].push(address)
+    subsets.set(key, subset)
   }
   return {
     labels: {

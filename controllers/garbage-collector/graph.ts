@@ -21,6 +21,8 @@ export interface GraphEvents {
   readonly changed: (id: string) => void
   /** The cached state of this owner is stale. */
   readonly doubted: (uid: string) => void
+  /** A watch reported the deletion of this owner, which still has dependents. */
+  readonly deleted?: (uid: string, id: string) => void
 }
 
 export function stripMetadata({ apiVersion, kind, metadata }: ApiObject): ApiObject {
@@ -38,7 +40,7 @@ export function stripMetadata({ apiVersion, kind, metadata }: ApiObject): ApiObj
   }
 }
 
-export function createGraph({ changed, doubted }: GraphEvents): Graph {
+export function createGraph({ changed, doubted, deleted }: GraphEvents): Graph {
   const items = new Map<string, Item>()
   const owners = createOwnerIndex()
 
@@ -80,7 +82,11 @@ export function createGraph({ changed, doubted }: GraphEvents): Graph {
     dependentsOf: (uid) => owners.dependentsOf(uid).flatMap((id) => items.get(id) ?? []),
     items: () => items.values(),
     put,
-    remove: (resource, { metadata }) => forget(idOf(resource, metadata), metadata.uid),
+    remove: (resource, { metadata }) => {
+      const [id, { uid }] = [idOf(resource, metadata), metadata]
+      forget(id, uid)
+      if (uid !== undefined && owners.isNamed(uid)) deleted?.(uid, id)
+    },
     replace: (resource, objects) => {
       for (const { id, uid } of missing(items.values(), resource, objects)) forget(id, uid)
       for (const object of objects) put(resource, object)
@@ -96,7 +102,10 @@ function missing(items: Iterable<Item>, resource: Resource, objects: readonly Ap
   return [...items].filter((item) => isOf(resource, item) && !ids.has(item.id))
 }
 
-function idOf({ group, plural }: Resource, { namespace = '', name }: Metadata): string {
+export function idOf(
+  { group, plural }: Resource,
+  { namespace = '', name }: Pick<Metadata, 'namespace' | 'name'>,
+): string {
   return `${group}/${plural} ${namespace}/${name}`
 }
 

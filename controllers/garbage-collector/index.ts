@@ -19,7 +19,7 @@ import {
 import type { EventRecorder, Subject } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { createGraph, FOREGROUND, type Graph, groupOf, type Item, isHeld, ORPHAN } from './graph.ts'
+import { createGraph, FOREGROUND, type Graph, groupOf, type Item, idOf, isHeld, ORPHAN } from './graph.ts'
 import { createKinds, type Kinds } from './kinds.ts'
 import { type Action, type Observed, type OwnerState, plan } from './plan.ts'
 
@@ -37,13 +37,17 @@ const RETRY = { firstMs: 10, maxMs: 10_000 }
 export function createGarbageCollector(options: GarbageCollectorOptions): Runnable {
   const { log, clock = systemClock } = options
   const { metadata: client } = options.client
-  const graph = createGraph({ changed: (id) => collector.enqueue(id), doubted: (uid) => owners.doubt(uid) })
+  const graph = createGraph({
+    changed: (id) => collector.enqueue(id),
+    doubted: (uid) => owners.doubt(uid),
+    deleted: (uid, id) => owners.markAbsent(uid, id),
+  })
   const enqueueAll = () => {
     for (const { id } of graph.items()) collector.enqueue(id)
   }
   const kinds = createKinds({ client, graph, onChange: enqueueAll, log, clock })
   const misplaced = (item: Item, reference: OwnerReference) => recordInvalidReference(options, item, reference)
-  const owners = createOwners({ client, resolve: kinds.resolve, misplaced })
+  const owners = createOwners({ client, graph, resolve: kinds.resolve, misplaced })
   const reconcile = createReconcile({ client, graph, owners, kinds, clock })
   const objectOf = (id: string): Subject | undefined => {
     const item = graph.get(id)
@@ -116,23 +120,25 @@ function dependentsOf(items: readonly Item[], owner: Item): Observed['dependents
 
 /**
  * Caches whether each owner exists, until a watch event invalidates the entry. An owner is absent only if the server
- * returns NotFound for its name or an object with a different uid.
+ * reports its deletion, or returns NotFound for its name or an object with a different uid.
  */
 interface Owners {
   state(item: Item, reference: OwnerReference, signal: AbortSignal): Promise<OwnerState>
   /** Invalidates the owner's entry. */
   doubt(uid: string): void
+  markAbsent(uid: string, id: string): void
 }
 
 interface OwnersOptions {
   readonly client: Pick<MetadataClient, 'get' | 'list'>
+  readonly graph: Pick<Graph, 'get'>
   /** Returns the kind's resource, if the server serves it. */
   readonly resolve: (group: string, kind: string) => Resource | undefined
   /** Reports an invalid reference: to another namespace, or from a cluster-scoped object to a namespaced one. */
   readonly misplaced: (item: Item, reference: OwnerReference) => void
 }
 
-function createOwners({ client, resolve, misplaced }: OwnersOptions): Owners {
+function createOwners({ client, graph, resolve, misplaced }: OwnersOptions): Owners {
   /** By uid, then by resource, namespace and name. */
   const known = new Map<string, Map<string, Promise<OwnerState>>>()
 
@@ -156,7 +162,9 @@ function createOwners({ client, resolve, misplaced }: OwnersOptions): Owners {
         return Promise.resolve('unknown')
       }
       const namespace = resource.scope === 'Cluster' ? '' : (item.namespace ?? '')
-      const place = `${resource.group}/${resource.plural} ${namespace}/${reference.name}`
+      const place = idOf(resource, { namespace, name: reference.name })
+      const watched = graph.get(place)
+      if (watched?.uid === reference.uid && !watched.deleting) return Promise.resolve('solid')
       const places = known.get(reference.uid) ?? new Map<string, Promise<OwnerState>>()
       const answer = places.get(place) ?? queryOwner(resource, item, reference, signal)
       places.set(place, answer)
@@ -165,6 +173,7 @@ function createOwners({ client, resolve, misplaced }: OwnersOptions): Owners {
       return answer
     },
     doubt: (uid) => void known.delete(uid),
+    markAbsent: (uid, id) => void known.set(uid, new Map([[id, Promise.resolve('absent')]])),
   }
 }
 

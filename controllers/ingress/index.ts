@@ -9,7 +9,7 @@ import * as kinds from '../../crds/kubernetes/network.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
-import type { Informer } from '../../lib/client/informer.ts'
+import { changesOf, type Informer } from '../../lib/client/informer.ts'
 import {
   createController,
   createTrigger,
@@ -30,7 +30,7 @@ export interface IngressOptions {
   readonly ingresses: Pick<Informer<Ingress>, 'list' | 'subscribe'>
   readonly ingressClasses: Pick<Informer<IngressClass>, 'get' | 'list' | 'subscribe'>
   readonly services: Pick<Informer<Service>, 'get' | 'subscribe'>
-  readonly machines: Pick<Informer<Machine>, 'list' | 'subscribe'>
+  readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
 }
@@ -59,7 +59,7 @@ export function createIngress(options: IngressOptions): Runnable {
     ingressClasses,
     { subscribe: services.subscribe, matters: (key: string) => backends.has(key) },
     {
-      subscribe: machines.subscribe,
+      subscribe: changesOf(machines, (machine) => proxiesOf([machine])).subscribe,
       matters: () => backends.size > 0 && !isDeepStrictEqual(proxiesOf(machines.list()), proxies),
     },
   ]

@@ -4,7 +4,7 @@ import { Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
-import type { Informer } from '../../lib/client/informer.ts'
+import { changesOf, type Informer } from '../../lib/client/informer.ts'
 import {
   createController,
   createTrigger,
@@ -13,21 +13,25 @@ import {
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { plan } from './plan.ts'
+import { addressOf, plan } from './plan.ts'
 
 export interface LoadBalancerOptions {
   readonly client: Pick<ApiWriter, 'patch'>
-  readonly services: Pick<Informer<Service>, 'get' | 'list' | 'subscribe'>
-  readonly machines: Pick<Informer<Machine>, 'list' | 'subscribe'>
+  readonly services: Pick<Informer<Service>, 'get' | 'inGroup' | 'subscribe'>
+  readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly log: Logger
 }
 
 const ROUND = 'all load balancers'
 const AT_ONCE = 16
 
+const typeOf = ({ spec }: Readonly<Service>) => spec.type
+
 export function createLoadBalancers({ client, services, machines, log }: LoadBalancerOptions): Runnable {
   const reconcile: Reconcile = async (_, { signal }) => {
-    await forEachConcurrently(plan(services.list(), machines.list()), AT_ONCE, async ({ service, status }) => {
+    const balanced = services.inGroup(typeOf, 'LoadBalancer')
+    if (balanced.length === 0) return DONE
+    await forEachConcurrently(plan(balanced, machines.list()), AT_ONCE, async ({ service, status }) => {
       const { name, namespace = '', resourceVersion } = service.metadata
       // In a merge patch, null removes the previous value.
       const body = {
@@ -41,7 +45,7 @@ export function createLoadBalancers({ client, services, machines, log }: LoadBal
   }
   const controller = createController({ name: 'load-balancer', reconcile, log })
   const isBalanced = (key: string) => services.get(key)?.spec.type === 'LoadBalancer'
-  const sources = [{ subscribe: services.subscribe, matters: isBalanced }, { subscribe: machines.subscribe }]
+  const sources = [{ subscribe: services.subscribe, matters: isBalanced }, changesOf(machines, addressOf)]
   const trigger = createTrigger('load-balancer trigger', sources, () => controller.enqueue(ROUND))
   return group('load-balancer', [controller, trigger])
 }

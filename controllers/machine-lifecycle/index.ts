@@ -15,7 +15,7 @@ import { Unit } from '../../crds/unit/unit.ts'
 import { STOPPED } from '../../crds/unit/unit-exclusive.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
-import type { Informer } from '../../lib/client/informer.ts'
+import { changesOf, type Informer } from '../../lib/client/informer.ts'
 import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import {
   createController,
@@ -28,6 +28,7 @@ import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
+import { machineOfPod } from '../pod-state.ts'
 import { createEvictionLimiter } from './eviction-limiter.ts'
 import { createLeaseMonitor, type LeaseMonitor } from './lease-monitor.ts'
 import { type Action, guard, LEASE_EXPIRED, placesOf, plan, READY, UNIQUE } from './plan.ts'
@@ -37,8 +38,8 @@ import { type SchedulableMachines, schedulableMachines } from './schedulable.ts'
 export interface LifecycleOptions {
   readonly client: Pick<ApiReader, 'list'> & Pick<ApiWriter, 'patch' | 'delete'>
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
-  readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'subscribe'>
-  readonly pods: Pick<Informer<Pod>, 'list'>
+  readonly units: Pick<Informer<Unit>, 'get' | 'groups' | 'inGroup' | 'subscribe'>
+  readonly pods: Pick<Informer<Pod>, 'groups' | 'inGroup'>
   /** The leases in namespace flotilla-machines. */
   readonly leases: Pick<Informer<Lease>, 'get' | 'subscribe'>
   readonly events: Pick<EventRecorder, 'record'>
@@ -66,13 +67,20 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
   const intervalMs = Math.min(leaseDurationMs / CHECKS_PER_LEASE, MAX_INTERVAL_MS)
   const limiter = createEvictionLimiter(options.events)
   const evaluate = (): { readonly actions: Action[]; readonly ofPods: PodAction[] } => {
-    const [all, allPods, nowMs] = [units.list(), pods.list(), clock.monotonicMs()]
-    const inUse = new Set([...all.flatMap(placesOf), ...allPods.flatMap(({ spec }) => spec.nodeName || [])])
+    const nowMs = clock.monotonicMs()
+    const inUse = new Set([...units.groups(placesOf).keys(), ...pods.groups(machineOfPod).keys()].filter(Boolean))
     // A machine deleted before this process started gets a full lease from now. One without units is forgotten.
     for (const machine of inUse) judge.expect(machine, nowMs)
     for (const machine of deleted) if (!inUse.has(machine) && deleted.delete(machine)) judge.forget(machine)
     const known = { machines: machines.list(), verdict: judge.verdict(nowMs) }
-    const observed = { ...known, pods: allPods, nowMs: clock.now().getTime() }
+    // Only the units and pods of lost and deleted machines are read, so a healthy fleet costs nothing per unit or pod.
+    const affected = [...inUse].filter((name) => known.verdict.stale.has(name) || machines.get(name) === undefined)
+    const affectedUnits = new Set([
+      ...affected.flatMap((name) => units.inGroup(placesOf, name)),
+      ...units.inGroup(finalizerGroup, OUTDATED),
+    ])
+    const affectedPods = affected.flatMap((name) => pods.inGroup(machineOfPod, name))
+    const observed = { ...known, pods: affectedPods, nowMs: clock.now().getTime() }
     const unlimited = planPods(observed)
     const held = limiter.hold({
       machines: known.machines,
@@ -82,7 +90,7 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
       nowMs,
     })
     return {
-      actions: plan({ ...known, units: all }),
+      actions: plan({ ...known, units: [...affectedUnits] }),
       ofPods: held.size === 0 ? unlimited : planPods({ ...observed, held }),
     }
   }
@@ -106,7 +114,7 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
     return { requeueAfterMs: intervalMs }
   }
   const controller = createController({ name: 'machine-lifecycle', reconcile, log, clock, backoff: RETRY })
-  const trigger = createTrigger('machine-lifecycle trigger', [machines, guarded(units)], () =>
+  const trigger = createTrigger('machine-lifecycle trigger', [changesOf(machines, plannedFields), guarded(units)], () =>
     controller.enqueue(ROUND),
   )
   const schedulable = schedulableMachines({ machines, leases: options.leases, judge, clock, intervalMs })
@@ -114,6 +122,14 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
 }
 
 const RETRY = { firstMs: 50, maxMs: 1_000 }
+
+const OUTDATED = 'outdated finalizer'
+const finalizerGroup = (unit: Readonly<Unit>) => guard(unit) && OUTDATED
+
+/** Changes to other fields wait for the next round. */
+function plannedFields({ status }: Readonly<Machine>): unknown {
+  return [status?.machineID, findCondition(status?.conditions, READY)?.status]
+}
 
 /** Triggers a reconcile when a unit's finalizer must change, so that a deletion does not wait for the next round. */
 function guarded(units: LifecycleOptions['units']): Source {

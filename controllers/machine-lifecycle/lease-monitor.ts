@@ -46,8 +46,11 @@ const SILENT_SHARE = 0.55
 export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
   const machines = new Map<string, LeaseRecord>()
   let lastRenewalMs = Number.NEGATIVE_INFINITY
+  let lastRenewed = ''
+  const isWithin = (nowMs: number, durationMs: number): boolean => nowMs - lastRenewalMs <= SILENT_SHARE * durationMs
+  // The first test spares each renewal a scan of all machines.
   const hasRecentRenewal = (nowMs: number): boolean =>
-    nowMs - lastRenewalMs <= SILENT_SHARE * longest(machines, leaseDurationMs)
+    isWithin(nowMs, machines.get(lastRenewed)?.durationMs ?? -1) || isWithin(nowMs, longest(machines, leaseDurationMs))
   const silentShare = (machine: string, nowMs: number): number => {
     const leaseState = machines.get(machine)
     return leaseState ? (nowMs - leaseState.renewedAtMs) / leaseState.durationMs : 0
@@ -68,6 +71,7 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
       if (before && before.version === version) return
       if (!hasRecentRenewal(nowMs)) for (const other of machines.values()) other.countsFromMs = nowMs
       lastRenewalMs = nowMs
+      lastRenewed = machine
       const renewedAtMs = before?.version === undefined && ageMs > 0 ? nowMs - ageMs : nowMs
       machines.set(machine, { version, renewedAtMs, countsFromMs: nowMs, durationMs })
     },

@@ -8,14 +8,14 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
-import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
+import { changesOf, createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted } from '../../lib/time/clock.ts'
-import { claimNames } from '../scheduler/volume-claims.ts'
+import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { createEphemeralClaims, hasEphemeralVolume } from './ephemeral.ts'
-import { claimKeyOf, isDelayed, isUnclaimed } from './matching.ts'
+import { bindingOf, claimGroupOf, claimKeyOf, isDelayed, isUnclaimed, volumesOpenTo } from './matching.ts'
 import { type Consumer, claimReference, DEFAULT_CLASS, firstMachine, planClaim, planVolume } from './plan.ts'
 
 export interface PersistentVolumesOptions {
@@ -23,7 +23,7 @@ export interface PersistentVolumesOptions {
   readonly claims: Informer<PersistentVolumeClaim>
   readonly volumes: Informer<PersistentVolume>
   readonly pods: Informer<Pod>
-  readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
+  readonly machines: Pick<Informer<Machine>, 'get' | 'subscribe'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
 }
@@ -39,12 +39,10 @@ const OWN_CLASS = {
 /** Events expire after an hour, so a claim that waits repeats its reason. */
 const REPEAT_MS = 1_800_000
 
-const bindingOf = ({ spec }: Readonly<PersistentVolumeClaim>) => spec.volumeName ?? ''
-
 /** Must be started by the leader. */
 export function createPersistentVolumes(options: PersistentVolumesOptions): Runnable {
   const { client, claims, volumes, pods, machines, events, log } = options
-  const users = createUsers(pods)
+  const users: Users = (claim) => pods.inGroup(claimKeysOf, claim)
   const classes = createInformer({ client, kind: StorageClass, log, onChange: () => pending() })
   const ofClaims = createController({
     name: 'claims',
@@ -78,22 +76,17 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
   const ephemeral = createEphemeralClaims(options)
   const onClaim = (key: string): void => {
     ofClaims.enqueue(key)
-    for (const pod of users.of(key)) if (hasEphemeralVolume(pod)) ephemeral.enqueue(keyOf(pod))
-    for (const { metadata } of volumes.inGroup(claimKeyOf, key)) ofVolumes.enqueue(metadata.name)
+    for (const pod of users(key)) if (hasEphemeralVolume(pod)) ephemeral.enqueue(keyOf(pod))
+    for (const { metadata } of volumes.inGroup(claimGroupOf, key)) ofVolumes.enqueue(metadata.name)
   }
-  const onPod = (key: string): void => {
-    users.changed(key).forEach(ofClaims.enqueue)
+  const onPod = (key: string, previous?: Readonly<Pod>): void => {
     const pod = pods.get(key)
+    for (const version of [previous, pod]) if (version) claimKeysOf(version).forEach(ofClaims.enqueue)
     if (pod && hasEphemeralVolume(pod)) ephemeral.enqueue(key)
   }
-  const machineLabels = new Map<string, string>()
-  const onMachine = (name: string): void => {
-    const machine = machines.get(name)
-    const [before, now] = [machineLabels.get(name), machine && JSON.stringify(machine.metadata.labels ?? {})]
-    if (before === now) return
-    if (now === undefined) machineLabels.delete(name)
-    else machineLabels.set(name, now)
+  const onMachine = (name: string, previous?: Readonly<Machine>): void => {
     if (available.size > 0) pending()
+    if (previous && machines.get(name)) return
     for (const { metadata } of volumes.inGroup(directoryMachine, name)) ofVolumes.enqueue(metadata.name)
   }
   const following: Runnable = {
@@ -103,10 +96,9 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
         claims.subscribe(onClaim),
         volumes.subscribe(onVolume),
         pods.subscribe(onPod),
-        machines.subscribe(onMachine),
+        changesOf(machines, ({ metadata }) => metadata.labels ?? {}).subscribe(onMachine),
       ]
       for (const pod of pods.list()) onPod(keyOf(pod))
-      for (const machine of machines.list()) onMachine(machine.metadata.name)
       for (const volume of volumes.list()) onVolume(volume.metadata.name)
       for (const claim of claims.list()) ofClaims.enqueue(keyOf(claim))
       await aborted(signal)
@@ -122,30 +114,8 @@ function createOwnClass({ client, log }: PersistentVolumesOptions): Runnable {
   return group('storage class', [controller, trigger])
 }
 
-/** Tracks the pods that reference each claim. */
-interface Users {
-  of(claim: string): Readonly<Pod>[]
-  /** Returns the claims that this pod names or named. */
-  changed(pod: string): string[]
-}
-
-function createUsers(pods: Pick<Informer<Pod>, 'get'>): Users {
-  const named = new Map<string, readonly string[]>()
-  const users = new Map<string, Set<string>>()
-  return {
-    of: (claim) => [...(users.get(claim) ?? [])].flatMap((key) => pods.get(key) ?? []),
-    changed: (key) => {
-      const pod = pods.get(key)
-      const before = named.get(key) ?? []
-      const now = pod ? claimNames(pod).map((name) => `${pod.metadata.namespace}/${name}`) : []
-      for (const claim of before) if (users.get(claim)?.delete(key) && users.get(claim)?.size === 0) users.delete(claim)
-      for (const claim of now) users.set(claim, (users.get(claim) ?? new Set()).add(key))
-      if (now.length > 0) named.set(key, now)
-      else named.delete(key)
-      return [...new Set([...before, ...now])]
-    },
-  }
-}
+/** Returns the pods that reference a claim. */
+type Users = (claim: string) => Readonly<Pod>[]
 
 const keepOwnClass =
   (client: PersistentVolumesOptions['client']): Reconcile =>
@@ -172,18 +142,20 @@ function claimRounds(
       .filter((claim) => isDelayed(claim) && !claim.metadata.deletionTimestamp)
       .filter(
         ({ metadata }) =>
-          !volumes.inGroup(claimKeyOf, keyOf({ metadata })).some(({ spec }) => spec.claimRef?.uid === metadata.uid),
+          !volumes.inGroup(claimGroupOf, keyOf({ metadata })).some(({ spec }) => spec.claimRef?.uid === metadata.uid),
       )
       .toSorted((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1))
       .flatMap((claim) => {
-        const machine = machines.get(firstMachine(users.of(keyOf(claim))) ?? '')
+        const machine = machines.get(firstMachine(users(keyOf(claim))) ?? '')
         return machine ? { claim, machine } : []
       })
   return async ({ name: key }, { signal }) => {
     const claim = claims.get(key)
     if (claim === undefined) return DONE
     const { name, namespace = '', resourceVersion } = claim.metadata
-    const step = planClaim({ claim, volumes: volumes.list(), classes: classes.list(), pods: users.of(key), consumers })
+    const { volumeName } = claim.spec
+    const relevant = volumeName ? [volumes.get(volumeName) ?? []].flat() : volumesOpenTo(claim, volumes)
+    const step = planClaim({ claim, volumes: relevant, classes: classes.list(), pods: users(key), consumers })
     if ((step?.do === 'wait' || step?.do === 'report') && step.event)
       events.record({ apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: claim.metadata }, step.event)
     if (step?.do === 'wait') return { requeueAfterMs: REPEAT_MS }

@@ -4,6 +4,7 @@ import { selects } from '../../crds/kind/label-selector.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../crds/machine/volume-directories.ts'
+import type { Informer } from '../../lib/client/informer.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
 type Volume = Readonly<PersistentVolume>
@@ -23,6 +24,21 @@ export function isUnclaimed({ metadata, spec }: Volume): boolean {
 /** The key of the claim that a volume is bound to or reserved for. */
 export function claimKeyOf({ spec: { claimRef } }: Volume): string | undefined {
   return claimRef && `${claimRef.namespace}/${claimRef.name}`
+}
+
+/** Groups volumes by the key of their claim. The unclaimed ones form the group ''. */
+export function claimGroupOf(volume: Volume): string {
+  return claimKeyOf(volume) ?? ''
+}
+
+/** Groups claims by their volume. The unbound ones form the group ''. */
+export function bindingOf({ spec }: Claim): string {
+  return spec.volumeName ?? ''
+}
+
+/** The volumes that an unbound claim can get: those that name it, and the unclaimed ones. */
+export function volumesOpenTo({ metadata }: Claim, volumes: Pick<Informer<PersistentVolume>, 'inGroup'>): Volume[] {
+  return [`${metadata.namespace}/${metadata.name}`, ''].flatMap((group) => volumes.inGroup(claimGroupOf, group))
 }
 
 export function sizeOf({ spec }: Volume): number {

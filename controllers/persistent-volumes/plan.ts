@@ -42,6 +42,7 @@ export interface Consumer {
 
 export interface ObservedClaim {
   readonly claim: Claim
+  /** At least the volume that the claim names or, if it names none, those that it can get. */
   readonly volumes: readonly Volume[]
   readonly classes: readonly Readonly<StorageClass>[]
   /** The pods that use the claim. */

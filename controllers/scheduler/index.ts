@@ -33,7 +33,7 @@ interface SchedulerOptions extends Omit<ApplyDeps, 'clock'> {
 }
 
 const ROUND = 'all units'
-/** Interval of the cache consistency check, which takes tens of milliseconds at 100,000 units. */
+/** Minimum interval of the cache consistency check, which takes tens of milliseconds at 100,000 units and needs a change. */
 const CHECK_EVERY_MS = 300_000
 /** A round longer than this is followed by an equally long pause, which caps the scheduler at half of the CPU time. */
 const LONG_MS = 5
@@ -67,7 +67,7 @@ export function createScheduler(options: SchedulerOptions): Scheduler {
       context.log.debug({ actions, tookMs }, 'planned')
     }
     if (cache.isDue) return { requeueAfterMs: 1 }
-    const dueMs = Math.min(cache.dueAtMs, rewordAtMs, feed.checkAtMs) - clock.monotonicMs()
+    const dueMs = Math.min(cache.dueAtMs, rewordAtMs) - clock.monotonicMs()
     return Number.isFinite(dueMs) ? { requeueAfterMs: Math.max(1, dueMs) } : DONE
   }
   const rounds = createController({ name: 'scheduler', reconcile: round, log, clock })
@@ -94,8 +94,6 @@ interface CacheSync {
   /** Discards the cache if `work` throws, because it may be partially updated. */
   guarded<T>(work: () => T): T
   forget(unit: string): void
-  /** When `upToDate` must be called for the next consistency check. */
-  readonly checkAtMs: number
 }
 
 export function createCacheSync({ machines, units, clock, log, checkEveryMs }: CacheSyncOptions): CacheSync {
@@ -140,9 +138,6 @@ export function createCacheSync({ machines, units, clock, log, checkEveryMs }: C
     },
     guarded,
     forget: (unit) => cache?.forget(unit),
-    get checkAtMs() {
-      return checkAtMs
-    },
   }
 }
 

@@ -10,16 +10,17 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { SCHEDULED, type ScheduledReason } from '../../crds/unit/unit-conditions.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
-import { claimKeyOf, isUnclaimed } from '../persistent-volumes/matching.ts'
+import { bindingOf, claimKeyOf, isUnclaimed } from '../persistent-volumes/matching.ts'
 import { isActive } from '../pod-state.ts'
 import { buildPodConstraints } from './pod-placement.ts'
 import type { ClaimConstraint } from './rules/pod-constraints.ts'
 import { type Placement, POD_PREFIX } from './rules/rule.ts'
 import type { Tolerations } from './rules/taints.ts'
 import { findDaemonMachines } from './simulate.ts'
-import { buildClaimConstraints, claimNames, type Storage } from './volume-claims.ts'
+import { buildClaimConstraints, claimKeysOf, claimNames, type Storage } from './volume-claims.ts'
 
 type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
+type Indexed<T> = Source<T> & Pick<Informer<T>, 'inGroup'>
 
 /** The Pod equivalent of a Unit's `spec.placement.machineOf`. */
 export const MACHINE_OF = 'flotilla.dev/machine-of'
@@ -27,40 +28,31 @@ export const DEFAULT_SCHEDULER = 'default-scheduler'
 
 interface Sources extends Storage {
   readonly units: Source<Unit>
-  readonly pods: Source<Pod>
-  readonly claims: Source<PersistentVolumeClaim>
-  readonly volumes: Source<PersistentVolume>
+  readonly pods: Indexed<Pod>
+  readonly claims: Indexed<PersistentVolumeClaim>
+  readonly volumes: Indexed<PersistentVolume>
 }
 
 /** Merges units and pods into one source. A change to a claim or volume counts as a change to the pods that use it. */
 export function mergeUnitsAndPods({ units, pods, claims, volumes }: Sources): Source<Unit> {
   const storage = { claims, volumes }
-  const claimants = (isSelected: (claim: string) => boolean): string[] =>
-    pods
-      .list()
-      .filter((pod) => claimNames(pod).some((name) => isSelected(`${pod.metadata.namespace}/${name}`)))
-      .map((pod) => POD_PREFIX + keyOf(pod))
-  const isUnbound = (claim: string) => !claims.get(claim)?.spec.volumeName
   return {
     get: (key) =>
       key.startsWith(POD_PREFIX) ? asUnit(pods.get(key.slice(POD_PREFIX.length)), storage) : units.get(key),
     list: () => [...units.list(), ...asUnits(pods.list(), storage)],
     subscribe: (onChange) => {
-      const onClaim = (key: string): void => claimants((claim) => claim === key).forEach(onChange)
-      const available = new Set(volumes.list().filter(isUnclaimed).map(keyOf))
-      const onVolume = (name: string): void => {
-        const volume = volumes.get(name)
-        const wasAvailable = available.delete(name)
-        if (volume && isUnclaimed(volume)) available.add(name)
+      const onClaim = (key: string): void => {
+        for (const pod of pods.inGroup(claimKeysOf, key)) onChange(POD_PREFIX + keyOf(pod))
+      }
+      const onVolume = (name: string, previous?: Readonly<PersistentVolume>): void => {
+        const versions = [previous, volumes.get(name)].filter((volume) => volume !== undefined)
         // Any unbound claim may have gained or lost a candidate.
-        const concernsUnbound = wasAvailable || available.has(name) || volume === undefined
-        const isSelected = (claim: string) =>
-          claim === (volume && claimKeyOf(volume)) ||
-          (isUnbound(claim) ? concernsUnbound : claims.get(claim)?.spec.volumeName === name)
-        claimants(isSelected).forEach(onChange)
+        const bindings = versions.some(isUnclaimed) ? [name, ''] : [name]
+        for (const binding of bindings) for (const claim of claims.inGroup(bindingOf, binding)) onClaim(keyOf(claim))
+        for (const claim of new Set(versions.map(claimKeyOf))) if (claim) onClaim(claim)
       }
       const unsubscribes = [
-        units.subscribe(onChange),
+        units.subscribe((key) => onChange(key)),
         pods.subscribe((key) => onChange(POD_PREFIX + key)),
         claims.subscribe(onClaim),
         volumes.subscribe(onVolume),

@@ -7,6 +7,7 @@ import {
   isDelayed,
   isProvisionable,
   isReservedFor,
+  volumesOpenTo,
   whyNotProvisionable,
 } from '../persistent-volumes/matching.ts'
 import { termOf } from './pod-placement.ts'
@@ -14,11 +15,18 @@ import type { ClaimConstraint } from './rules/pod-constraints.ts'
 
 export interface Storage {
   readonly claims: Pick<Informer<PersistentVolumeClaim>, 'get'>
-  readonly volumes: Pick<Informer<PersistentVolume>, 'get' | 'list'>
+  /** Without an index, each unbound claim is matched against all volumes. */
+  readonly volumes: Pick<Informer<PersistentVolume>, 'get' | 'list'> &
+    Partial<Pick<Informer<PersistentVolume>, 'inGroup'>>
 }
 
 export function claimNames({ metadata, spec }: Readonly<Pod>): string[] {
   return (spec.volumes ?? []).flatMap((volume) => volumeClaimName(metadata.name, volume) ?? [])
+}
+
+/** A grouping function for `inGroup`. */
+export function claimKeysOf(pod: Readonly<Pod>): string[] {
+  return claimNames(pod).map((name) => `${pod.metadata.namespace}/${name}`)
 }
 
 function isEphemeralClaim({ metadata, spec }: Readonly<Pod>, claimName: string): boolean {
@@ -52,7 +60,8 @@ function buildVolumeConstraint(
     if (volume.spec.volumeMode === 'Block') return { trouble: 'has volumeMode Block, which is not supported' }
     return { volume: affinityOf(volume) }
   }
-  const all = volumes.list()
+  const { inGroup } = volumes
+  const all = inGroup ? volumesOpenTo(claim, { inGroup }) : volumes.list()
   // The binder writes the volume first and the claim second.
   const taken = all.find(({ spec }) => spec.claimRef && spec.claimRef.uid === claim.metadata.uid)
   if (taken) return { volume: affinityOf(taken) }

@@ -9,7 +9,8 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
-import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import { changesOf, createInformer, type Informer, touching } from '../../lib/client/informer.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 import {
   createController,
   createTrigger,
@@ -18,13 +19,13 @@ import {
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { type Action, plan } from './plan.ts'
+import { type Action, NETWORK_READY, plan } from './plan.ts'
 
 export interface SubnetOptions {
   readonly client: ApiReader & Pick<ApiWriter, 'create' | 'delete' | 'patch'>
-  readonly machines: Pick<Informer<Machine>, 'list' | 'subscribe'>
+  readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly pods: Pick<Informer<Pod>, 'get' | 'list' | 'subscribe'>
-  readonly services: Pick<Informer<Service>, 'list' | 'subscribe'>
+  readonly services: Pick<Informer<Service>, 'get' | 'list' | 'subscribe'>
   readonly log: Logger
   readonly clock?: Clock
 }
@@ -39,8 +40,9 @@ const RESYNC_MS = 60_000
 export function createSubnets(options: SubnetOptions): Runnable {
   const { client, machines, pods, services, log, clock = systemClock } = options
   const subnets = createInformer({ client, kind: Subnet, log })
+  const hasRoot = () => subnets.groups(parentOf).has('')
   const reconcile: Reconcile = async (_, context) => {
-    const isNeeded = pods.list().some(needsAddress) || services.list().some(hasSelector)
+    const isNeeded = hasRoot() || pods.list().some(needsAddress) || services.list().some(hasSelector)
     const actions = plan({ subnets: subnets.list(), machines: machines.list(), isNeeded, now: clock.now() })
     await forEachConcurrently(actions, WRITES_AT_ONCE, async (action) => {
       const done = await writeUnlessChanged(() => perform(client, action, context.signal))
@@ -49,11 +51,20 @@ export function createSubnets(options: SubnetOptions): Runnable {
     return { requeueAfterMs: RESYNC_MS }
   }
   const controller = createController({ name: 'subnet', reconcile, log, clock })
-  const hasRoot = () => subnets.list().some(({ spec }) => spec.parent === undefined)
-  const first = [pods, services].map(({ subscribe }) => ({ subscribe, matters: () => !hasRoot() }))
-  const sources = [subnets, { subscribe: machines.subscribe }, ...first]
+  const sources = [
+    subnets,
+    changesOf(machines, networkFields),
+    touching(pods, (pod) => !hasRoot() && needsAddress(pod)),
+    touching(services, (service) => !hasRoot() && hasSelector(service)),
+  ]
   const trigger = createTrigger('subnet trigger', sources, () => controller.enqueue(ROUND))
   return group('subnet', [subnets, controller, trigger])
+}
+
+const parentOf = ({ spec }: Readonly<Subnet>) => spec.parent ?? ''
+
+function networkFields({ status }: Readonly<Machine>): unknown {
+  return [status?.networks, findCondition(status?.conditions, NETWORK_READY)]
 }
 
 function needsAddress({ spec, status }: Readonly<Pod>): boolean {

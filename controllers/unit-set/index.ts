@@ -5,6 +5,7 @@
  */
 
 import { setMaxListeners } from 'node:events'
+import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -27,6 +28,7 @@ import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
 import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../mutation-cache.ts'
+import { machineOfPod } from '../pod-state.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { type GlobalPlacement, machinesForGlobal, restrictsOtherUnits } from '../scheduler/simulate.ts'
 import { createHealthTracker, type HealthTracker } from './health-tracker.ts'
@@ -34,9 +36,9 @@ import { type Action, type Observed, plan, type Report, untilSteadyMs } from './
 
 export interface UnitSetOptions extends Omit<ApplyDeps, 'clock' | 'learn'> {
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
-  readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'subscribe'>
+  readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'inGroup' | 'subscribe'>
   /** Pods use machine capacity too. */
-  readonly pods: Pick<Informer<Pod>, 'list' | 'subscribe'>
+  readonly pods: Pick<Informer<Pod>, 'list' | 'inGroup' | 'subscribe'>
   readonly log: Logger
   readonly clock?: Clock
 }
@@ -110,8 +112,7 @@ function observe(
     if (is) forNames.add(name)
     return is
   }
-  const isReachable = (machine: string): boolean =>
-    findCondition(machines.get(machine)?.status?.conditions, 'Ready')?.status === 'True'
+  const isReachable = (machine: string): boolean => isMachineReady(machines.get(machine))
   const present = new Set(children.flatMap(({ spec }) => spec.machineName || []))
   const answer: GlobalPlacement =
     isParent(parent) && isGlobal(parent.spec)
@@ -133,6 +134,33 @@ function observe(
     wellForMs: healthyForMs,
   }
   return { observed, reasons: { forNames, forUnits: answer.dependsOnUnits } }
+}
+
+function isMachineReady(machine: Readonly<Machine> | undefined): boolean {
+  return findCondition(machine?.status?.conditions, 'Ready')?.status === 'True'
+}
+
+const GLOBAL = 'global'
+const globalGroup = (unit: Readonly<Unit>) => (isParent(unit) && isGlobal(unit.spec) ? GLOBAL : undefined)
+const boundMachine = ({ spec }: Readonly<Unit>) => spec.machineName
+
+/** Returns the Global units that a machine's change affects. Only that machine is evaluated. */
+function affectedGlobals(
+  { units, pods, clock = systemClock }: UnitSetOptions,
+  before: Readonly<Machine> | undefined,
+  after: Readonly<Machine> | undefined,
+): Readonly<Unit>[] {
+  const parents = units.inGroup(globalGroup, GLOBAL)
+  if (parents.length === 0 || !before || !after || isMachineReady(before) !== isMachineReady(after)) return parents
+  const { name } = after.metadata
+  const local = [...units.inGroup(boundMachine, name), ...asUnits(pods.inGroup(machineOfPod, name))]
+  const now = clock.now()
+  return parents.filter((parent) => {
+    const present = new Set(local.some((unit) => parentUid(unit) === parent.metadata.uid) ? [name] : [])
+    const evaluate = (machine: Readonly<Machine>) =>
+      machinesForGlobal({ parent, machines: [machine], units: local, present, now })
+    return !isDeepStrictEqual(evaluate(before), evaluate(after))
+  })
 }
 
 function toLogFields(action: Action): object {
@@ -171,15 +199,18 @@ function createWaiting(): Waiting {
 
 /** Enqueues the parents that a change affects, and all parents at startup. */
 function follow(
-  { units, pods, machines }: UnitSetOptions,
+  options: UnitSetOptions,
   newest: MutationCache<Unit>,
   waiting: Waiting,
   controller: Pick<Controller, 'enqueue'>,
 ): Runnable {
+  const { units, pods, machines } = options
   const owners = new Map<string, string>()
-  const globals = (): void => {
-    for (const unit of units.list()) if (isParent(unit) && isGlobal(unit.spec)) controller.enqueue(unit.metadata.name)
+  const enqueueAll = (parents: readonly Readonly<Unit>[]): void => {
+    for (const { metadata } of parents) controller.enqueue(metadata.name)
   }
+  const onMachine = (name: string, previous?: Readonly<Machine>): void =>
+    enqueueAll(affectedGlobals(options, previous, machines.get(name)))
   const onUnit = (name: string): void => {
     newest.changed(name)
     const unit = units.get(name)
@@ -189,7 +220,7 @@ function follow(
     else owners.set(name, now)
     for (const parent of [name, before, now, ...waiting.whom(name)])
       if (parent !== undefined) controller.enqueue(parent)
-    if (unit && isBoundByOwner(unit) && restrictsOtherUnits(unit)) globals()
+    if (unit && isBoundByOwner(unit) && restrictsOtherUnits(unit)) enqueueAll(units.inGroup(globalGroup, GLOBAL))
   }
   const onPod = (key: string): void => {
     for (const parent of waiting.whom(key)) controller.enqueue(parent)
@@ -197,7 +228,7 @@ function follow(
   return {
     name: 'unit-set trigger',
     start: async (signal) => {
-      const unsubscribes = [units.subscribe(onUnit), pods.subscribe(onPod), machines.subscribe(globals)]
+      const unsubscribes = [units.subscribe(onUnit), pods.subscribe(onPod), machines.subscribe(onMachine)]
       newest.reset()
       for (const { metadata } of units.list()) onUnit(metadata.name)
       await aborted(signal)

@@ -12,8 +12,8 @@ import { isActive, isReady } from '../pod-state.ts'
 /** Machine annotation: the controller UID of each pod that was ready before the drain, separated by commas. */
 export const DRAINED_OWNERS = 'flotilla.dev/update-drained'
 
-/** Called only for machines that hold a reboot slot. */
-export type ListPods = () => readonly Readonly<Pod>[]
+/** Returns at least the pods of this machine and the unscheduled ones. Called only while it holds a reboot slot. */
+export type ListPods = (machine: string) => readonly Readonly<Pod>[]
 
 /** These pods are not drained, or need not become ready. */
 const IGNORED_OWNERS: ReadonlySet<string | undefined> = new Set([undefined, 'DaemonSet', 'Job', 'Node'])
@@ -21,7 +21,7 @@ const MAX_LISTED = 5
 
 /** The value of `DRAINED_OWNERS`; undefined if there are none. */
 export function drainedOwners({ metadata }: Readonly<Machine>, listPods: ListPods): string | undefined {
-  const owners = listPods()
+  const owners = listPods(metadata.name)
     .filter((pod) => pod.spec.nodeName === metadata.name && isActive(pod) && isReady(pod))
     .flatMap((pod) => (IGNORED_OWNERS.has(controllerKind(pod)) ? [] : (controllerUid(pod) ?? [])))
   return owners.toSorted().join(',') || undefined
@@ -34,7 +34,7 @@ export function awaitedPods({ metadata }: Readonly<Machine>, listPods: ListPods)
   const missing = new Map<string | undefined, number>()
   const count = (owner: string | undefined, by: number) => missing.set(owner, (missing.get(owner) ?? 0) + by)
   for (const owner of owners) count(owner, 1)
-  const pods = listPods().filter(
+  const pods = listPods(metadata.name).filter(
     (pod) => (pod.spec.nodeName || metadata.name) === metadata.name && missing.has(controllerUid(pod)) && isActive(pod),
   )
   for (const pod of pods.filter(isReady)) count(controllerUid(pod), -1)

@@ -4,13 +4,13 @@
  * and drains a machine that holds a reboot slot and uncordons it afterward. Concurrent instances are safe: slots are
  * granted by a conditional write, and all other state is stored in the objects.
  */
-import { EndpointSlice } from '../../crds/kubernetes/index.ts'
+import { EndpointSlice, type Pod } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { SERVERS_SELECTOR } from '../../crds/subnet/server-slices.ts'
 import { rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
-import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import { createInformer, type Informer, touching } from '../../lib/client/informer.ts'
 import { addressesOf } from '../../lib/client/known-servers.ts'
 import {
   createController,
@@ -21,6 +21,7 @@ import {
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
+import { machineOfPod } from '../pod-state.ts'
 import { createChannelPoller } from './channels.ts'
 import { shiftTimes, watchClock } from './clock-step.ts'
 import { type Change, isTouched } from './machine-change.ts'
@@ -42,6 +43,7 @@ export function createUpdates(options: UpdateOptions): Runnable {
   const ofServers = { namespace: 'default', labelSelector: SERVERS_SELECTOR }
   const slices = createInformer({ client, kind: EndpointSlice, ...ofServers, log })
   const followClock = createClockStepHandler(options, policies, clock)
+  const listPods = (machine: string) => [machine, ''].flatMap((name) => pods?.inGroup(machineOfPod, name) ?? [])
   let restUntilMs = 0
   const reconcile: Reconcile = async (_, { signal, log }) => {
     const begunMs = clock.monotonicMs()
@@ -50,7 +52,7 @@ export function createUpdates(options: UpdateOptions): Runnable {
     const now = clock.now()
     const servers = new Set(addressesOf(slices.list()).map(({ host }) => host))
     const observed = { policies: policies.list(), machines: machines.list(), servers, now }
-    const { reports, changes, againAt } = plan({ ...observed, listPods: () => pods?.list() ?? [] })
+    const { reports, changes, againAt } = plan({ ...observed, listPods })
     restUntilMs = clock.monotonicMs() + PAUSE_FACTOR * (clock.monotonicMs() - begunMs)
     await forEachConcurrently(reports, WRITES_AT_ONCE, async (report) => {
       const { metadata, status } = report.policy
@@ -66,8 +68,11 @@ export function createUpdates(options: UpdateOptions): Runnable {
   }
   const controller = createController({ name: 'update', reconcile, log, clock, backoff: RETRY })
   const matters = (name: string): boolean => policies.list().length > 0 || isTouched(machines.get(name))
-  const isUpdating = (): boolean => policies.list().some(({ status }) => status?.grants?.some(({ machine }) => machine))
-  const ofPods = pods ? [{ subscribe: pods.subscribe, matters: isUpdating }] : []
+  const mayBeAwaited = ({ spec: { nodeName } }: Readonly<Pod>): boolean =>
+    policies
+      .list()
+      .some(({ status }) => status?.grants?.some(({ machine }) => machine && (nodeName || machine) === machine))
+  const ofPods = pods ? [touching(pods, mayBeAwaited)] : []
   const sources = [policies, slices, { subscribe: machines.subscribe, matters }, ...ofPods]
   const trigger = createTrigger('update trigger', sources, () => controller.enqueue(ROUND))
   // The group starts its members in order, so no API server is missed because the informer has not synced.

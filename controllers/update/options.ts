@@ -10,7 +10,7 @@ export interface UpdateOptions {
   readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'patch' | 'update'>
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   /** Without it, rollouts do not wait for drained pods. */
-  readonly pods?: Pick<Informer<Pod>, 'list' | 'subscribe'>
+  readonly pods?: Pick<Informer<Pod>, 'get' | 'inGroup' | 'subscribe'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock

@@ -5,6 +5,7 @@
  * client-node's informer is not used: it stops permanently at the first error, sleeps up to 30 s after a clean close,
  * and leaks a watch if stopped during a list.
  */
+import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { ApiObject, Kind, ObjectOf } from '../../crds/kind/kind.ts'
 import { type BackoffOptions, createBackoff } from '../controller/queue.ts'
@@ -32,6 +33,9 @@ export interface InformerOptions<K extends Kind> {
   readonly silenceMs?: number
 }
 
+/** `previous` is the object before the change, or undefined if it is new. */
+export type ChangeHandler<T> = (key: string, previous?: Readonly<T>) => void
+
 export interface Informer<T> extends Runnable {
   /** Resolves after the first complete list. */
   readonly ready: Promise<void>
@@ -42,9 +46,11 @@ export interface Informer<T> extends Runnable {
    * Indexed lookup of the objects that `groupOf` maps to `group`. The index is built on first use and keyed by the
    * function, so always pass the same one.
    */
-  inGroup(groupOf: (object: Readonly<T>) => string | undefined, group: string): Readonly<T>[]
+  inGroup(groupOf: GroupOf<T>, group: string): Readonly<T>[]
+  /** The index behind `inGroup`: the keys in each group that has any. Do not keep it across an `await`. */
+  groups(groupOf: GroupOf<T>): ObjectIndex['groups']
   /** `onChange` receives the key of each changed object and must only enqueue. Its errors are logged, never fatal. */
-  subscribe(onChange: (key: string) => void): () => void
+  subscribe(onChange: ChangeHandler<T>): () => void
   /** Monotonic time of the last contact with the server; -Infinity before the first. */
   lastContact(): number
 }
@@ -74,7 +80,8 @@ export function createInformer<K extends Kind>(options: InformerOptions<K>): Inf
     get: (key) => cache.get(key) as unknown as ObjectOf<K> | undefined,
     list: () => cache.list() as unknown as ObjectOf<K>[],
     inGroup: (groupOf, group) => cache.inGroup(groupOf as unknown as GroupOf, group) as unknown as ObjectOf<K>[],
-    subscribe: cache.subscribe,
+    groups: (groupOf) => cache.groups(groupOf as unknown as GroupOf),
+    subscribe: (onChange) => cache.subscribe(onChange as ChangeHandler<unknown>),
     lastContact: () => lastContactMs,
   }
 }
@@ -167,11 +174,12 @@ export interface ObjectCache {
   get(key: string): ApiObject | undefined
   list(): ApiObject[]
   inGroup(groupOf: GroupOf, group: string): ApiObject[]
+  groups(groupOf: GroupOf): ObjectIndex['groups']
   put(object: ApiObject): void
   remove(object: ApiObject): void
   /** Replaces the contents and notifies of added, changed and removed keys. */
   replace(objects: readonly ApiObject[]): void
-  subscribe(onChange: (key: string) => void): () => void
+  subscribe(onChange: ChangeHandler<ApiObject>): () => void
 }
 
 /** Resource versions are decimal here and in Kubernetes. Anything else sorts as oldest, so that the cache wins. */
@@ -189,9 +197,40 @@ export function namespaceOf({ metadata }: Pick<ApiObject, 'metadata'>): string |
   return metadata.namespace
 }
 
+/**
+ * Narrows a subscription to the changes that alter `view` of an object. An absent object's view is undefined, so a view
+ * can return undefined for objects that are irrelevant.
+ */
+export function changesOf<T>(
+  source: Pick<Informer<T>, 'get' | 'subscribe'>,
+  view: (object: Readonly<T>) => unknown,
+): Pick<Informer<T>, 'subscribe'> {
+  return {
+    subscribe: (onChange) =>
+      source.subscribe((key, previous) => {
+        const current = source.get(key)
+        if (!isDeepStrictEqual(previous && view(previous), current && view(current))) onChange(key, previous)
+      }),
+  }
+}
+
+/** Narrows a subscription to objects that satisfy `isRelevant` before or after the change. */
+export function touching<T>(
+  source: Pick<Informer<T>, 'get' | 'subscribe'>,
+  isRelevant: (object: Readonly<T>) => boolean,
+): Pick<Informer<T>, 'subscribe'> {
+  return {
+    subscribe: (onChange) =>
+      source.subscribe((key, previous) => {
+        const current = source.get(key)
+        if ((previous && isRelevant(previous)) || (current && isRelevant(current))) onChange(key, previous)
+      }),
+  }
+}
+
 export function createObjectCache(log: Logger): ObjectCache {
   let objects = new Map<string, ApiObject>()
-  const handlers = new Set<(key: string) => void>()
+  const handlers = new Set<ChangeHandler<ApiObject>>()
   const indexes = new Map<GroupOf, ObjectIndex>()
 
   const indexBy = (groupOf: GroupOf): ObjectIndex => {
@@ -199,16 +238,18 @@ export function createObjectCache(log: Logger): ObjectCache {
     indexes.set(groupOf, index)
     return index
   }
+  const groups = (groupOf: GroupOf) => (indexes.get(groupOf) ?? indexBy(groupOf)).groups
   const set = (key: string, object: ApiObject | undefined): void => {
-    for (const index of indexes.values()) index.change(key, objects.get(key), object)
+    const previous = objects.get(key)
+    for (const index of indexes.values()) index.change(key, previous, object)
     if (object) objects.set(key, stripManagedFields(object))
     else objects.delete(key)
-    notify(key)
+    notify(key, previous)
   }
-  const notify = (key: string): void => {
+  const notify = (key: string, previous: ApiObject | undefined): void => {
     for (const handler of handlers) {
       try {
-        handler(key)
+        handler(key, previous)
       } catch (error) {
         log.error({ key, err: error }, 'change handler failed')
       }
@@ -217,10 +258,8 @@ export function createObjectCache(log: Logger): ObjectCache {
   return {
     get: (key) => objects.get(key),
     list: () => [...objects.values()],
-    inGroup: (groupOf, group) => {
-      const index = indexes.get(groupOf) ?? indexBy(groupOf)
-      return [...index.keysIn(group)].flatMap((key) => objects.get(key) ?? [])
-    },
+    inGroup: (groupOf, group) => [...(groups(groupOf).get(group) ?? [])].flatMap((key) => objects.get(key) ?? []),
+    groups,
     put: (object) => {
       const key = keyOf(object)
       if (!isSame(objects.get(key), object)) set(key, object)
@@ -234,8 +273,8 @@ export function createObjectCache(log: Logger): ObjectCache {
       objects = new Map(list.map((object) => [keyOf(object), stripManagedFields(object)]))
       // Rebuilt on next use.
       indexes.clear()
-      for (const key of before.keys()) if (!objects.has(key)) notify(key)
-      for (const [key, object] of objects) if (!isSame(before.get(key), object)) notify(key)
+      for (const [key, previous] of before) if (!objects.has(key)) notify(key, previous)
+      for (const [key, object] of objects) if (!isSame(before.get(key), object)) notify(key, before.get(key))
     },
     subscribe: (onChange) => {
       handlers.add(onChange)

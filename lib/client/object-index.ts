@@ -1,11 +1,12 @@
 /** A secondary index over cached objects, for example by owner. */
 import type { ApiObject } from '../../crds/kind/kind.ts'
 
-/** Returns undefined for an object that is not indexed. */
-export type GroupOf = (object: ApiObject) => string | undefined
+/** Returns the object's group, its groups, or undefined if it is not indexed. */
+export type GroupOf<T = ApiObject> = (object: Readonly<T>) => string | readonly string[] | undefined
 
 export interface ObjectIndex {
-  keysIn(group: string): Iterable<string>
+  /** The keys in each group. No group is empty. */
+  readonly groups: ReadonlyMap<string, ReadonlySet<string>>
   /** Updates the index for one key; undefined means absent. */
   change(key: string, before: ApiObject | undefined, now: ApiObject | undefined): void
 }
@@ -13,13 +14,28 @@ export interface ObjectIndex {
 export function createObjectIndex(groupOf: GroupOf, objects: Iterable<readonly [string, ApiObject]>): ObjectIndex {
   const groups = new Map<string, Set<string>>()
   const change: ObjectIndex['change'] = (key, before, now) => {
-    const [left, joined] = [before && groupOf(before), now && groupOf(now)]
-    if (left === joined) return
-    const others = left === undefined ? undefined : groups.get(left)
-    others?.delete(key)
-    if (left !== undefined && others?.size === 0) groups.delete(left)
-    if (joined !== undefined) groups.set(joined, (groups.get(joined) ?? new Set()).add(key))
+    const [previous, current] = [before && groupOf(before), now && groupOf(now)]
+    if (previous === current) return
+    const joined = toList(current)
+    for (const group of toList(previous)) if (!joined.includes(group)) removeFromGroup(groups, group, key)
+    for (const group of joined) addToGroup(groups, group, key)
   }
   for (const [key, object] of objects) change(key, undefined, object)
-  return { keysIn: (group) => groups.get(group) ?? [], change }
+  return { groups, change }
+}
+
+function toList(groups: ReturnType<GroupOf>): readonly string[] {
+  return typeof groups === 'string' ? [groups] : (groups ?? [])
+}
+
+export function addToGroup(groups: Map<string, Set<string>>, group: string, key: string): void {
+  const keys = groups.get(group)
+  if (keys) keys.add(key)
+  else groups.set(group, new Set([key]))
+}
+
+/** Deletes the group with its last key. */
+export function removeFromGroup(groups: Map<string, Set<string>>, group: string, key: string): void {
+  const keys = groups.get(group)
+  if (keys?.delete(key) && keys.size === 0) groups.delete(group)
 }

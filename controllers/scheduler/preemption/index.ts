@@ -17,7 +17,7 @@ import type { EventRecorder } from '../../../lib/controller/events.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { covers, isDisposable } from '../../../lib/fleet/disruption.ts'
 import { aborted, type Clock, systemClock } from '../../../lib/time/clock.ts'
-import { isActive } from '../../pod-state.ts'
+import { isActive, machineOfPod } from '../../pod-state.ts'
 import { SCHEDULER_EVENT, setNomination } from '../apply-to-pod.ts'
 import type { ClusterCache } from '../cache/cluster.ts'
 import { POD_PREFIX } from '../rules/rule.ts'
@@ -40,7 +40,6 @@ const VICTIM_POLL_MS = 250
 const OVERDUE_MS = 30_000
 const NO_DISRUPTIONS: Allowance = { disruptionsAllowed: 0 }
 
-const machineName = ({ spec }: Readonly<Pod>) => spec.nodeName
 const negativePriority = (pod: Readonly<Pod>) => (preemptionPriority(pod) < 0 ? 'negative' : undefined)
 
 /** Must be started by the leader, after the scheduler. */
@@ -54,7 +53,7 @@ export function createPreemption(options: PreemptionOptions): Runnable {
     isUnschedulable(pod) &&
     (preemptionPriority(pod) > 0 || pods.inGroup(negativePriority, 'negative').length > 0)
   const awaitsVictims = (pod: Readonly<Pod>, machine: string): boolean =>
-    pods.inGroup(machineName, machine).some((other) => {
+    pods.inGroup(machineOfPod, machine).some((other) => {
       const { deletionTimestamp, uid } = other.metadata
       if (deletionTimestamp === undefined) return evicted.get(keyOf(pod))?.has(uid) ?? false
       return (

@@ -23,7 +23,16 @@ export function createCronJobs(options: CronJobOptions): Runnable {
     name: 'cron-job',
     kind: CronJob,
     owners: options.cronJobs,
-    owns: { jobs: { kind: Job, source: options.jobs, adopts: isScheduledBy, keeps: () => true, eventNoun: 'job' } },
+    owns: {
+      jobs: {
+        kind: Job,
+        source: options.jobs,
+        candidates: () => ({}),
+        adopts: isScheduledBy,
+        keeps: () => true,
+        eventNoun: 'job',
+      },
+    },
     plan: (cronJob, { jobs, nowMs, record }) => {
       const { remove, replace = [], createAtMs, events, ...rest } = plan({ cronJob, jobs: jobs.items, nowMs })
       events.forEach(record)

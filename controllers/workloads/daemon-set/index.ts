@@ -1,10 +1,12 @@
 /** The DaemonSet controller: keeps one pod for each eligible machine. The scheduler binds each pod to its machine. */
+import { isDeepStrictEqual } from 'node:util'
 import { type ControllerRevision, DaemonSet, type Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { keyOf } from '../../../lib/client/informer.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
+import { systemClock } from '../../../lib/time/clock.ts'
 import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
-import type { Source } from '../shared/dependents.ts'
+import { type Source, watch } from '../shared/dependents.ts'
 import { ownPods } from '../shared/pods.ts'
 import { ownRevisions, planHistory, REVISION_HASH, withHistory } from '../shared/revisions.ts'
 import { plan } from './plan.ts'
@@ -18,13 +20,23 @@ export interface DaemonSetOptions extends WorkloadOptions {
 }
 
 export function createDaemonSets(options: DaemonSetOptions): Runnable {
-  const { sets, machines } = options
+  const { sets, machines, clock = systemClock } = options
+  /** Evaluates only the machine that changed. */
+  const affectedBy = (name: string, previous?: Readonly<Machine>): string[] => {
+    const now = clock.now()
+    const eligibility = (set: Readonly<DaemonSet>, machine: Readonly<Machine> | undefined) =>
+      eligibleMachines(set, machine ? [machine] : [], now)
+    const current = machines.get(name)
+    const isAffected = (set: Readonly<DaemonSet>) =>
+      !previous || !current || !isDeepStrictEqual(eligibility(set, previous), eligibility(set, current))
+    return sets.list().filter(isAffected).map(keyOf)
+  }
   return createWorkloadController<DaemonSet, { pods: Pod; revisions: ControllerRevision }>(options, {
     name: 'daemon-set',
     kind: DaemonSet,
     owners: sets,
     owns: { pods: ownPods(options.pods, ({ spec }) => spec.selector), revisions: ownRevisions(options.revisions) },
-    watches: [{ source: machines, keysFor: () => sets.list().map(keyOf) }],
+    watches: [watch(machines, affectedBy)],
     plan: (set, context) => {
       const { pods, revisions, nowMs } = context
       const inUse = new Set(pods.items.flatMap(({ metadata }) => metadata.labels?.[REVISION_HASH] ?? []))

@@ -1,5 +1,6 @@
 /** The Deployment controller: keeps one ReplicaSet per template and scales them to carry out a rollout. */
 
+import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Selector } from '../../../crds/kind/label-selector.ts'
 import { Deployment, type Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
@@ -7,7 +8,7 @@ import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { controllerUid } from '../../owner-references.ts'
 import { isTerminal } from '../../pod-state.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
-import { bySelector, type Source } from '../shared/dependents.ts'
+import { bySelector, type Source, watch } from '../shared/dependents.ts'
 import { isSameTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
 import { type Action, plan, REVISION } from './plan.ts'
 import { replicasOf } from './sizes.ts'
@@ -23,17 +24,18 @@ export function createDeployments(options: DeploymentOptions): Runnable {
   const podsLeft = (set: Readonly<ReplicaSet>): number =>
     pods.inGroup(controllerUid, set.metadata.uid ?? '').filter((pod) => !isTerminal(pod)).length
   /** Recreate waits for terminating pods, which a ReplicaSet's status does not count. */
-  const waitingForPod = (key: string): string[] => {
+  const waitingForPod = (key: string, previous?: Readonly<Pod>): string[] => {
     const pod = pods.get(key)
-    if (pod && !isTerminal(pod)) return []
-    return deployments.inGroup(namespaceIfRecreate, key.slice(0, key.indexOf('/'))).map(keyOf)
+    const isGone = !pod || isTerminal(pod) || pod.metadata.uid !== previous?.metadata.uid
+    const deployment = isGone ? findController(findController(previous, options.sets), deployments) : undefined
+    return deployment?.spec.strategy?.type === 'Recreate' ? [keyOf(deployment)] : []
   }
   return createWorkloadController<Deployment, { sets: ReplicaSet }>(options, {
     name: 'deployment',
     kind: Deployment,
     owners: deployments,
     owns: { sets: { kind: ReplicaSet, source: options.sets, ...bySelector(selectorOf) } },
-    watches: [{ source: pods, keysFor: waitingForPod }],
+    watches: [watch(pods, waitingForPod)],
     plan: (deployment, context) => {
       const { actions, ...rest } = plan({ deployment, sets: context.sets.items, podsLeft, nowMs: context.nowMs })
       return { writes: actions.map((action) => () => apply(deployment, action, context)), ...rest }
@@ -47,8 +49,9 @@ function selectorOf({ spec: { selector } }: Readonly<Deployment>): Selector {
   return { ...selector, matchLabels }
 }
 
-function namespaceIfRecreate({ metadata, spec }: Readonly<Deployment>): string | undefined {
-  return spec.strategy?.type === 'Recreate' ? metadata.namespace : undefined
+function findController<T>(object: Readonly<ApiObject> | undefined, owners: Source<T>): Readonly<T> | undefined {
+  const reference = object?.metadata.ownerReferences?.find(({ controller }) => controller)
+  return reference && owners.get(`${object?.metadata.namespace}/${reference.name}`)
 }
 
 async function apply(

@@ -1,12 +1,12 @@
 /** Removes the tracking finalizer from pods whose Job has been deleted or has released them. */
 import { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { type Informer, keyOf, namespaceOf } from '../../../lib/client/informer.ts'
+import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import { type WorkloadOptions, withWatches } from '../shared/controller.ts'
-import type { Watch } from '../shared/dependents.ts'
+import { watch } from '../shared/dependents.ts'
 import { isTracked, removeTrackingFinalizer } from './tracking-finalizer.ts'
 
 interface OrphanCleanerOptions extends WorkloadOptions {
@@ -14,9 +14,14 @@ interface OrphanCleanerOptions extends WorkloadOptions {
   readonly pods: Pick<Informer<Pod>, 'get' | 'list' | 'inGroup' | 'subscribe'>
 }
 
+const ownerOf = ({ metadata }: Readonly<Pod>) => metadata.ownerReferences?.find(({ controller }) => controller)
+
+function trackingJobKey(pod: Readonly<Pod>): string | undefined {
+  return isTracked(pod) ? `${pod.metadata.namespace}/${ownerOf(pod)?.name}` : undefined
+}
+
 export function createOrphanCleaner(options: OrphanCleanerOptions): Runnable {
   const { client, events, jobs, pods, log, clock = systemClock } = options
-  const ownerOf = ({ metadata }: Readonly<Pod>) => metadata.ownerReferences?.find(({ controller }) => controller)
   const isOrphan = (pod: Readonly<Pod> | undefined): pod is Readonly<Pod> => {
     if (pod === undefined || !isTracked(pod)) return false
     const owner = ownerOf(pod)
@@ -34,10 +39,9 @@ export function createOrphanCleaner(options: OrphanCleanerOptions): Runnable {
     return DONE
   }
   const orphanKeys = (all: readonly (Readonly<Pod> | undefined)[]): string[] => all.filter(isOrphan).map(keyOf)
-  const podsBeside = (jobKey: string) => pods.inGroup(namespaceOf, jobKey.slice(0, jobKey.indexOf('/')))
-  const watches: Watch[] = [
-    { source: pods, keysFor: (key) => orphanKeys([pods.get(key)]) },
-    { source: jobs, keysFor: (key) => (jobs.get(key) ? [] : orphanKeys(podsBeside(key))) },
+  const watches = [
+    watch(pods, (key) => orphanKeys([pods.get(key)])),
+    watch(jobs, (key) => (jobs.get(key) ? [] : orphanKeys(pods.inGroup(trackingJobKey, key)))),
   ]
   const warnings = { events, objectOf: pods.get }
   const controller = createController({ name: 'job-orphans', reconcile, log, clock, warnings })

@@ -28,6 +28,7 @@ import {
   trackDependents,
   type Watch,
   type Write,
+  watch,
 } from './dependents.ts'
 import { soonest } from './values.ts'
 
@@ -96,6 +97,7 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
   }))
   const reconcile: Reconcile = async ({ name: key }, { signal }) => {
     const owner = cache.get(key)
+    if (owner === undefined) for (const { forget } of trackers) forget(key)
     if (owner === undefined || !manages(owner)) return DONE
     const scope = createScope(options, kind, owner, signal)
     const writer = createOwnerWriter(kind, scope, cache)
@@ -117,14 +119,11 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
   }
   const warnings = { events, objectOf: owners.get }
   const controller = createController({ name, reconcile, log, clock, workers: WORKERS, warnings })
-  const ownerWatch: Watch = {
-    source: owners,
-    keysFor: (key) => {
-      cache.changed(key)
-      return [key]
-    },
-  }
-  const watches = [ownerWatch, ...trackers, ...(workload.watches ?? [])]
+  const ownerWatch = watch(owners, (key) => {
+    cache.changed(key)
+    return [key]
+  })
+  const watches = [ownerWatch, ...trackers.map(({ changes }) => changes), ...(workload.watches ?? [])]
   const initialKeys = (): string[] => {
     for (const each of [cache, ...trackers]) each.reset()
     return owners.list().map(keyOf)
@@ -136,9 +135,7 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
 export function withWatches(controller: Controller, watches: readonly Watch[], initialKeys: () => string[]): Runnable {
   const start = async (signal: AbortSignal): Promise<void> => {
     initialKeys().forEach(controller.enqueue)
-    const unsubscribes = watches.map(({ source, keysFor }) =>
-      source.subscribe((key) => keysFor(key).forEach(controller.enqueue)),
-    )
+    const unsubscribes = watches.map((subscribe) => subscribe(controller.enqueue))
     await aborted(signal)
     for (const unsubscribe of unsubscribes) unsubscribe()
   }

@@ -3,24 +3,35 @@ import type { ApiObject, Kind, Metadata } from '../../../crds/kind/kind.ts'
 import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../../lib/client/client.ts'
-import { type Informer, keyOf, namespaceOf } from '../../../lib/client/informer.ts'
+import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import type { EventDetails } from '../../../lib/controller/events.ts'
 import type { Clock } from '../../../lib/time/clock.ts'
 import { createMutationCache, type MutationCache } from '../../mutation-cache.ts'
 import { controllerUid, ownerReference } from '../../owner-references.ts'
+import { createSelectorIndex } from '../../selector-index.ts'
 
 export type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 export type Write = () => Promise<void>
 
-export interface Watch {
-  readonly source: Pick<Source<unknown>, 'subscribe'>
-  /** Returns the keys to reconcile after the object with this key has changed. */
-  readonly keysFor: (key: string) => readonly string[]
+/** Passes the keys to reconcile to `enqueue`, until the returned function is called. */
+export type Watch = (enqueue: (key: string) => void) => () => void
+
+/** `keysFor` returns the keys to reconcile after an object of `source` has changed. */
+export function watch<T>(
+  source: Pick<Source<T>, 'subscribe'>,
+  keysFor: (key: string, previous?: Readonly<T>) => readonly string[],
+): Watch {
+  return (enqueue) =>
+    source.subscribe((key, previous) => {
+      for (const each of keysFor(key, previous)) enqueue(each)
+    })
 }
 
 export interface Ownership<Owner, T> {
   readonly kind: Kind
   readonly source: Source<T>
+  /** Narrows the orphans that `adopts` is asked about. Undefined means none, and an empty selector the whole namespace. */
+  readonly candidates: (owner: Readonly<Owner>) => Selector | undefined
   /** Whether the owner adopts this orphan. */
   readonly adopts: (owner: Readonly<Owner>, object: Readonly<T>) => boolean
   /** Whether the owner keeps this dependent. If not, it is released. */
@@ -72,53 +83,62 @@ export function bySelector<Owner>(selectorOf: (owner: Readonly<Owner>) => Select
     const { matchLabels = {}, matchExpressions = [] } = selectorOf(owner) ?? {}
     return keeps(owner, object) && Object.keys(matchLabels).length + matchExpressions.length > 0
   }
-  return { adopts, keeps }
+  return { candidates: selectorOf, adopts, keeps }
 }
 
-/** The index key of the orphans in a namespace. It cannot be mistaken for a uid. */
-function orphanKey({ metadata }: Readonly<ApiObject>): string {
-  return `orphans/${metadata.namespace}`
+function ownerKeys(ownerKind: Kind, object: Readonly<ApiObject> | undefined): string[] {
+  const { namespace, ownerReferences } = object?.metadata ?? {}
+  const owner = ownerReferences?.find(({ controller, kind }) => controller && kind === ownerKind.kind)
+  return owner ? [`${namespace}/${owner.name}`] : []
 }
 
 export function trackDependents<Owner extends ApiObject, T extends ApiObject>(
   ownerKind: Kind,
-  owners: Pick<Informer<Owner>, 'inGroup'>,
+  owners: Pick<Informer<Owner>, 'get'>,
   ownership: Ownership<Owner, T>,
   clock: Clock,
 ) {
-  const { source, adopts, keeps, onAdopt } = ownership
-  const parentOf = (object: Readonly<T>): string => controllerUid(object) ?? orphanKey(object)
-  const cache = createMutationCache(source, parentOf, clock, EXPECTATION_TTL_MS)
-  /** The last known owner of each dependent, which must be reconciled when the dependent is deleted or orphaned. */
-  const lastOwners = new Map<string, string>()
+  const { source, candidates, adopts, keeps, onAdopt } = ownership
+  const overlay = createMutationCache(source, controllerUid, clock, EXPECTATION_TTL_MS)
+  const learn = (object: Readonly<T>): void => {
+    overlay.learn(object)
+    indexOrphan(keyOf(object))
+  }
+  const cache = { ...overlay, learn }
+  let orphanIndex = createSelectorIndex()
   /** The keys of owners with a create that got no definite answer, and so may have been stored. */
   const uncertain = new Set<string>()
-  const indexOwner = (key: string): void => {
-    const { namespace, ownerReferences } = source.get(key)?.metadata ?? {}
-    const owner = ownerReferences?.find(({ controller, kind }) => controller && kind === ownerKind.kind)
-    if (owner) lastOwners.set(key, `${namespace}/${owner.name}`)
-    else lastOwners.delete(key)
+  /** Returns the owners whose candidates include this orphan. */
+  const indexOrphan = (key: string): readonly string[] => {
+    const object = overlay.get(key)
+    const { namespace = '', labels = {} } = object?.metadata ?? {}
+    return orphanIndex.setTarget(key, object && controllerUid(object) === undefined ? { namespace, labels } : undefined)
   }
-  const canAdopt = (owner: Readonly<Owner>, object: Readonly<T>): boolean =>
-    !owner.metadata.deletionTimestamp && !object.metadata.deletionTimestamp && adopts(owner, object)
+  const canAdopt = (owner: Readonly<Owner> | undefined, object: Readonly<T> | undefined): object is Readonly<T> =>
+    owner !== undefined &&
+    object !== undefined &&
+    controllerUid(object) === undefined &&
+    !owner.metadata.deletionTimestamp &&
+    !object.metadata.deletionTimestamp &&
+    adopts(owner, object)
   return {
-    source,
     reset: (): void => {
       cache.reset()
-      lastOwners.clear()
-      for (const object of source.list()) indexOwner(keyOf(object))
+      orphanIndex = createSelectorIndex()
+      for (const object of source.list()) indexOrphan(keyOf(object))
     },
-    keysFor: (key: string): string[] => {
-      const before = lastOwners.get(key)
+    /** Must be called once the owner with this key has been deleted. */
+    forget: (key: string): void => {
+      orphanIndex.setSelector(key, undefined)
+      uncertain.delete(key)
+    },
+    // The previous owner must be reconciled too, when its dependent is deleted or orphaned.
+    changes: watch(source, (key, previous) => {
       cache.changed(key)
-      indexOwner(key)
       const object = source.get(key)
-      const adopters =
-        object && controllerUid(object) === undefined
-          ? owners.inGroup(namespaceOf, object.metadata.namespace ?? '').filter((owner) => canAdopt(owner, object))
-          : []
-      return [before ?? [], lastOwners.get(key) ?? [], adopters.map(keyOf)].flat()
-    },
+      const adopters = indexOrphan(key).filter((owner) => canAdopt(owners.get(owner), object))
+      return [...ownerKeys(ownerKind, previous), ...ownerKeys(ownerKind, object), ...adopters]
+    }),
     /** `prerequisites` must precede a plan: adoptions, releases, and a relist after an uncertain create. */
     open: (scope: Scope<Owner>) => {
       const { owner } = scope
@@ -137,7 +157,11 @@ export function trackDependents<Owner extends ApiObject, T extends ApiObject>(
         const ownerReferences = [...others(object), ownerReference(owner)]
         await dependents.patch(object, { metadata: { ...onAdopt?.(owner, object), ownerReferences } })
       }
-      const orphans = cache.childrenOf(orphanKey(owner)).filter((object) => canAdopt(owner, object))
+      orphanIndex.setSelector(keyOf(owner), candidates(owner))
+      const orphans = orphanIndex
+        .targetsOf(keyOf(owner))
+        .map(cache.get)
+        .filter((object) => canAdopt(owner, object))
       const strays = deletionTimestamp
         ? []
         : owned.filter((object) => !object.metadata.deletionTimestamp && !keeps(owner, object))

@@ -17,10 +17,11 @@ export function ownPods<Owner>(
   selectorOf: (owner: Readonly<Owner>) => Selector | undefined,
   only: Partial<Pick<Ownership<Owner, Pod>, 'adopts' | 'keeps'>> = {},
 ): Ownership<Owner, Pod> {
-  const { adopts, keeps } = bySelector(selectorOf)
+  const { candidates, adopts, keeps } = bySelector(selectorOf)
   return {
     kind: Pod,
     source,
+    candidates,
     adopts: (owner, pod) => adopts(owner, pod) && (only.adopts?.(owner, pod) ?? true),
     keeps: (owner, pod) => keeps(owner, pod) && (only.keeps?.(owner, pod) ?? true),
     eventNoun: 'pod:',

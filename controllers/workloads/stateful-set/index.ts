@@ -8,10 +8,10 @@ import {
   type Pod,
   StatefulSet,
 } from '../../../crds/kubernetes/index.ts'
-import { keyOf, namespaceOf } from '../../../lib/client/informer.ts'
+import { keyOf } from '../../../lib/client/informer.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
-import type { Source, Write } from '../shared/dependents.ts'
+import { type Source, type Write, watch } from '../shared/dependents.ts'
 import { ownPods } from '../shared/pods.ts'
 import { ownRevisions, planHistory, REVISION_HASH, revisionTemplate, withHistory } from '../shared/revisions.ts'
 import { plan, revisionOf } from './plan.ts'
@@ -33,11 +33,9 @@ interface Owned {
 export function createStatefulSets(options: StatefulSetOptions): Runnable {
   const { sets, claims } = options
   const isMember = (set: Readonly<StatefulSet>, pod: Readonly<Pod>): boolean => ordinalOf(set, pod) !== undefined
-  const usersOfClaim = (key: string): string[] => {
-    const [namespace = '', name = ''] = key.split('/')
-    const isUser = (set: Readonly<StatefulSet>) => claimPrefixes(set).some((prefix) => name.startsWith(prefix))
-    return sets.inGroup(namespaceOf, namespace).filter(isUser).map(keyOf)
-  }
+  // A claim's name ends with the ordinal.
+  const usersOfClaim = (key: string): string[] =>
+    sets.inGroup(claimKeyPrefixes, key.slice(0, key.lastIndexOf('-') + 1)).map(keyOf)
   return createWorkloadController<StatefulSet, Owned>(options, {
     name: 'stateful-set',
     kind: StatefulSet,
@@ -46,9 +44,15 @@ export function createStatefulSets(options: StatefulSetOptions): Runnable {
       pods: ownPods(options.pods, ({ spec }) => spec.selector, { adopts: isMember, keeps: isMember }),
       revisions: ownRevisions(options.revisions),
       // Claims are found by name, and the retention policy alone decides their owner.
-      claims: { kind: PersistentVolumeClaim, source: claims, adopts: () => false, keeps: () => true },
+      claims: {
+        kind: PersistentVolumeClaim,
+        source: claims,
+        candidates: () => undefined,
+        adopts: () => false,
+        keeps: () => true,
+      },
     },
-    watches: [{ source: claims, keysFor: usersOfClaim }],
+    watches: [watch(claims, usersOfClaim)],
     plan: (set, context) => {
       const { pods, revisions, nowMs } = context
       const history = planHistory(set, revisions.items, hashesInUse(set, pods.items))
@@ -67,6 +71,10 @@ export function createStatefulSets(options: StatefulSetOptions): Runnable {
       return { writes: withHistory(set, history, context, writes), ...rest }
     },
   })
+}
+
+function claimKeyPrefixes(set: Readonly<StatefulSet>): string[] {
+  return claimPrefixes(set).map((prefix) => `${set.metadata.namespace}/${prefix}`)
 }
 
 /** Returns the hashes of the revisions that pods have, or would be recreated with. */

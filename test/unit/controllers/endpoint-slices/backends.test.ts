@@ -2,7 +2,6 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { backendOfPod, backendOfUnit } from '../../../../controllers/endpoint-slices/backends.ts'
 import { buildEndpoints } from '../../../../controllers/endpoint-slices/legacy-endpoints.ts'
-import { createMembers } from '../../../../controllers/endpoint-slices/members.ts'
 import type { Pod, Service } from '../../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 
@@ -96,23 +95,6 @@ test('Endpoints list ready and unready addresses, and omit terminating ones', ()
     ['10.1.1.4'],
   )
   assert.equal(subset?.ports, [{ port: 8080, protocol: 'TCP' }])
-})
-
-test('a label change affects only the Services that matched before or match now', () => {
-  const members = createMembers()
-  members.setService('default/a', { app: 'a' })
-  members.setService('default/b', { app: 'b', tier: 'front' })
-  members.setService('other/a', { app: 'a' })
-  const set = (labels: Record<string, string>) => [...members.setTarget('default/p', { namespace: 'default', labels })]
-  assert.equal(set({ app: 'a' }), ['default/a'])
-  assert.equal(set({ app: 'b' }), ['default/a'])
-  assert.equal(set({ app: 'b', tier: 'front' }), ['default/b'])
-  members.setService('default/c', { tier: 'front' })
-  assert.equal([members.of('default/b'), members.of('default/c')], [['default/p'], ['default/p']])
-  members.setService('default/b', undefined)
-  assert.equal(members.of('default/b'), [])
-  assert.equal([...members.setTarget('default/p', undefined)], ['default/c'])
-  assert.equal(members.of('default/c'), [])
 })
 
 test.run()

@@ -7,7 +7,7 @@ import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { ApiError } from '../../../../lib/client/api-error.ts'
 import type { ApiWriter, PatchOptions } from '../../../../lib/client/client.ts'
-import { createObjectCache, type ObjectCache } from '../../../../lib/client/informer.ts'
+import { createObjectCache, type Informer, type ObjectCache } from '../../../../lib/client/informer.ts'
 import { systemClock } from '../../../../lib/time/clock.ts'
 import { machine, unit } from '../../../support/objects.ts'
 import { until } from '../../../support/until.ts'
@@ -53,7 +53,7 @@ function play(): Played {
 }
 
 function informerOf<T>(cache: ObjectCache) {
-  return { ...cache, get: (name: string) => cache.get(name) as T | undefined, list: () => cache.list() as T[] }
+  return cache as unknown as Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 }
 
 function playApi() {
@@ -161,8 +161,8 @@ test('an inconsistent cache is rebuilt', () => {
   const caches = { machines: createObjectCache(log), units: createObjectCache(log) }
   let listed: Unit[] = []
   const feed = createCacheSync({
-    machines: { ...caches.machines, get: () => undefined, list: () => [] },
-    units: { ...caches.units, get: () => undefined, list: () => listed },
+    machines: { ...informerOf<Machine>(caches.machines), get: () => undefined, list: () => [] },
+    units: { ...informerOf<Unit>(caches.units), get: () => undefined, list: () => listed },
     clock: systemClock,
     log,
     checkEveryMs: 0,
@@ -178,7 +178,7 @@ test('an inconsistent cache is rebuilt', () => {
 
 test('a failed round leaves no partial state', () => {
   const cache = createObjectCache(log)
-  const informer = { ...cache, get: () => undefined, list: () => [] }
+  const informer = { ...informerOf<never>(cache), get: () => undefined, list: () => [] }
   const feed = createCacheSync({ machines: informer, units: informer, clock: systemClock, log, checkEveryMs: 60_000 })
   const first = feed.upToDate()
   const fail = (): never => {
