@@ -151,7 +151,8 @@ async function serve(options: PoliciesOptions, syncer: PolicySyncer, waker: Wake
   const leaving = new AbortController()
   const leave = () => leaving.abort()
   signal.addEventListener('abort', leave, { once: true })
-  const known = followPolicies({ ...options, subnets: network.subnets, onChange: waker.wake }, leaving.signal)
+  const sources = { subnets: network.subnets, starting: syncer.starting.list }
+  const known = followPolicies({ ...options, ...sources, onChange: waker.wake }, leaving.signal)
   syncer.follow(known)
   await known.ready
   const pause = createBackoff(RETRY)
@@ -204,6 +205,7 @@ function trackStartingPods() {
       const party = podWorkload(pod, new Map(), address)
       if (party) byAddress.set(address, party)
     },
+    list: (): Workload[] => [...byAddress.values()],
     join: (snapshot: PolicySnapshot): PolicySnapshot => {
       for (const {
         uid,

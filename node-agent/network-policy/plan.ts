@@ -14,6 +14,7 @@ import type { Labels, Workload } from './workloads.ts'
 /** A snapshot of the objects that the rules depend on. */
 export interface PolicySnapshot {
   readonly policies: readonly Readonly<NetworkPolicy>[]
+  /** At least the workloads that `peerSelectorsOf` selects for this machine's pods. */
   readonly parties: readonly Workload[]
   /** This machine's pods, which have one address each. */
   readonly own: readonly Workload[]
@@ -63,9 +64,41 @@ export function plan(snapshot: PolicySnapshot): Rules | undefined {
   return draft.rules.chains.size === 0 ? undefined : draft.rules
 }
 
+interface Labeled {
+  readonly namespace?: string | undefined
+  readonly labels?: Labels | undefined
+}
+
+/** A peer of a rule, with the namespace of its policy. */
+export type PeerSelector = Peer & { readonly namespace: string }
+
+/** Returns the selectors of all workloads that the rules of these pods can refer to. */
+export function peerSelectorsOf(policies: PolicySnapshot['policies'], pods: readonly Labeled[]): PeerSelector[] {
+  return [...new Set(pods.flatMap((pod) => policiesSelecting(policies, pod)))].flatMap(({ metadata, spec }) => {
+    const [ingress, egress] = [rulesOf(spec, 'ingress'), rulesOf(spec, 'egress')]
+    // A named port without peers is resolved for every workload.
+    const needsAll = egress.some(({ peers, ports }) => peers.length === 0 && ports.some(isNamed))
+    const peers: Peer[] = needsAll ? [{ namespaceSelector: {} }] : [...ingress, ...egress].flatMap((rule) => rule.peers)
+    return peers.flatMap((peer) => (peer.ipBlock ? [] : { ...peer, namespace: metadata.namespace ?? '' }))
+  })
+}
+
+export function isPeer(
+  party: Workload,
+  { namespace, podSelector = {}, namespaceSelector }: PeerSelector,
+  namespaces: PolicySnapshot['namespaces'],
+): boolean {
+  return (
+    (namespaceSelector ? selects(namespaceSelector, namespaces[party.namespace]) : party.namespace === namespace) &&
+    selects(podSelector, party.labels)
+  )
+}
+
+const isNamed = ({ port }: Port) => typeof port === 'string'
+
 export function policiesSelecting(
   policies: PolicySnapshot['policies'],
-  { namespace, labels }: { readonly namespace?: string | undefined; readonly labels?: Labels | undefined },
+  { namespace, labels }: Labeled,
 ): PolicySnapshot['policies'] {
   return policies.filter(
     ({ metadata, spec }) => metadata.namespace === namespace && selects(spec?.podSelector ?? {}, labels ?? {}),
@@ -138,10 +171,8 @@ function selectWorkloads(
   namespace: string,
   peers: readonly Peer[],
 ): readonly Workload[] {
-  const isSelected = (party: Workload, { podSelector = {}, namespaceSelector }: Peer) =>
-    (namespaceSelector ? selects(namespaceSelector, namespaces[party.namespace]) : party.namespace === namespace) &&
-    selects(podSelector, party.labels)
-  return parties.filter((party) => peers.some((peer) => isSelected(party, peer)))
+  const selectors = peers.map((peer) => ({ ...peer, namespace }))
+  return parties.filter((party) => selectors.some((selector) => isPeer(party, selector, namespaces)))
 }
 
 /** The nft rules for one policy rule; none if it refers only to ports or peers that do not exist. */
@@ -154,7 +185,7 @@ function linesOf({ peers, ports }: Rule, direction: Direction, pod: Workload, dr
     ...(selectors.length > 0 ? [`${field} @${draft.addresses(pod.namespace, selectors)} `] : []),
     ...(blocks === '' ? [] : [`${field} { ${blocks} } `]),
   ]
-  const named = ports.filter(({ port }) => typeof port === 'string')
+  const named = ports.filter(isNamed)
   const own = direction === 'ingress' ? named.flatMap((port) => numbered(port, pod)) : []
   const numbers = ports.filter(({ port }) => typeof port !== 'string')
   const where = ports.length === 0 ? [''] : portTexts([...numbers, ...own])

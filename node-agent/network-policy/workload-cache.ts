@@ -1,0 +1,179 @@
+/**
+ * Watches the workloads that this machine's rules depend on: its own pods and, only while a policy of one of them selects
+ * peers, the fleet's Pods, Units and Namespaces. A change to any other workload causes no new snapshot.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { Logger } from 'pino'
+import { Namespace, Pod } from '../../crds/kubernetes/index.ts'
+import type { Subnet } from '../../crds/subnet/subnet.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import type { ApiReader } from '../../lib/client/client.ts'
+import { changesOf, createInformer, type Informer } from '../../lib/client/informer.ts'
+import { fieldEquals } from '../../lib/http/query.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
+import { isPeer, type PeerSelector, type PolicySnapshot, peerSelectorsOf } from './plan.ts'
+import {
+  labelsOf,
+  type MachineAddresses,
+  machineAddresses,
+  podWorkload,
+  unitWorkload,
+  type Workload,
+} from './workloads.ts'
+
+export interface WorkloadCacheOptions {
+  readonly client: ApiReader
+  readonly machineName: string
+  readonly subnets: () => readonly Readonly<Subnet>[]
+  /** Local pods that are starting, which the API may not show yet. */
+  readonly starting: () => readonly Workload[]
+  readonly onChange: () => void
+  readonly log: Logger
+  readonly clock?: Clock
+}
+
+type Policies = PolicySnapshot['policies']
+
+export interface WorkloadCache {
+  /** Starts the watches that the policies need. Undefined until they have synced. Keeps its identity until a change. */
+  snapshot(policies: Policies): PolicySnapshot | undefined
+  /** Resolves when the watches that the policies need have synced. */
+  sync(policies: () => Policies): Promise<void>
+  /** Must be called when the policies change. */
+  invalidate(): void
+  stop(): Promise<void>
+}
+
+/** The fleet's watches outlast their use by this long, so that a series of short-lived pods lists the fleet only once. */
+const LINGER_MS = 300_000
+
+export function createWorkloadCache(options: WorkloadCacheOptions): WorkloadCache {
+  const { subnets, clock = systemClock } = options
+  let own: ReturnType<typeof watchOwnPods> | undefined
+  let fleet: ReturnType<typeof watchFleet> | undefined
+  let last: PolicySnapshot | undefined
+  let filter: PeerFilter = { peers: [], namespaces: {}, machines: new Map() }
+  let neededAtMs = 0
+  const onChange = (): void => {
+    last = undefined
+    options.onChange()
+  }
+  const findPeers = (policies: Policies, pods: readonly Readonly<Pod>[]): PeerSelector[] => {
+    const peers = peerSelectorsOf(policies, [...pods.map(({ metadata }) => metadata), ...options.starting()])
+    if (peers.length > 0) fleet ??= watchFleet(options, () => filter, onChange)
+    return peers
+  }
+  const stopFleet = async (): Promise<void> => {
+    const stopping = fleet?.stop()
+    fleet = undefined
+    await stopping
+  }
+  return {
+    snapshot: (policies) => {
+      own ??= watchOwnPods(options, onChange)
+      if (!own.isReady) return undefined
+      const machines = machineAddresses(subnets())
+      if (filter.peers.length > 0) neededAtMs = clock.monotonicMs()
+      if (!last || !isDeepStrictEqual(filter.machines, machines)) {
+        const pods = own.list()
+        const peers = findPeers(policies, pods)
+        filter = { peers, machines, namespaces: (peers.length > 0 && fleet?.namespaceLabels()) || {} }
+        if (peers.length > 0 && !fleet?.isReady) return undefined
+        const parties = fleet?.select(filter) ?? []
+        const local = pods.flatMap((pod) => podWorkload(pod, machines) ?? [])
+        last = { policies, parties, own: local, namespaces: filter.namespaces }
+      }
+      if (filter.peers.length === 0 && clock.monotonicMs() - neededAtMs > LINGER_MS) void stopFleet()
+      return last
+    },
+    sync: async (policies) => {
+      own ??= watchOwnPods(options, onChange)
+      const { ready, list } = own
+      await ready
+      // Stopped in the meantime.
+      if (own === undefined) return
+      last = undefined
+      if (findPeers(policies(), list()).length > 0) await fleet?.ready
+    },
+    invalidate: () => {
+      last = undefined
+    },
+    stop: async () => {
+      const stopping = own?.stop()
+      own = undefined
+      last = undefined
+      await Promise.all([stopping, stopFleet()])
+    },
+  }
+}
+
+function runInformers(informers: readonly Pick<Informer<unknown>, 'start' | 'ready'>[], onReady: () => void) {
+  const stopping = new AbortController()
+  const ended = Promise.all(informers.map((informer) => informer.start(stopping.signal)))
+  const running = {
+    isReady: false,
+    ready: Promise.all(informers.map(({ ready }) => ready)).then((): void => {
+      running.isReady = true
+      onReady()
+    }),
+    stop: async (): Promise<void> => {
+      stopping.abort()
+      await ended
+    },
+  }
+  return running
+}
+
+const NO_MACHINES: MachineAddresses = new Map()
+
+function watchOwnPods({ client, machineName, log }: WorkloadCacheOptions, onChange: () => void) {
+  const pods = createInformer({ client, kind: Pod, fieldSelector: fieldEquals('spec.nodeName', machineName), log })
+  changesOf(pods, (pod) => [pod.metadata.labels, podWorkload(pod, NO_MACHINES)]).subscribe(onChange)
+  const list = () => pods.list().filter(({ spec }) => !spec.hostNetwork)
+  return Object.assign(runInformers([pods], onChange), { list })
+}
+
+interface PeerFilter {
+  readonly peers: readonly PeerSelector[]
+  readonly namespaces: PolicySnapshot['namespaces']
+  readonly machines: MachineAddresses
+}
+
+function watchFleet({ client, log }: WorkloadCacheOptions, currentFilter: () => PeerFilter, onChange: () => void) {
+  const pods = createInformer({ client, kind: Pod, log })
+  const units = createInformer({ client, kind: Unit, log })
+  const namespaces = createInformer({ client, kind: Namespace, log })
+  const asPeer = <T>(object: T, toWorkload: (object: T, machines: MachineAddresses) => Workload | undefined) => {
+    const filter = currentFilter()
+    const workload = toWorkload(object, filter.machines)
+    return workload && filter.peers.some((peer) => isPeer(workload, peer, filter.namespaces)) ? workload : undefined
+  }
+  changesOf(pods, (pod) => asPeer(pod, podWorkload)).subscribe(onChange)
+  changesOf(units, (unit) => asPeer(unit, unitWorkload)).subscribe(onChange)
+  changesOf(namespaces, ({ metadata }) => metadata.labels ?? {}).subscribe(onChange)
+  return Object.assign(runInformers([pods, units, namespaces], onChange), {
+    namespaceLabels: () => labelsOf(namespaces.list()),
+    select: ({ peers }: PeerFilter): Workload[] => [
+      ...candidatesOf(pods, peers).flatMap((pod) => asPeer(pod, podWorkload) ?? []),
+      ...candidatesOf(units, peers).flatMap((unit) => asPeer(unit, unitWorkload) ?? []),
+    ],
+  })
+}
+
+function labelPairs({ metadata }: Readonly<Pod | Unit>): string[] {
+  return Object.entries(metadata.labels ?? {}).map((label) => label.join('='))
+}
+
+/** Returns a superset of the peers: for each selector, the objects that have its rarest label. */
+function candidatesOf<T extends Pod | Unit>(source: Informer<T>, peers: readonly PeerSelector[]): Readonly<T>[] {
+  const groups = source.groups(labelPairs)
+  const keys = new Set<string>()
+  for (const { podSelector } of peers) {
+    const [rarest] = Object.entries(podSelector?.matchLabels ?? {})
+      .map((label) => groups.get(label.join('=')) ?? new Set<string>())
+      .toSorted((one, other) => one.size - other.size)
+    if (rarest === undefined) return source.list()
+    for (const key of rarest) keys.add(key)
+  }
+  return [...keys].flatMap((key) => source.get(key) ?? [])
+}
