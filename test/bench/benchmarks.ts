@@ -1,5 +1,7 @@
 /** All benchmarks, in the order in which they run. */
+import { changeCost } from './change-cost.ts'
 import { console } from './console.ts'
+import { controlPlane } from './control-plane.ts'
 import { creates } from './creates.ts'
 import { etcdV2 } from './etcd-v2.ts'
 import { failover } from './failover.ts'
@@ -37,6 +39,8 @@ export const BENCHMARKS: readonly Benchmark[] = [
   store,
   scheduler,
   fleet,
+  changeCost,
+  controlPlane,
   console,
   journal,
   memory,

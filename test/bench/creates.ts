@@ -3,6 +3,7 @@ import { readCpuSeconds } from './flotilla/proc.ts'
 import { createIdle } from './flotilla/units.ts'
 import { atLeast, atMost, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
+import { AUTHENTICATION_NOTE, METHODS, withLessFavorable, withMethod } from './load/authentication.ts'
 import { type Bars, burst, type Contender, takeTurns } from './load/compare.ts'
 import { createConfigMap } from './load/config-maps.ts'
 import { type Api, startApis } from './peers/apis.ts'
@@ -21,6 +22,8 @@ const BARS: Readonly<Record<number, Bars>> = {
 const WARM_UP = 5_000
 /** Requests over which CPU time per create is averaged. */
 const COUNTED = 10_000
+/** Keeps the object names of different loads apart. */
+const NUMBERS_PER_LOAD = 1_000_000
 
 export const creates: Benchmark = {
   name: 'creates',
@@ -28,10 +31,11 @@ export const creates: Benchmark = {
   async run(settings) {
     const figures = await rounds(settings.quick ? 1 : 3, 0, (collect) => round(collect, settings))
     return {
-      figures,
+      figures: withLessFavorable(figures),
       notes: [
-        'ConfigMaps over TLS with a client certificate; etcd: no TLS, no schema, no watch cache, the same bytes',
-        'CPU time: of the server and its store, 32 connections',
+        AUTHENTICATION_NOTE,
+        'etcd: no TLS, no schema, no watch cache, the same bytes',
+        'CPU time: of the server and its store, 32 connections, client certificate',
         ...withoutKubeApiserver(),
       ],
     }
@@ -42,14 +46,23 @@ export const creates: Benchmark = {
 async function round(collect: Collector, settings: Settings): Promise<void> {
   await using apis = await startApis()
   await using etcd = await startEtcd()
-  const contenders: Contender[] = [
-    ...apis.all.map(({ who, target }) => ({ who, target, request: createConfigMap(target, OBJECT_BYTES) })),
-    { who: 'etcd v3', target: etcd.target, request: putV3(etcd.target, OBJECT_BYTES) },
-  ]
-  for (const contender of contenders) await burst(contender, settings.quick ? WARM_UP / 10 : WARM_UP)
-  for (const [index, [connections, bars]] of Object.entries(BARS).entries()) {
-    const load = { what: 'creates', connections: Number(connections), firstNumber: (index + 1) * 1_000_000 }
-    await takeTurns(collect, contenders, { ...load, bars: { 'kube-apiserver': bars } }, settings)
+  const bare: Contender = { who: 'etcd v3', target: etcd.target, request: putV3(etcd.target, OBJECT_BYTES) }
+  let firstNumber = 0
+  for (const method of METHODS) {
+    const contenders = apis.all
+      .map(({ who, targets: { [method]: target } }) => ({
+        who,
+        target,
+        request: createConfigMap(target, OBJECT_BYTES),
+      }))
+      .concat(method === 'certificate' ? bare : [])
+    firstNumber += NUMBERS_PER_LOAD
+    for (const contender of contenders) await burst(contender, settings.quick ? WARM_UP / 10 : WARM_UP, firstNumber)
+    for (const [connections, bars] of Object.entries(BARS)) {
+      firstNumber += NUMBERS_PER_LOAD
+      const load = { what: withMethod('creates', method), connections: Number(connections), firstNumber }
+      await takeTurns(collect, contenders, { ...load, bars: { 'kube-apiserver': bars } }, settings)
+    }
   }
   for (const api of apis.all)
     await costOfOne(collect, api, 'ConfigMap', createConfigMap(api.target, OBJECT_BYTES), settings)

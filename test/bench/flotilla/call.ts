@@ -8,7 +8,11 @@ const TIMEOUT_MS = 20_000
 const agent = new Agent({ keepAlive: true })
 
 /** The parsed answer of one request. Rejects on anything but 2xx. */
-export function call(target: Target, method: 'GET', path: string): Promise<unknown> {
+export async function call(target: Target, method: 'GET' | 'POST', path: string, body?: object): Promise<unknown> {
+  return JSON.parse(await callText(target, method, path, body))
+}
+
+export function callText(target: Target, method: 'GET' | 'POST', path: string, body?: object): Promise<string> {
   const { host, port, tls } = target
   const options = {
     host,
@@ -19,6 +23,7 @@ export function call(target: Target, method: 'GET', path: string): Promise<unkno
     servername: 'localhost',
     timeout: TIMEOUT_MS,
     agent,
+    ...(body && { headers: { 'content-type': 'application/json' } }),
   }
   return new Promise((resolve, reject) => {
     const sent = request(options, (response) => {
@@ -28,12 +33,12 @@ export function call(target: Target, method: 'GET', path: string): Promise<unkno
       })
       response.on('error', reject).on('end', () => {
         const { statusCode = 0 } = response
-        if (statusCode >= 200 && statusCode < 300) resolve(JSON.parse(text))
+        if (statusCode >= 200 && statusCode < 300) resolve(text)
         else reject(new Error(`${method} ${path}: ${statusCode} ${text}`))
       })
     })
     sent.on('error', reject).on('timeout', () => sent.destroy(new Error(`${method} ${path}: no answer`)))
-    sent.end()
+    sent.end(body && JSON.stringify(body))
   })
 }
 

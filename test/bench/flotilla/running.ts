@@ -57,7 +57,7 @@ export async function stopAll(): Promise<void> {
 }
 
 /** For profiles: FLOTILLA_BENCH_NODE_FLAGS="--cpu-prof --cpu-prof-dir=…". */
-function nodeFlags(): string[] {
+export function nodeFlags(): string[] {
   return (process.env.FLOTILLA_BENCH_NODE_FLAGS ?? '').split(' ').filter((flag) => flag !== '')
 }
 

@@ -13,10 +13,15 @@ export function createConfigMap(target: Target, bytes: number): string {
   const sized = (text: string) =>
     JSON.stringify({ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: configMapName(NUMBER) }, data: { text } })
   const body = sized('x'.repeat(Math.max(0, bytes - sized('').length)))
-  return requestText({ method: 'POST', path: CONFIG_MAPS, host: hostOf(target), body })
+  return requestText({ method: 'POST', path: CONFIG_MAPS, host: hostOf(target), token: target.token, body })
 }
 
 /** Reads one that `createConfigMap` has written. */
 export function getConfigMap(target: Target): string {
-  return requestText({ method: 'GET', path: `${CONFIG_MAPS}/${configMapName(NUMBER)}`, host: hostOf(target) })
+  return requestText({
+    method: 'GET',
+    path: `${CONFIG_MAPS}/${configMapName(NUMBER)}`,
+    host: hostOf(target),
+    token: target.token,
+  })
 }

@@ -7,7 +7,9 @@ import { type ResponseEvents, ResponseReader } from './response-reader.ts'
 export interface Target {
   readonly host: string
   readonly port: number
-  readonly tls?: { readonly ca: string; readonly cert: string; readonly key: string }
+  readonly tls?: { readonly ca: string; readonly cert?: string; readonly key?: string }
+  /** A bearer token, for a target without a client certificate. */
+  readonly token?: string
 }
 
 export type Answered = (status: number, bodyBytes: number) => void

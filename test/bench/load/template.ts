@@ -13,12 +13,14 @@ export interface RequestParts {
   readonly accept?: string
   readonly type?: string
   readonly body?: string
+  readonly token?: string | undefined
 }
 
 /** A whole HTTP/1.1 request as text. */
 export function requestText(parts: RequestParts): string {
   const { method, path, host, accept = 'application/json', type = 'application/json', body = '' } = parts
   const head = [`${method} ${path} HTTP/1.1`, `host: ${host}`, `accept: ${accept}`]
+  if (parts.token) head.push(`authorization: Bearer ${parts.token}`)
   const content = body === '' ? [] : [`content-type: ${type}`, `content-length: ${Buffer.byteLength(body)}`]
   return `${[...head, ...content].join('\r\n')}\r\n\r\n${body}`
 }

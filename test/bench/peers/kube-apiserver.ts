@@ -3,6 +3,7 @@
  * in a cluster: TLS, client certificates, RBAC and default admission.
  */
 
+import { randomUUID } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import {
@@ -26,6 +27,8 @@ export interface KubeApiserver extends AsyncDisposable {
   readonly pids: readonly number[]
   /** With admin credentials. */
   readonly target: Target
+  /** A static bearer token of an administrator. */
+  readonly token: string
 }
 
 /** A note on how to enable the comparison, if it is disabled. */
@@ -43,7 +46,7 @@ export async function startKubeApiserver(): Promise<KubeApiserver | undefined> {
   if (!program) return undefined
   const etcd = await startEtcd()
   const [port = 0] = await freePorts(1)
-  const { files, tls } = await credentials()
+  const { files, tls, token } = await credentials()
   const running = await startProcess([program, ...optionsOf(port, etcd.target.port, files)])
   const stop = async () => {
     await running.stop('SIGTERM', { timeoutMs: READY_TIMEOUT_MS }).finally(() => etcd[Symbol.asyncDispose]())
@@ -56,7 +59,7 @@ export async function startKubeApiserver(): Promise<KubeApiserver | undefined> {
     await stop()
     throw new Error(`${program} does not serve; it printed:\n${running.lines.slice(-20).join('\n')}`, { cause })
   }
-  return { pids: [running.pid, etcd.pid], target, [Symbol.asyncDispose]: stop }
+  return { pids: [running.pid, etcd.pid], target, token, [Symbol.asyncDispose]: stop }
 }
 
 async function endOf({ exited }: RunningProcess): Promise<never> {
@@ -70,9 +73,10 @@ interface Files {
   readonly authority: string
   readonly certificate: string
   readonly key: string
+  readonly tokens: string
 }
 
-function optionsOf(port: number, etcdPort: number, { folder, authority, certificate, key }: Files): string[] {
+function optionsOf(port: number, etcdPort: number, { folder, authority, certificate, key, tokens }: Files): string[] {
   const options = {
     'etcd-servers': `http://127.0.0.1:${etcdPort}`,
     'bind-address': '127.0.0.1',
@@ -82,19 +86,24 @@ function optionsOf(port: number, etcdPort: number, { folder, authority, certific
     'tls-cert-file': certificate,
     'tls-private-key-file': key,
     'client-ca-file': authority,
+    'token-auth-file': tokens,
     'authorization-mode': 'RBAC',
     'service-account-issuer': 'https://localhost',
     'service-account-key-file': certificate,
     'service-account-signing-key-file': key,
-    'service-cluster-ip-range': '10.0.0.0/24',
+    'service-cluster-ip-range': '10.96.0.0/16',
     // It would announce its address, which may not be loopback.
     'endpoint-reconciler-type': 'none',
   }
   return Object.entries(options).map(([name, value]) => `--${name}=${value}`)
 }
 
-/** Creates a CA, a server certificate on disk and an admin client certificate. */
-async function credentials(): Promise<{ readonly files: Files; readonly tls: NonNullable<Target['tls']> }> {
+/** Creates a CA, a server certificate on disk and an admin client certificate and token. */
+async function credentials(): Promise<{
+  readonly files: Files
+  readonly tls: NonNullable<Target['tls']>
+  readonly token: string
+}> {
   const folder = tempDir()
   const issuer: Issuer = { subject: { commonName: 'benchmark' }, key: await generatePrivateKey() }
   const { notBefore, notAfter } = validity(DAYS, Date.now())
@@ -118,11 +127,13 @@ async function credentials(): Promise<{ readonly files: Files; readonly tls: Non
     writeFileSync(path, text, { mode: 0o600 })
     return path
   }
+  const token = randomUUID()
   const files = {
     folder,
     authority: file('ca.crt', ca),
     certificate: file('server.crt', server.certificate),
     key: file('server.key', server.key),
+    tokens: file('tokens.csv', `${token},admin,admin,system:masters\n`),
   }
-  return { files, tls: { ca, cert: client.certificate, key: client.key } }
+  return { files, token, tls: { ca, cert: client.certificate, key: client.key } }
 }

@@ -1,0 +1,129 @@
+/** Starts a whole control plane: Flotilla's on either store, or that of Kubernetes. Each part is a process of its own. */
+import { writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { ServiceAccount } from '../../../crds/kubernetes/index.ts'
+import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import { NODE_LEASE_SECONDS, type NodeOptions } from '../../support/fakes/simulated-nodes.ts'
+import { startProcess } from '../../support/process.ts'
+import { IN_DEFAULT } from '../../support/sample-app.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+import { bundle } from '../flotilla/bundle.ts'
+import { readCpuSeconds, residentMB } from '../flotilla/proc.ts'
+import { nodeFlags, startFlotilla } from '../flotilla/running.ts'
+import type { Target } from '../load/connection.ts'
+import { startEtcd } from '../peers/etcd.ts'
+import { startKubeApiserver } from '../peers/kube-apiserver.ts'
+
+export const PLANES = ['embedded', 'etcd', 'kubernetes'] as const
+export type PlaneName = (typeof PLANES)[number]
+
+export interface Plane extends AsyncDisposable {
+  readonly client: ApiClient
+  readonly target: Target
+  readonly nodeKind: NodeOptions['kind']
+  /** By the name of the part. */
+  readonly pids: ReadonlyMap<string, number>
+}
+
+/** Registers a started part, which is stopped with the control plane. */
+type AddPart = (name: string, pid: number, stop?: () => PromiseLike<unknown>) => void
+
+const STOP = { timeoutMs: 60_000 }
+/** A saturated server is slow, which must not fail the run. */
+const CLIENT = { timeoutMs: 120_000, maxConnections: 32, userAgent: 'benchmark' }
+
+export async function startPlane(name: PlaneName): Promise<Plane> {
+  const pids = new Map<string, number>()
+  const stops: (() => PromiseLike<unknown>)[] = []
+  const add: AddPart = (part, pid, stop) => {
+    pids.set(part, pid)
+    if (stop) stops.unshift(stop)
+  }
+  const stopAll = async (): Promise<void> => {
+    for (const stop of stops) await stop()
+  }
+  try {
+    const target = name === 'kubernetes' ? await startKubernetes(add) : await startOurs(name, add)
+    const client = connect({ kubeconfigPath: writeKubeconfig(target), ...CLIENT })
+    stops.unshift(client.close)
+    const what = 'the default ServiceAccount exists'
+    await until(() => client.get(ServiceAccount, 'default', IN_DEFAULT), { what, timeoutMs: 120_000 })
+    return {
+      client,
+      target,
+      pids,
+      nodeKind: name === 'kubernetes' ? 'Node' : 'Machine',
+      [Symbol.asyncDispose]: stopAll,
+    }
+  } catch (error) {
+    await stopAll()
+    throw error
+  }
+}
+
+async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Target> {
+  const etcd = store === 'etcd' ? await startEtcd() : undefined
+  if (etcd) add('etcd', etcd.pid, etcd[Symbol.asyncDispose])
+  const lease = `--lease-duration=${NODE_LEASE_SECONDS}s`
+  const endpoints = etcd ? [`--etcd-endpoints=http://127.0.0.1:${etcd.target.port}`] : []
+  const server = await startFlotilla(['server', lease, `--store=${store}`, ...endpoints])
+  add('API server', server.pid, server[Symbol.asyncDispose])
+  const files = [`--kubeconfig=${join(server.dataDir, 'controllers.kubeconfig')}`, `--data-dir=${server.dataDir}`]
+  const controllers = await startProcess([process.execPath, ...nodeFlags(), bundle(), 'controllers', lease, ...files])
+  add('controllers', controllers.pid, () => controllers.stop('SIGTERM', STOP))
+  return server.api
+}
+
+/** The controllers and the scheduler use the administrator's certificate, which exempts them from all server-side limits. */
+async function startKubernetes(add: AddPart): Promise<Target> {
+  const server = await startKubeApiserver()
+  if (server === undefined) throw new Error('KUBE_APISERVER is not set')
+  const [serverPid = 0, etcdPid = 0] = server.pids
+  add('etcd', etcdPid)
+  add('API server', serverPid, server[Symbol.asyncDispose])
+  const shared = [
+    `--kubeconfig=${writeKubeconfig(server.target)}`,
+    '--kube-api-qps=100000',
+    '--kube-api-burst=100000',
+    '--leader-elect=false',
+    '--secure-port=0',
+  ]
+  const start = async (part: string, program: string, ...flags: readonly string[]): Promise<void> => {
+    const running = await startProcess([join(dirname(process.env.KUBE_APISERVER ?? ''), program), ...shared, ...flags])
+    add(part, running.pid, () => running.stop('SIGTERM', STOP))
+  }
+  // It would create the default plugin directory on the host.
+  await start('controllers', 'kube-controller-manager', `--flex-volume-plugin-dir=${tempDir()}`)
+  await start('scheduler', 'kube-scheduler')
+  return server.target
+}
+
+function writeKubeconfig({ host, port, tls }: Target): string {
+  const base64 = (text = '') => Buffer.from(text).toString('base64')
+  const cluster = { server: `https://${host}:${port}`, 'certificate-authority-data': base64(tls?.ca) }
+  const user = { 'client-certificate-data': base64(tls?.cert), 'client-key-data': base64(tls?.key) }
+  const name = 'benchmark'
+  const config = {
+    apiVersion: 'v1',
+    kind: 'Config',
+    clusters: [{ name, cluster }],
+    users: [{ name, user }],
+    contexts: [{ name, context: { cluster: name, user: name } }],
+    'current-context': name,
+  }
+  const path = join(tempDir(), 'kubeconfig')
+  writeFileSync(path, JSON.stringify(config), { mode: 0o600 })
+  return path
+}
+
+async function sumOver({ pids }: Plane, measure: (pid: number) => Promise<number>): Promise<number> {
+  return (await Promise.all([...pids.values()].map(measure))).reduce((sum, value) => sum + value, 0)
+}
+
+export const totalCpuSeconds = (plane: Plane) => sumOver(plane, readCpuSeconds)
+export const totalResidentMB = (plane: Plane) => sumOver(plane, residentMB)
+
+export function numbered(prefix: string, count: number): string[] {
+  return Array.from({ length: count }, (_, index) => `${prefix}-${index}`)
+}
