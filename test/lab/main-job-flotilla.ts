@@ -68,7 +68,9 @@ promise('status reports a rejected unit, and "why" explains it', async () => {
   const unit = { apiVersion: 'flotilla.dev/v1', kind: 'Unit', metadata: { name: 'gone.service' }, spec: { content } }
   const applied = await flotilla(['apply', '-f', '-'], { ...product, input: JSON.stringify(unit) })
   assert.match(applied.stdout, /gone\.service created/)
-  await until(async () => (await run('status')).includes('gone.service'), { what: 'status to name it' })
+  // Until it fails, the unit is listed as in progress, which has no command.
+  const isReported = async () => (await run('status')).includes('flotilla why unit/gone.service')
+  await until(isReported, { what: 'status to report it as a problem' })
   assert.match(await run('why', 'unit/gone.service'), /no\/such\/program/)
   await run('delete', 'unit', 'gone.service')
   assert.match(await run('status'), /no problems found/)
