@@ -21,6 +21,8 @@ const KERNEL_ARGUMENTS = [
   'loglevel=4',
   'systemd.gpt_auto=no',
   'systemd.ssh_auto=no',
+  // Debian's default, "always", pads the sparse heaps of dockerd, containerd and the agent to 2 MiB pages.
+  'transparent_hugepage=madvise',
 ]
 
 const SET_UP = `
