@@ -1,8 +1,10 @@
 /** Boots a disk without `os run`, whose config drive would hide every other source of user data. */
 import { join } from 'node:path'
+import * as assert from 'uvu/assert'
 import { hardwareArguments, QEMU } from '../../../bin/cli/os/run/qemu.ts'
+import { tempDir } from '../temp-dir.ts'
 import { COUNTED_CLOCK, Guest } from './guest.ts'
-import { WORK } from './host.ts'
+import { runIsolated, STEP, shell, startIsolated, WORK } from './host.ts'
 
 /** `disk` holds options of QEMU's `-drive`. */
 export async function bootDisk(disk: string, qemuArguments = ''): Promise<Guest> {
@@ -12,4 +14,29 @@ export async function bootDisk(disk: string, qemuArguments = ''): Promise<Guest>
   const guest = await Guest.start([QEMU, ...hardware, network, COUNTED_CLOCK, qemuArguments].join(' '), consoleFile)
   await guest.booted()
   return guest
+}
+
+export interface HostFleet {
+  /** The user data with which a guest joins. */
+  readonly cloudConfig: string
+  waitForMachine(guest: Guest, name: string): Promise<string>
+}
+
+/** Starts a server on the host, in the guests' network namespace. */
+export async function startFleet(): Promise<HostFleet> {
+  const dataDir = join(tempDir(), 'server')
+  const kubeconfig = join(dataDir, 'local')
+  const flags = `--data-dir ${dataDir} --listen 0.0.0.0:6443 --advertise-host 10.0.2.2 --lease-duration 2m`
+  await (await startIsolated(`flotilla up --machines 0 ${flags}`)).waitForLine(/^ready: /, STEP)
+  await shell(`sed 's|server: .*|server: https://127.0.0.1:6443|' ${dataDir}/kubeconfig >${kubeconfig}`)
+  const { stdout, stderr } = await runIsolated(['flotilla', 'token', 'create', '--url', '--kubeconfig', kubeconfig])
+  const [credentials] = /#machine:\S+/.exec(stdout) ?? []
+  assert.ok(credentials, stdout + stderr)
+  return {
+    cloudConfig: `#cloud-config\ncoreos:\n  etcd2: {discovery: "https://10.0.2.2:6443/${credentials}"}\n`,
+    waitForMachine: (guest, name) =>
+      guest.until(`${name} to be Ready`, () =>
+        guest.kubectl(`--kubeconfig ${kubeconfig} wait --for=condition=Ready machine/${name}`),
+      ),
+  }
 }

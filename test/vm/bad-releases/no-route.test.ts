@@ -14,6 +14,6 @@ scenario('a release that cannot reach a server falls back', () =>
       '/usr/lib/systemd/system/sysinit.target.d/broken.conf': '[Unit]\nWants=nftables.service\n',
     },
     attempts: [{ console: /starting Flotilla OS 1\.1/ }],
-    message: /server/,
+    message: /no API server is reachable/,
   }),
 )

@@ -2,12 +2,19 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { tempDir } from '../../support/temp-dir.ts'
-import { bootDisk } from '../../support/vm/first-boot.ts'
-import { publicKey } from '../../support/vm/guest.ts'
-import { scenario, shell, startIsolated } from '../../support/vm/host.ts'
+import { bootDisk, startFleet } from '../../support/vm/first-boot.ts'
+import { type Guest, publicKey } from '../../support/vm/guest.ts'
+import { scenario, shell, startIsolated, trace } from '../../support/vm/host.ts'
 import { LEAN_KERNEL } from '../../support/vm/page.ts'
 
-scenario('the first boot asks the metadata service that the image names, which is a mock on loopback', async () => {
+/** Measures the figure in docs/os.md. The delay lets the agent release the memory that its startup needed. */
+async function traceIdleMemory(guest: Guest): Promise<void> {
+  trace('the memory of an idle machine:')
+  await guest.run(`sleep 90; free --mega; grep -E '^(Anon\\w+|Slab|Shmem):' /proc/meminfo
+    ps -eo rss,comm --sort=-rss | head`)
+}
+
+scenario('a machine joins a fleet with the user data of a metadata service, which is a mock on loopback', async () => {
   const directory = tempDir()
   const config = { kernelArguments: LEAN_KERNEL, metadataService: { type: 'openstack', url: 'http://10.0.2.2:8001' } }
   writeFileSync(join(directory, 'image.yaml'), JSON.stringify(config))
@@ -19,8 +26,12 @@ scenario('the first boot asks the metadata service that the image names, which i
     join(documents, 'meta_data.json'),
     JSON.stringify({ hostname: 'cloudy', public_keys: { a: await publicKey() } }),
   )
-  writeFileSync(join(documents, 'user_data'), '#cloud-config\nwrite_files: [{path: /etc/greeting, content: hello}]\n')
+  const fleet = await startFleet()
+  const files = 'write_files: [{path: /etc/greeting, content: hello}]\n'
+  writeFileSync(join(documents, 'user_data'), fleet.cloudConfig + files)
   await startIsolated(`python3 -m http.server 8001 --bind 127.0.0.1 --directory ${directory}/www`)
   const guest = await bootDisk(`format=qcow2,file=${directory}/flotilla-os-1.0.qcow2`)
   assert.is(await guest.run('hostname; cat /etc/greeting'), 'cloudy\nhello')
+  await fleet.waitForMachine(guest, 'cloudy')
+  await traceIdleMemory(guest)
 })
