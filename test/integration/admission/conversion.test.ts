@@ -98,6 +98,17 @@ test('after the storage version changes, a deletion keeps the content and a rewr
   assert.equal([apiVersion, spec.shade], [`${group}/v1beta1`, 'red'])
 })
 
+test('revisions are shown and restored in the requested version', async () => {
+  const group = 'history.example.com'
+  const [current, beta] = await define(group)
+  await kinds.made(current, cronTab(group, 'a', { color: 'red' }))
+  await patch(`${beta}/a`, { spec: { shade: 'blue' } })
+  assert.is((await get(`${beta}/a/revisions`)).revisions[0].summary, 'spec.shade red → blue')
+  await api.ask('DELETE', `${beta}/a`)
+  await api.ask('POST', `${beta}/a/undo`, { body: { to: 1 } })
+  assert.is((await get(`${current}/a`)).spec.color, 'red')
+})
+
 test('with a broken webhook, only requests that need a conversion fail', async () => {
   const group = 'broken.example.com'
   const [current, beta] = await define(group)

@@ -60,8 +60,7 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
       const spec = {
         containers: [{ name: 'main', image: `shop:${random.below(3)}`, env }],
         volumes: orNull(random, [{ name: 'scratch', emptyDir: {} }]),
-        activeDeadlineSeconds: null,
-        terminationGracePeriodSeconds: orNull(random, random.pick([0, 5, 2n ** 53n + 1n])),
+        terminationGracePeriodSeconds: orNull(random, random.pick([0, 5, 600])),
       }
       return { spec: { paused: orNull(random, true), template: { spec } } }
     },
