@@ -100,6 +100,13 @@ test('a download restarts if the server does not support ranges', async () => {
   assert.equal(readFileSync(await fetchIt()), FILE)
 })
 
+test('a download completes if the server closes the connection before the body is read', async () => {
+  // The body fills the client's buffer exactly, so the connection ends while its HTTP parser is paused.
+  const body = FILE.subarray(0, 65_536)
+  answer = (_, response) => response.writeHead(200, { connection: 'close', 'content-length': body.length }).end(body)
+  assert.equal(readFileSync(await fetchIt({ digest: '' })), body)
+})
+
 const redirect =
   (location: string): Answer =>
   (_, response) =>
