@@ -1,5 +1,14 @@
 /** The report about the whole fleet: finds the objects that may be unhealthy, and assesses their top-level owners. */
-import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Service, Unit, UpdatePolicy } from '../../crds/index.ts'
+import {
+  CronJob,
+  Machine,
+  PersistentVolume,
+  PersistentVolumeClaim,
+  Pod,
+  Service,
+  Unit,
+  UpdatePolicy,
+} from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import * as network from '../../crds/kubernetes/network.ts'
 import { type Assessment, CONTROL_PLANE, type FleetReport, type Notice } from '../../lib/diagnosis/report.ts'
@@ -65,7 +74,7 @@ async function findCandidates(view: View): Promise<Subject[]> {
   add((await findSuspectVolumes(view)).map((volume) => claimOf(volume, view) ?? volume))
   for (const kind of [PersistentVolumeClaim, Unit, ...WORKLOADS, Pod])
     await forEachSliced(await view.suspects(kind), (suspect) => add([topOwnerOf(suspect, view)]))
-  for (const kind of [UpdatePolicy, Service, network.Ingress]) add(view.list(kind))
+  for (const kind of [UpdatePolicy, CronJob, Service, network.Ingress]) add(view.list(kind))
   const ranks = new Map(CHECKED_KINDS.map(({ kind }, rank) => [kind, rank]))
   const keyOf = ({ metadata }: Subject) => `${metadata.namespace}/${metadata.name}`
   return [...found.values()].sort(

@@ -26,6 +26,8 @@ export class ObjectIndex {
   readonly groups = new Map<string, Set<string>>()
   usedAtMs = 0
   readonly #memberships = new Map<string, readonly string[]>()
+  /** The versions that are already grouped, so that a rescan parses only what has changed. */
+  readonly #seen = new WeakSet<Handle>()
   readonly #source: ObjectSource
   readonly #kind: Kind
   readonly #grouping: Grouping
@@ -67,7 +69,9 @@ export class ObjectIndex {
 
   #update(key: string): void {
     const handle = this.#source.find(this.#kind, key)
+    if (handle && this.#seen.has(handle)) return
     const groups = handle ? this.#grouping(handle, this.#source, this.#kind) : []
+    if (handle) this.#seen.add(handle)
     for (const group of this.#memberships.get(key) ?? []) {
       const members = this.groups.get(group)
       if (members?.delete(key) && members.size === 0) this.groups.delete(group)

@@ -2,6 +2,7 @@
  * Reads the log lines and the change behind a cause. Clients do this with their own credentials, so the API server
  * authorizes it like any other read. Runs in browsers too.
  */
+import { type History, REVISIONS } from '../history/api.ts'
 import type { Cause, ObjectRef } from './report.ts'
 
 export interface RecentChange {
@@ -19,11 +20,6 @@ export interface Evidence {
   readonly log: readonly string[]
   /** The latest change that a user made to the cause's inputs. */
   readonly change?: RecentChange | undefined
-}
-
-interface History {
-  readonly undoTo?: number
-  readonly revisions: readonly (Omit<RecentChange, 'object' | 'canUndo'> & { readonly automatic?: true })[]
 }
 
 type ReadText = (path: string) => Promise<string>
@@ -60,7 +56,7 @@ function unitMessage(entry: string): string[] {
 }
 
 async function readLastChange(object: ObjectRef, readText: ReadText): Promise<RecentChange | undefined> {
-  const { revisions, undoTo } = JSON.parse(await readText(`${pathOf(object)}/revisions?limit=3`)) as History
+  const { revisions, undoTo } = JSON.parse(await readText(`${pathOf(object)}/${REVISIONS}?limit=3`)) as History
   const revision = revisions.find(({ automatic }) => !automatic)
   if (revision === undefined) return undefined
   const { action, user, time, summary } = revision

@@ -6,7 +6,7 @@ import { formatCause, formatEvidence, readEvidence, readFleetReport } from '../c
 import type { Session } from '../client/session.ts'
 import { type Paint, printable } from '../terminal/output.ts'
 import { toJsonText } from './assessment-text.ts'
-import { type InactivePolicy, inactivePolicies } from './inactive-policies.ts'
+import type { InactivePolicy } from './inactive-policies.ts'
 
 interface FleetOptions {
   readonly isJson: boolean
@@ -39,11 +39,22 @@ const MAX_NAMED = 5
 /** Returns whether there is a problem. */
 export async function fleetStatus(session: Session, { isJson, isAll, lines }: FleetOptions): Promise<boolean> {
   const { api, out, signal } = session
+  const versionRead = api.request('GET', '/version', { signal })
   const [version, report, inactive] = await Promise.all([
-    api.request('GET', '/version', { signal }),
+    versionRead,
     readFleetReport(session),
-    inactivePolicies(session),
+    // Loading the schemas is slow, so it happens while the server works on the report.
+    versionRead.then(async () => (await import('./inactive-policies.ts')).inactivePolicies(session)),
   ])
+  // An empty report would pass for a healthy fleet.
+  const { notChecked, counts, problemCount } = report
+  const isBlind = ['Machine', 'Unit', ...Object.keys(counts)].every(
+    (kind) => notChecked.includes(kind) && !counts[kind],
+  )
+  if (isBlind && problemCount === 0)
+    throw new Error(
+      'nothing was checked, because you may not list any machine, unit or workload; ask for the role "view"',
+    )
   const roots = groupByCause(report.problems).slice(0, MAX_SHOWN)
   const evidence = new Map(
     await Promise.all(roots.map(async ([root]) => [root, await readEvidence(session, root.cause, lines)] as const)),

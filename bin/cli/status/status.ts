@@ -1,5 +1,5 @@
 /** `flotilla status`: the fleet's problems, units in the style of `systemctl status`, or the health of other objects. */
-import type { Selector } from '../../../crds/kind/label-selector.ts'
+import { NONE, selectorText } from '../../../crds/kubernetes/shared/columns.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
@@ -83,21 +83,10 @@ async function showObject(session: Session, target: Reference | ObjectRef, optio
   const evidence = assessment.cause && (await readEvidence(session, assessment.cause, options.lines))
   if (options.output === undefined) {
     await out.line(assessmentLines(assessment, evidence, out.paint).join('\n'))
-    const labelSelector = selectorText((object?.spec as { selector?: Selector } | undefined)?.selector)
-    if (labelSelector) await printPods(session, { namespace, labelSelector }, options.all)
+    const labelSelector = selectorText((object?.spec as { selector?: unknown } | undefined)?.selector)
+    if (labelSelector !== NONE) await printPods(session, { namespace, labelSelector }, options.all)
   }
   return { json: { ...assessment, ...evidence }, isActive: assessment.health === 'healthy' }
-}
-
-/** Services and ReplicationControllers have a plain map of labels. */
-function selectorText(selector: Selector = {}): string {
-  const isPlain = Object.values(selector).every((value) => typeof value === 'string')
-  const { matchLabels = {}, matchExpressions = [] } = isPlain ? { matchLabels: selector } : selector
-  const expressions = matchExpressions.map(({ key, operator, values }) => {
-    if (operator.endsWith('In')) return `${key} ${operator.toLowerCase()} (${values?.join(',')})`
-    return operator === 'Exists' ? key : `!${key}`
-  })
-  return [...Object.entries(matchLabels).map((label) => label.join('=')), ...expressions].join(',')
 }
 
 async function printPods({ api, out, signal }: Session, selection: Selection, isAll: boolean): Promise<void> {

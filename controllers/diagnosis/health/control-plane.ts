@@ -77,7 +77,10 @@ function checkLeader(view: View): Result | undefined {
     return { ...result, failures: [{ reason: 'NoLeader', message, since: renewTime ?? undefined }] }
   }
   if (lease === undefined) return failure('no leader has been elected')
-  if (!holderIdentity) return failure('the last leader stopped')
+  if (!holderIdentity) {
+    const isHandover = renewTime && !view.isOlder(renewTime, ELECTION_GRACE_MS)
+    return isHandover ? { ...result, verdict: 'is being elected', failures: [] } : failure('the last leader stopped')
+  }
   const durationMs = Math.min((leaseDurationSeconds ?? 0) * 1_000, MAX_RENEWAL_GAP_MS) + ELECTION_GRACE_MS
   if (Math.abs(view.now.getTime() - Date.parse(renewTime ?? '')) <= durationMs) return { ...result, failures: [] }
   const renewal = `last renewed it at ${renewTime ?? 'no known time'}, and it is ${view.now.toISOString()} here`
@@ -116,8 +119,7 @@ function checkCertificates(servers: readonly ServerStatus[], nowMs: number): Res
       return [{ reason, message: `${file} of server ${name} ${when}` }]
     }),
   )
-  const next =
-    'for ca.crt: flotilla authority rotate; for other files, look for renewal errors in the log of the server'
+  const next = 'restart that server, which renews its certificates, and check its log for renewal errors'
   return { verdict: 'are valid', failures, next }
 }
 

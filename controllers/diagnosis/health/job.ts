@@ -64,6 +64,9 @@ export async function assessCronJob(cronJob: Readonly<CronJob>, view: View): Pro
     const because = [`job/${job.metadata.name} ${run.verdict}`, ...run.because.map((line) => `  ${line}`)]
     return { ...run, object: refOf(cronJob), verdict: 'has a failed run', because }
   }
+  // Errors up to the end of the last run's minute may have been retried successfully.
+  const blocked = await findCreateFailure(cronJob, view, Date.parse(status?.lastScheduleTime ?? '') + 59_000 || 0)
+  if (blocked) return assessPlainly(cronJob, 'cannot create its Job', blocked)
   const last = status?.lastSuccessfulTime
   return assessPlainly(cronJob, last ? `last succeeded at ${last}` : 'has not completed a run yet', HEALTHY)
 }

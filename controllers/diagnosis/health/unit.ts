@@ -28,6 +28,9 @@ import { judgeHost } from './machine.ts'
 import { RECOVERY_MS, readinessGraceMs } from './pod.ts'
 import { diagnoseScheduling, judgeUnscheduled } from './scheduling.ts'
 
+/** At least 10 s. Such a unit may run periodically; if it fails instead, that shows while it waits for its restart. */
+const SLOW_RESTART = /^RestartSec=(?:\d{2,9}s?|\d{1,9} ?(?:m|min|h|d))$/m
+
 export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Assessment> {
   const name = unit.spec.machineName
   const machine = name ? view.get<Machine>(Machine, undefined, name) : undefined
@@ -67,7 +70,9 @@ async function judgeSet(set: Readonly<Unit>, view: View): Promise<Judgement> {
   if (set.status?.observedGeneration !== set.metadata.generation) return PROGRESSING
   const instances = await suspectsOwnedBy<Unit>(set, Unit, view)
   const parts = instances.map((instance) => judgeDeletion(instance, view) ?? judgeOne(instance, view))
-  const failure = firstFailure(parts)
+  // If an updated instance had failed, the set would report that. These are about to be replaced.
+  const isReplacing = rollout.reason === 'RollingOut'
+  const failure = firstFailure(parts.filter(({ cause }) => !(isReplacing && cause?.reason === 'Failed')))
   if (failure) return failure
   if (rollout.reason === 'Held') return HEALTHY
   // The set reports a failed instance before that instance's grace period has ended.
@@ -138,7 +143,7 @@ function judgeStopped(unit: Readonly<Unit>, { message, lastTransitionTime }: Con
 function judgeRunning(unit: Readonly<Unit>, { lastTransitionTime: since }: Condition, view: View): Judgement {
   const { spec, status } = unit
   const restarts = status?.systemd?.restarts ?? 0
-  if (restarts >= LOOP_RESTARTS && !view.isOlder(since, RECOVERY_MS))
+  if (restarts >= LOOP_RESTARTS && !SLOW_RESTART.test(spec.content) && !view.isOlder(since, RECOVERY_MS))
     return failedWithLog(
       unit,
       'CrashLoop',

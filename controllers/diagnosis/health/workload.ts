@@ -119,11 +119,12 @@ function isSuperseded(pod: Readonly<Pod>, workload: Workload, isAdvancing: boole
 }
 
 /** Only ReplicaSets have a condition for this. */
-export async function findCreateFailure(owner: Subject, view: View): Promise<Judgement | undefined> {
+export async function findCreateFailure(owner: Subject, view: View, afterMs = 0): Promise<Judgement | undefined> {
   const message = await view.warning(
     owner,
     ({ reason, firstTimestamp, lastTimestamp }) =>
       reason === 'FailedCreate' &&
+      Date.parse(lastTimestamp ?? '') > afterMs &&
       view.isOlder(firstTimestamp, APPLY_GRACE_MS) &&
       !view.isOlder(lastTimestamp, REJECTION_WINDOW_MS),
   )
