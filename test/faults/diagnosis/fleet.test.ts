@@ -1,0 +1,215 @@
+// deadline: 900 s
+/** Faults in a fleet of three machines with systemd, Docker and HAProxy. The phases build on each other's fleet. */
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { PersistentVolumeClaim } from '../../../crds/index.ts'
+import { formatRef } from '../../../lib/diagnosis/report.ts'
+import { DOCKER_SOCKET, openEngine } from '../../../node-agent/pods/engine.ts'
+import { runCommand } from '../../integration/cli/run.ts'
+import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../../support/lab/lab-faults.ts'
+import { findInitPid } from '../../support/lab/traces.ts'
+import { importBusybox } from '../../support/pods/dockerd.ts'
+import { flotilla, type Product, startProduct } from '../../support/product.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { removeTree, tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+import {
+  claim,
+  deployment,
+  ingress,
+  jobSpec,
+  listOf,
+  type Manifest,
+  manifest,
+  podSpec,
+  service,
+  serviceUnit,
+  workload,
+} from '../../support/workload-objects.ts'
+import { type Expectation, expectFault, readStatus } from './check.ts'
+import { FAST_PROBE, SERVE, WORKLOAD_FAULTS } from './workload-faults.ts'
+
+const test = suiteOf('diagnosis of a fleet', { needs: [...FAULT_REQUIREMENTS, 'docker', 'haproxy'] })
+const MACHINES = ['m1', 'm2', 'm3']
+let product: Product
+let faults: LabFaults
+
+const on = (machine: string) => ({ nodeSelector: { 'kubernetes.io/hostname': machine } })
+const run = (args: readonly string[], stdin = '') => runCommand(args, { kubeconfig: product.kubeconfig, stdin })
+
+async function apply(objects: readonly Manifest[]): Promise<void> {
+  const { code, stderr } = await run(['apply', '-f', '-'], listOf(objects))
+  assert.is(code, 0, stderr)
+}
+
+const settings = (mode: string) => manifest('v1', 'ConfigMap', 'settings', { data: { mode } })
+const shop = (version: string) =>
+  deployment('shop', podSpec(SERVE, { readinessProbe: FAST_PROBE, env: [{ name: 'V', value: version }] }), {
+    replicas: 2,
+  })
+
+function healthyObjects(version: string): Manifest[] {
+  const env = [{ name: 'V', value: version }]
+  const volumes = [{ name: 'v', persistentVolumeClaim: { claimName: 'data' } }]
+  return [
+    shop(version),
+    service('shop'),
+    ingress('shop', 'shop'),
+    claim('data'),
+    claim('unused'),
+    workload(
+      'StatefulSet',
+      'db',
+      podSpec(undefined, { env, volumeMounts: [{ name: 'v', mountPath: '/v' }] }, { volumes, ...on('m1') }),
+    ),
+    workload('DaemonSet', 'logger', podSpec(undefined, { env }, on('m3'))),
+    deployment('idle', podSpec(), { replicas: 0 }),
+    service('idle'),
+    manifest('batch/v1', 'Job', `migrate-${version}`, { spec: jobSpec(podSpec('true')) }),
+    serviceUnit('api@.service', `Environment=V=${version}\nExecStart=/bin/sleep infinity`, { replicas: 3 }),
+    serviceUnit('setup.service', `Type=oneshot\nExecStart=/bin/echo ${version}`),
+    serviceUnit('stopped.service', 'ExecStart=/bin/false', { desiredState: 'inactive' }),
+  ]
+}
+
+/** Polls until nothing is in progress, and fails if any poll has reported a problem. */
+async function settleWithoutProblems(): Promise<void> {
+  const reported = new Set<string>()
+  let hasProgressed = false
+  const isSettled = async () => {
+    const { problems, progressing } = await readStatus(product)
+    for (const { object, cause } of problems) reported.add(`${formatRef(object)}: ${cause.message}`)
+    hasProgressed ||= progressing.length > 0
+    return (
+      reported.size > 0 || (hasProgressed && progressing.length === 0) || Promise.reject(JSON.stringify(progressing))
+    )
+  }
+  await until(isSettled, { what: 'the fleet to settle', timeoutMs: 30_000 })
+  assert.equal([...reported], [])
+}
+
+test.before(async () => {
+  // With the default lease, the load of the crashing containers could pass for a lost machine.
+  product = await startProduct(['up', '--machines', String(MACHINES.length), '--lease-duration', '20s'], {
+    timeoutMs: 120_000,
+  })
+  faults = labFaults(product)
+  await Promise.all(
+    MACHINES.map(async (machine) => {
+      const engine = await openEngine(`/proc/${await findInitPid(product.dataDir, machine)}/root${DOCKER_SOCKET}`)
+      await importBusybox(engine, join(tempDir(), 'busybox'))
+    }),
+  )
+})
+test.after(async () => {
+  await faults?.restore()
+  await product?.stop()
+  if (product) removeTree(product.dataDir)
+})
+
+test('a healthy fleet reports no problem while it starts its workloads and rolls them out', async () => {
+  for (const version of ['1', '2']) {
+    await apply(healthyObjects(version))
+    await settleWithoutProblems()
+  }
+  const { code, stdout } = await flotilla(['status', '--check'], product)
+  assert.is(code, 0, stdout)
+  assert.match(stdout, 'no problems found')
+  const named = await run(['status', 'deployment/shop', 'statefulset/default/db', 'ingress/shop'])
+  assert.is(named.code, 0, named.stdout)
+  assert.match(named.stdout, /^deployment\/shop has 2 of 2 pods available\n\nNAME .*NODE\nshop-/)
+})
+
+/** Waits for all faults at once, so that one that is missed costs one timeout and fails only its own test. */
+async function inject(): Promise<void> {
+  await apply(WORKLOAD_FAULTS.flatMap(({ objects }) => objects))
+  const areListed = async () => {
+    const listed = new Set((await readStatus(product)).problems.map(({ object }) => formatRef(object)))
+    return WORKLOAD_FAULTS.every(({ object }) => listed.has(object))
+  }
+  await until(areListed, { what: 'every fault', timeoutMs: 30_000 }).catch(() => undefined)
+}
+
+let injecting: Promise<void> | undefined
+const injectAll = () => (injecting ??= inject())
+
+for (const fault of WORKLOAD_FAULTS)
+  test(fault.title, async () => {
+    await injectAll()
+    await expectFault(product, fault, 4_000)
+  })
+
+test('only the faulty objects are listed, and problems with one cause are printed together', async () => {
+  await injectAll()
+  const expected = new Set(WORKLOAD_FAULTS.map(({ object }) => object))
+  const others = (await readStatus(product)).problems.filter(({ object }) => !expected.has(formatRef(object)))
+  assert.equal(others, [])
+  const { code, stdout } = await flotilla(['status', '--check', '--all'], product)
+  assert.is(code, 1)
+  assert.match(stdout, 'also affects service/default/crash, ingress/default/crash')
+  await run(['delete', '-f', '-'], listOf(WORKLOAD_FAULTS.flatMap(({ objects }) => objects)))
+})
+
+const expect = (object: string, reason: string, ...says: Expectation['says']) =>
+  expectFault(product, { object, reason, says }, 20_000)
+
+test('a bad rollout and a bad ConfigMap are traced to their edits', async () => {
+  const reader = podSpec(
+    'while grep -q fast /v/mode; do sleep 1; done; echo unknown mode; exit 1',
+    {
+      volumeMounts: [{ name: 'v', mountPath: '/v' }],
+    },
+    { volumes: [{ name: 'v', configMap: { name: 'settings' } }] },
+  )
+  await apply([settings('fast'), deployment('reader', reader)])
+  await until(async () => (await run(['status', 'deployment/reader'])).code === 0, {
+    what: 'reader',
+    timeoutMs: 20_000,
+  })
+  await apply([settings('quick'), deployment('shop', podSpec('echo new bug; exit 11'), { replicas: 2 })])
+  await expect(
+    'deployment/default/shop',
+    'CrashLoopBackOff',
+    /failing rollout/,
+    /\| new bug/,
+    /shop edited by admin .*command/,
+    /flotilla undo deployment\/default\/shop/,
+  )
+  await expect(
+    'deployment/default/reader',
+    'CrashLoopBackOff',
+    /\| unknown mode/,
+    /configmap\/default\/settings edited by admin/,
+  )
+  // The old pods still serve.
+  assert.is((await run(['status', '--check', 'service/shop'])).code, 0)
+  await run(['delete', 'deployment', 'reader', 'shop'])
+})
+
+test('a unit is stopped on its machine, and a static manifest is invalid', async () => {
+  await apply([serviceUnit('pinned.service', 'ExecStart=/bin/sleep infinity', { machineName: 'm1' })])
+  await until(async () => (await run(['status', 'pinned'])).code === 0, { what: 'pinned.service', timeoutMs: 10_000 })
+  await faults.inside('m1', 'systemctl stop pinned.service')
+  await faults.inside('m2', 'mkdir -p /etc/flotilla/manifests; echo "kind: [" >/etc/flotilla/manifests/bad.yaml')
+  await expect('unit/pinned.service', 'Stopped', /stopped on the machine/)
+  await expect('machine/m2', 'InvalidManifest', /bad\.yaml/)
+  await faults.inside('m2', 'rm /etc/flotilla/manifests/bad.yaml')
+})
+
+test('a volume loses its directory, a disk fills up, and a machine hangs', async () => {
+  const { spec } = await product.admin.get(PersistentVolumeClaim, 'data', { namespace: 'default' })
+  await faults.inside(
+    'm1',
+    `find /var/lib/flotilla -maxdepth 3 -name ${spec.volumeName} -type d -prune -exec rm -r {} +`,
+  )
+  await run(['delete', 'pod', 'db-0'])
+  await faults.fillDisk('m2')
+  await faults.freeze('m3')
+  await expect('persistentvolumeclaim/default/data', 'DirectoryMissing', /directory is missing on m1/)
+  await expect('statefulset/default/db', 'DirectoryMissing', /directory is missing on m1/)
+  await expect('machine/m2', 'DiskPressure', /eviction threshold/)
+  await expect('machine/m3', 'MachineNotReady', /stopped sending heartbeats/)
+  await expect('daemonset/default/logger', 'MachineNotReady', /machine\/m3: not ready/)
+})
+
+test.run()

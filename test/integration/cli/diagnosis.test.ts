@@ -1,0 +1,167 @@
+/** `flotilla status`, `flotilla why`, the diagnosis API and its metric, with controllers and a machine without an agent. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { renderKubeconfig } from '../../../api-server/auth/kubeconfig.ts'
+import { openApi } from '../../../bin/cli/client/api.ts'
+import { openLocalDiagnosis } from '../../../bin/cli/client/local-diagnosis.ts'
+import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { Lease, Machine, Pod } from '../../../crds/index.ts'
+import type { ApiError } from '../../../lib/client/api-error.ts'
+import { DIAGNOSIS_PATH, type FleetReport, formatRef, type ObjectReport } from '../../../lib/diagnosis/report.ts'
+import { machine } from '../../support/objects.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+import { deployment, inNamespace, listOf, manifest, podSpec, service } from '../../support/workload-objects.ts'
+import { startFleet, type TestFleet } from './fleet.ts'
+import { runCommand } from './run.ts'
+
+const test = suite('diagnosis')
+const RBAC = 'rbac.authorization.k8s.io'
+let fleet: TestFleet
+/** May view only the namespace `team`. */
+let viewer: string
+
+const flotilla = (args: string, kubeconfig = fleet.kubeconfig, stdin = '') =>
+  runCommand(args.split(' '), { kubeconfig, stdin })
+const report = async (kubeconfig?: string) => JSON.parse((await flotilla('status -o json', kubeconfig)).stdout)
+const namesIn = ({ problems }: FleetReport) => problems.map(({ object }) => formatRef(object))
+
+async function withApi<T>(kubeconfig: string, use: (api: ReturnType<typeof openApi>) => Promise<T>): Promise<T> {
+  const api = openApi({ kubeconfig }, {})
+  return await use(api).finally(() => api.close())
+}
+
+async function registerMachine(): Promise<void> {
+  const metadata = { name: 'm1' }
+  const spec = { holderIdentity: 'm1', leaseDurationSeconds: 300 }
+  await fleet.client.create(Lease, { metadata, spec }, { namespace: MACHINE_LEASES })
+  await fleet.client.create(Machine, { metadata })
+  await fleet.client.patch(Machine, 'm1', {
+    type: 'merge',
+    subresource: 'status',
+    body: { status: machine('m1').status },
+  })
+}
+
+/** Reports a crash loop in the agent's place, for each pod of the namespace. */
+async function crash(namespace: string): Promise<void> {
+  const listed = async () => (await fleet.client.list(Pod, { namespace })).items
+  await until(async () => (await listed()).length === 2, { what: `the pods of ${namespace}` })
+  const state = { waiting: { reason: 'CrashLoopBackOff' } }
+  const container = { name: 'app', image: 'i', imageID: '', ready: false, restartCount: 3, state }
+  const status = { phase: 'Running', containerStatuses: [{ ...container, lastState: { terminated: { exitCode: 7 } } }] }
+  for (const { metadata } of await listed())
+    await fleet.client.patch(Pod, metadata.name, { namespace, type: 'merge', subresource: 'status', body: { status } })
+}
+
+async function setUp(): Promise<void> {
+  fleet = await startFleet()
+  await fleet.startControllers()
+  await registerMachine()
+  await until(async () => (await flotilla('status --check')).code === 0, { what: 'a healthy fleet' })
+  const shop = deployment('shop', podSpec(undefined, {}, { nodeName: 'm1' }), { replicas: 2 })
+  const binding = manifest(`${RBAC}/v1`, 'RoleBinding', 'view', {
+    roleRef: { apiGroup: RBAC, kind: 'ClusterRole', name: 'view' },
+    subjects: [{ apiGroup: RBAC, kind: 'User', name: 'ann' }],
+  })
+  const objects = [
+    shop,
+    manifest('v1', 'Namespace', 'team', {}),
+    ...[shop, service('shop'), binding].map((one) => inNamespace('team', one)),
+  ]
+  assert.is((await flotilla('apply -f -', fleet.kubeconfig, listOf(objects))).stderr, '')
+  await Promise.all([crash('default'), crash('team')])
+  const { url: server, pki } = fleet.server
+  viewer = join(tempDir(), 'kubeconfig')
+  const pair = await pki.issueClient({ commonName: 'ann' })
+  writeFileSync(viewer, renderKubeconfig({ server, user: 'ann', caCertificate: pki.caCertificate, ...pair }))
+  await until(async () => (await report()).problems.length === 3, { what: 'the problems' })
+}
+
+test.before(setUp)
+test.after(() => fleet.close())
+
+test('status groups pods by their Deployment, and only --check fails', async () => {
+  const { code, stdout } = await flotilla('status')
+  assert.is(code, 0)
+  assert.match(stdout, /^deployment\/team\/shop has 0 of 2 pods available\n {2}pod\/team\/shop-\S+ on m1: .*code 7/m)
+  assert.match(stdout, '  also affects service/team/shop\n  flotilla why deployment/team/shop\n')
+  assert.is((await flotilla('status --check')).code, 1)
+  const { problems, trouble } = await report()
+  assert.equal([problems[0].affected, problems[0].cause.exitCode], [2, 7])
+  assert.equal(Object.keys(trouble[0]), ['object', 'text', 'look'])
+})
+
+test('status and why take any workload', async () => {
+  const status = await flotilla('status deploy/team/shop')
+  assert.is(status.code, 3)
+  assert.match(status.stdout, /\nNAME .*\nshop-.*CrashLoopBackOff/)
+  assert.equal(
+    [(await flotilla('status --check deploy/shop')).code, (await flotilla('status --check ma/m1')).code],
+    [1, 0],
+  )
+  assert.match((await flotilla('why deployment/shop')).stdout, /\nCause\n {2}pod\/default\/shop-.*exited with code 7/)
+  assert.is(JSON.parse((await flotilla('why service/team/shop -o json')).stdout).cause.reason, 'CrashLoopBackOff')
+  assert.match((await flotilla('why namespace/team')).stdout, /^namespace\/team exists/)
+  assert.match((await flotilla('why controlplane/leader')).stdout, /^controlplane\/leader is test/)
+  assert.match((await flotilla('why controlplane/weather')).stderr, /checks that you may see: store, leader, disk/)
+  assert.match((await flotilla('why deployment/none')).stderr, /"none" not found/)
+})
+
+test('a user sees only what they may read', async () => {
+  const own = await report(viewer)
+  assert.equal(namesIn(own), ['deployment/team/shop', 'service/team/shop'])
+  assert.equal([own.machines.total, own.counts.Pod], [0, 2])
+  assert.ok(['ControlPlane', 'Machine', 'Deployment'].every((kind) => own.notChecked.includes(kind)))
+  assert.match((await flotilla('why deployment/team/shop', viewer)).stdout, 'exited with code 7')
+  const objects = ['shop', 'none'].map((name) => ({ kind: 'Deployment', namespace: 'default', name }))
+  const body = { objects: [...objects, { kind: 'ControlPlane', name: 'disk' }] }
+  const { value } = await withApi(viewer, (api) => api.request('POST', DIAGNOSIS_PATH, { body }))
+  assert.equal(
+    (value as ObjectReport).assessments.map(({ cause }) => cause?.reason),
+    ['Forbidden', 'Forbidden', 'NotFound'],
+  )
+})
+
+test('a user who may read nothing gets an error instead of a healthy report', async () => {
+  const { url: server, pki } = fleet.server
+  const [kubeconfig, pair] = [join(tempDir(), 'kubeconfig'), await pki.issueClient({ commonName: 'nobody' })]
+  writeFileSync(kubeconfig, renderKubeconfig({ server, user: 'nobody', caCertificate: pki.caCertificate, ...pair }))
+  const { code, stderr } = await flotilla('status --check', kubeconfig)
+  assert.is(code, 1)
+  assert.match(stderr, 'nothing was checked')
+})
+
+test('a bad query is rejected, and so is an anonymous one', async () => {
+  const codeOf = (kubeconfig: string, method: 'GET' | 'POST' | 'PUT', options: object = {}) =>
+    withApi(kubeconfig, (api) => api.request(method, DIAGNOSIS_PATH, options)).catch((error: ApiError) => error.code)
+  assert.is(await codeOf(viewer, 'POST', { body: { objects: [{ kind: 'Pod' }] } }), 400)
+  assert.is(await codeOf(viewer, 'GET', { query: { limit: '-1' } }), 400)
+  assert.is(await codeOf(viewer, 'PUT', { body: {} }), 405)
+  const anonymous = join(tempDir(), 'kubeconfig')
+  const { url: server, pki } = fleet.server
+  writeFileSync(anonymous, renderKubeconfig({ server, user: 'none', caCertificate: pki.caCertificate, token: '' }))
+  assert.is(await codeOf(anonymous, 'GET'), 401)
+})
+
+test('the metric counts the problems by kind', async () => {
+  const text = await withApi(fleet.kubeconfig, async (api) => {
+    const chunks: Uint8Array[] = []
+    for await (const chunk of await api.stream('/metrics', { silenceMs: 0 })) chunks.push(chunk)
+    return Buffer.concat(chunks).toString()
+  })
+  for (const sample of ['{kind="Deployment"} 2', '{kind="Service"} 1', '{kind="Unit"} 0'])
+    assert.match(text, `\nflotilla_problems${sample}\n`)
+})
+
+test('the CLI finds the same problems by itself, as it must with an older server', async () => {
+  const local = await withApi(fleet.kubeconfig, async (api) => {
+    const [diagnostician, user] = await openLocalDiagnosis({ api, signal: new AbortController().signal }, [])
+    return diagnostician.fleet(user)
+  })
+  assert.equal(namesIn(local), namesIn(await report()))
+})
+
+test.run()
