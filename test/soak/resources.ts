@@ -1,0 +1,44 @@
+/** Measures memory, file descriptors, mounts and firewall rules from outside the hosts, so a frozen one cannot block it. */
+import { readdir } from 'node:fs/promises'
+import { runOrThrow } from '../../lib/os/command.ts'
+import type { Sample } from './evidence.ts'
+import type { Fleet } from './fleet.ts'
+import { findDaemons, readProc } from './processes.ts'
+import { nowS } from './records.ts'
+import { MACHINES } from './schedule.ts'
+
+const ROLES = ['server', 'controllers', 'agent', 'names']
+const LIST_RULES = 'nft list ruleset 2>/dev/null; iptables-legacy-save 2>/dev/null; true'
+
+export async function sampleProcesses({ lab }: Fleet): Promise<Sample[]> {
+  const samples: Sample[] = []
+  for (const { host, role, pid } of findDaemons(lab).filter(({ role }) => ROLES.includes(role))) {
+    const kibibytes = /^VmRSS:\s+(\d+)/m.exec(readProc(pid, 'status'))?.[1]
+    const descriptors = await readdir(`/proc/${pid}/fd`).catch(() => undefined)
+    if (kibibytes === undefined || descriptors === undefined) continue
+    const of = { owner: `${role} ${pid} on ${host}`, atS: nowS() }
+    samples.push({ ...of, resource: 'MiB', value: Math.round(Number(kibibytes) / 1024) })
+    samples.push({ ...of, resource: 'file descriptors', value: descriptors.length })
+  }
+  return samples
+}
+
+/** Sums over the machines, because pods move between them. Returns nothing while one is off. */
+export async function sampleMachines({ host }: Fleet): Promise<Sample[]> {
+  let [mounts, rules] = ['', '']
+  for (const name of MACHINES) {
+    const pid = host(name).pid()
+    if (pid === undefined) return []
+    const listed = await runOrThrow('nsenter', [`--target=${pid}`, '--net', 'sh', '-c', LIST_RULES]).catch(() => '')
+    if (listed === '') return []
+    mounts += readProc(pid, 'mountinfo')
+    rules += listed
+  }
+  const of = { owner: 'the machines', atS: nowS() }
+  // nft prints the elements of a set on shared lines, separated by commas.
+  const count = (text: string, separator: RegExp) => text.split(separator).filter((part) => part.trim() !== '').length
+  return [
+    { ...of, resource: 'mounts', value: count(mounts, /\n/) },
+    { ...of, resource: 'firewall rules', value: count(rules, /[\n,]/) },
+  ]
+}
