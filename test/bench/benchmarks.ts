@@ -3,6 +3,7 @@ import { changeCost } from './change-cost.ts'
 import { console } from './console.ts'
 import { controlPlane } from './control-plane.ts'
 import { creates } from './creates.ts'
+import { diagnosis } from './diagnosis.ts'
 import { etcdV2 } from './etcd-v2.ts'
 import { failover } from './failover.ts'
 import { fleet } from './fleet.ts'
@@ -41,6 +42,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   fleet,
   changeCost,
   controlPlane,
+  diagnosis,
   console,
   journal,
   memory,
