@@ -8,6 +8,10 @@ import { build } from 'esbuild'
 
 const PAGE = 'bin/console/page'
 
+const ICON = `data:image/svg+xml,${encodeURIComponent(
+  '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 24 24"><path fill="#2f7fd6" d="M13 1v15H3zM15 6l6 10h-6zM1 18h22l-4 5H5z"/></svg>',
+)}`
+
 const document = (title, { script, style, imports }) => `<!doctype html>
 <html lang="en">
 <head>
@@ -15,7 +19,7 @@ const document = (title, { script, style, imports }) => `<!doctype html>
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark">
 <title>${title}</title>
-<link rel="icon" href="data:,">
+<link rel="icon" href="${ICON}">
 <link rel="stylesheet" href="/assets/${style}">
 ${imports.map((path) => `<link rel="modulepreload" href="/assets/${path}">\n`).join('')}<script type="module" src="/assets/${script}"></script>
 </head>

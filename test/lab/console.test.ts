@@ -1,12 +1,12 @@
 // deadline: 180 s
 /** Common console tasks in a real browser against real machines, and an accessibility check of every view. */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Browser, Page } from 'playwright-core'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { openBrowser, type Visit, visit } from '../support/browser.ts'
+import { findViolations, openBrowser, type Visit, visit } from '../support/browser.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
@@ -75,8 +75,11 @@ const machineOf = async (unit: string) => (await product.admin.get(Unit, unit)).
 test('the overview shows a failed unit and links to its log', async () => {
   await open('/')
   const line = page.getByRole('listitem').filter({ hasText: 'broken.service' }).first()
-  await see(/broken\.service failed on m\d/)
+  await see(/broken\.service .*failed/, line)
   await see(/address in use/, line)
+  const card = page.getByRole('article', { name: await machineOf('broken.service') })
+  await card.getByRole('link', { name: /broken\.service.*failed/ }).waitFor()
+  await card.getByRole('img', { name: /^Memory: \d+ % used/ }).waitFor({ timeout: 40_000 })
   await saveScreenshot('overview')
   await line.getByRole('link', { name: /Log/ }).click()
   await see(/bind: address in use/, page.getByRole('region', { name: 'Log of broken.service' }))
@@ -88,7 +91,7 @@ test('a failed unit can be restarted', async () => {
   await confirm('Restart broken.service')
   await see('running')
   await page.getByRole('link', { name: 'Overview' }).click()
-  await see(/admin restarted broken\.service/)
+  await see(/admin restarted Unit broken\.service/)
 })
 
 test('a log follows its unit to another machine during a drain', async () => {
@@ -97,13 +100,13 @@ test('a log follows its unit to another machine during a drain', async () => {
   await log.setViewportSize({ width: 1280, height: 2_400 })
   await open('/units/mover.service', log)
   const lines = log.getByRole('region', { name: 'Log of mover.service' })
-  await see(/count 3/, lines)
+  await see(/count \d/, lines)
   await open(`/machines/${from}`)
   await press('Drain')
   await confirm(`Drain ${from}`)
   await see(/empty/i)
   assert.is.not(await machineOf('mover.service'), from)
-  await see(new RegExp(`${await machineOf('mover.service')}.*count 3`), lines)
+  await see(new RegExp(`${await machineOf('mover.service')}.*count \\d\\d`), lines)
   assert.equal(gaps(await lines.innerText()), [])
   await log.close()
 })
@@ -151,7 +154,40 @@ test('the overview shows who stopped a unit', async () => {
   const { code, stderr } = await flotilla(['stop', 'mover.service'], { kubeconfig })
   assert.is(code, 0, stderr)
   await open('/')
-  await see(/bob stopped mover\.service/)
+  await see(/bob stopped Unit mover\.service/)
+})
+
+test('undo starts a stopped unit again', async () => {
+  await command('stop', 'broken.service')
+  await open('/units/broken.service?show=history')
+  await press('Undo')
+  await see(/spec\.desiredState/, page.getByRole('dialog'))
+  await confirm('Restore revision')
+  await see(/Restored revision \d/)
+  await page.getByRole('link', { name: 'Summary' }).click()
+  await see(/running/, page.getByRole('region', { name: 'Why' }))
+})
+
+test('an unschedulable unit is fixed with the label that the overview suggests', async () => {
+  const content = `${COUNTS}[X-Fleet]\nMachineMetadata=disk=ssd\n`
+  await product.admin.create(Unit, { metadata: { name: 'db.service' }, spec: { content } })
+  await open('/')
+  await page
+    .getByRole('region', { name: 'Problems' })
+    .getByRole('button', { name: /^Label m\d/ })
+    .click()
+  await confirm('Label')
+  await until(() => machineOf('db.service'), { what: 'the unit is scheduled' })
+})
+
+test("a machine's page shows its resource usage and its workloads", async () => {
+  await open(`/machines/${await machineOf('broken.service')}`)
+  await see('broken.service', page.getByRole('region', { name: 'Workloads' }))
+  await page
+    .getByRole('img', { name: /^Memory/ })
+    .locator('canvas')
+    .waitFor()
+  await saveScreenshot('machine')
 })
 
 test('an update can be halted', async () => {
@@ -185,17 +221,6 @@ test('the network view finds the listener on a port', async () => {
   await see(/No machine, unit, pod or Service/)
 })
 
-const AXE = readFileSync(resolve(import.meta.dirname, '../../node_modules/axe-core/axe.min.js'), 'utf8')
-
-/** Serious and critical accessibility violations found by axe-core. */
-async function findViolations(path: string): Promise<string[]> {
-  await page.evaluate(AXE)
-  const found = await page.evaluate(`axe.run(document, { resultTypes: ['violations'] }).then(({ violations }) =>
-    violations.filter(({ impact }) => impact === 'serious' || impact === 'critical')
-      .map(({ id, nodes }) => id + ': ' + nodes[0].html))`)
-  return (found as string[]).map((barrier) => `${path}: ${barrier}`)
-}
-
 const VIEWS = [
   ...['/', '/machines', '/machines/m1', '/units', '/units/web@.service', '/pods', '/updates', '/updates/os'],
   ...[
@@ -213,8 +238,7 @@ test('no view has serious accessibility violations', async () => {
   for (const path of VIEWS) {
     await page.goto(new URL(path, page.url()).href)
     await page.getByRole('heading', { level: 1 }).waitFor()
-    found.push(...(await findViolations(path)))
-    if (path === '/machines/m1') await saveScreenshot('machine')
+    found.push(...(await findViolations(page)))
   }
   assert.equal(found, [])
   assert.equal(opened.complaints, [])

@@ -2,6 +2,8 @@
  * Headless Chromium from Debian. Exceptions, Content-Security-Policy violations and third-party requests are recorded
  * for tests to assert on.
  */
+import { readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { type Browser, chromium, type Page } from 'playwright-core'
 import { commandPath } from './requirements.ts'
 import { TIMEOUT_FACTOR } from './timeouts.ts'
@@ -38,6 +40,16 @@ export async function visit(browser: Browser, link: string, { width = 1280, heig
   await page.goto(link)
   await page.getByRole('heading', { level: 1 }).waitFor()
   return { page, complaints, [Symbol.asyncDispose]: () => context.close() }
+}
+
+/** The serious and critical accessibility violations that axe-core finds in the current view. */
+export async function findViolations(page: Page): Promise<string[]> {
+  if (!(await page.evaluate(`'axe' in window`)))
+    await page.evaluate(readFileSync(resolve(import.meta.dirname, '../../node_modules/axe-core/axe.min.js'), 'utf8'))
+  const found = await page.evaluate(`axe.run(document, { resultTypes: ['violations'] }).then(({ violations }) =>
+    violations.filter(({ impact }) => impact === 'serious' || impact === 'critical')
+      .map(({ id, nodes }) => id + ': ' + nodes[0].html))`)
+  return (found as string[]).map((violation) => `${page.url()}: ${violation}`)
 }
 
 /** Chromium logs every error response, but the page already shows those to the user. */

@@ -1,4 +1,6 @@
 /** URLs of the views. */
+import type { ResourceType } from '../../cli/client/resources.ts'
+import { type KindName, pageKind } from './kinds.ts'
 
 /** `hrefOf('units', 'web@1.service')`, `hrefOf('units', { state: 'failed' })` */
 export function hrefOf(...parts: readonly (string | Readonly<Record<string, string>>)[]): string {
@@ -7,34 +9,31 @@ export function hrefOf(...parts: readonly (string | Readonly<Record<string, stri
   return `/${path.join('/')}${query.size > 0 ? `?${query}` : ''}`
 }
 
-/** Keyed by `units.flotilla.dev`, or `pods` for the core group. */
-const VIEWS: Readonly<Record<string, string>> = {
-  'units.flotilla.dev': 'units',
-  'machines.flotilla.dev': 'machines',
-  'updatepolicies.flotilla.dev': 'updates',
-  pods: 'pods',
-  services: 'network',
+export interface ObjectName {
+  readonly name: string
+  readonly namespace?: string | undefined
 }
 
-export interface Named {
-  readonly metadata: { readonly name: string; readonly namespace?: string | undefined }
+/** `show` selects a tab, such as `history`. */
+export function hrefOfObject(type: KindName, { name, namespace }: ObjectName, show?: string): string {
+  const known = pageKind(type)
+  const inside = namespace && known?.namespaced !== false ? [namespace] : []
+  const at = known?.at ?? ['objects', kindWord({ plural: type.kind.toLowerCase(), group: type.group })]
+  return hrefOf(...at, ...inside, name, show ? { show } : {})
 }
 
-/** Kinds without their own view open in the editor. */
-export function hrefOfObject({ plural, group }: KindName, { metadata }: Named): string {
-  const { name, namespace } = metadata
-  const names = namespace ? [namespace, name] : [name]
-  const kind = kindWord({ plural, group })
-  const view = VIEWS[kind]
-  return view ? hrefOf(view, ...names) : hrefOf('edit', kind, ...names)
+export function hrefOfList(type: ResourceType, namespace?: string): string {
+  const query = namespace && type.namespaced ? { namespace } : {}
+  return hrefOf(...(pageKind(type)?.at ?? ['objects', kindWord(type)]), query)
 }
 
-interface KindName {
-  readonly plural: string
-  /** '' is the core group. */
-  readonly group: string
-}
-
-export function kindWord({ plural, group }: KindName): string {
+/** `units.flotilla.dev`, or `pods` for the core group. */
+export function kindWord({ plural, group }: Pick<ResourceType, 'plural' | 'group'>): string {
   return group === '' ? plural : `${plural}.${group}`
+}
+
+/** Splits the row key `namespace/name` or `name`. */
+export function nameOfKey(key: string): ObjectName {
+  const [first = '', second] = key.split('/')
+  return second === undefined ? { name: first } : { namespace: first, name: second }
 }

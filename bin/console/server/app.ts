@@ -2,6 +2,7 @@
 import { type IncomingMessage, type RequestListener, type Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
+import { DIAGNOSIS_PATH } from '../../../lib/diagnosis/report.ts'
 import { addAssetRoutes } from './assets.ts'
 import { requestedSubprotocols } from './link-sessions.ts'
 import type { Guard } from './origin-guard.ts'
@@ -27,7 +28,7 @@ export interface AppOptions {
   readonly createServer: (listener: RequestListener) => Server
 }
 
-const API_ROOTS = ['/api', '/apis', '/version', '/openapi', '/readyz']
+const API_ROOTS = ['/api', '/apis', '/version', '/openapi', '/readyz', DIAGNOSIS_PATH]
 const MAX_BODY_BYTES = 64 * 1024
 const UPGRADABLE = { config: { acceptsUpgrade: true } }
 
@@ -89,7 +90,8 @@ function addSessionRoutes(app: FastifyInstance, { sessions, upstream }: AppOptio
   app.addContentTypeParser('*', { parseAs: 'string', bodyLimit: MAX_BODY_BYTES }, (_, body, done) => done(null, body))
   app.get('/session', async (request) => {
     const user = await currentUserName(upstream, sessions.find(request))
-    return { mode: sessions.mode, user, server: upstream.server, oidc: sessions.hasOidc }
+    const namespace = user === null ? undefined : upstream.namespace
+    return { mode: sessions.mode, user, server: upstream.server, oidc: sessions.hasOidc, namespace }
   })
   app.post<{ Body: string }>('/session', ({ body }, reply) => sessions.signIn(parseObject(body), reply))
   app.delete('/session', async (request) => {

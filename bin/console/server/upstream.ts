@@ -9,6 +9,8 @@ export interface Upstream {
   readonly server: string
   /** The user name in the kubeconfig. */
   readonly user: string | undefined
+  /** The namespace of the kubeconfig's context. */
+  readonly namespace: string | undefined
   access(): Promise<Access>
   upgradeOptions(): Promise<RequestOptions>
   close(): Promise<void>
@@ -61,6 +63,10 @@ export function createUpstream(source: UpstreamSource): Upstream {
     },
     get user() {
       return current().kubeconfig.getCurrentUser()?.name
+    },
+    get namespace() {
+      const { kubeconfig } = current()
+      return kubeconfig.getContextObject(kubeconfig.getCurrentContext())?.namespace || undefined
     },
     // The watch pool has no idle timeout or connection limit; the browser enforces both.
     access: () => current().credentials.watchAccess(),

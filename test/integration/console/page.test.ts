@@ -8,6 +8,7 @@ import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { readKubeconfigs } from '../../../bin/cli/client/api.ts'
 import { type Console, startConsole } from '../../../bin/console/server/loopback.ts'
 import { versionOfFiles } from '../../../bin/console/server/upstream.ts'
+import { diagnosis } from '../../../bin/daemons/diagnosis.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { connect } from '../../../lib/client/client.ts'
@@ -25,7 +26,7 @@ let browser: Browser
 let opened: Visit
 let page: Page
 
-const startServer = () => startApiServer({ dataDir, listen: '127.0.0.1:0', log: pino({ level: 'silent' }) })
+const startServer = () => startApiServer({ dataDir, listen: '127.0.0.1:0', diagnosis, log: pino({ level: 'silent' }) })
 
 test.before(async () => {
   server = await startServer()
@@ -56,7 +57,13 @@ test.after(async () => {
 const open = (path: string) => page.goto(running.url + path)
 
 test('untrusted content is rendered as text', async () => {
-  for (const path of ['/', '/units', '/units/evil.service', '/edit/units.flotilla.dev/evil.service']) {
+  for (const path of [
+    '/',
+    '/units',
+    '/units/evil.service',
+    '/units/evil.service?show=yaml',
+    '/edit/units.flotilla.dev/evil.service',
+  ]) {
     await open(path)
     await page.getByText('evil.service').first().waitFor()
     assert.is(await page.locator('img').count(), 0, path)

@@ -31,7 +31,7 @@ test('charts without data are omitted', () => {
 
 test('the caption shows the latest sample, or the one under the cursor', () => {
   const texts = (place?: number) => chartsOf(HISTORY).map((chart) => valuesText(chart, HISTORY, place))
-  assert.equal(texts(), ['63 % of 8', '20 of 32 GiB', 'received 1.5 KiB/s, sent 0 B/s'])
+  assert.equal(texts(), ['63 % of 8 cores', '20 of 32 GiB', 'received 1.5 KiB/s, sent 0 B/s'])
   assert.equal(texts(0), ['not measured', 'not measured', 'received 0 B/s, sent 0 B/s'])
 })
 

@@ -1,7 +1,7 @@
 /** Builds a console list from rows as the API's Table would provide them. */
 import { LISTS, type ListName } from '../../../bin/console/page/data/lists.ts'
 import { type Row, Rows } from '../../../bin/console/page/data/rows.ts'
-import type { Source } from '../../../bin/console/page/overview/problems.ts'
+import type { Source } from '../../../bin/console/page/machines/machine-summary.ts'
 
 /** Cells by column name. */
 export type Cells = Readonly<Record<string, unknown>>

@@ -31,8 +31,15 @@ const TABLE: readonly (readonly [what: string, user: string, says: string, shown
 for (const [what, user, says, shown] of TABLE)
   test(`${what} names the object`, () => {
     const { before, object, after } = parseUserChange(event(user, 'did', says))
-    assert.is(`${before} [${object}]${after}`, shown)
+    assert.is(`${before} [${object?.name}]${after}`, shown)
   })
+
+test('a change identifies its object by kind and group, unless it summarizes many', () => {
+  const involvedObject = { apiVersion: 'apps/v1', kind: 'Deployment', namespace: 'shop', name: 'web' }
+  const { object } = parseUserChange({ ...event('bob', 'scaled', 'it'), involvedObject })
+  assert.equal(object, { kind: 'Deployment', group: 'apps', namespace: 'shop', name: 'web' })
+  assert.is(parseUserChange(event('bob', 'created', '2 more Units: a, b')).object, undefined)
+})
 
 test('changes are sorted newest first and limited in number', () => {
   const deeds = ['one', 'two', 'three'].map((did, day) =>

@@ -1,12 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ContainerStatus, containerState } from '../../../bin/console/page/workloads/containers.ts'
-import {
-  problemConditions,
-  selectorText,
-  type Workload,
-  workloadState,
-} from '../../../bin/console/page/workloads/workloads.ts'
+import { progressOf, selectorText, type Workload } from '../../../bin/console/page/workloads/workloads.ts'
 
 const test = suite('workloads')
 
@@ -18,29 +13,33 @@ const made = (kind: string, spec: Workload['spec'], status: Workload['status'] =
   metadata: { name: 'web' },
 })
 
-test('the state gives the number of ready pods', () => {
-  const cases: readonly (readonly [Workload, string, string])[] = [
-    [made('Deployment', { replicas: 3 }, { readyReplicas: 3 }), '3 of 3 ready', 'well'],
-    [made('StatefulSet', { replicas: 3 }, { readyReplicas: 1 }), '1 of 3 ready', 'warning'],
-    [made('Deployment', { replicas: 3 }), '0 of 3 ready', 'broken'],
-    [made('Deployment', { replicas: 0 }), '0 of 0 ready', 'quiet'],
-    [made('DaemonSet', {}, { numberReady: 4, desiredNumberScheduled: 5 }), '4 of 5 ready', 'warning'],
-    [made('Job', { completions: 2 }, { succeeded: 1 }), '1 of 2 done', 'working'],
-    [made('Job', {}, { conditions: [{ type: 'Failed', status: 'True' }] }), 'failed, 0 of 1 done', 'broken'],
+test('progress counts updated pods during a rollout, and ready pods otherwise', () => {
+  const pods = (replicas: number, updatedReplicas: number, readyReplicas: number) => ({
+    replicas,
+    updatedReplicas,
+    readyReplicas,
+  })
+  const partitioned = { replicas: 3, updateStrategy: { rollingUpdate: { partition: 2 } } }
+  const daemons = { desiredNumberScheduled: 5, currentNumberScheduled: 5, updatedNumberScheduled: 5, numberReady: 4 }
+  const cases: readonly (readonly [Workload, string])[] = [
+    [made('Deployment', { replicas: 3 }, pods(3, 3, 3)), 'ready: 3 of 3 ready'],
+    [made('Deployment', { replicas: 3 }, pods(4, 1, 3)), 'updating: 1 of 3 updated'],
+    [made('Deployment', { replicas: 1 }, pods(2, 1, 1)), 'updating: 1 of 1 updated'],
+    [made('Deployment', { replicas: 3, paused: true }, pods(4, 1, 3)), 'paused: 1 of 3 updated'],
+    [made('Deployment', { replicas: 3 }), 'not ready: 0 of 3 ready'],
+    [made('Deployment', { replicas: 0 }), 'stopped: 0 of 0 ready'],
+    [made('StatefulSet', partitioned, pods(3, 1, 3)), 'ready: 3 of 3 ready'],
+    [made('StatefulSet', { replicas: 3, updateStrategy: { type: 'OnDelete' } }, pods(3, 0, 3)), 'ready: 3 of 3 ready'],
+    [made('ReplicaSet', { replicas: 2 }, { replicas: 2, readyReplicas: 2 }), 'ready: 2 of 2 ready'],
+    [made('DaemonSet', {}, daemons), 'not ready: 4 of 5 ready'],
+    [made('Job', { completions: 2 }, { succeeded: 1 }), 'running: 1 of 2 done'],
+    [made('Job', {}, { conditions: [{ type: 'Failed', status: 'True' }] }), 'failed: 0 of 1 done'],
+    [made('CronJob', { schedule: '@daily', suspend: true }), 'suspended: @daily'],
   ]
-  for (const [workload, word, tone] of cases) assert.equal(workloadState(workload), { word, tone })
-})
-
-test('failing conditions are reported', () => {
-  const conditions = [
-    { type: 'Available', status: 'True' },
-    { type: 'Progressing', status: 'False', reason: 'ProgressDeadlineExceeded', message: 'it takes too long' },
-    { type: 'ReplicaFailure', status: 'True', reason: 'FailedCreate' },
-  ]
-  assert.equal(problemConditions(made('Deployment', {}, { conditions })), [
-    'Progressing: ProgressDeadlineExceeded: it takes too long',
-    'ReplicaFailure: FailedCreate',
-  ])
+  for (const [workload, expected] of cases) {
+    const { state, text } = progressOf(workload)
+    assert.is(`${state.word}: ${text}`, expected)
+  }
 })
 
 test('a selector is formatted as a label query', () => {

@@ -6,13 +6,14 @@ interface ConfirmProps {
   /** `Restart web.service` */
   readonly action: string
   readonly isDangerous?: boolean
+  readonly isDisabled?: boolean
   readonly children: ComponentChildren
   /** If this rejects, the dialog stays open and shows the error. */
   run(): Promise<unknown>
   close(): void
 }
 
-export function Confirm({ action, isDangerous = false, children, run, close }: ConfirmProps) {
+export function Confirm({ action, isDangerous = false, isDisabled = false, children, run, close }: ConfirmProps) {
   const dialog = useRef<HTMLDialogElement>(null)
   const [failure, setFailure] = useState<string>()
   const [isRunning, setRunning] = useState(false)
@@ -30,7 +31,7 @@ export function Confirm({ action, isDangerous = false, children, run, close }: C
   return (
     <dialog ref={dialog} onClose={close} aria-labelledby="confirm-action">
       <h2 id="confirm-action">{action}?</h2>
-      <div>{children}</div>
+      <div class="effect">{children}</div>
       {failure !== undefined && (
         <p class="failure" role="alert">
           {failure}
@@ -43,7 +44,7 @@ export function Confirm({ action, isDangerous = false, children, run, close }: C
         <button
           type="button"
           class={isDangerous ? 'danger' : 'main'}
-          disabled={isRunning}
+          disabled={isRunning || isDisabled}
           onClick={() => void confirm()}
         >
           {action}

@@ -1,3 +1,4 @@
+import { confinedNamespace } from '../data/namespace.ts'
 import { isPermitted } from '../data/permissions.ts'
 import { kindWord } from '../hrefs.ts'
 import { hrefOf } from '../router.ts'
@@ -26,7 +27,7 @@ export function EditLink({ group, resource, name, namespace }: EditLinkProps) {
 export function ApplyLink() {
   const kinds = [
     { group: 'flotilla.dev', resource: 'units' },
-    { group: '', resource: 'pods' },
+    { group: '', resource: 'pods', namespace: confinedNamespace() },
   ]
   if (!kinds.some((kind) => isPermitted({ verb: 'create', ...kind }))) return null
   return (

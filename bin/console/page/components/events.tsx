@@ -1,7 +1,10 @@
 /** The Events of one object, newest first. */
 import type { Event } from '../../../../crds/kubernetes/index.ts'
+import { fieldEquals } from '../../../../lib/http/query.ts'
 import { useObjects } from '../data/objects.ts'
 import { Ago } from '../format/times.tsx'
+import { StateMark } from './indicators.tsx'
+import { Grid, Panel } from './panels.tsx'
 
 interface EventsProps {
   readonly kind: string
@@ -13,40 +16,28 @@ interface EventsProps {
 }
 
 const MAX_SHOWN = 50
-/** Annotation on Events that record a user's change. */
-const DIFF = 'flotilla.dev/diff'
 
 export function Events({ kind, name, uid, namespace = 'default' }: EventsProps) {
-  const selector = `involvedObject.kind=${kind},involvedObject.name=${name}`
+  const selector = `involvedObject.kind=${kind},${fieldEquals('involvedObject.name', name)}`
   const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/events`
   const { items, refusal } = useObjects<Event>(`${path}?fieldSelector=${encodeURIComponent(selector)}`)
-  if (refusal) return <p class="quiet">{refusal.message}</p>
-  const own = (items ?? []).filter(({ involvedObject }) => !involvedObject.uid || involvedObject.uid === uid)
-  if (own.length === 0) return <p class="quiet">No recent events.</p>
+  const rows = (items ?? [])
+    .filter(({ involvedObject }) => !involvedObject.uid || involvedObject.uid === uid)
+    .toSorted((one, other) => lastSeenMs(other) - lastSeenMs(one))
+    .map((event) => [
+      <StateMark
+        key="reason"
+        state={{ word: event.reason ?? '', tone: event.type === 'Warning' ? 'warning' : 'quiet' }}
+      />,
+      <Ago key="age" atMs={lastSeenMs(event)} />,
+      event.count ?? 1,
+      event.message,
+    ])
+  const empty = refusal?.message ?? (items ? 'No recent events.' : 'Loading')
   return (
-    <ol class="events">
-      {own
-        .toSorted((one, other) => lastSeenMs(other) - lastSeenMs(one))
-        .slice(0, MAX_SHOWN)
-        .map((event) => (
-          <li key={event.metadata.uid}>
-            <span class="quiet">
-              <Ago atMs={lastSeenMs(event)} />
-            </span>
-            <span class={event.type === 'Warning' ? 'warning' : ''}>{event.reason}</span>
-            <span>
-              {event.message}
-              {(event.count ?? 1) > 1 && <span class="quiet"> ({event.count} times)</span>}
-              {event.metadata.annotations?.[DIFF] && (
-                <details>
-                  <summary>Diff</summary>
-                  <pre>{event.metadata.annotations[DIFF]}</pre>
-                </details>
-              )}
-            </span>
-          </li>
-        ))}
-    </ol>
+    <Panel title="Events">
+      <Grid columns={['Reason', 'Age', 'Count', 'Message']} rows={rows} empty={empty} most={MAX_SHOWN} />
+    </Panel>
   )
 }
 

@@ -1,37 +1,104 @@
 /** Renders the diagnosis that `flotilla why` prints. */
 import type { ComponentChildren } from 'preact'
-import type { Explanation as Told } from '../../../cli/why/why-unit.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { type Assessment, type Cause, CONTROL_PLANE, type ObjectRef } from '../../../../lib/diagnosis/report.ts'
+import { useAssessment, useEvidence, usePlacement } from '../data/diagnosis.ts'
+import { useThrottled } from '../data/throttle.ts'
 import type { Tone } from '../format/states.ts'
+import { sanitizeLine } from '../format/text.ts'
+import { Ago, inLocalTimes } from '../format/times.tsx'
+import { hrefOfObject } from '../hrefs.ts'
+import { ALL_KINDS, groupOf } from '../kinds.ts'
+import { actionForFix } from '../units/scheduling-fixes.ts'
+import { Actions } from './actions.tsx'
 import { Shape } from './indicators.tsx'
 
-const TONES: Readonly<Record<Told['tone'], Tone>> = { good: 'well', warn: 'warning', bad: 'broken' }
+const TONES: Readonly<Record<Assessment['tone'], Tone>> = { good: 'well', warn: 'warning', bad: 'broken' }
+const MAX_LINE_LENGTH = 2_000
 
 interface ExplanationProps {
-  /** `web.service` */
-  readonly of: string
-  readonly told: Told
-  /** Suggested actions. */
+  readonly object: Pick<ApiObject, 'apiVersion' | 'kind' | 'metadata'>
   readonly children?: ComponentChildren
 }
 
-export function Explanation({ of, told: { verdict, tone, because, next }, children }: ExplanationProps) {
+export function Explanation({ object: { apiVersion, kind, metadata }, children }: ExplanationProps) {
+  const { name, namespace, resourceVersion } = metadata
+  const { value, failure } = useAssessment(
+    { kind, group: groupOf(apiVersion), namespace, name },
+    useThrottled(resourceVersion),
+  )
+  const placement = usePlacement(value?.cause)
+  if (value === undefined)
+    return <p class="panel why muted">{failure === undefined ? 'Loading' : `The diagnosis failed: ${failure}`}</p>
+  const { verdict, cause } = value
+  const { because, next } = placement ?? value
+  const tone = value.health === 'progressing' ? 'working' : TONES[value.tone]
   return (
-    <section class="panel why" aria-label="Why">
+    <section class={`panel why is-${tone}`} aria-label="Why">
       <p>
-        <Shape tone={TONES[tone]} />{' '}
+        <Shape tone={tone} />{' '}
         <strong>
-          {of} {verdict}
+          {name} {inLocalTimes(verdict)}
         </strong>
       </p>
+      {cause && (cause.object.name !== name || cause.object.kind !== kind) && (
+        <p>
+          Root cause: <ObjectLink object={cause.object} />: {sanitizeLine(inLocalTimes(cause.message), MAX_LINE_LENGTH)}
+        </p>
+      )}
+      {cause && <Evidence cause={cause} />}
       <ul>
         {because.map((fact) => (
           <li key={fact} class={fact.startsWith(' ') ? 'is-part' : ''}>
-            {fact.trim()}
+            {sanitizeLine(inLocalTimes(fact), MAX_LINE_LENGTH)}
           </li>
         ))}
       </ul>
-      {children}
-      {next.length > 0 && <pre>{next.join('\n')}</pre>}
+      {next.length > 0 && <pre class="commands">{next.join('\n')}</pre>}
+      <div class="bar">
+        <PlacementFixes placement={placement} />
+        {children}
+      </div>
     </section>
+  )
+}
+
+/** Buttons for the changes that would let the scheduler place the object. */
+export function PlacementFixes({ placement }: { readonly placement: Assessment | undefined }) {
+  return <Actions actions={(placement?.next ?? []).flatMap((line) => actionForFix(line.trim()) ?? [])} />
+}
+
+export function Evidence({ cause }: { readonly cause: Cause }) {
+  const { log = [], change } = useEvidence(cause) ?? {}
+  return (
+    <>
+      {log.length > 0 && <pre class="excerpt">{log.map((line) => sanitizeLine(line)).join('\n')}</pre>}
+      {change && change.action !== 'Created' && (
+        <p class="muted">
+          Last change: {sanitizeLine(change.user ?? 'a user')} {change.action.toLowerCase()}{' '}
+          <ObjectLink object={change.object} show="history" />
+          {change.summary && `: ${sanitizeLine(change.summary)}`} · <Ago atMs={Date.parse(change.time)} />
+        </p>
+      )}
+    </>
+  )
+}
+
+/** Undefined for a control plane check, which has no page. */
+export function hrefOfRef(object: ObjectRef, show?: string): string | undefined {
+  const { kind, group = ALL_KINDS.find((known) => known.kind === kind)?.group ?? '' } = object
+  return kind === CONTROL_PLANE ? undefined : hrefOfObject({ kind, group }, object, show)
+}
+
+/** `Deployment shop/web`. The namespace `default` is omitted. */
+export function ObjectLink({ object, show }: { readonly object: ObjectRef; readonly show?: string | undefined }) {
+  const { kind, namespace, name } = object
+  const href = hrefOfRef(object, show)
+  if (href === undefined) return <>Control plane {name}</>
+  return (
+    <>
+      <span class="kind">{kind}</span>{' '}
+      <a href={href}>{namespace && namespace !== 'default' ? `${namespace}/${name}` : name}</a>
+    </>
   )
 }

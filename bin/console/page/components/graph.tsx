@@ -3,7 +3,7 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import { call, RequestError } from '../data/api.ts'
 import { type Chart, chartsOf, type History, type Mark, timesOf, valuesText } from '../data/history.ts'
 import { clockText } from '../format/times.tsx'
-import { Empty } from './indicators.tsx'
+import { Panel } from './panels.tsx'
 import type { Plot, Plotted } from './plot.ts'
 
 interface GraphsProps {
@@ -17,37 +17,34 @@ const EVERY_MS = 10_000
 export function Graphs({ path, marks = [] }: GraphsProps) {
   const [place, setPlace] = useState<number>()
   const { history, refusal } = useHistory(path)
-  if (refusal !== undefined) return <Empty>No graphs: {refusal.message}</Empty>
-  if (history === undefined) return <p class="quiet">Loading</p>
-  const charts = chartsOf(history)
-  if (charts.length === 0) return <Empty>No metrics for this period.</Empty>
+  const charts = history ? chartsOf(history) : []
+  if (history === undefined || charts.length === 0)
+    return (
+      <Panel title="Resource usage">
+        <p class="muted">{refusal?.message ?? (history ? 'No metrics for this period.' : 'Loading')}</p>
+      </Panel>
+    )
   const atSeconds = place === undefined ? undefined : timesOf(history)[place]
+  const note = atSeconds === undefined ? marksText(marks) : `At ${clockText(1_000 * atSeconds)}`
   return (
-    <section aria-label="Load" class="graphs">
-      <p class="quiet">{atSeconds === undefined ? marksText(marks) : `At ${clockText(1_000 * atSeconds)}`}&nbsp;</p>
-      {charts.map((chart, at) => (
-        <figure key={chart.title}>
-          <figcaption>
-            <b>{chart.title}</b>
-            <br />
-            {valuesText(chart, history, place)}
-          </figcaption>
-          <Canvas
-            chart={chart}
-            history={history}
-            marks={marks}
-            group={path}
-            hasTimes={at === charts.length - 1}
-            onPlace={setPlace}
-          />
-        </figure>
-      ))}
-    </section>
+    <Panel title="Resource usage" aside={<span class="quiet">{note}</span>}>
+      <div class="graphs">
+        {charts.map((chart) => (
+          <figure key={chart.title}>
+            <figcaption>
+              <b>{chart.title}</b>
+              <span class="quiet">{valuesText(chart, history, place)}</span>
+            </figcaption>
+            <Canvas chart={chart} history={history} marks={marks} group={path} onPlace={setPlace} />
+          </figure>
+        ))}
+      </div>
+    </Panel>
   )
 }
 
 function marksText(marks: readonly Mark[]): string {
-  return marks.map(({ atMs, text }) => `| ${text} ${clockText(atMs)}`).join('  ')
+  return ['Last 15 minutes', ...marks.slice(-1).map(({ atMs, text }) => `${text} at ${clockText(atMs)}`)].join(' · ')
 }
 
 /** Polls while mounted, and keeps the last result if a request fails. */
@@ -80,11 +77,10 @@ interface CanvasProps {
   readonly history: History
   readonly marks: readonly Mark[]
   readonly group: string
-  readonly hasTimes: boolean
   onPlace(place: number | undefined): void
 }
 
-function Canvas({ chart, history, marks, group, hasTimes, onPlace }: CanvasProps) {
+function Canvas({ chart, history, marks, group, onPlace }: CanvasProps) {
   const box = useRef<HTMLDivElement>(null)
   const plot = useRef<Plot | undefined>(undefined)
   const plotted: Plotted = {
@@ -99,14 +95,14 @@ function Canvas({ chart, history, marks, group, hasTimes, onPlace }: CanvasProps
     void import('./plot.ts').then(({ openPlot }) => {
       if (isClosed || box.current === null) return
       const lines = chart.lines.length
-      plot.current = openPlot(box.current, { ...newest.current, lines, hasTimes, group, onPlace })
+      plot.current = openPlot(box.current, { ...newest.current, lines, group, onPlace })
     })
     return () => {
       isClosed = true
       plot.current?.close()
       plot.current = undefined
     }
-  }, [chart, group, hasTimes])
+  }, [chart, group])
   useEffect(() => plot.current?.show(plotted), [history, marks])
   return <div ref={box} class="plot" role="img" aria-label={`${chart.title}: ${valuesText(chart, history)}`} />
 }

@@ -1,20 +1,18 @@
 /** A list with search, filters and sorting, whose state is kept in the URL. */
+import type { ComponentChildren } from 'preact'
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import type { Feed } from '../data/feed.ts'
-import { filterRows, sortRows } from '../data/selection.ts'
+import { filterRows, type Grouping, sortRows } from '../data/selection.ts'
 import { useThrottledVersion } from '../data/throttle.ts'
 import { currentRoute, setQueryParams } from '../router.ts'
-import { ApplyLink } from './edit-link.tsx'
 import { Empty, formatCount } from './indicators.tsx'
-import './listing.css'
 import { Title } from './shell.tsx'
 import { type Column, type Order, Table } from './table.tsx'
 
 export interface ListFilter {
   /** The query parameter, such as `state`. */
   readonly name: string
-  /** Index of the feed's grouping. */
-  readonly by: number
+  readonly by: Grouping
   /** True for a drop-down. Otherwise the filter is set by a link and can only be cleared. */
   readonly isOffered: boolean
 }
@@ -22,44 +20,58 @@ export interface ListFilter {
 interface ListingProps {
   /** `Units` */
   readonly title: string
-  readonly feed: Feed
+  /** One per kind. Their keys must be distinct. */
+  readonly feeds: readonly Feed[]
+  /** What is counted; defaults to the title in lower case. */
+  readonly noun?: string
   readonly columns: readonly Column[]
   readonly narrowings: readonly ListFilter[]
   /** Searchable text of a row, in addition to its name. */
   inWords(key: string): string
   href(key: string): string
   /** Suggested when the list is empty. */
-  readonly command: string
+  readonly command?: string | undefined
+  readonly trail?: ComponentChildren
+  /** Additional filters. */
+  readonly tools?: ComponentChildren
+  /** Shown between the heading and the filters. */
+  readonly children?: ComponentChildren
 }
 
-export function Listing({ title, feed, columns, narrowings, inWords, href, command }: ListingProps) {
-  const feedVersion = useThrottledVersion([feed])
-  feed.version.value // subscribes, so that cells update without throttling
+export function Listing(props: ListingProps) {
+  const { title, feeds, noun = title.toLowerCase(), columns, narrowings, inWords, href, command } = props
+  const feedVersion = useThrottledVersion(feeds)
+  for (const { version } of feeds) version.value // subscribes, so that cells update without throttling
   const { query } = currentRoute.value
   const text = query.get('q') ?? ''
   const groups = narrowings.flatMap(({ name, by }) => (query.get(name) ? [{ by, name: query.get(name) ?? '' }] : []))
   const order = orderIn(query, columns)
-  const selectionKey = JSON.stringify([text, groups, order])
+  const selectionKey = JSON.stringify([text, narrowings.map(({ name }) => query.get(name)), order])
   const keys = useMemo(() => {
-    const found = filterRows(feed.rows, { text, groups }, inWords)
+    const found = feeds.flatMap(({ rows }) => filterRows(rows, { text, groups }, inWords))
     const { order: orderOf } = columns.find((column) => column.title === order?.by) ?? {}
-    return order && orderOf ? sortRows(found, orderOf, order.isDescending) : [...found]
-  }, [feed, feedVersion, selectionKey])
+    return order && orderOf ? sortRows(found, orderOf, order.isDescending) : found
+  }, [feeds[0], feedVersion, selectionKey, ...narrowings.map(({ by }) => by)])
   const [shown, area] = useFrozenOrder(keys, selectionKey)
-  const expected = feed.reading.value
+  const isLoading = feeds.some(({ reading }) => reading.value !== undefined)
+  const size = feeds.reduce((sum, { rows }) => sum + rows.size, 0)
+  const expected = feeds.reduce((sum, { rows, reading }) => sum + (reading.value ?? rows.size), 0)
+  const refusal = feeds.every((feed) => feed.refusal.value) ? feeds[0]?.refusal.value : undefined
+  const count = (
+    <span class="muted" role="status">
+      {isLoading
+        ? `Loading: ${formatCount(size)} of ${formatCount(expected)}`
+        : `${formatCount(keys.length)} ${keys.length === 1 ? singular(noun) : noun}`}
+    </span>
+  )
   return (
     <>
-      <Title title={title}>
-        <span class="quiet" role="status">
-          {expected === undefined
-            ? `${formatCount(keys.length)} ${title.toLowerCase()}`
-            : `Loading: ${formatCount(feed.rows.size)} of ${formatCount(expected)}`}
-        </span>
-      </Title>
-      <Tools text={text} feed={feed} narrowings={narrowings} />
-      {keys.length === 0 && expected === undefined ? (
-        <Empty commands={feed.rows.size === 0 ? [command] : []}>
-          {feed.refusal.value?.message ?? (feed.rows.size === 0 ? 'None yet. To create one, run:' : 'No matches.')}
+      <Title title={title} trail={props.trail} note={count} />
+      {props.children}
+      <Tools text={text} feeds={feeds} narrowings={narrowings} tools={props.tools} />
+      {keys.length === 0 && !isLoading ? (
+        <Empty commands={size === 0 && !refusal && command ? [command] : []}>
+          {refusal?.message ?? (size > 0 ? 'No matches.' : `No ${noun} yet.${command ? ' To create one, run:' : ''}`)}
         </Empty>
       ) : (
         <div class="listing" ref={area}>
@@ -75,6 +87,10 @@ export function Listing({ title, feed, columns, narrowings, inWords, href, comma
       )}
     </>
   )
+}
+
+function singular(noun: string): string {
+  return noun.replace(/(?<=ss)es$|s$/, '')
 }
 
 function orderIn(query: URLSearchParams, columns: readonly Column[]): Order | undefined {
@@ -117,21 +133,25 @@ function useFrozenOrder(keys: readonly string[], selectionKey: string) {
   return [shown.current.keys, area] as const
 }
 
-function Tools({ text, feed, narrowings }: { readonly text: string } & Pick<ListingProps, 'feed' | 'narrowings'>) {
+interface ToolsProps extends Pick<ListingProps, 'feeds' | 'narrowings' | 'tools'> {
+  readonly text: string
+}
+
+function Tools({ text, feeds, narrowings, tools }: ToolsProps) {
   const { query } = currentRoute.value
   return (
-    <div class="bar">
+    <div class="bar filters">
       <input
         class="grow"
         type="search"
-        aria-label="Search names and machines"
-        placeholder="Name or machine"
+        aria-label="Filter the list"
+        placeholder="Filter"
         value={text}
         onInput={({ currentTarget }) => setQueryParams({ q: currentTarget.value })}
       />
       {narrowings.map(({ name, by, isOffered }) => {
         const chosen = query.get(name) ?? ''
-        if (isOffered) return <Choice key={name} name={name} by={by} feed={feed} chosen={chosen} />
+        if (isOffered) return <Choice key={name} name={name} by={by} feeds={feeds} chosen={chosen} />
         return (
           chosen !== '' && (
             <button type="button" key={name} onClick={() => setQueryParams({ [name]: undefined })}>
@@ -141,18 +161,20 @@ function Tools({ text, feed, narrowings }: { readonly text: string } & Pick<List
           )
         )
       })}
-      <ApplyLink />
+      {tools}
     </div>
   )
 }
 
 interface ChoiceProps extends Pick<ListFilter, 'name' | 'by'> {
-  readonly feed: Feed
+  readonly feeds: readonly Feed[]
   readonly chosen: string
 }
 
-function Choice({ name, by, feed, chosen }: ChoiceProps) {
-  const groups = new Map([...feed.rows.groups(by)].map(([word, { size }]) => [word, size]))
+function Choice({ name, by, feeds, chosen }: ChoiceProps) {
+  const groups = new Map<string, number>()
+  for (const grouping of typeof by === 'number' ? feeds.map(({ rows }) => rows.groups(by)) : [by])
+    for (const [word, { size }] of grouping) groups.set(word, (groups.get(word) ?? 0) + size)
   // Keeps the selected option when its group becomes empty.
   if (chosen !== '' && !groups.has(chosen)) groups.set(chosen, 0)
   return (
@@ -161,7 +183,7 @@ function Choice({ name, by, feed, chosen }: ChoiceProps) {
       value={chosen}
       onChange={({ currentTarget }) => setQueryParams({ [name]: currentTarget.value })}
     >
-      <option value="">any {name}</option>
+      <option value="">Any {name}</option>
       {[...groups].map(([word, count]) => (
         <option key={word} value={word}>
           {word}: {formatCount(count)}

@@ -20,6 +20,7 @@ interface LogToolsProps {
 export function LogTools({ follower, text, isUtc, from, top, children }: LogToolsProps) {
   return (
     <div class="bar">
+      <h2>Log</h2>
       <input
         class="grow"
         type="search"
@@ -29,8 +30,8 @@ export function LogTools({ follower, text, isUtc, from, top, children }: LogTool
         onInput={({ currentTarget }) => setQueryParams({ find: currentTarget.value })}
       />
       {children}
-      <label>
-        From{' '}
+      <label class="field">
+        From
         <input
           type="datetime-local"
           step="1"

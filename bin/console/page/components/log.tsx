@@ -40,7 +40,7 @@ export function Log({ of, sources, onStarts }: LogProps) {
     else setJumps(jumps + 1)
   }
   return (
-    <div class={lines.length === 0 ? 'log-frame is-empty' : 'log-frame'}>
+    <div class={lines.length === 0 ? 'panel log-frame is-empty' : 'panel log-frame'}>
       <LogTools follower={follower} text={text} isUtc={isUtc} from={from} top={top}>
         {marked && (
           <button type="button" onClick={() => setMarked(undefined)}>

@@ -12,14 +12,14 @@ export interface Plotted {
 
 export interface PlotOptions extends Plotted {
   readonly lines: number
-  readonly hasTimes: boolean
   /** Graphs in the same group share a cursor. */
   readonly group: string
   onPlace(place: number | undefined): void
 }
 
-const HEIGHT_PX = 48
+const HEIGHT_PX = 64
 const TIMES_PX = 24
+const HALF_LABEL_PX = 16
 /** Allowed intervals between axis labels. */
 const STEPS_S = [60, 120, 300, 600, 1_800, 3_600]
 
@@ -30,7 +30,7 @@ export interface Plot {
 
 export function openPlot(box: HTMLElement, options: PlotOptions): Plot {
   let now: Plotted = options
-  const height = HEIGHT_PX + (options.hasTimes ? TIMES_PX : 0)
+  const height = HEIGHT_PX + TIMES_PX
   const colour = (): string => getComputedStyle(box).color
   const plot = new UPlot(
     {
@@ -42,13 +42,14 @@ export function openPlot(box: HTMLElement, options: PlotOptions): Plot {
       scales: { x: { time: true }, y: { range: (_, __, highest) => [0, now.most ?? Math.max(1, highest * 1.1)] } },
       axes: [
         {
-          show: options.hasTimes,
           size: TIMES_PX,
-          stroke: colour,
+          stroke: () => getComputedStyle(box.parentElement ?? box).color,
+          font: `11px ${getComputedStyle(box).fontFamily}`,
+          gap: 6,
           grid: { show: false },
-          ticks: { size: 4 },
+          ticks: { show: false },
           incrs: STEPS_S,
-          values: (_, times) => times.map((seconds) => clockText(1_000 * seconds)),
+          values: (drawn, times) => times.map((seconds) => axisLabel(drawn, seconds)),
         },
         { show: false },
       ],
@@ -58,7 +59,7 @@ export function openPlot(box: HTMLElement, options: PlotOptions): Plot {
           stroke: colour,
           width: 1.5,
           points: { show: false },
-          ...(place === 1 && { dash: [4, 3] }),
+          ...(place === 0 ? { fill: () => colour().replace(')', ', 0.12)') } : { dash: [4, 3] }),
         })),
       ],
       hooks: {
@@ -85,6 +86,12 @@ export function openPlot(box: HTMLElement, options: PlotOptions): Plot {
       plot.destroy()
     },
   }
+}
+
+/** Omits a label that the edge of the graph would cut. */
+function axisLabel(plot: UPlot, seconds: number): string {
+  const x = plot.valToPos(seconds, 'x')
+  return x < HALF_LABEL_PX || x > plot.width - HALF_LABEL_PX ? '' : clockText(1_000 * seconds)
 }
 
 function drawMarks(plot: UPlot, marks: readonly Mark[], colour: string): void {

@@ -32,7 +32,7 @@ export function PortListeners({ port, named = '' }: PortListenersProps) {
   return (
     <section class="panel" aria-labelledby="on-port">
       <h2 id="on-port">Port {port}</h2>
-      <p class="quiet" role="status">
+      <p class="muted" role="status">
         {left !== undefined && `Searching: ${formatCount(left)} left`}
         {left === undefined &&
           found.length === 0 &&

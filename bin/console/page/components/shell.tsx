@@ -1,45 +1,48 @@
 /** The frame around every view: navigation, search, current user and connection status. */
 import type { ComponentChildren } from 'preact'
-import { useEffect, useRef } from 'preact/hooks'
+import { useEffect, useRef, useState } from 'preact/hooks'
 import { session, signOut } from '../data/session.ts'
 import { disconnectedSince } from '../data/watches.ts'
 import { clockText } from '../format/times.tsx'
 import { currentRoute, hrefOf, navigate } from '../router.ts'
-
-/** `key` is the shortcut that follows `g`. */
-export const VIEWS = [
-  { key: 'o', title: 'Overview', at: '' },
-  { key: 'm', title: 'Machines', at: 'machines' },
-  { key: 'u', title: 'Units', at: 'units' },
-  { key: 'p', title: 'Pods', at: 'pods' },
-  { key: 'r', title: 'Updates', at: 'updates' },
-  { key: 'n', title: 'Network', at: 'network' },
-] as const
+import { ApplyLink } from './edit-link.tsx'
+import { Brand, Icon } from './icons.tsx'
+import { hrefOfView, Navigation, VIEWS } from './navigation.tsx'
 
 export function Shell({ children }: { readonly children: ComponentChildren }) {
   useKeys()
-  const here = currentRoute.value.path[0] ?? ''
+  // On narrow screens, the navigation is a menu that closes when the view changes.
+  const [isMenuOpen, setMenuOpen] = useState(false)
+  useEffect(() => setMenuOpen(false), [currentRoute.value])
   const since = disconnectedSince.value
   return (
-    <div class={since === undefined ? 'frame' : 'frame is-lost'}>
+    <div class={`frame${since === undefined ? '' : ' is-lost'}${isMenuOpen ? ' is-open' : ''}`}>
       <a class="skip" href="#view">
         Skip to content
       </a>
       <header class="top">
-        <nav class="parts" aria-label="Views">
-          {VIEWS.map(({ title, at }) => (
-            <a key={at} href={at === '' ? '/' : hrefOf(at)} aria-current={here === at ? 'page' : undefined}>
-              {title}
-            </a>
-          ))}
-        </nav>
+        <a href="/" class="home">
+          <Brand />
+        </a>
         <SearchField />
-        <User />
+        <ApplyLink />
+        <button type="button" class="menu" aria-expanded={isMenuOpen} onClick={() => setMenuOpen(!isMenuOpen)}>
+          <Icon name="menu" />
+          <span class="hidden">Menu</span>
+        </button>
       </header>
-      <div role="status">
+      <aside class="side">
+        <Navigation />
+        <ApplyLink />
+        <User />
+      </aside>
+      <div role="status" class="connection">
         {since !== undefined && <div class="lost">Disconnected since {clockText(since)}. Data may be stale.</div>}
       </div>
-      <main id="view">{children}</main>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a region that scrolls must be reachable by keyboard */}
+      <main id="view" key={currentRoute.value.path.join('/')} tabIndex={0}>
+        {children}
+      </main>
     </div>
   )
 }
@@ -57,11 +60,12 @@ function SearchField() {
         <input
           type="search"
           name="q"
-          placeholder="Search, or port 8080  ( / )"
+          placeholder="Search names, labels and ports"
           aria-label="Search the fleet"
           value={path[0] === 'search' ? (query.get('q') ?? '') : ''}
           autocomplete="off"
         />
+        <kbd title="Keyboard shortcut">/</kbd>
       </form>
     </search>
   )
@@ -70,12 +74,12 @@ function SearchField() {
 function User() {
   const { user } = session.value ?? {}
   return (
-    <span class="bar user">
-      <span class="quiet">{user}</span>
+    <div class="user">
+      <span title={user ?? ''}>{user}</span>
       <button type="button" onClick={() => void signOut()}>
         Sign out
       </button>
-    </span>
+    </div>
   )
 }
 
@@ -87,7 +91,7 @@ function useKeys(): void {
       if (shouldIgnoreKey(event)) return
       const view = leader.current ? VIEWS.find(({ key }) => key === event.key) : undefined
       leader.current = event.key === 'g'
-      if (view) navigate(view.at === '' ? '/' : hrefOf(view.at))
+      if (view) navigate(hrefOfView(view))
       else if (event.key === '?') navigate(hrefOf('keyboard'))
       else if (event.key === '/') document.querySelector<HTMLInputElement>('input[name=q]')?.focus()
       else return
@@ -103,19 +107,33 @@ function shouldIgnoreKey({ ctrlKey, metaKey, altKey, target }: KeyboardEvent): b
   return ctrlKey || metaKey || altKey || /^(?:INPUT|TEXTAREA|SELECT)$/.test((target as Element).tagName ?? '')
 }
 
+interface TitleProps {
+  readonly title: string
+  /** Shown above the heading. */
+  readonly trail?: ComponentChildren
+  /** Shown next to the heading: a state or a count. */
+  readonly note?: ComponentChildren
+  /** Actions. */
+  readonly children?: ComponentChildren
+}
+
 /** Also sets the document title, and takes the focus on navigation so that screen readers announce it. */
-export function Title({ children, title }: { readonly title: string; readonly children?: ComponentChildren }) {
+export function Title({ title, trail, note, children }: TitleProps) {
   const heading = useRef<HTMLHeadingElement>(null)
   useEffect(() => {
     document.title = `${title} · Flotilla`
   }, [title])
   useEffect(() => heading.current?.focus({ preventScroll: true }), [])
   return (
-    <div class="bar">
-      <h1 class="grow" ref={heading} tabIndex={-1}>
-        {title}
-      </h1>
-      {children}
+    <div class="title">
+      {trail && <div class="trail">{trail}</div>}
+      <div class="bar heading">
+        <h1 ref={heading} tabIndex={-1}>
+          {title}
+        </h1>
+        {note}
+      </div>
+      <div class="bar">{children}</div>
     </div>
   )
 }

@@ -120,10 +120,10 @@ function Cells({ row, columns, href, isStop }: CellsProps) {
 
 /** The range of visible rows, plus overscan. */
 function useView(box: { readonly current: HTMLDivElement | null }, length: number) {
-  const [{ top, height, rowPx }, setView] = useState({ top: 0, height: 600, rowPx: 28 })
+  const [{ top, height, rowPx }, setView] = useState({ top: 0, height: 600, rowPx: 36 })
   const measure = (): void => {
     const { scrollTop = 0, clientHeight = 600 } = box.current ?? {}
-    const row = Number.parseFloat(getComputedStyle(document.documentElement).getPropertyValue('--row')) || 28
+    const row = Number.parseFloat(getComputedStyle(document.documentElement).getPropertyValue('--row')) || 36
     const next = { top: Math.floor(scrollTop / row), height: clientHeight, rowPx: row }
     setView((now) => (now.top === next.top && now.height === next.height && now.rowPx === row ? now : next))
   }

@@ -70,6 +70,10 @@ export async function call<T>(method: string, path: string, options: CallOptions
   return { value: (await answer.json()) as T, warnings: warningsOf(answer.headers.get('warning')) }
 }
 
+export async function readText(path: string): Promise<string> {
+  return (await send('GET', path, { accept: 'application/json, */*', signal: AbortSignal.timeout(TIMEOUT_MS) })).text()
+}
+
 /** Adapter for code shared with the CLI. Preserves the precision of large numbers. */
 export const requests: Requests = {
   async request(method, path, { query = {}, body, contentType, accept, signal, timeoutMs = TIMEOUT_MS } = {}) {

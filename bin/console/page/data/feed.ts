@@ -3,6 +3,7 @@
  * applied in a time slice per frame, so that typing and scrolling stay smooth under load.
  */
 import { type Signal, signal } from '@preact/signals'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { call, type RequestError } from './api.ts'
 import { follow, retryTransient } from './list-watch.ts'
 import { type GroupOf, type Row, Rows } from './rows.ts'
@@ -13,13 +14,22 @@ interface Table {
     readonly continue?: string
     readonly remainingItemCount?: number
   }
-  readonly columnDefinitions?: readonly { readonly name: string }[]
+  readonly columnDefinitions?: readonly ColumnDefinition[]
   readonly rows?: readonly TableRow[]
+  /** Set instead of `rows` if the feed reads whole objects. */
+  readonly items?: readonly ApiObject[]
+}
+
+export interface ColumnDefinition {
+  readonly name: string
+  readonly type?: string
+  /** Above 0 for the columns of `-o wide`. */
+  readonly priority?: number
 }
 
 interface TableRow {
   readonly cells: readonly unknown[]
-  readonly object?: { readonly metadata?: { readonly namespace?: string } }
+  readonly object?: { readonly metadata?: { readonly name?: string; readonly namespace?: string | undefined } }
 }
 
 interface TableEvent {
@@ -30,8 +40,12 @@ interface TableEvent {
 export interface FeedOptions {
   /** `/apis/flotilla.dev/v1/units` */
   readonly path: string
-  /** Requests object metadata to obtain the namespace, which makes rows larger. */
-  readonly isNamespaced?: boolean
+  /** Requests object metadata to obtain the name and namespace, which makes rows larger. */
+  readonly hasMetadata?: boolean
+  /** For kinds whose Table lacks what a view needs: reads whole objects and keeps only this value, in the cell `Summary`. */
+  readonly summarize?: (object: ApiObject) => unknown
+  /** Appended to the keys, to keep them distinct in a list of several kinds. */
+  readonly keySuffix?: string
   readonly groupings?: readonly ((cell: (column: string) => unknown, row: Row) => string | undefined)[]
 }
 
@@ -43,6 +57,7 @@ const SLICE_MS = 5
 export class Feed {
   readonly #options: FeedOptions
   #columns = new Map<string, number>()
+  #definitions: readonly ColumnDefinition[] = []
   #rows: Rows
   /** Events queued for the next frame. */
   #waiting: string[] = []
@@ -56,6 +71,11 @@ export class Feed {
   constructor(options: FeedOptions) {
     this.#options = options
     this.#rows = this.#emptyRows()
+    if (options.summarize) this.#learn([{ name: 'Summary' }])
+  }
+
+  get columns(): readonly ColumnDefinition[] {
+    return this.#definitions
   }
 
   get rows(): Rows {
@@ -87,19 +107,24 @@ export class Feed {
     return follow(
       {
         path: `${this.#options.path}?${this.#include}`,
-        accept: ACCEPT,
+        accept: this.#accept,
         readAll: (each) => this.#readAll(each),
         onEvents: (lines) => this.#receive(lines),
         onRefused: (refusal) => {
           this.refusal.value = refusal
+          this.#tell(undefined)
         },
       },
       stop,
     )
   }
 
+  get #accept(): string {
+    return this.#options.summarize ? 'application/json' : ACCEPT
+  }
+
   get #include(): string {
-    return `includeObject=${this.#options.isNamespaced ? 'Metadata' : 'None'}`
+    return `includeObject=${this.#options.hasMetadata ? 'Metadata' : 'None'}`
   }
 
   #emptyRows(): Rows {
@@ -119,15 +144,16 @@ export class Feed {
     const rows = this.#emptyRows()
     if (isFirst) this.#rows = rows
     for (let page = this.#readPage('', stop); ; ) {
-      const { metadata, columnDefinitions, rows: read } = await page
+      const { metadata, columnDefinitions, rows: read, items } = await page
       const after = metadata.continue ?? ''
       if (after !== '') page = this.#readPage(after, stop)
       this.#learn(columnDefinitions)
-      for (const row of read ?? []) rows.set(this.#rowOf(row))
+      for (const row of read ?? this.#summarize(items ?? [])) rows.set(this.#rowOf(row))
       if (isFirst) this.#tell(rows.size + (metadata.remainingItemCount ?? 0))
       if (after !== '') continue
       this.#rows = rows
       this.#waiting = []
+      this.refusal.value = undefined
       this.#tell(undefined)
       return metadata.resourceVersion ?? '0'
     }
@@ -136,7 +162,7 @@ export class Feed {
   async #readPage(after: string, stop: AbortSignal): Promise<Table> {
     const from = after === '' ? '' : `&continue=${encodeURIComponent(after)}`
     const path = `${this.#options.path}?${this.#include}&limit=${PAGE_ROWS}${from}`
-    return (await retryTransient(() => call<Table>('GET', path, { accept: ACCEPT, signal: stop }), stop)).value
+    return (await retryTransient(() => call<Table>('GET', path, { accept: this.#accept, signal: stop }), stop)).value
   }
 
   #tell(expected: number | undefined): void {
@@ -145,13 +171,20 @@ export class Feed {
   }
 
   #learn(columns: Table['columnDefinitions']): void {
-    if (columns?.length) this.#columns = new Map(columns.map(({ name }, at) => [name, at]))
+    if (!columns?.length) return
+    this.#definitions = columns
+    this.#columns = new Map(columns.map(({ name }, at) => [name, at]))
+  }
+
+  #summarize(objects: readonly ApiObject[]): TableRow[] {
+    const { summarize } = this.#options
+    return summarize ? objects.map((object) => ({ cells: [summarize(object)], object })) : []
   }
 
   #rowOf({ cells, object }: TableRow): Row {
-    const namespace = object?.metadata?.namespace
-    const name = String(cells[0])
-    return { key: namespace ? `${namespace}/${name}` : name, cells, atMs: Date.now() }
+    const { namespace, name = String(cells[0]) } = object?.metadata ?? {}
+    const key = namespace ? `${namespace}/${name}` : name
+    return { key: key + (this.#options.keySuffix ?? ''), cells, atMs: Date.now() }
   }
 
   #receive(lines: readonly string[]): string | undefined {
@@ -180,7 +213,7 @@ export class Feed {
   #change({ type, object }: TableEvent): void {
     if (type === 'BOOKMARK' || type === 'ERROR') return
     this.#learn(object.columnDefinitions)
-    for (const read of object.rows ?? []) {
+    for (const read of object.rows ?? this.#summarize([object as unknown as ApiObject])) {
       const row = this.#rowOf(read)
       if (type === 'DELETED') this.#rows.delete(row.key)
       else this.#rows.set(row)

@@ -4,14 +4,19 @@
  */
 import { effect } from '@preact/signals'
 import { useEffect } from 'preact/hooks'
+import { collectionPath } from '../../../cli/client/resources.ts'
 import { silentMachines } from '../format/states.ts'
-import { Feed } from './feed.ts'
+import { KINDS } from '../kinds.ts'
+import { Feed, type FeedOptions } from './feed.ts'
 import { BY_MACHINE, BY_STATE, LISTS, type ListName } from './lists.ts'
+import { confinedNamespace } from './namespace.ts'
 import { onTabHidden } from './visibility.ts'
 
-export { BY_MACHINE, BY_NAMESPACE, BY_SET, BY_STATE, type ListName } from './lists.ts'
+export { BY_MACHINE, BY_SET, BY_STATE, type ListName } from './lists.ts'
 
 const LINGER_MS = 60_000
+/** The console limits the watches of a tab, so unused feeds beyond this number stop at once. */
+const MAX_FEEDS = 24
 
 interface Shared {
   readonly feed: Feed
@@ -20,19 +25,20 @@ interface Shared {
   leaving: ReturnType<typeof setTimeout> | undefined
 }
 
-const shared = new Map<ListName, Shared>()
+const shared = new Map<string, Shared>()
 
-function sharedOf(name: ListName): Shared {
-  const known = shared.get(name)
+function sharedOf(options: FeedOptions): Shared {
+  const id = JSON.stringify(options)
+  const known = shared.get(id)
   if (known) return known
-  const fresh = { feed: new Feed(LISTS[name]), users: 0, stop: undefined, leaving: undefined }
-  shared.set(name, fresh)
+  const fresh = { feed: new Feed(options), users: 0, stop: undefined, leaving: undefined }
+  shared.set(id, fresh)
   return fresh
 }
 
 /** Recomputes the state of a machine's units when it stops or resumes reporting. */
 function trackSilentMachines(): void {
-  const [machines, units] = [sharedOf('machines').feed, sharedOf('units').feed]
+  const [machines, units] = [sharedOf(LISTS.machines).feed, sharedOf(LISTS.units).feed]
   effect(() => {
     machines.version.value
     const now = machines.rows.group(BY_STATE, 'silent')
@@ -50,14 +56,21 @@ function trackSilentMachines(): void {
   })
 }
 
-/** Keeps the feed open while the component is mounted. Read `feed.version.value` to re-render on changes. */
-export function useFeed(name: ListName): Feed {
+/** Keeps the feeds open while the component is mounted. Read `feed.version.value` to re-render on changes. */
+export function useFeeds(options: readonly FeedOptions[]): readonly Feed[] {
+  const lists = options.map(sharedOf)
   useEffect(() => {
-    const lists = (name === 'units' ? (['units', 'machines'] as const) : [name]).map(sharedOf)
     lists.forEach(enter)
     return () => lists.forEach(leave)
-  }, [name])
-  return sharedOf(name).feed
+  }, [JSON.stringify(options)])
+  return lists.map(({ feed }) => feed)
+}
+
+/** `namespace` applies to pods. It defaults to all that the user may list. */
+export function useFeed(name: ListName, namespace = confinedNamespace()): Feed {
+  const options = name === 'pods' ? { ...LISTS.pods, path: collectionPath(KINDS.pod, namespace) } : LISTS[name]
+  useFeeds(name === 'units' ? [options, LISTS.machines] : [options])
+  return sharedOf(options).feed
 }
 
 function enter(list: Shared): void {
@@ -68,7 +81,8 @@ function enter(list: Shared): void {
 
 function leave(list: Shared): void {
   list.users -= 1
-  if (list.users === 0) list.leaving = setTimeout(() => halt(list), LINGER_MS)
+  const running = [...shared.values()].filter(({ stop }) => stop !== undefined).length
+  if (list.users === 0) list.leaving = setTimeout(() => halt(list), running > MAX_FEEDS ? 0 : LINGER_MS)
 }
 
 function start(list: Shared): void {

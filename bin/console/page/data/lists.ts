@@ -17,18 +17,13 @@ export const LISTS = {
       (cell, row) => stateOf(cell, row).word,
       (cell) => textOf(cell('Machine')),
       (cell) => textOf(cell('Set')),
-      (cell, row) => (isBroken(cell, row) ? (textOf(cell('Set')) ?? row.key) : undefined),
       (cell, row) => (isBroken(cell, row) ? textOf(cell('Machine')) : undefined),
     ],
   },
   pods: {
     path: '/api/v1/pods',
-    isNamespaced: true,
-    groupings: [
-      (cell) => String(cell('Status')),
-      (cell) => textOf(cell('Node')),
-      (_cell, { key }) => key.slice(0, key.indexOf('/')),
-    ],
+    hasMetadata: true,
+    groupings: [(cell) => String(cell('Status')), (cell) => textOf(cell('Node'))],
   },
 } satisfies Record<string, FeedOptions>
 
@@ -40,13 +35,10 @@ export const BY_STATE = 0
 export const BY_ZONE = 1
 /** Units and pods. */
 export const BY_MACHINE = 1
-/** Pods only. */
-export const BY_NAMESPACE = 2
 /** This and the following apply to units only. */
 export const BY_SET = 2
-/** Broken units, grouped by set (or their own name) and by machine. */
-export const BROKEN = 3
-export const BROKEN_ON = 4
+/** Broken units, grouped by machine. */
+export const BROKEN_ON = 3
 
 /**
  * Cached per row, so that a row is removed from the group it was added to even if its machine's state has changed

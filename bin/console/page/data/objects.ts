@@ -2,8 +2,10 @@
 import { type Signal, signal } from '@preact/signals'
 import { useEffect, useMemo } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { call, type RequestError } from './api.ts'
+import { fieldEquals } from '../../../../lib/http/query.ts'
+import { call, RequestError } from './api.ts'
 import { follow } from './list-watch.ts'
+import { useLoaded } from './loaded.ts'
 
 export interface Objects<T> {
   /** Sorted by name; undefined while loading. */
@@ -12,6 +14,8 @@ export interface Objects<T> {
 }
 
 interface List {
+  readonly apiVersion: string
+  readonly kind: string
   readonly metadata: { readonly resourceVersion?: string }
   readonly items?: readonly ApiObject[]
 }
@@ -35,14 +39,32 @@ export function useObjects<T = ApiObject>(path: string | undefined): Objects<T> 
   return state.value as unknown as Objects<T>
 }
 
-/** `isGone` is true if the object does not exist. */
-export function useObject<T = ApiObject>(
-  collection: string | undefined,
-  name: string,
-): { readonly object: T | undefined; readonly isGone: boolean; readonly refusal?: RequestError | undefined } {
-  const selector = `fieldSelector=${encodeURIComponent(`metadata.name=${name}`)}`
+export interface Watched<T> {
+  readonly object: T | undefined
+  /** True if the object does not exist or cannot be read. */
+  readonly isGone: boolean
+  readonly refusal?: RequestError | undefined
+}
+
+/** Falls back to a single GET if the user may not list the collection, or the kind cannot be watched. */
+export function useObject<T = ApiObject>(collection: string | undefined, name: string): Watched<T> {
+  const selector = `fieldSelector=${encodeURIComponent(fieldEquals('metadata.name', name))}`
   const { items, refusal } = useObjects<T>(collection && `${collection}?${selector}`)
-  return { object: items?.[0], isGone: items?.length === 0, refusal }
+  const { value: fetched } = useLoaded(
+    async () => refusal && (await readOnce<T>(`${collection}/${encodeURIComponent(name)}`)),
+    [refusal],
+  )
+  if (refusal) return fetched ?? { object: undefined, isGone: false }
+  return { object: items?.[0], isGone: items?.length === 0 }
+}
+
+async function readOnce<T>(path: string): Promise<Watched<T>> {
+  try {
+    return { object: (await call<T>('GET', path)).value, isGone: false }
+  } catch (error) {
+    if (!(error instanceof RequestError)) throw error
+    return { object: undefined, isGone: true, refusal: error.code === 404 ? undefined : error }
+  }
 }
 
 async function followObjects(path: string, state: Signal<Objects<ApiObject>>, stop: AbortSignal): Promise<void> {
@@ -58,7 +80,9 @@ async function followObjects(path: string, state: Signal<Objects<ApiObject>>, st
         const { value } = await call<List>('GET', `${path}${path.includes('?') ? '&' : '?'}limit=${MAX_OBJECTS}`, {
           signal,
         })
-        known = new Map((value.items ?? []).map((object) => [keyOf(object), object]))
+        // The items of a built-in kind's list have no type fields.
+        const type = { apiVersion: value.apiVersion, kind: value.kind.replace(/List$/, '') }
+        known = new Map((value.items ?? []).map((object) => [keyOf(object), { ...type, ...object }]))
         notify()
         return value.metadata.resourceVersion ?? '0'
       },

@@ -16,8 +16,8 @@ interface Review {
 const known = signal<ReadonlyMap<string, readonly Rule[]>>(new Map())
 const requested = new Set<string>()
 
-/** Used for cluster-scoped resources, since cluster-wide rules appear in every namespace. */
-const CLUSTER_SCOPE_NAMESPACE = 'default'
+/** No namespace can have this name, so only the cluster-wide rules apply in it. */
+const CLUSTER_SCOPE_NAMESPACE = '(cluster)'
 
 export interface Permission {
   readonly verb: string
@@ -40,6 +40,11 @@ export function isPermitted({ verb, group, resource, namespace = CLUSTER_SCOPE_N
       (has(resources, resource) || has(resources, `*/${resource.split('/')[1] ?? ''}`)) &&
       (resourceNames.length === 0 || (name !== undefined && resourceNames.includes(name))),
   )
+}
+
+/** The opposite of `isPermitted`, except that it also returns false while the rules are loading. */
+export function isForbidden(permission: Permission): boolean {
+  return !isPermitted(permission) && known.value.has(permission.namespace ?? CLUSTER_SCOPE_NAMESPACE)
 }
 
 function has(allowed: readonly string[] | undefined, one: string): boolean {

@@ -3,11 +3,14 @@ import type { Rows } from './rows.ts'
 
 export type SortKey = (key: string) => string | number
 
+/** The index of one of the rows' groupings, or the keys in each group. */
+export type Grouping = number | ReadonlyMap<string, ReadonlySet<string>>
+
 export interface RowFilter {
   /** Words, each of which the name or another cell must contain. */
   readonly text: string
   /** The selected group of each filtered grouping. */
-  readonly groups: readonly { readonly by: number; readonly name: string }[]
+  readonly groups: readonly { readonly by: Grouping; readonly name: string }[]
 }
 
 /** `inWords` returns a row's searchable text, in addition to its name. */
@@ -16,7 +19,7 @@ export function filterRows(
   { text, groups }: RowFilter,
   inWords: (key: string) => string,
 ): readonly string[] {
-  const members = groups.map(({ by, name }) => rows.group(by, name))
+  const members = groups.map(({ by, name }) => (typeof by === 'number' ? rows.groups(by) : by).get(name) ?? new Set())
   const smallest = members.toSorted((one, other) => one.size - other.size)[0]
   const finders = text
     .split(/\s+/)

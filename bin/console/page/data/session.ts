@@ -10,6 +10,8 @@ export interface Session {
   readonly user: string | null
   readonly server: string
   readonly oidc: boolean
+  /** The namespace of the kubeconfig's context, if it has one. */
+  readonly namespace?: string
 }
 
 const TOKEN_STORAGE_KEY = 'flotilla-token'

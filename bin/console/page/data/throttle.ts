@@ -24,7 +24,7 @@ export function useThrottledVersion(feeds: readonly Feed[]): number {
       stop()
       clearTimeout(waiting)
     }
-  }, feeds)
+  }, [feeds.length, ...feeds])
   return counter
 }
 

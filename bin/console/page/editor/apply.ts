@@ -51,7 +51,9 @@ async function applyOne(type: ResourceType, object: ApiObject, dryRun: boolean):
   const before = dryRun ? await find(objectPath(type, name, namespace)) : undefined
   const signal = AbortSignal.timeout(TIMEOUT_MS)
   const { outcome, object: after, warnings } = await applyObject(requests, type, object, { dryRun, signal })
-  const summary = dryRun ? { outcome: PLANS[outcome] ?? outcome } : { outcome, href: hrefOfObject(type, object) }
+  const summary = dryRun
+    ? { outcome: PLANS[outcome] ?? outcome }
+    : { outcome, href: hrefOfObject(type, object.metadata) }
   return { name: qualifiedName(type, name), ...summary, isRefused: false, before, after, warnings, marks: [] }
 }
 

@@ -2,25 +2,20 @@
 import { useMemo } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { toYaml } from '../../../../lib/encoding/yaml.ts'
+import { DiffLines } from '../components/diff-lines.tsx'
+import { maskSecret } from '../objects/secrets.ts'
 import { editableFields, inOrderOf } from './changes.ts'
 import { diffParts } from './line-diff.ts'
 
-const ELEMENTS = { ' ': 'span', '-': 'del', '+': 'ins' } as const
-
 export function Diff({ before, after }: { readonly before: ApiObject; readonly after: ApiObject }) {
   const parts = useMemo(() => {
-    const shown = editableFields(before)
-    return diffParts(toYaml(shown), toYaml(inOrderOf(shown, editableFields(after))))
+    const shown = editableFields(maskSecret(before))
+    return diffParts(toYaml(shown), toYaml(inOrderOf(shown, editableFields(maskSecret(after, before)))))
   }, [before, after])
   return (
     <div class="diff">
       {parts.map((lines, part) => (
-        <pre key={part}>
-          {lines.map(({ sign, text }, at) => {
-            const Line = ELEMENTS[sign]
-            return <Line key={at}>{`${sign} ${text}\n`}</Line>
-          })}
-        </pre>
+        <DiffLines key={part} lines={lines.map(({ sign, text }) => sign + text)} />
       ))}
     </div>
   )

@@ -30,7 +30,7 @@ export function SecretValues({ secret }: { readonly secret: ApiObject }) {
   )
 }
 
-function readable(base64: string): string {
+export function readable(base64: string): string {
   const bytes = Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0))
   try {
     return decodeText(bytes)

@@ -19,9 +19,11 @@ export function formatRate(bytesPerSecond: number): string {
   return `${formatBytes(bytesPerSecond)}/s`
 }
 
-/** `62 % of 8`, `0.3` */
+/** `62 % of 8 cores`, `0.3 cores` */
 export function formatCpu(used: number, all: number | undefined): string {
-  return all ? `${Math.round((100 * used) / all)} % of ${short(all)}` : short(used)
+  return all
+    ? `${Math.round((100 * used) / all)} % of ${short(all)} ${all === 1 ? 'core' : 'cores'}`
+    : `${short(used)} cores`
 }
 
 function unitIndex(bytes: number): number {

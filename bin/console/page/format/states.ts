@@ -75,6 +75,19 @@ export function podState(cell: Cell): State {
   return { word, tone: POD[word] ?? (/^Init:\d/.test(word) ? 'working' : 'broken') }
 }
 
+const VOLUME: Readonly<Record<string, Tone>> = {
+  Bound: 'well',
+  Available: 'quiet',
+  Released: 'warning',
+  Lost: 'broken',
+  Failed: 'broken',
+}
+
+/** For claims and volumes. */
+export function volumeState(phase: string): State {
+  return { word: phase, tone: VOLUME[phase] ?? 'working' }
+}
+
 function textOf(value: unknown): string {
   return value === undefined || value === null || value === '<none>' ? '' : String(value)
 }

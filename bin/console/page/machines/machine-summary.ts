@@ -1,8 +1,10 @@
 /** Summary of a machine: state, resource usage and workload counts. */
-import { BROKEN_ON, BY_MACHINE } from '../data/lists.ts'
+import type { Feed } from '../data/feed.ts'
+import { BROKEN_ON, BY_MACHINE, type ListName } from '../data/lists.ts'
 import type { MachineMetrics } from '../data/machine-metrics.ts'
 import { machineState, type State } from '../format/states.ts'
-import type { Sources } from '../overview/problems.ts'
+
+export type Source = Pick<Feed, 'rows' | 'cell'>
 
 export interface MachineSummary {
   readonly name: string
@@ -22,7 +24,7 @@ export interface MachineSummary {
 
 export function summarizeMachine(
   name: string,
-  { machines, units, pods }: Sources,
+  { machines, units, pods }: Readonly<Record<ListName, Source>>,
   loads: ReadonlyMap<string, MachineMetrics>,
 ): MachineSummary {
   const row = machines.rows.get(name)
@@ -48,7 +50,7 @@ function highestPercent(some: Amounts | undefined, all: Amounts | undefined): nu
   return known.length === 0 ? undefined : Math.max(...known)
 }
 
-function percent(some: number | undefined, all: number | undefined): number | undefined {
+export function percent(some: number | undefined, all: number | undefined): number | undefined {
   return some === undefined || !all ? undefined : Math.min(100, Math.round((100 * some) / all))
 }
 

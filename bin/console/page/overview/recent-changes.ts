@@ -2,11 +2,11 @@
 import { signal } from '@preact/signals'
 import { useEffect, useMemo } from 'preact/hooks'
 import type { Event } from '../../../../crds/kubernetes/event.ts'
-import { call } from '../data/api.ts'
+import { call, type RequestError } from '../data/api.ts'
 import { follow } from '../data/list-watch.ts'
 import { newestOf, parseUserChange, type UserChange } from './user-changes.ts'
 
-const PATH = `/api/v1/events?fieldSelector=${encodeURIComponent('source=people')}`
+const SELECTOR = `fieldSelector=${encodeURIComponent('source=people')}`
 const PAGE_EVENTS = 500
 
 interface List {
@@ -19,18 +19,24 @@ interface WatchEvent {
   readonly object: Event
 }
 
-/** Returns undefined while loading, or if the user may not list Events. */
-export function useRecentChanges(most: number): readonly UserChange[] | undefined {
-  const newest = useMemo(() => signal<readonly UserChange[] | undefined>(undefined), [])
+interface RecentChanges {
+  /** Undefined while loading, or if the user may not list Events. */
+  readonly changes?: readonly UserChange[]
+  readonly refusal?: RequestError
+}
+
+export function useRecentChanges(most: number, namespace: string | undefined): RecentChanges {
+  const path = `/api/v1${namespace ? `/namespaces/${encodeURIComponent(namespace)}` : ''}/events?${SELECTOR}`
+  const newest = useMemo(() => signal<RecentChanges>({}), [path])
   useEffect(() => {
     const stop = new AbortController()
     const readAll = async (signal: AbortSignal): Promise<string> => {
       let [after, kept] = ['', [] as readonly UserChange[]]
       for (;;) {
-        const { metadata, items } = (await call<List>('GET', `${PATH}&limit=${PAGE_EVENTS}${after}`, { signal })).value
+        const { metadata, items } = (await call<List>('GET', `${path}&limit=${PAGE_EVENTS}${after}`, { signal })).value
         kept = newestOf([...kept, ...(items ?? []).map(parseUserChange)], most)
         if (!metadata.continue) {
-          newest.value = kept
+          newest.value = { changes: kept }
           return metadata.resourceVersion ?? '0'
         }
         after = `&continue=${encodeURIComponent(metadata.continue)}`
@@ -42,11 +48,14 @@ export function useRecentChanges(most: number): readonly UserChange[] | undefine
         .filter(({ type }) => type === 'ADDED' || type === 'MODIFIED')
         .map(({ object }) => parseUserChange(object))
       // Deletions are ignored, because only old Events expire.
-      const byKey = new Map([...(newest.value ?? []), ...seen].map((change) => [change.key, change]))
-      if (seen.length > 0) newest.value = newestOf(byKey.values(), most)
+      const byKey = new Map([...(newest.value.changes ?? []), ...seen].map((change) => [change.key, change]))
+      if (seen.length > 0) newest.value = { changes: newestOf(byKey.values(), most) }
       return events.at(-1)?.object.metadata.resourceVersion
     }
-    void follow({ path: PATH, accept: 'application/json', readAll, onEvents, onRefused: () => undefined }, stop.signal)
+    const onRefused = (refusal: RequestError): void => {
+      newest.value = { refusal }
+    }
+    void follow({ path, accept: 'application/json', readAll, onEvents, onRefused }, stop.signal)
     return () => stop.abort()
   }, [newest, most])
   return newest.value

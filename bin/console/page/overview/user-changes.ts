@@ -1,5 +1,7 @@
 /** Parses the Events in which the API server records users' changes (source `people`). */
 import type { Event } from '../../../../crds/kubernetes/event.ts'
+import type { ObjectRef } from '../../../../lib/diagnosis/report.ts'
+import { groupOf } from '../kinds.ts'
 
 const USER = 'flotilla.dev/user'
 const DIFF = 'flotilla.dev/diff'
@@ -9,9 +11,9 @@ export interface UserChange {
   readonly atMs: number
   /** The message, split around the object's name: `bob scaled`, `web@.service`, `: spec.replicas 3 → 5`. */
   readonly before: string
-  readonly object: string
+  /** Undefined for a summary of many changes. */
+  readonly object: ObjectRef | undefined
   readonly after: string
-  readonly about: Event['involvedObject']
   readonly diff: string | undefined
 }
 
@@ -21,13 +23,13 @@ export function parseUserChange({ message = '', involvedObject, metadata, ...eve
   const begin = message.startsWith(user) ? user.length : 0
   const at = message.slice(begin).search(/ it(?::|$)/)
   const cut = at < 0 ? message.length : begin + at
+  const { apiVersion, kind = '', namespace, name = '' } = involvedObject
   return {
     key: `${metadata.namespace}/${metadata.name}`,
     atMs: Date.parse(String(event.lastTimestamp ?? event.eventTime ?? metadata.creationTimestamp)) || 0,
     before: message.slice(0, cut),
-    object: involvedObject.name ?? '',
+    object: at < 0 ? undefined : { kind, group: groupOf(apiVersion), namespace, name },
     after: message.slice(cut + ' it'.length),
-    about: involvedObject,
     diff: metadata.annotations?.[DIFF],
   }
 }

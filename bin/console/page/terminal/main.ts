@@ -5,7 +5,8 @@
 import { FitAddon } from '@xterm/addon-fit'
 import { Terminal } from '@xterm/xterm'
 import '@xterm/xterm/css/xterm.css'
-import '../style.css'
+import '../styles/base.css'
+import '../styles/frame.css'
 import './terminal.css'
 import { openShell, type Shell } from './shell.ts'
 import { execPath, type Target, targetOf } from './target.ts'
@@ -31,14 +32,18 @@ function colour(token: string): string {
 }
 
 function openTerminal(screen: HTMLElement): { readonly terminal: Terminal; readonly fit: FitAddon } {
+  const theme = () => ({ background: colour('--panel'), foreground: colour('--ink'), cursor: colour('--accent') })
   const terminal = new Terminal({
     fontFamily: getComputedStyle(screen).fontFamily,
     fontSize: 13,
     scrollback: 10_000,
     minimumContrastRatio: 4.5,
-    theme: { background: colour('--panel'), foreground: colour('--ink'), cursor: colour('--accent') },
+    theme: theme(),
     // Programs must not open links. xterm.js gives them no clipboard access by default.
     linkHandler: { activate: () => {} },
+  })
+  matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => {
+    terminal.options.theme = theme()
   })
   const fit = new FitAddon()
   terminal.loadAddon(fit)

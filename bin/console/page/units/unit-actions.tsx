@@ -5,8 +5,9 @@ import { isParent } from '../../../../crds/unit/unit-set.ts'
 import type { Action } from '../components/actions.tsx'
 import { PatchPreview } from '../components/patch-preview.tsx'
 import { ReplicaInput } from '../components/replica-input.tsx'
-import { call, patch } from '../data/api.ts'
-import { hrefOf, navigate } from '../router.ts'
+import { patch } from '../data/api.ts'
+import { KINDS } from '../kinds.ts'
+import { remove } from '../objects/remove.ts'
 import { restart } from './restart.ts'
 import { restartSet } from './restart-set.tsx'
 
@@ -30,12 +31,16 @@ export function actionsOf(unit: Readonly<Unit>, placed: readonly string[]): read
     ...(isWanted && again ? [again] : []),
     ...(unit.spec.replicas === undefined ? [] : [scale(unit)]),
     isWanted ? stop(unit, instances) : start(unit),
-    remove(unit, instances),
+    remove(
+      KINDS.unit,
+      unit,
+      `${isParent(unit) ? `All ${instances} instances are` : 'The unit is'} stopped and deleted.`,
+    ),
   ]
 }
 
-function unitPermission(name: string, verb: 'patch' | 'delete'): Action['wish'] {
-  return { verb, group: 'flotilla.dev', resource: 'units', name }
+function unitPermission(name: string): Action['wish'] {
+  return { verb: 'patch', group: 'flotilla.dev', resource: 'units', name }
 }
 
 function start({ metadata: { name } }: Readonly<Unit>): Action {
@@ -63,7 +68,7 @@ function desiredStateAction(
   return {
     ...action,
     of: name,
-    wish: unitPermission(name, 'patch'),
+    wish: unitPermission(name),
     effect: (
       <>
         <p>{effect}</p>
@@ -74,29 +79,13 @@ function desiredStateAction(
   }
 }
 
-function remove(unit: Readonly<Unit>, instances: number): Action {
-  const { name } = unit.metadata
-  const what = isParent(unit) ? `All ${instances} instances are` : 'The unit is'
-  return {
-    title: 'Delete',
-    of: name,
-    effect: `${what} stopped and deleted, including the unit file. To undo this, you must apply the unit again.`,
-    wish: unitPermission(name, 'delete'),
-    isDangerous: true,
-    run: async () => {
-      await call('DELETE', unitPath(name))
-      navigate(hrefOf('units'))
-    },
-  }
-}
-
 function scale({ metadata: { name }, spec: { replicas = 0 } }: Readonly<Unit>): Action {
   const desired = { replicas }
   return {
     title: 'Scale',
     of: name,
     effect: <ReplicaInput path={unitPath(name)} wish={desired} now={replicas} />,
-    wish: unitPermission(name, 'patch'),
+    wish: unitPermission(name),
     run: () => patch(unitPath(name), { spec: { replicas: desired.replicas } }),
   }
 }

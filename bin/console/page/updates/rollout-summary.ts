@@ -1,5 +1,6 @@
 /** Summarizes a rollout: progress, reboot slot holders, failures and waiting machines. */
 
+import { summarizeUpdate } from '../../../../controllers/diagnosis/explain/update.ts'
 import { covers, getUpdateState, releaseName, type UpdateState } from '../../../../controllers/update/members.ts'
 import { reachedIn, stagesOf } from '../../../../controllers/update/stages.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
@@ -7,7 +8,6 @@ import { type Grant, holderOf, rebootLocksOf, wantsReboot } from '../../../../cr
 import { releaseOf } from '../../../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { assignMachines } from '../../../../lib/fleet/reboot-membership.ts'
-import { summarizeUpdate } from '../../../cli/why/why-update.ts'
 import type { State, Tone } from '../format/states.ts'
 
 type Policy = Readonly<UpdatePolicy>

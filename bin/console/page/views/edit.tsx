@@ -16,6 +16,7 @@ import { marksForServerError } from '../editor/server-errors.ts'
 import { TextEditor } from '../editor/text-editor.tsx'
 import { sanitizeLine } from '../format/text.ts'
 import { hrefOfObject } from '../hrefs.ts'
+import { isSecret } from '../objects/secrets.ts'
 import { currentRoute } from '../router.ts'
 
 export function Edit() {
@@ -34,11 +35,20 @@ function Loaded({ address }: { readonly address: readonly string[] }) {
     }
     load().catch((error: Error) => setFailure(error.message))
   }, [])
-  if (found) return <ObjectEditor {...found} />
+  const [isRevealed, setRevealed] = useState(false)
+  if (found && (isRevealed || !isSecret(found.object))) return <ObjectEditor {...found} />
   return (
     <>
       <Title title={`Edit ${name}`} />
       {failure !== undefined && <Empty>{failure}</Empty>}
+      {found && (
+        <div class="panel bar">
+          <p class="grow">The editor shows the values of this Secret.</p>
+          <button type="button" class="main" onClick={() => setRevealed(true)}>
+            Show the values and edit
+          </button>
+        </div>
+      )}
     </>
   )
 }
@@ -89,13 +99,20 @@ function ObjectEditor(props: EditProps) {
   const { name } = base.metadata
   return (
     <>
-      <Title title={`Edit ${name}`}>
+      <Title
+        title={`Edit ${name}`}
+        trail={
+          <a href={hrefOfObject(props.target.type, base.metadata)}>
+            {base.kind} {name}
+          </a>
+        }
+      >
         <button type="button" class="main" onClick={() => void check()}>
           Preview changes
         </button>
       </Title>
       <p role="status">
-        {notice} {notice === SAVED && <a href={hrefOfObject(props.target.type, base)}>View {name}</a>}
+        {notice} {notice === SAVED && <a href={hrefOfObject(props.target.type, base.metadata)}>View {name}</a>}
       </p>
       <TextEditor label={`${base.kind} ${name}`} text={draft.text} marks={draft.marks} onText={draft.write} />
       {base.kind === 'Secret' && <SecretValues secret={base} />}

@@ -1,5 +1,6 @@
 /** The instances of a set, most urgent first. */
 import { formatCount, StateMark } from '../components/indicators.tsx'
+import { Grid, Panel } from '../components/panels.tsx'
 import type { Feed } from '../data/feed.ts'
 import { compareNames } from '../data/rows.ts'
 import { unitState, urgencyOf } from '../format/states.ts'
@@ -22,19 +23,27 @@ export function Instances({ feed, set, names }: InstancesProps) {
   const urgent = known.toSorted(
     (one, other) => urgencyOf(one.state) - urgencyOf(other.state) || compareNames(one.name, other.name),
   )
+  const rows = urgent.slice(0, MAX_SHOWN).map(({ name, row, state }) => {
+    const machine = feed.text(row, 'Machine')
+    return [
+      <a key="name" href={hrefOf('units', name)}>
+        {name}
+      </a>,
+      <StateMark key="state" state={state} />,
+      feed.text(row, 'Restarts'),
+      machine ? (
+        <a key="machine" href={hrefOf('machines', machine)}>
+          {machine}
+        </a>
+      ) : (
+        feed.text(row, 'Scheduled')
+      ),
+    ]
+  })
+  const all = urgent.length > MAX_SHOWN && <a href={hrefOf('units', { set })}>Show all {formatCount(urgent.length)}</a>
   return (
-    <ul class="cards" aria-label="Instances">
-      {urgent.slice(0, MAX_SHOWN).map(({ name, row, state }) => (
-        <li key={name}>
-          <a href={hrefOf('units', name)}>{name}</a> <StateMark state={state} />{' '}
-          <span class="quiet">{feed.text(row, 'Machine') || feed.text(row, 'Scheduled')}</span>
-        </li>
-      ))}
-      {urgent.length > MAX_SHOWN && (
-        <li>
-          <a href={hrefOf('units', { set })}>all {formatCount(urgent.length)}</a>
-        </li>
-      )}
-    </ul>
+    <Panel title="Instances" aside={all}>
+      <Grid columns={['Name', 'State', 'Restarts', 'Machine']} rows={rows} empty="No instances." />
+    </Panel>
   )
 }

@@ -1,4 +1,5 @@
-import { Title, VIEWS } from '../components/shell.tsx'
+import { VIEWS } from '../components/navigation.tsx'
+import { Title } from '../components/shell.tsx'
 
 const KEYS: readonly (readonly [string, string])[] = [
   ['/', 'search the fleet'],
@@ -13,8 +14,8 @@ const KEYS: readonly (readonly [string, string])[] = [
 export function Keyboard() {
   return (
     <>
-      <Title title="Keyboard" />
-      <dl class="keys">
+      <Title title="Keyboard shortcuts" />
+      <dl class="panel keys">
         {KEYS.map(([keys, meaning]) => (
           <div key={keys}>
             <dt>

@@ -1,12 +1,14 @@
 /** The status that a machine reports: update state, slots, conditions, addresses and system information. */
 
+import { explainUpdate } from '../../../../controllers/diagnosis/explain/update.ts'
 import { quantityNumber } from '../../../../crds/kind/quantity.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
-import { explainUpdate } from '../../../cli/why/why-update.ts'
+import { Panel } from '../components/panels.tsx'
 import { formatBytes } from '../format/quantities.ts'
 import { sanitizeLine } from '../format/text.ts'
 import { Ago, nowMs } from '../format/times.tsx'
+import { Conditions, Metadata } from '../objects/metadata.tsx'
 import { hrefOf } from '../router.ts'
 
 interface MachineDetailsProps {
@@ -15,35 +17,20 @@ interface MachineDetailsProps {
 }
 
 export function MachineDetails({ machine, policy }: MachineDetailsProps) {
-  const { metadata, status = {} } = machine
+  const { status = {} } = machine
   const { addresses = [], capacity = {}, agentVersion } = status
-  const labels = Object.entries(metadata.labels ?? {}).map(([key, value]) => `${key}=${value}`)
+  const facts = {
+    Addresses: addresses.map(({ type, address }) => `${address} (${type})`).join(', '),
+    System: sanitizeLine([status.osImage, status.kernelVersion, status.architecture].filter(Boolean).join(', ')),
+    Capacity: `${capacity.cpu ?? '?'} cores, ${formatBytes(quantityNumber(capacity.memory ?? 0))} of memory`,
+    Agent: agentVersion,
+  }
   return (
-    <section aria-label={`Details of ${metadata.name}`} class="panel">
-      <dl class="facts">
-        <Fact name="Addresses">{addresses.map(({ type, address }) => `${address} (${type})`).join(', ')}</Fact>
-        <Fact name="System">
-          {[status.osImage, status.kernelVersion, status.architecture].filter(Boolean).join(', ')}
-        </Fact>
-        <Fact name="Capacity">
-          {`${capacity.cpu ?? '?'} cores, ${formatBytes(quantityNumber(capacity.memory ?? 0))} of memory`}
-        </Fact>
-        <Fact name="Labels">{labels.join(', ')}</Fact>
-        <Fact name="Agent">{agentVersion}</Fact>
-      </dl>
+    <>
+      <Metadata object={machine} facts={facts} />
       <Update machine={machine} policy={policy} />
-      <Conditions machine={machine} />
-    </section>
-  )
-}
-
-function Fact({ name, children }: { readonly name: string; readonly children: string | undefined }) {
-  if (!children) return null
-  return (
-    <div>
-      <dt>{name}</dt>
-      <dd>{sanitizeLine(children, 1_000)}</dd>
-    </div>
+      <Conditions object={machine} />
+    </>
   )
 }
 
@@ -54,8 +41,7 @@ function Update({ machine, policy }: MachineDetailsProps) {
   const waits = explainUpdate(machine, policy, new Date(nowMs.value))
   const slots = updateSlots.map((slot) => `${slot.name} ${slot.version ?? 'empty'}${slot.booted ? ' (booted)' : ''}`)
   return (
-    <>
-      <h2>Update</h2>
+    <Panel title="Update">
       <p>
         {phase}
         {progressPercent !== undefined && ` ${progressPercent} %`}
@@ -81,22 +67,6 @@ function Update({ machine, policy }: MachineDetailsProps) {
           <pre>{failedBootLog}</pre>
         </details>
       )}
-    </>
-  )
-}
-
-function Conditions({ machine: { status } }: Pick<MachineDetailsProps, 'machine'>) {
-  return (
-    <>
-      <h2>Conditions</h2>
-      <ul class="plain">
-        {(status?.conditions ?? []).map(({ type, status: is, reason, message, lastTransitionTime }) => (
-          <li key={type}>
-            <b>{type}</b> {is}, {reason}, <Ago atMs={Date.parse(lastTransitionTime)} />{' '}
-            <span class="quiet">{sanitizeLine(message)}</span>
-          </li>
-        ))}
-      </ul>
-    </>
+    </Panel>
   )
 }

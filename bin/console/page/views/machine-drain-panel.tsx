@@ -33,7 +33,7 @@ export function DrainPanel({ machine, units, pods }: DrainPanelProps) {
       <p role="status">
         <b>Drain: {describeProgress(drain, condition?.status === 'True')}</b>
       </p>
-      {leaving.length > 0 && condition && <p class="quiet">{condition.message}</p>}
+      {leaving.length > 0 && condition && <p class="muted">{condition.message}</p>}
       {staying.length > 0 && (
         <ul>
           {staying.slice(0, SHOWN).map(({ name, why }) => (

@@ -1,3 +1,4 @@
+import { ageColumn, NAME, textColumn } from '../components/columns.tsx'
 import { formatCount, StateMark } from '../components/indicators.tsx'
 import { Listing } from '../components/listing.tsx'
 import type { Column } from '../components/table.tsx'
@@ -7,7 +8,6 @@ import { BY_STATE, BY_ZONE, type ListName } from '../data/lists.ts'
 import { useMachineMetrics } from '../data/machine-metrics.ts'
 import { useThrottledVersion } from '../data/throttle.ts'
 import { urgencyOf } from '../format/states.ts'
-import { Ago, timeOfAge } from '../format/times.tsx'
 import { type MachineSummary, summarizeMachine } from '../machines/machine-summary.ts'
 import { hrefOf } from '../router.ts'
 
@@ -23,7 +23,7 @@ export function Machines() {
   return (
     <Listing
       title="Machines"
-      feed={lists.machines}
+      feeds={[lists.machines]}
       columns={columnsOf(lists, (name) => summarizeMachine(name, lists, loads))}
       narrowings={FILTERS}
       inWords={(key) => lists.machines.textOf(key, 'Release')}
@@ -34,12 +34,7 @@ export function Machines() {
 }
 
 function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, summary: (name: string) => MachineSummary) {
-  const text = (title: string, width: string): Column => ({
-    title,
-    class: width,
-    cell: (key) => machines.textOf(key, title),
-    order: (key) => machines.textOf(key, title),
-  })
+  const text = (title: string, width: string) => textColumn(machines, title, width)
   /** Sorts the largest value first. */
   const number = (title: string, of: (summary: MachineSummary) => number | undefined, unit = ''): Column => ({
     title,
@@ -50,35 +45,23 @@ function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, summary: (nam
     },
     order: (key) => -(of(summary(key)) ?? -1),
   })
-  const sinceMs = (key: string): number | undefined => {
-    const row = machines.rows.get(key)
-    return row && timeOfAge(machines.cell(row, 'Since'), row.atMs)
-  }
   const columns: readonly Column[] = [
-    { title: 'Name', class: 'name', cell: (key) => key },
+    NAME,
     {
       title: 'State',
       class: 'word',
       cell: (key) => <StateMark state={summary(key).state} />,
       order: (key) => urgencyOf(summary(key).state),
     },
-    {
-      title: 'Since',
-      class: 'short',
-      cell: (key) => {
-        const atMs = sinceMs(key)
-        return atMs === undefined ? '' : <Ago atMs={atMs} />
-      },
-      order: (key) => -(sinceMs(key) ?? 0),
-    },
+    ageColumn(machines, 'Since'),
     text('Reason', 'wide'),
     number('CPU', ({ cpuPercent }) => cpuPercent, ' %'),
     number('Memory', ({ memoryPercent }) => memoryPercent, ' %'),
-    number('Set aside', ({ setAsidePercent }) => setAsidePercent, ' %'),
+    number('Requested', ({ setAsidePercent }) => setAsidePercent, ' %'),
     number('Units', ({ units }) => units),
     number('Pods', ({ pods }) => pods),
-    text('Update', 'word'),
-    text('Release', 'word'),
+    text('Update', 'medium'),
+    text('Release', 'short'),
   ]
   return columns
 }

@@ -1,15 +1,19 @@
 /** Network view: Services, port lookup and the overlay network. */
 import { useMemo } from 'preact/hooks'
+import { endpointsIn } from '../../../../controllers/diagnosis/explain/service.ts'
 import type { EndpointSlice, Service as ServiceObject } from '../../../../crds/kubernetes/index.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
-import { endpointsIn } from '../../../cli/why/why-service.ts'
-import { ApplyLink } from '../components/edit-link.tsx'
+import { collectionPath, ENDPOINT_SLICES } from '../../../cli/client/resources.ts'
+import { NAME, NAMESPACE } from '../components/columns.tsx'
 import { Empty, formatCount, StateMark } from '../components/indicators.tsx'
+import { NamespacePicker } from '../components/namespace-picker.tsx'
 import { PortListeners } from '../components/port-listeners.tsx'
 import { Title } from '../components/shell.tsx'
 import { type Column, Table } from '../components/table.tsx'
+import { namespaceFor } from '../data/namespace.ts'
 import { useObjects } from '../data/objects.ts'
+import { KINDS } from '../kinds.ts'
 import { currentRoute, hrefOf, setQueryParams } from '../router.ts'
 import { parsePortQuery } from '../workloads/ports.ts'
 import { Service } from './service.tsx'
@@ -25,8 +29,9 @@ function All() {
   const port = parsePortQuery(text)
   return (
     <>
-      <Title title="Network">
-        <label>
+      <Title title="Services" />
+      <div class="bar filters">
+        <label class="field grow">
           Find listeners on port{' '}
           <input
             type="search"
@@ -37,8 +42,8 @@ function All() {
             onInput={({ currentTarget }) => setQueryParams({ port: currentTarget.value })}
           />
         </label>
-        <ApplyLink />
-      </Title>
+        <NamespacePicker namespace={namespaceFor(KINDS.service)} />
+      </div>
       {port !== undefined && <PortListeners port={port} />}
       <Services />
       <Overlay />
@@ -49,8 +54,9 @@ function All() {
 const OF_SERVICE = 'kubernetes.io/service-name'
 
 function Services() {
-  const { items: services, refusal } = useObjects<ServiceObject>('/api/v1/services')
-  const { items: slices = [] } = useObjects<EndpointSlice>('/apis/discovery.k8s.io/v1/endpointslices')
+  const namespace = namespaceFor(KINDS.service)
+  const { items: services, refusal } = useObjects<ServiceObject>(collectionPath(KINDS.service, namespace))
+  const { items: slices = [] } = useObjects<EndpointSlice>(collectionPath(ENDPOINT_SLICES, namespace))
   const byKey = useMemo(() => new Map(services?.map((service) => [keyOf(service), service])), [services])
   const ready = useMemo(() => countsOf(slices), [slices])
   if (services?.length === 0)
@@ -60,9 +66,11 @@ function Services() {
       </Empty>
     )
   const columns: readonly Column[] = [
-    { title: 'Service', class: 'name', cell: (key) => key },
-    { title: 'Address', class: 'wide', cell: (key) => addressOf(byKey.get(key)) },
-    { title: 'Ports', class: 'word', cell: (key) => portsOf(byKey.get(key)) },
+    NAME,
+    NAMESPACE,
+    { title: 'Type', class: 'medium', cell: (key) => byKey.get(key)?.spec.type },
+    { title: 'Address', class: 'medium', cell: (key) => addressOf(byKey.get(key)) },
+    { title: 'Ports', class: 'medium', cell: (key) => portsOf(byKey.get(key)) },
     { title: 'Endpoints', class: 'word', cell: (key) => <Endpoints count={ready.get(key) ?? 0} /> },
   ]
   return (
@@ -122,7 +130,7 @@ function Overlay() {
           {formatCount(leases.length)} machine subnets are ready.
         </p>
       ) : (
-        <p class="quiet">No overlay network is configured. Pods and units can reach only those on the same machine.</p>
+        <p class="muted">No overlay network is configured. Pods and units can reach only those on the same machine.</p>
       )}
       <ul>
         {notReady.slice(0, MAX_SHOWN).map(({ metadata, spec, status }) => (

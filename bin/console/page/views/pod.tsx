@@ -1,135 +1,85 @@
 /** Detail view of a pod. */
 import type { Pod as PodObject } from '../../../../crds/kubernetes/index.ts'
-import type { Machine } from '../../../../crds/machine/machine.ts'
-import { explainPod } from '../../../cli/why/why-pod.ts'
-import { type Action, Actions } from '../components/actions.tsx'
-import { EditLink } from '../components/edit-link.tsx'
-import { Events } from '../components/events.tsx'
-import { Explanation } from '../components/explanation.tsx'
+import { collectionPath } from '../../../cli/client/resources.ts'
+import { Actions } from '../components/actions.tsx'
+import { Explanation, ObjectLink } from '../components/explanation.tsx'
 import { Graphs } from '../components/graph.tsx'
-import { Empty, pluralize, StateMark } from '../components/indicators.tsx'
+import { StateMark } from '../components/indicators.tsx'
 import { Log } from '../components/log.tsx'
-import { PlacementFixes, usePlacement } from '../components/placement.tsx'
-import { Title } from '../components/shell.tsx'
+import { Grid, Panel } from '../components/panels.tsx'
 import { TerminalLink } from '../components/terminal-link.tsx'
-import { call } from '../data/api.ts'
 import { useObject } from '../data/objects.ts'
-import { currentRoute, hrefOf, navigate } from '../router.ts'
+import { KINDS } from '../kinds.ts'
+import { Metadata } from '../objects/metadata.tsx'
+import { MissingObject, ObjectPage } from '../objects/object-page.tsx'
+import { remove } from '../objects/remove.ts'
+import { currentRoute, hrefOf } from '../router.ts'
 import {
   type ContainerStatus,
   containerState,
   containersOf,
   describeLastExit,
   logsOf,
-  podPath,
+  stateOfPod,
 } from '../workloads/containers.ts'
-import { collectionOf, type Workload, workloadKind } from '../workloads/workloads.ts'
-import './one.css'
 
 export function Pod() {
   const [, namespace = '', name = ''] = currentRoute.value.path
-  const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods`
-  const { object: pod, isGone, refusal } = useObject<PodObject>(path, name)
-  if (pod) return <PodView pod={pod} />
-  return (
-    <>
-      <Title title={name} />
-      {isGone && (
-        <Empty commands={refusal ? [] : [`kubectl get pods -n ${namespace}`]}>
-          {refusal ? refusal.message : 'Pod not found. To list pods, run:'}
-        </Empty>
-      )}
-    </>
-  )
+  const watched = useObject<PodObject>(collectionPath(KINDS.pod, namespace), name)
+  if (watched.object) return <PodView pod={watched.object} />
+  return <MissingObject type={KINDS.pod} name={name} namespace={namespace} watched={watched} />
 }
 
 function PodView({ pod }: { readonly pod: Readonly<PodObject> }) {
-  const { name, namespace = 'default', uid } = pod.metadata
+  const { name, namespace = 'default', ownerReferences } = pod.metadata
   const { nodeName } = pod.spec
-  const { object: machine, isGone } = useObject<Machine>(
-    nodeName ? '/apis/flotilla.dev/v1/machines' : undefined,
-    nodeName ?? '',
+  const owner = ownerReferences?.find(({ controller }) => controller)
+  const { object: replicaSet } = useObject(
+    owner?.kind === 'ReplicaSet' ? collectionPath(KINDS.replicaSet, namespace) : undefined,
+    owner?.name ?? '',
   )
-  const placement = usePlacement(nodeName ? undefined : pod)
+  const deployment = replicaSet?.metadata.ownerReferences?.find(({ controller }) => controller)
+  const deletion = owner
+    ? `The pod is terminated, and ${owner.kind} ${owner.name} creates a replacement.`
+    : 'The pod is terminated. It has no controller and will not be replaced.'
+  const facts = {
+    Workload: deployment && <ObjectLink object={{ kind: deployment.kind, namespace, name: deployment.name }} />,
+    Machine: nodeName && <a href={hrefOf('machines', nodeName)}>{nodeName}</a>,
+    Address: pod.status?.podIP,
+  }
   return (
-    <>
-      <Title title={name}>
-        <span class="quiet">in {namespace}</span>
-        <OwnerLink pod={pod} />
-        <Actions actions={[remove(pod)]} />
-        <EditLink group="" resource="pods" name={name} namespace={namespace} />
-      </Title>
-      {(!nodeName || machine || isGone) && (
-        <Explanation of={name} told={explainPod({ pod, machine, diagnosis: placement.diagnosis })}>
-          <PlacementFixes placement={placement} />
-        </Explanation>
-      )}
-      <ul class="cards" aria-label="Containers">
-        {containersOf(pod).map((container) => (
-          <Container key={container.name} pod={pod} container={container} />
-        ))}
-      </ul>
+    <ObjectPage
+      type={KINDS.pod}
+      object={pod}
+      state={stateOfPod(pod)}
+      actions={<Actions actions={[remove(KINDS.pod, pod, deletion)]} />}
+    >
+      <Explanation object={pod} />
+      <Panel title="Containers">
+        <Grid
+          columns={['Name', 'State', 'Restarts', 'Image', 'Shell']}
+          rows={containersOf(pod).map((container) => cellsOf(pod, container))}
+          empty="No container has been created yet."
+        />
+      </Panel>
       <Log of={name} sources={logsOf(pod, true)} />
       {nodeName && (
         <Graphs
           path={`/apis/metrics.k8s.io/v1beta1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(name)}/history`}
         />
       )}
-      <details>
-        <summary>Events</summary>
-        <Events kind="Pod" name={name} uid={uid} namespace={namespace} />
-      </details>
-    </>
+      <Metadata object={pod} facts={facts} />
+    </ObjectPage>
   )
 }
 
-function Container({ pod, container }: { readonly pod: Readonly<PodObject>; readonly container: ContainerStatus }) {
-  const { name, namespace = 'default' } = pod.metadata
+function cellsOf({ metadata: { name, namespace = 'default' } }: Readonly<PodObject>, container: ContainerStatus) {
   const { restartCount, image, state } = container
-  return (
-    <li>
-      <b>{container.name}</b> <StateMark state={containerState(container)} />{' '}
-      {state?.running && <TerminalLink of="pod" container={container.name} name={name} namespace={namespace} />}
-      <div class="quiet">
-        {image}
-        {restartCount > 0 &&
-          `; ${[pluralize(restartCount, 'restart'), describeLastExit(container)].filter(Boolean).join(', ')}`}
-      </div>
-    </li>
-  )
-}
-
-/** Links to the pod's controller, or to the Deployment if that is a ReplicaSet. */
-function OwnerLink({ pod }: { readonly pod: Readonly<PodObject> }) {
-  const { namespace = 'default', ownerReferences } = pod.metadata
-  const controllerRef = ownerReferences?.find(({ controller }) => controller)
-  const replicaSets = workloadKind('ReplicaSet')
-  const isSet = controllerRef?.kind === 'ReplicaSet' && replicaSets
-  const { object: set } = useObject<Workload>(
-    isSet ? collectionOf(replicaSets, namespace) : undefined,
-    controllerRef?.name ?? '',
-  )
-  const owner = set?.metadata.ownerReferences?.find(({ controller }) => controller) ?? controllerRef
-  if (owner === undefined) return null
-  const text = `owned by ${owner.kind} ${owner.name}`
-  if (workloadKind(owner.kind) === undefined) return <span class="quiet">{text}</span>
-  return <a href={hrefOf('workloads', owner.kind.toLowerCase(), namespace, owner.name)}>{text}</a>
-}
-
-function remove(pod: Readonly<PodObject>): Action {
-  const { name, namespace, ownerReferences } = pod.metadata
-  const controllerRef = ownerReferences?.find(({ controller }) => controller)
-  return {
-    title: 'Delete',
-    of: name,
-    effect: controllerRef
-      ? `The pod is terminated, and ${controllerRef.kind} ${controllerRef.name} creates a replacement.`
-      : 'The pod is terminated. It has no controller and will not be replaced.',
-    wish: { verb: 'delete', group: '', resource: 'pods', name, namespace },
-    isDangerous: true,
-    run: async () => {
-      await call('DELETE', podPath(pod))
-      navigate(hrefOf('pods'))
-    },
-  }
+  return [
+    container.name,
+    <StateMark key="state" state={containerState(container)} />,
+    [String(restartCount), describeLastExit(container)].filter(Boolean).join(', '),
+    image,
+    state?.running && <TerminalLink of="pod" container={container.name} name={name} namespace={namespace} />,
+  ]
 }

@@ -1,24 +1,28 @@
+import { ageColumn, NAME, NAMESPACE } from '../components/columns.tsx'
 import { StateMark } from '../components/indicators.tsx'
 import { Listing } from '../components/listing.tsx'
+import { NamespacePicker } from '../components/namespace-picker.tsx'
 import type { Column } from '../components/table.tsx'
 import type { Feed } from '../data/feed.ts'
-import { BY_MACHINE, BY_NAMESPACE, BY_STATE, useFeed } from '../data/feeds.ts'
+import { BY_MACHINE, BY_STATE, useFeed } from '../data/feeds.ts'
+import { namespaceFor } from '../data/namespace.ts'
 import { podState, urgencyOf } from '../format/states.ts'
-import { Ago, timeOfAge } from '../format/times.tsx'
+import { KINDS } from '../kinds.ts'
 import { hrefOf } from '../router.ts'
 
 const FILTERS = [
   { name: 'state', by: BY_STATE, isOffered: true },
-  { name: 'namespace', by: BY_NAMESPACE, isOffered: true },
   { name: 'machine', by: BY_MACHINE, isOffered: false },
 ]
 
 export function Pods() {
-  const feed = useFeed('pods')
+  const namespace = namespaceFor(KINDS.pod)
+  const feed = useFeed('pods', namespace)
   return (
     <Listing
       title="Pods"
-      feed={feed}
+      feeds={[feed]}
+      tools={<NamespacePicker namespace={namespace} />}
       columns={columnsOf(feed)}
       narrowings={FILTERS}
       inWords={(key) => feed.textOf(key, 'Node')}
@@ -30,9 +34,9 @@ export function Pods() {
 
 function columnsOf(feed: Feed): readonly Column[] {
   const stateOf = (key: string) => podState((column) => feed.cellOf(key, column))
-  const sinceOf = (key: string) => timeOfAge(feed.cellOf(key, 'Age'), feed.rows.get(key)?.atMs ?? 0)
   return [
-    { title: 'Name', class: 'name', cell: (key) => key },
+    NAME,
+    NAMESPACE,
     {
       title: 'State',
       class: 'state-wide',
@@ -42,24 +46,16 @@ function columnsOf(feed: Feed): readonly Column[] {
     { title: 'Ready', class: 'short', cell: (key) => feed.textOf(key, 'Ready') },
     {
       title: 'Restarts',
-      class: 'wide',
+      class: 'medium',
       cell: (key) => feed.textOf(key, 'Restarts'),
       order: (key) => -Number.parseInt(feed.textOf(key, 'Restarts'), 10) || 0,
     },
     {
       title: 'Machine',
-      class: 'word',
+      class: 'medium',
       cell: (key) => feed.textOf(key, 'Node'),
       order: (key) => feed.textOf(key, 'Node'),
     },
-    {
-      title: 'Age',
-      class: 'short',
-      cell: (key) => {
-        const atMs = sinceOf(key)
-        return atMs === undefined ? '' : <Ago atMs={atMs} />
-      },
-      order: (key) => -(sinceOf(key) ?? 0),
-    },
+    ageColumn(feed, 'Age'),
   ]
 }

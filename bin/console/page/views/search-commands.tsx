@@ -1,8 +1,9 @@
 /** For a query such as `restart web`, offers the action on each match. Nothing runs without confirmation. */
+
+import { policyOf } from '../../../../controllers/diagnosis/explain/update.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
-import { policyOf } from '../../../cli/why/why-update.ts'
 import { type Action, Actions } from '../components/actions.tsx'
 import { BY_MACHINE, BY_SET, useFeed } from '../data/feeds.ts'
 import { useObject, useObjects } from '../data/objects.ts'
@@ -24,13 +25,13 @@ export function Commands({ command }: { readonly command: Command }) {
   return (
     <section class="panel" aria-label="Commands">
       <h2>{command.title}</h2>
-      {names.length === 0 && <p class="quiet">No {command.of} has this name.</p>}
+      {names.length === 0 && <p class="muted">No {command.of} has this name.</p>}
       <ul>
         {names.slice(0, MAX_SHOWN).map((name) => (
           <One key={name} name={name} title={command.title} />
         ))}
       </ul>
-      {names.length > MAX_SHOWN && <p class="quiet">and {names.length - MAX_SHOWN} more: type more of the name</p>}
+      {names.length > MAX_SHOWN && <p class="muted">and {names.length - MAX_SHOWN} more: type more of the name</p>}
     </section>
   )
 }

@@ -1,17 +1,19 @@
 /** Search by name, address, label, port or command. */
 import type { ComponentChildren } from 'preact'
 import { useMemo } from 'preact/hooks'
-import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { collectionPath, NETWORK_POLICIES, type ResourceType } from '../../../cli/client/resources.ts'
 import { Empty, formatCount, pluralize, StateMark } from '../components/indicators.tsx'
 import { PortListeners } from '../components/port-listeners.tsx'
 import { Title } from '../components/shell.tsx'
 import type { Feed } from '../data/feed.ts'
-import { useFeed } from '../data/feeds.ts'
+import { useFeed, useFeeds } from '../data/feeds.ts'
+import { confinedNamespace } from '../data/namespace.ts'
 import { useObjects } from '../data/objects.ts'
-import { filterRows, literalMatcher } from '../data/selection.ts'
+import { filterRows } from '../data/selection.ts'
 import { useThrottledVersion } from '../data/throttle.ts'
 import { machineState, podState, type State, unitState } from '../format/states.ts'
-import { hrefOfObject } from '../hrefs.ts'
+import { hrefOfObject, nameOfKey, type ObjectName } from '../hrefs.ts'
+import { KINDS, WORKLOAD_KINDS } from '../kinds.ts'
 import { currentRoute, hrefOf } from '../router.ts'
 import { parseSearchQuery } from '../search.ts'
 import { Commands } from './search-commands.tsx'
@@ -41,16 +43,14 @@ interface Rows {
 }
 
 interface Objects {
-  readonly title: string
-  readonly group: string
-  readonly plural: string
-  readonly objects: readonly ApiObject[]
+  readonly type: Searched
+  readonly objects: readonly ObjectName[]
 }
 
 /** Matches by name or address. `isAlone` is true if the page shows no other results. */
 function Named({ text, isAlone }: { readonly text: string; readonly isAlone: boolean }) {
   const rows = useRows(text)
-  const objects = useShortLists(text)
+  const objects = useOtherKinds(text)
   const count = [...rows.map(({ keys }) => keys), ...objects.map((one) => one.objects)].reduce(
     (sum, { length }) => sum + length,
     0,
@@ -59,7 +59,7 @@ function Named({ text, isAlone }: { readonly text: string; readonly isAlone: boo
   return (
     <>
       {(isAlone || count > 0) && (
-        <p class="quiet" role="status">
+        <p class="muted" role="status">
           {isReading ? 'Loading' : `${pluralize(count, 'object')} with this name or address`}
         </p>
       )}
@@ -67,7 +67,7 @@ function Named({ text, isAlone }: { readonly text: string; readonly isAlone: boo
         <RowLinks key={one.at} text={text} rows={one} />
       ))}
       {objects.map((one) => (
-        <Links key={one.plural} {...one} />
+        <Links key={one.type.kind} {...one} />
       ))}
     </>
   )
@@ -109,48 +109,34 @@ function RowLinks({ text, rows: { title, at, feed, keys, stateOf } }: { readonly
   )
 }
 
-/** Kinds with few objects, which are listed in full. */
-const SERVICES = { title: 'Services', group: '', plural: 'services', path: '/api/v1/services' }
-const NETWORK_POLICIES = {
-  title: 'Network policies',
-  group: 'networking.k8s.io',
-  plural: 'networkpolicies',
-  path: '/apis/networking.k8s.io/v1/networkpolicies',
-}
-const UPDATES = {
-  title: 'Updates',
-  group: 'flotilla.dev',
-  plural: 'updatepolicies',
-  path: '/apis/flotilla.dev/v1/updatepolicies',
+type Searched = ResourceType & { readonly title: string }
+
+const OTHER_KINDS: readonly Searched[] = [
+  ...WORKLOAD_KINDS,
+  ...[KINDS.service, KINDS.ingress, KINDS.claim, KINDS.configMap, KINDS.secret, KINDS.updatePolicy],
+  { ...NETWORK_POLICIES, title: 'Network policies' },
+]
+
+/** Table columns that hold addresses. */
+const ADDRESSES = ['Cluster-IP', 'External-IP', 'Hosts']
+
+function useOtherKinds(text: string): readonly Objects[] {
+  const namespace = confinedNamespace()
+  const feeds = useFeeds(OTHER_KINDS.map((type) => ({ path: collectionPath(type, namespace), hasMetadata: true })))
+  const find = (type: Searched, at: number): Objects => {
+    const feed = feeds[at] as Feed
+    const addresses = (key: string) => ADDRESSES.map((column) => feed.textOf(key, column)).join(' ')
+    return { type, objects: filterRows(feed.rows, { text, groups: [] }, addresses).map(nameOfKey) }
+  }
+  return useMemo(() => OTHER_KINDS.map(find), [useThrottledVersion(feeds), text])
 }
 
-function useShortLists(text: string): readonly Objects[] {
-  const finders = text.split(' ').map(literalMatcher)
-  const isFound = (object: ApiObject): boolean => finders.every((finder) => finder.test(wordsOf(object)))
-  const [services, policies, updates] = [
-    useObjects(SERVICES.path).items ?? [],
-    useObjects(NETWORK_POLICIES.path).items ?? [],
-    useObjects(UPDATES.path).items ?? [],
-  ]
-  return [
-    { ...SERVICES, objects: services.filter(isFound) },
-    { ...NETWORK_POLICIES, objects: policies.filter(isFound) },
-    { ...UPDATES, objects: updates.filter(isFound) },
-  ]
-}
-
-function wordsOf({ metadata, spec }: ApiObject & { readonly spec?: unknown }): string {
-  const { clusterIP = '', externalIPs = [] } = (spec ?? {}) as { clusterIP?: string; externalIPs?: readonly string[] }
-  return [metadata.namespace, metadata.name, clusterIP, ...externalIPs].join(' ')
-}
-
-function Links({ title, group, plural, objects }: Objects) {
+function Links({ type, objects }: Objects) {
   return (
-    <Group title={title} count={objects.length}>
+    <Group title={type.title} count={objects.length}>
       {objects.slice(0, MAX_SHOWN).map((object) => (
-        <li key={`${object.metadata.namespace}/${object.metadata.name}`}>
-          <a href={hrefOfObject({ plural, group }, object)}>{object.metadata.name}</a>{' '}
-          <span class="quiet">{object.metadata.namespace}</span>
+        <li key={`${object.namespace}/${object.name}`}>
+          <a href={hrefOfObject(type, object)}>{object.name}</a> <span class="muted">{object.namespace}</span>
         </li>
       ))}
     </Group>
@@ -170,24 +156,19 @@ function Group({ title, count, all, children }: GroupProps) {
   return (
     <section class="panel" aria-label={title}>
       <h2>{title}</h2>
-      <ul>{children}</ul>
+      <ul class="entries results">{children}</ul>
       {count > MAX_SHOWN &&
         (all ? <a href={all}>All {formatCount(count)}</a> : `and ${formatCount(count - MAX_SHOWN)} more`)}
     </section>
   )
 }
 
-const LABELLED = [
-  { title: 'Machines', group: 'flotilla.dev', plural: 'machines', path: '/apis/flotilla.dev/v1/machines' },
-  { title: 'Units', group: 'flotilla.dev', plural: 'units', path: '/apis/flotilla.dev/v1/units' },
-  { title: 'Pods', group: '', plural: 'pods', path: '/api/v1/pods' },
-  ...[SERVICES, NETWORK_POLICIES, UPDATES],
-]
+const LABELLED: readonly Searched[] = [KINDS.machine, KINDS.unit, KINDS.pod, ...OTHER_KINDS]
 
 function Labelled({ label }: { readonly label: string }) {
   return (
     <>
-      <p class="quiet">Objects with the label {label}:</p>
+      <p class="muted">Objects with the label {label}:</p>
       {LABELLED.map((kind) => (
         <WithLabel key={kind.plural} kind={kind} label={label} />
       ))}
@@ -195,7 +176,9 @@ function Labelled({ label }: { readonly label: string }) {
   )
 }
 
-function WithLabel({ kind, label }: { readonly kind: (typeof LABELLED)[number]; readonly label: string }) {
-  const { items = [] } = useObjects(`${kind.path}?labelSelector=${encodeURIComponent(label)}`)
-  return <Links {...kind} objects={items} />
+function WithLabel({ kind, label }: { readonly kind: Searched; readonly label: string }) {
+  const { items = [] } = useObjects(
+    `${collectionPath(kind, confinedNamespace())}?labelSelector=${encodeURIComponent(label)}`,
+  )
+  return <Links type={kind} objects={items.map(({ metadata }) => metadata)} />
 }

@@ -1,16 +1,19 @@
 /** Detail view of a Service. */
+
+import { type Policy, policiesOn } from '../../../../controllers/diagnosis/explain/network-policy.ts'
+import { endpointsIn } from '../../../../controllers/diagnosis/explain/service.ts'
 import type { EndpointSlice, Pod, Service as ServiceObject } from '../../../../crds/kubernetes/index.ts'
-import type { Machine } from '../../../../crds/machine/machine.ts'
-import type { Unit } from '../../../../crds/unit/unit.ts'
-import { type Policy, policiesOn } from '../../../cli/why/why-policy.ts'
-import { endpointsIn, explainService, type ReadyEndpoint } from '../../../cli/why/why-service.ts'
-import { EditLink } from '../components/edit-link.tsx'
-import { Events } from '../components/events.tsx'
+import type { ReadyEndpoint } from '../../../../lib/diagnosis/report.ts'
+import { collectionPath, ENDPOINT_SLICES, NETWORK_POLICIES } from '../../../cli/client/resources.ts'
+import { Actions } from '../components/actions.tsx'
 import { Explanation } from '../components/explanation.tsx'
-import { Empty } from '../components/indicators.tsx'
-import { Title } from '../components/shell.tsx'
+import { Grid, labelChips, Panel } from '../components/panels.tsx'
 import { useObject, useObjects } from '../data/objects.ts'
-import { useThrottled } from '../data/throttle.ts'
+import { hrefOfObject } from '../hrefs.ts'
+import { KINDS } from '../kinds.ts'
+import { Metadata } from '../objects/metadata.tsx'
+import { MissingObject, ObjectPage } from '../objects/object-page.tsx'
+import { remove } from '../objects/remove.ts'
 import { hrefOf } from '../router.ts'
 
 interface ServiceProps {
@@ -19,99 +22,54 @@ interface ServiceProps {
 }
 
 export function Service({ namespace, name }: ServiceProps) {
-  const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/services`
-  const { object: service, isGone, refusal } = useObject<ServiceObject>(path, name)
-  if (service) return <ServiceView service={service} />
-  return (
-    <>
-      <Title title={`Service ${name}`} />
-      {isGone && (
-        <Empty commands={refusal ? [] : [`kubectl get services -n ${namespace}`]}>
-          {refusal?.message ?? 'Service not found. To list Services, run:'}
-        </Empty>
-      )}
-    </>
-  )
+  const watched = useObject<ServiceObject>(collectionPath(KINDS.service, namespace), name)
+  if (watched.object) return <ServiceView service={watched.object} />
+  return <MissingObject type={KINDS.service} name={name} namespace={namespace} watched={watched} />
 }
 
 function ServiceView({ service }: { readonly service: ServiceObject }) {
-  const { name, namespace = 'default', uid } = service.metadata
-  const { sight, policies } = useServiceState(service)
-  return (
-    <>
-      <Title title={`Service ${name}`}>
-        <span class="quiet">in {namespace}</span>
-        <EditLink group="" resource="services" name={name} namespace={namespace} />
-      </Title>
-      {sight && (
-        <Explanation of={name} told={explainService({ ...sight, attempts: [] })}>
-          <p class="quiet">
-            To test connectivity from the machines, run: flotilla why service/{namespace}/{name}
-          </p>
-        </Explanation>
-      )}
-      <Addresses service={service} />
-      {sight && <Endpoints endpoints={endpointsIn(sight.slices)} namespace={namespace} />}
-      <Policies policies={policies} namespace={namespace} />
-      <details>
-        <summary>Events</summary>
-        <Events kind="Service" name={name} uid={uid} namespace={namespace} />
-      </details>
-    </>
-  )
-}
-
-function useServiceState(service: ServiceObject) {
   const { name, namespace = 'default' } = service.metadata
-  const inside = (group: string, plural: string) => `${group}/namespaces/${encodeURIComponent(namespace)}/${plural}`
-  const behind = useBackends(service, inside('/api/v1', 'pods'))
-  const machines = useThrottled(useObjects<Machine>('/apis/flotilla.dev/v1/machines').items)
-  const ofIt = encodeURIComponent(`kubernetes.io/service-name=${name}`)
-  const slices = useObjects<EndpointSlice>(
-    `${inside('/apis/discovery.k8s.io/v1', 'endpointslices')}?labelSelector=${ofIt}`,
-  ).items
-  const policies = useObjects<Policy>(inside('/apis/networking.k8s.io/v1', 'networkpolicies')).items ?? []
-  const about = (behind?.pods ?? []).flatMap(({ metadata }) => policiesOn(policies, metadata.labels ?? {}))
-  return {
-    sight: behind && machines && slices && { ...behind, service, machines, slices, policies },
-    policies: behind?.isLost ? [] : [...new Set(about)],
+  const { type, clusterIP, externalName, selector } = service.spec
+  const owned = encodeURIComponent(`kubernetes.io/service-name=${name}`)
+  const { items: slices = [] } = useObjects<EndpointSlice>(
+    `${collectionPath(ENDPOINT_SLICES, namespace)}?labelSelector=${owned}`,
+  )
+  const deletion = remove(KINDS.service, service, 'Clients can no longer reach the backends through this Service.')
+  const facts = {
+    Type: type,
+    Address: clusterIP === 'None' ? 'None (headless)' : (clusterIP ?? externalName),
+    Selector: labelChips(selector),
   }
-}
-
-/** The selected pods and units or, if the selector matches none, all candidates. Undefined while loading. */
-function useBackends({ metadata, spec }: ServiceObject, allPods: string) {
-  const selector = Object.entries(spec.selector ?? {}).map((label) => label.join('='))
-  // Units are cluster-scoped and can be selected only by Services in `default`.
-  const [pathOfPods, pathOfUnits] =
-    selector.length === 0 ? [] : [allPods, metadata.namespace === 'default' ? '/apis/flotilla.dev/v1/units' : undefined]
-  const selected = `?labelSelector=${encodeURIComponent(selector.join())}`
-  const pods = useObjects<Pod>(pathOfPods && pathOfPods + selected).items ?? (pathOfPods ? undefined : [])
-  const units = useObjects<Unit>(pathOfUnits && pathOfUnits + selected).items ?? (pathOfUnits ? undefined : [])
-  const isLost = pods?.length === 0 && units?.length === 0
-  const { items: otherPods = [] } = useObjects<Pod>(isLost ? pathOfPods : undefined)
-  const { items: otherUnits = [] } = useObjects<Unit>(isLost ? pathOfUnits : undefined)
-  if (pods === undefined || units === undefined) return undefined
-  return isLost ? { pods: otherPods, units: otherUnits, isLost } : { pods, units, isLost }
-}
-
-function Addresses({ service: { spec } }: { readonly service: ServiceObject }) {
-  const address = spec.clusterIP === 'None' ? 'each endpoint' : (spec.clusterIP ?? spec.externalName)
   return (
-    <section class="panel" aria-labelledby="addresses">
-      <h2 id="addresses">Address</h2>
-      <ul>
-        {(spec.ports ?? []).map(({ name = '', port, protocol, targetPort, nodePort }) => (
-          <li key={`${name} ${port} ${protocol}`}>
-            {address}:{port} {protocol} {name && `(${name})`} forwards to port {targetPort ?? port}
-            {nodePort && `; node port ${nodePort}`}
-          </li>
-        ))}
-      </ul>
-    </section>
+    <ObjectPage type={KINDS.service} object={service} actions={<Actions actions={[deletion]} />}>
+      <Explanation object={service}>
+        <p class="quiet">
+          To test connectivity from the machines, run: flotilla why service/{namespace}/{name}
+        </p>
+      </Explanation>
+      <div class="columns">
+        <Ports service={service} />
+        <Metadata object={service} facts={facts} />
+      </div>
+      <Endpoints endpoints={endpointsIn(slices)} namespace={namespace} />
+      <Policies service={service} />
+    </ObjectPage>
   )
 }
 
-const MAX_SHOWN = 200
+function Ports({ service: { spec } }: { readonly service: ServiceObject }) {
+  const rows = (spec.ports ?? []).map(({ name, port, protocol, targetPort, nodePort }) => [
+    `${port}/${protocol}`,
+    name,
+    targetPort ?? port,
+    nodePort,
+  ])
+  return (
+    <Panel title="Ports">
+      <Grid columns={['Port', 'Name', 'Target', 'Node port']} rows={rows} empty="No ports." />
+    </Panel>
+  )
+}
 
 interface EndpointsProps {
   readonly endpoints: readonly ReadyEndpoint[]
@@ -119,25 +77,15 @@ interface EndpointsProps {
 }
 
 function Endpoints({ endpoints, namespace }: EndpointsProps) {
+  const rows = endpoints.map(({ address, port, target, machine }) => [
+    `${address}:${port}`,
+    <TargetLink key="target" target={target} namespace={namespace} />,
+    machine && <a href={hrefOf('machines', machine)}>{machine}</a>,
+  ])
   return (
-    <section class="panel" aria-labelledby="endpoints">
-      <h2 id="endpoints">Endpoints</h2>
-      {endpoints.length === 0 && <p class="quiet">No ready endpoints.</p>}
-      <ul>
-        {endpoints.slice(0, MAX_SHOWN).map(({ address, port, protocol, target, machine }) => (
-          <li key={`${address} ${port} ${protocol} ${target}`}>
-            {address}:{port} <TargetLink target={target} namespace={namespace} />
-            {machine && (
-              <>
-                {' '}
-                on <a href={hrefOf('machines', machine)}>{machine}</a>
-              </>
-            )}
-          </li>
-        ))}
-        {endpoints.length > MAX_SHOWN && <li>and {endpoints.length - MAX_SHOWN} more</li>}
-      </ul>
-    </section>
+    <Panel title="Endpoints">
+      <Grid columns={['Address', 'Target', 'Machine']} rows={rows} empty="No ready endpoints." />
+    </Panel>
   )
 }
 
@@ -147,19 +95,26 @@ function TargetLink({ target, namespace }: { readonly target: string; readonly n
   return kind === 'unit' ? <a href={hrefOf('units', name)}>{name}</a> : null
 }
 
-function Policies({ policies, namespace }: { readonly policies: readonly Policy[]; readonly namespace: string }) {
+/** The NetworkPolicies that select the Service's pods. Omitted if the user may not list them. */
+function Policies({ service: { metadata, spec } }: { readonly service: ServiceObject }) {
+  const { namespace } = metadata
+  const selector = Object.entries(spec.selector ?? {})
+    .map((label) => label.join('='))
+    .join()
+  const { items: pods = [] } = useObjects<Pod>(
+    selector ? `${collectionPath(KINDS.pod, namespace)}?labelSelector=${encodeURIComponent(selector)}` : undefined,
+  )
+  const { items: all, refusal } = useObjects<Policy>(collectionPath(NETWORK_POLICIES, namespace))
+  if (all === undefined || refusal) return null
+  const policies = new Set(pods.flatMap((pod) => policiesOn(all, pod.metadata.labels ?? {})))
   return (
-    <section class="panel" aria-labelledby="policies">
-      <h2 id="policies">Allowed clients</h2>
-      {policies.length === 0 && <p>All clients: no NetworkPolicy selects the backends.</p>}
-      <ul>
-        {policies.map(({ metadata: { name } }) => (
-          <li key={name}>
-            Clients allowed by NetworkPolicy{' '}
-            <a href={hrefOf('edit', 'networkpolicies.networking.k8s.io', namespace, name)}>{name}</a>
-          </li>
-        ))}
-      </ul>
-    </section>
+    <Panel title="Allowed clients">
+      {policies.size === 0 && <p class="muted">All clients: no NetworkPolicy selects the backends.</p>}
+      {[...policies].map(({ metadata: { name } }) => (
+        <p key={name}>
+          Clients allowed by NetworkPolicy <a href={hrefOfObject(NETWORK_POLICIES, { namespace, name })}>{name}</a>
+        </p>
+      ))}
+    </Panel>
   )
 }

@@ -1,19 +1,22 @@
 /** Sign-in page: asks for a new link on loopback, and for a token or OIDC login on the shared console. */
 import { useState } from 'preact/hooks'
+import { Brand } from '../components/icons.tsx'
 import { readSession, session, signIn } from '../data/session.ts'
 
 export function SignIn() {
   const { mode, oidc, server } = session.value ?? {}
   if (mode === 'loopback')
     return (
-      <main>
+      <main class="panel sign-in">
+        <Brand />
         <h1>A new sign-in link is required</h1>
         <p>Each console link works only once. To get a new one, run:</p>
         <pre>flotilla console</pre>
       </main>
     )
   return (
-    <main>
+    <main class="panel sign-in">
+      <Brand />
       <h1>Sign in</h1>
       <p class="quiet">{server}</p>
       {oidc && (
@@ -41,8 +44,8 @@ function TokenForm() {
     await readSession()
   }
   return (
-    <form class="panel bar" onSubmit={(event) => void submit(event)}>
-      <label class="grow">
+    <form class="bar" onSubmit={(event) => void submit(event)}>
+      <label class="field grow">
         Token
         <input type="password" name="token" required autocomplete="off" />
       </label>

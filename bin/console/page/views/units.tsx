@@ -1,10 +1,10 @@
+import { ageColumn, textColumn } from '../components/columns.tsx'
 import { StateMark } from '../components/indicators.tsx'
 import { Listing } from '../components/listing.tsx'
 import type { Column } from '../components/table.tsx'
 import type { Feed } from '../data/feed.ts'
 import { BY_MACHINE, BY_SET, BY_STATE, useFeed } from '../data/feeds.ts'
 import { unitState, urgencyOf } from '../format/states.ts'
-import { Ago, timeOfAge } from '../format/times.tsx'
 import { hrefOf } from '../router.ts'
 
 const FILTERS = [
@@ -18,7 +18,7 @@ export function Units() {
   return (
     <Listing
       title="Units"
-      feed={feed}
+      feeds={[feed]}
       columns={columnsOf(feed)}
       narrowings={FILTERS}
       inWords={(key) => feed.textOf(key, 'Machine')}
@@ -30,12 +30,6 @@ export function Units() {
 
 function columnsOf(feed: Feed): readonly Column[] {
   const stateOf = (key: string) => unitState((column) => feed.cellOf(key, column))
-  const text = (title: string, width: string): Column => ({
-    title,
-    class: width,
-    cell: (key) => feed.textOf(key, title),
-    order: (key) => feed.textOf(key, title),
-  })
   return [
     { title: 'Name', class: 'name', cell: (key) => key },
     {
@@ -44,17 +38,9 @@ function columnsOf(feed: Feed): readonly Column[] {
       cell: (key) => feed.rows.get(key) && <StateMark state={stateOf(key)} />,
       order: (key) => urgencyOf(stateOf(key)),
     },
-    {
-      title: 'Since',
-      class: 'short',
-      cell: (key) => {
-        const atMs = sinceOf(feed, key)
-        return atMs === undefined ? '' : <Ago atMs={atMs} />
-      },
-      order: (key) => -(sinceOf(feed, key) ?? 0),
-    },
-    text('Machine', 'word'),
-    text('Reason', 'wide'),
+    ageColumn(feed, 'Since'),
+    textColumn(feed, 'Machine', 'medium'),
+    textColumn(feed, 'Reason', 'wide'),
     {
       title: 'Restarts',
       class: 'number',
@@ -62,9 +48,4 @@ function columnsOf(feed: Feed): readonly Column[] {
       order: (key) => -Number(feed.cellOf(key, 'Restarts') ?? 0),
     },
   ]
-}
-
-function sinceOf(feed: Feed, key: string): number | undefined {
-  const row = feed.rows.get(key)
-  return row && timeOfAge(feed.cell(row, 'Since'), row.atMs)
 }

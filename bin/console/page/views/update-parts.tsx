@@ -48,7 +48,7 @@ export function RebootSlots({ turns }: { readonly turns: readonly RebootSlotSumm
   return (
     <section class="panel" aria-labelledby="turns">
       <h2 id="turns">Reboot slots</h2>
-      {turns.length === 0 && <p class="quiet">No machine holds a reboot slot.</p>}
+      {turns.length === 0 && <p class="muted">No machine holds a reboot slot.</p>}
       <ul>
         {turns.map(({ name, machine, grant }) => (
           <li key={name}>

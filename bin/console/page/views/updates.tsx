@@ -7,13 +7,13 @@ import { releaseOf } from '../../../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { Actions } from '../components/actions.tsx'
-import { ApplyLink, EditLink } from '../components/edit-link.tsx'
-import { Events } from '../components/events.tsx'
 import { Empty, formatCount, StateMark } from '../components/indicators.tsx'
 import { Title } from '../components/shell.tsx'
 import { useObject, useObjects } from '../data/objects.ts'
 import { useThrottled } from '../data/throttle.ts'
 import { inLocalTimes, nowMs, whenText } from '../format/times.tsx'
+import { KINDS } from '../kinds.ts'
+import { MissingObject, ObjectPage } from '../objects/object-page.tsx'
 import { currentRoute, hrefOf } from '../router.ts'
 import { policyState, summarizeRollout } from '../updates/rollout-summary.ts'
 import { POLICIES, updateActions } from '../updates/update-actions.ts'
@@ -32,9 +32,7 @@ function All() {
   const { items, refusal } = useObjects<UpdatePolicy>(POLICIES)
   return (
     <>
-      <Title title="Updates">
-        <ApplyLink />
-      </Title>
+      <Title title="Updates" />
       {items?.length === 0 && (
         <Empty commands={refusal ? [] : [FIRST]}>
           {refusal?.message ?? 'No UpdatePolicy exists. To let machines reboot into their updates one at a time, run:'}
@@ -42,13 +40,13 @@ function All() {
       )}
       {items?.map((policy) => (
         <section class="panel" key={policy.metadata.name}>
-          <h2>
-            <a href={hrefOf('updates', policy.metadata.name)}>{policy.metadata.name}</a>
-          </h2>
-          <Headline policy={policy} />
-          <div class="bar">
+          <div class="bar panel-head">
+            <h2>
+              <a href={hrefOf('updates', policy.metadata.name)}>{policy.metadata.name}</a>
+            </h2>
             <Actions actions={updateActions(policy)} />
           </div>
+          <Headline policy={policy} />
         </section>
       ))}
     </>
@@ -71,7 +69,7 @@ function Headline({ policy }: { readonly policy: UpdatePolicy }) {
           {formatCount(updated)} of {formatCount(total)} machines
         </span>
       </p>
-      <p class="quiet">
+      <p class="muted">
         {progressMessage
           ? inLocalTimes(progressMessage)
           : 'No status yet. Check that "flotilla controllers" is running.'}
@@ -81,27 +79,20 @@ function Headline({ policy }: { readonly policy: UpdatePolicy }) {
 }
 
 function One({ name }: { readonly name: string }) {
-  const { object: policy, isGone, refusal } = useObject<UpdatePolicy>(POLICIES, name)
-  if (policy) return <Rollout policy={policy} />
-  return (
-    <>
-      <Title title={`Update ${name}`} />
-      {isGone && <Empty commands={['flotilla update status']}>{refusal?.message ?? 'UpdatePolicy not found.'}</Empty>}
-    </>
+  const watched = useObject<UpdatePolicy>(POLICIES, name)
+  return watched.object ? (
+    <Rollout policy={watched.object} />
+  ) : (
+    <MissingObject type={KINDS.updatePolicy} name={name} watched={watched} />
   )
 }
 
 function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
-  const { name, uid } = policy.metadata
   const all = useThrottled(useObjects<UpdatePolicy>(POLICIES).items)
   const machines = useThrottled(useObjects<Machine>('/apis/flotilla.dev/v1/machines').items)
   const rolloutSummary = useMemo(() => summarizeRollout(policy, all, machines), [policy, all, machines])
   return (
-    <>
-      <Title title={`Update ${name}`}>
-        <Actions actions={updateActions(policy)} />
-        <EditLink group="flotilla.dev" resource="updatepolicies" name={name} />
-      </Title>
+    <ObjectPage type={KINDS.updatePolicy} object={policy} actions={<Actions actions={updateActions(policy)} />}>
       <section class="panel" aria-label="Progress">
         <Headline policy={policy} />
         <Stages stages={rolloutSummary.stages} />
@@ -110,11 +101,7 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
       <RebootSlots turns={rolloutSummary.turns} />
       <Failures failures={rolloutSummary.failures} />
       <WaitingFor groups={rolloutSummary.waiting} />
-      <details>
-        <summary>Events</summary>
-        <Events kind="UpdatePolicy" name={name} uid={uid} />
-      </details>
-    </>
+    </ObjectPage>
   )
 }
 

@@ -1,6 +1,6 @@
 /** State and log sources of a pod's containers. */
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
-import type { State } from '../format/states.ts'
+import { type State, urgencyOf } from '../format/states.ts'
 import type { LogSource } from '../log/source.ts'
 
 export type ContainerStatus = NonNullable<NonNullable<Pod['status']>['containerStatuses']>[number]
@@ -23,6 +23,19 @@ export function containerState({ state = {}, ready }: ContainerStatus): State {
       : { word: `${terminated.reason || 'failed'}: exit code ${terminated.exitCode}`, tone: 'broken' }
   const word = waiting?.reason || 'waiting'
   return { word, tone: waiting?.reason && !STARTING_REASONS.has(word) ? 'broken' : 'working' }
+}
+
+/** The state of the least healthy container. */
+export function stateOfPod(pod: Readonly<Pod>): State {
+  if (pod.metadata.deletionTimestamp) return { word: 'terminating', tone: 'working' }
+  if (pod.status?.phase === 'Succeeded') return { word: 'done', tone: 'quiet' }
+  const [worst] = containersOf(pod)
+    .map(containerState)
+    .filter(({ word }) => word !== 'done')
+    .toSorted((one, other) => urgencyOf(one) - urgencyOf(other))
+  if (worst) return worst
+  if (pod.status?.phase === 'Failed') return { word: pod.status.reason || 'failed', tone: 'broken' }
+  return { word: pod.spec.nodeName ? 'starting' : 'pending', tone: 'working' }
 }
 
 /** Describes the termination that caused the last restart. */

@@ -1,94 +1,118 @@
-/** API paths, state and pod selectors of the workload kinds. */
+/** The rollout progress and pod selectors of the workload kinds. Whether a workload has failed is up to the diagnosis. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Selector } from '../../../../crds/kind/label-selector.ts'
 import type { State } from '../format/states.ts'
 
-export interface WorkloadKind {
-  /** `Deployment` */
-  readonly kind: string
-  readonly group: string
-  /** `deployments` */
-  readonly resource: string
-  readonly isScalable: boolean
-  /** Supports a rolling restart. */
-  readonly isRestartable: boolean
+interface Template {
+  readonly spec?: { readonly containers?: readonly { readonly image?: string }[] }
 }
 
-const apps = { group: 'apps', isScalable: true, isRestartable: true }
-const KINDS: readonly WorkloadKind[] = [
-  { ...apps, kind: 'Deployment', resource: 'deployments' },
-  { ...apps, kind: 'StatefulSet', resource: 'statefulsets' },
-  { ...apps, kind: 'DaemonSet', resource: 'daemonsets', isScalable: false },
-  { ...apps, kind: 'ReplicaSet', resource: 'replicasets', isRestartable: false },
-  { kind: 'Job', group: 'batch', resource: 'jobs', isScalable: false, isRestartable: false },
-]
-
-export function workloadKind(name: string): WorkloadKind | undefined {
-  return KINDS.find(({ kind }) => kind.toLowerCase() === name.toLowerCase())
-}
-
-export function collectionOf({ group, resource }: WorkloadKind, namespace: string): string {
-  return `/apis/${group}/v1/namespaces/${encodeURIComponent(namespace)}/${resource}`
-}
-
-export interface Workload {
-  readonly apiVersion: string
-  readonly kind: string
-  readonly metadata: {
-    readonly name: string
-    readonly namespace?: string
-    readonly uid?: string
-    readonly ownerReferences?: readonly Owner[]
+export interface Workload extends Pick<ApiObject, 'apiVersion' | 'kind' | 'metadata'> {
+  readonly spec: {
+    readonly replicas?: number
+    readonly selector?: Selector
+    readonly completions?: number
+    readonly paused?: boolean
+    readonly suspend?: boolean
+    readonly schedule?: string
+    readonly timeZone?: string
+    readonly strategy?: { readonly type?: string }
+    readonly updateStrategy?: { readonly type?: string; readonly rollingUpdate?: { readonly partition?: number } }
+    readonly persistentVolumeClaimRetentionPolicy?: { readonly whenDeleted?: string; readonly whenScaled?: string }
+    readonly template?: Template
+    readonly jobTemplate?: { readonly spec?: { readonly template?: Template } }
   }
-  readonly spec: { readonly replicas?: number; readonly selector?: Selector; readonly completions?: number }
-  readonly status?: WorkloadStatus
+  readonly status?: {
+    readonly replicas?: number
+    readonly readyReplicas?: number
+    readonly updatedReplicas?: number
+    readonly numberReady?: number
+    readonly desiredNumberScheduled?: number
+    readonly currentNumberScheduled?: number
+    readonly updatedNumberScheduled?: number
+    readonly succeeded?: number
+    /** A count for a Job, and a list of Jobs for a CronJob. */
+    readonly active?: number | readonly unknown[]
+    readonly lastScheduleTime?: string
+    readonly lastSuccessfulTime?: string
+    readonly conditions?: readonly { readonly type: string; readonly status: string }[]
+  }
 }
 
-interface Owner {
-  readonly kind: string
-  readonly name: string
-  readonly controller?: boolean | undefined
+export interface Progress {
+  readonly state: State
+  /** `2 of 3 ready` */
+  readonly text: string
+  /** Undefined for a CronJob. */
+  readonly percent?: number
 }
 
-interface WorkloadStatus {
-  readonly readyReplicas?: number
-  readonly updatedReplicas?: number
-  readonly numberReady?: number
-  readonly desiredNumberScheduled?: number
-  readonly succeeded?: number
-  readonly failed?: number
-  readonly conditions?: readonly {
-    readonly type: string
-    readonly status: string
-    readonly reason?: string
-    readonly message?: string
-  }[]
+export interface PodCounts {
+  readonly desired: number
+  readonly ready: number
+  /** Pods with the current template. */
+  readonly updated: number
+  /** Pods with an earlier template. */
+  readonly outdated: number
 }
 
-export function workloadState({ kind, spec, status = {} }: Workload): State {
-  if (kind === 'Job') return jobState(spec.completions ?? 1, status)
-  const [ready, wanted] = [
-    status.readyReplicas ?? status.numberReady ?? 0,
-    status.desiredNumberScheduled ?? spec.replicas ?? (kind === 'DaemonSet' ? 0 : 1),
-  ]
-  const word = `${ready} of ${wanted} ready`
-  if (ready >= wanted) return { word, tone: wanted === 0 ? 'quiet' : 'well' }
-  return { word, tone: ready === 0 ? 'broken' : 'warning' }
+export function podCounts({ kind, spec, status = {} }: Workload): PodCounts {
+  const total = status.currentNumberScheduled ?? status.replicas ?? 0
+  const updated = kind === 'ReplicaSet' ? total : (status.updatedNumberScheduled ?? status.updatedReplicas ?? 0)
+  return {
+    desired: kind === 'DaemonSet' ? (status.desiredNumberScheduled ?? 0) : (spec.replicas ?? 1),
+    ready: status.readyReplicas ?? status.numberReady ?? 0,
+    updated,
+    outdated: Math.max(0, total - updated),
+  }
 }
 
-function jobState(completions: number, { succeeded = 0, conditions = [] }: WorkloadStatus): State {
+export function percentOf(some: number, all: number): number {
+  return all === 0 ? 0 : Math.min(100, Math.round((100 * some) / all))
+}
+
+export function progressOf(workload: Workload): Progress {
+  const { kind, spec } = workload
+  if (kind === 'Job') return jobProgress(workload)
+  if (kind === 'CronJob') return { state: cronJobState(workload), text: spec.schedule ?? '' }
+  const { desired, ready, updated, outdated } = podCounts(workload)
+  const { type, rollingUpdate } = spec.updateStrategy ?? {}
+  // These strategies leave some pods on the earlier template on purpose.
+  const isRolling = type !== 'OnDelete' && outdated > (rollingUpdate?.partition ?? 0)
+  const readiness = { text: `${ready} of ${desired} ready`, percent: percentOf(ready, desired) }
+  const rollout = { text: `${updated} of ${desired} updated`, percent: percentOf(updated, desired) }
+  if (spec.paused) return { state: { word: 'paused', tone: 'warning' }, ...(isRolling ? rollout : readiness) }
+  if (desired === 0) return { state: { word: 'stopped', tone: 'quiet' }, ...readiness }
+  if (isRolling) return { state: { word: 'updating', tone: 'working' }, ...rollout }
+  const state: State = ready >= desired ? { word: 'ready', tone: 'well' } : { word: 'not ready', tone: 'working' }
+  return { state, ...readiness }
+}
+
+function jobProgress({ spec: { completions = 1, suspend }, status = {} }: Workload): Progress {
+  const { succeeded = 0, conditions = [] } = status
   const has = (type: string) => conditions.some((condition) => condition.type === type && condition.status === 'True')
-  const word = `${succeeded} of ${completions} done`
-  if (has('Failed')) return { word: `failed, ${word}`, tone: 'broken' }
-  return { word, tone: has('Complete') ? 'quiet' : 'working' }
+  const counts = { text: `${succeeded} of ${completions} done`, percent: percentOf(succeeded, completions) }
+  if (has('Failed')) return { state: FAILED, ...counts }
+  if (has('Complete')) return { state: { word: 'done', tone: 'quiet' }, ...counts }
+  return { state: suspend ? SUSPENDED : RUNNING, ...counts }
 }
 
-export function problemConditions({ status }: Workload): readonly string[] {
-  return (status?.conditions ?? [])
-    .filter(({ type, status: holds }) => holds === (BAD_WHEN_TRUE.has(type) ? 'True' : 'False'))
-    .map(({ type, reason = '', message = '' }) => [type, reason, message].filter((part) => part !== '').join(': '))
+export const FAILED: State = { word: 'failed', tone: 'broken' }
+const SUSPENDED: State = { word: 'suspended', tone: 'quiet' }
+const RUNNING: State = { word: 'running', tone: 'working' }
+
+function cronJobState({ spec, status }: Workload): State {
+  if (Array.isArray(status?.active) && status.active.length > 0) return RUNNING
+  return spec.suspend ? SUSPENDED : { word: 'scheduled', tone: 'well' }
 }
 
-const BAD_WHEN_TRUE: ReadonlySet<string> = new Set(['ReplicaFailure', 'Failed', 'Suspended', 'FailureTarget'])
+export function podSpecOf({ spec }: Workload): Template['spec'] {
+  return (spec.template ?? spec.jobTemplate?.spec?.template)?.spec
+}
+
+export function imagesOf(workload: Workload): string {
+  return (podSpecOf(workload)?.containers ?? []).map(({ image }) => image).join(', ')
+}
 
 /** Formats a `labelSelector` query value. */
 export function selectorText({ matchLabels = {}, matchExpressions = [] }: Selector): string {

@@ -1,5 +1,5 @@
 /**
- * A tile per machine, grouped by zone, showing state, usage and requests. The map is a single tab stop; arrow keys move
+ * A heat map with a tile per machine, grouped by zone. The map is a single tab stop; arrow keys move
  * between tiles, and the caption describes the current one.
  */
 import { type Signal, signal } from '@preact/signals'
@@ -11,13 +11,20 @@ import type { ListName } from '../data/lists.ts'
 import { useMachineMetrics } from '../data/machine-metrics.ts'
 import { compareNames } from '../data/rows.ts'
 import { describeMachine, type MachineSummary, summarizeMachine } from '../machines/machine-summary.ts'
-import { hrefOf } from '../router.ts'
+import { currentRoute, hrefOf, setQueryParams } from '../router.ts'
 
 type Lists = Readonly<Record<ListName, Feed>>
 
-/** Tiles show names up to `FEW` machines, and shrink above `MANY`. */
-const FEW = 60
+/** Tiles shrink above this number of machines. */
 const MANY = 300
+
+/** What the color shows, keyed by the value of the query parameter `heat`. */
+const MEASURES = [
+  { id: '', title: 'CPU or memory usage', field: 'usedPercent' },
+  { id: 'cpu', title: 'CPU usage', field: 'cpuPercent' },
+  { id: 'memory', title: 'Memory usage', field: 'memoryPercent' },
+  { id: 'requests', title: 'Requests', field: 'setAsidePercent' },
+] as const
 
 export function MachineMap({ lists }: { readonly lists: Lists }) {
   const loads = useMachineMetrics().value
@@ -28,30 +35,32 @@ export function MachineMap({ lists }: { readonly lists: Lists }) {
   if (zones.length === 0) return null
   const names = zones.flatMap(({ names }) => names)
   if (!names.includes(stop.current)) stop.current = names[0] ?? ''
-  const size = names.length > MANY ? 'many' : names.length <= FEW ? 'few' : ''
+  const { id, field } = MEASURES.find((each) => each.id === currentRoute.value.query.get('heat')) ?? MEASURES[0]
   const point = ({ target }: Event): void => {
     const name = (target as HTMLElement).dataset.machine
-    pointed.value = name === undefined ? undefined : describeMachine(summarizeMachine(name, lists, loads))
+    const system = name && [lists.machines.textOf(name, 'OS'), lists.machines.textOf(name, 'Release')].join(' ').trim()
+    pointed.value = name && [describeMachine(summarizeMachine(name, lists, loads)), system].filter(Boolean).join('; ')
   }
   return (
     <section
       aria-label="Machines by zone"
-      class={`panel ${size}`}
+      class={names.length > MANY ? 'panel many' : 'panel'}
       onPointerOver={point}
       onFocusIn={point}
       onKeyDown={(event) => {
         stop.current = move(event) ?? stop.current
       }}
     >
+      <Legend measure={id} />
       <Caption pointed={pointed} />
       {zones.map(({ zone, names }) => {
         const summaries = names.map((name) => summarizeMachine(name, lists, loads))
         return (
           <div key={zone}>
-            <h2>{zoneText(zone, summaries)}</h2>
+            <h3>{zoneText(zone, summaries)}</h3>
             <div class="tiles">
               {summaries.map((summary) =>
-                tileOf(tiles, summary, { isStop: summary.name === stop.current, isNamed: size === 'few' }),
+                tileOf(tiles, summary, { isStop: summary.name === stop.current, percent: summary[field] }),
               )}
             </div>
           </div>
@@ -61,12 +70,31 @@ export function MachineMap({ lists }: { readonly lists: Lists }) {
   )
 }
 
+function Legend({ measure }: { readonly measure: string }) {
+  return (
+    <div class="bar panel-head">
+      <h2>Machines</h2>
+      <span class="legend quiet">
+        0 <span class="scale" /> 100 %
+      </span>
+      <select
+        aria-label="Color of the tiles"
+        value={measure}
+        onChange={({ currentTarget }) => setQueryParams({ heat: currentTarget.value })}
+      >
+        {MEASURES.map(({ id, title }) => (
+          <option key={id} value={id}>
+            {title}
+          </option>
+        ))}
+      </select>
+    </div>
+  )
+}
+
 function Caption({ pointed }: { readonly pointed: Signal<string | undefined> }) {
   return (
-    <p class="quiet tiles-only">
-      {pointed.value ??
-        'Bars: used (left) and requested (right). ▲ marks a machine that is cordoned or has a broken unit.'}
-    </p>
+    <p class="quiet caption">{pointed.value ?? '× not ready   ? not reporting   ▲ cordoned, or has a failed unit'}</p>
   )
 }
 
@@ -106,14 +134,16 @@ interface Tile {
 interface TileOptions {
   /** True for the map's tab stop. */
   readonly isStop: boolean
-  readonly isNamed: boolean
+  /** Undefined without metrics. */
+  readonly percent: number | undefined
 }
 
 /** Reuses the vnode if the tile's appearance is unchanged, because there may be a thousand tiles. */
-function tileOf(tiles: Map<string, Tile>, summary: MachineSummary, { isStop, isNamed }: TileOptions): VNode {
-  const { name, state, broken, usedPercent = 0, setAsidePercent = 0 } = summary
+function tileOf(tiles: Map<string, Tile>, summary: MachineSummary, { isStop, percent }: TileOptions): VNode {
+  const { name, state, broken } = summary
   const tone = broken > 0 && state.tone === 'well' ? 'warning' : state.tone
-  const appearance = [tone, Math.round(usedPercent / 5), Math.round(setAsidePercent / 5), isStop, isNamed].join()
+  const heat = 5 * Math.round((percent ?? 0) / 5)
+  const appearance = [state.word, broken, heat, isStop].join()
   const known = tiles.get(name)
   if (known?.looks === appearance) return known.drawn
   const drawn = (
@@ -124,10 +154,9 @@ function tileOf(tiles: Map<string, Tile>, summary: MachineSummary, { isStop, isN
       aria-label={`${name}: ${state.word}${broken > 0 ? `, ${pluralize(broken, 'broken unit')}` : ''}`}
       class={`tile ${tone}`}
       tabIndex={isStop ? 0 : -1}
-      style={{ '--used': `${usedPercent}%`, '--set-aside': `${setAsidePercent}%` }}
+      style={{ '--heat': `${heat}%` }}
     >
-      {tone === 'well' && !isNamed ? '' : SHAPES[tone]}
-      {isNamed && ` ${name}`}
+      {tone === 'well' ? '' : SHAPES[tone]}
     </a>
   )
   tiles.set(name, { looks: appearance, drawn })

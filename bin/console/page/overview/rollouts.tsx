@@ -12,11 +12,6 @@ import { haltOrResume } from '../updates/update-actions.ts'
 const AT_REST: ReadonlySet<string> = new Set(['Unknown', 'Complete', 'Off', 'NoMachines', 'RolledBack'])
 const MOST_NAMED = 3
 
-/** True if the rollout cannot continue without an operator. */
-export function isStuck(policy: UpdatePolicy): boolean {
-  return policyState(policy).tone === 'broken'
-}
-
 export function Rollouts({ policies }: { readonly policies: readonly UpdatePolicy[] }) {
   const running = policies.filter(
     (policy) => !AT_REST.has(policyState(policy).word) || rebootSlotsIn(policy, []).length > 0,

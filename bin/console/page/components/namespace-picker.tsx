@@ -1,0 +1,36 @@
+/** Selects the namespace of a list. Users who may not list namespaces type its name. */
+import { selectNamespace } from '../data/namespace.ts'
+import { useObjects } from '../data/objects.ts'
+import { isForbidden } from '../data/permissions.ts'
+
+/** `namespace` is the one that the view shows; undefined for all. */
+export function NamespacePicker({ namespace = '' }: { readonly namespace: string | undefined }) {
+  const isTyped = isForbidden({ verb: 'list', group: '', resource: 'namespaces' })
+  const { items = [] } = useObjects(isTyped ? undefined : '/api/v1/namespaces')
+  if (isTyped)
+    return (
+      <label class="field">
+        Namespace
+        <input
+          key={namespace}
+          size={12}
+          defaultValue={namespace}
+          onChange={({ currentTarget }) => selectNamespace(currentTarget.value.trim())}
+        />
+      </label>
+    )
+  const names = new Set(['', ...items.map(({ metadata }) => metadata.name), namespace])
+  return (
+    <select
+      aria-label="Namespace"
+      value={namespace}
+      onChange={({ currentTarget }) => selectNamespace(currentTarget.value)}
+    >
+      {[...names].map((name) => (
+        <option key={name} value={name}>
+          {name || 'All namespaces'}
+        </option>
+      ))}
+    </select>
+  )
+}

@@ -1,0 +1,72 @@
+/** The page of an object of any kind. Some kinds add their own panels to the summary. */
+import type { ComponentType } from 'preact'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { collectionPath, type ResourceType } from '../../../cli/client/resources.ts'
+import { Actions } from '../components/actions.tsx'
+import { useObject } from '../data/objects.ts'
+import { volumeState } from '../format/states.ts'
+import type { ObjectName } from '../hrefs.ts'
+import { KINDS, pageKind } from '../kinds.ts'
+import { ConfigurationSummary } from './configuration.tsx'
+import { IngressSummary } from './ingress.tsx'
+import { Conditions, Metadata } from './metadata.tsx'
+import { MissingObject, ObjectPage } from './object-page.tsx'
+import { DATA_LOSS, remove } from './remove.ts'
+import { ClaimSummary, VolumeSummary } from './volumes.tsx'
+
+const SUMMARIES = new Map<ResourceType | undefined, ComponentType<{ readonly object: ApiObject }>>([
+  [KINDS.ingress, IngressSummary],
+  [KINDS.claim, ClaimSummary],
+  [KINDS.volume, VolumeSummary],
+  [KINDS.configMap, ConfigurationSummary],
+  [KINDS.secret, ConfigurationSummary],
+])
+
+const DELETION_EFFECTS: Readonly<Record<string, string>> = {
+  PersistentVolumeClaim: `The claim is deleted once no pod uses it. ${DATA_LOSS}`,
+  PersistentVolume: `The volume is deleted once no claim is bound to it. ${DATA_LOSS}`,
+  Namespace: 'The namespace is deleted with all its objects and their history. Undo cannot bring them back.',
+  CustomResourceDefinition: 'The kind is deleted with all its objects. Undo cannot bring those objects back.',
+}
+
+export function ObjectView({ type, name, namespace }: ObjectName & { readonly type: ResourceType }) {
+  const watched = useObject(collectionPath(type, namespace), name)
+  const { object } = watched
+  if (object === undefined) return <MissingObject type={type} name={name} namespace={namespace} watched={watched} />
+  const known = pageKind(type)
+  const Summary = SUMMARIES.get(known) ?? Generic
+  const phase = (object.status as { readonly phase?: string } | undefined)?.phase
+  const effect = DELETION_EFFECTS[type.kind] ?? `The ${type.kind} is deleted, together with the objects that it owns.`
+  return (
+    <ObjectPage
+      type={type}
+      object={object}
+      state={(known === KINDS.claim || known === KINDS.volume) && phase ? volumeState(phase) : undefined}
+      actions={<Actions actions={[remove(type, object, effect)]} />}
+    >
+      <Summary object={object} />
+    </ObjectPage>
+  )
+}
+
+function Generic({ object }: { readonly object: ApiObject }) {
+  return (
+    <>
+      <Metadata object={object} facts={{ Kind: `${object.kind} (${object.apiVersion})`, ...scalarsOf(object) }} />
+      <Conditions object={object} />
+    </>
+  )
+}
+
+const MAX_SCALARS = 24
+const MAX_SCALAR_LENGTH = 200
+
+/** The short top-level values of the object, its spec and its status. The YAML tab has the rest. */
+function scalarsOf({ apiVersion: _, kind: __, spec, status, ...rest }: ApiObject): Record<string, string> {
+  const entries = Object.entries({ '': rest, 'spec.': spec, 'status.': status }).flatMap(([prefix, fields]) =>
+    Object.entries(typeof fields === 'object' ? (fields ?? {}) : {})
+      .filter(([, value]) => typeof value !== 'object' && String(value).length <= MAX_SCALAR_LENGTH)
+      .map(([field, value]) => [prefix + field, String(value)]),
+  )
+  return Object.fromEntries(entries.slice(0, MAX_SCALARS))
+}

@@ -1,0 +1,21 @@
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { objectPath, type ResourceType } from '../../../cli/client/resources.ts'
+import type { Action } from '../components/actions.tsx'
+import { call } from '../data/api.ts'
+
+export const DATA_LOSS =
+  'Unless the reclaim policy is Retain, the data is deleted too. Undo cannot bring the data back.'
+
+/** The page stays open, so that it offers to undo the deletion. */
+export function remove(type: ResourceType, { metadata }: Pick<ApiObject, 'metadata'>, effect: string): Action {
+  const { name, namespace, uid } = metadata
+  const body = { propagationPolicy: 'Background', preconditions: { uid } }
+  return {
+    title: 'Delete',
+    of: name,
+    effect,
+    wish: { verb: 'delete', group: type.group, resource: type.plural, name, namespace },
+    isDangerous: true,
+    run: () => call('DELETE', objectPath(type, name, namespace), { body }),
+  }
+}

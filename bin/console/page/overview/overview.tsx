@@ -1,0 +1,73 @@
+/** Start page: the fleet's problems, totals, machines and recent activity. */
+import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
+import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
+import { Empty, formatCount, Shape } from '../components/indicators.tsx'
+import { NamespacePicker } from '../components/namespace-picker.tsx'
+import { Title } from '../components/shell.tsx'
+import { useFleetReport } from '../data/diagnosis.ts'
+import { useFeed } from '../data/feeds.ts'
+import { confinedNamespace } from '../data/namespace.ts'
+import { useObjects } from '../data/objects.ts'
+import { useThrottledVersion } from '../data/throttle.ts'
+import { currentRoute } from '../router.ts'
+import { POLICIES } from '../updates/update-actions.ts'
+import { RecentActivity } from './activity.tsx'
+import { Counts } from './counts.tsx'
+import { MAX_CARDS, MachineCards } from './machine-cards.tsx'
+import { MachineMap } from './machine-map.tsx'
+import { Notices, ProblemList } from './problem-list.tsx'
+import { Rollouts } from './rollouts.tsx'
+
+const PROBLEMS = { first: 5, all: 200 }
+
+export function Overview() {
+  const lists = { machines: useFeed('machines'), units: useFeed('units'), pods: useFeed('pods') }
+  useThrottledVersion(Object.values(lists))
+  const isExpanded = currentRoute.value.query.get('problems') === 'all'
+  const { value: report, failure } = useFleetReport(isExpanded ? PROBLEMS.all : PROBLEMS.first)
+  const { items: policies = [] } = useObjects<UpdatePolicy>(POLICIES)
+  const isEmpty = Object.values(lists).every(({ rows, reading, refusal }) => {
+    return rows.size === 0 && reading.value === undefined && refusal.value === undefined
+  })
+  const headline = failure === undefined ? healthHeadline(report, isEmpty) : 'Health unknown'
+  const namespace = confinedNamespace()
+  const isHealthy = failure === undefined && report?.problemCount === 0 && !isEmpty
+  return (
+    <>
+      <Title title={headline} note={isHealthy && <Shape tone="well" />}>
+        {namespace && <NamespacePicker namespace={namespace} />}
+      </Title>
+      <p class="hidden" role="status">
+        {headline}
+      </p>
+      {failure !== undefined && <p class="failure">The diagnosis failed: {failure}</p>}
+      {report && <ProblemList report={report} isExpanded={isExpanded} />}
+      {isEmpty && <FirstSteps />}
+      <Rollouts policies={policies} />
+      <Counts lists={lists} report={report} />
+      {lists.machines.rows.size > MAX_CARDS ? <MachineMap lists={lists} /> : <MachineCards lists={lists} />}
+      {report && <Notices title="In progress" tone="working" notices={report.progressing} />}
+      {report && <Notices title="Notices" tone="quiet" notices={report.notices} />}
+      <RecentActivity />
+      {report && report.notChecked.length > 0 && (
+        <p class="quiet">Checked only as far as your permissions allow: {report.notChecked.join(', ')}.</p>
+      )}
+    </>
+  )
+}
+
+function healthHeadline(report: FleetReport | undefined, isEmpty: boolean): string {
+  if (report === undefined) return 'Loading'
+  const count = report.problemCount
+  if (count === 0) return isEmpty ? 'The fleet is empty' : 'No problems'
+  return count === 1 ? '1 problem needs attention' : `${formatCount(count)} problems need attention`
+}
+
+function FirstSteps() {
+  return (
+    <Empty commands={['flotilla token create', 'flotilla apply -f web.service']}>
+      There are no machines or units yet. The first command prints the join command for a new host. The second runs a
+      unit file in the fleet.
+    </Empty>
+  )
+}

@@ -1,0 +1,345 @@
+// deadline: 150 s
+/** Console tasks on workloads, configuration, custom kinds and history, in a real browser against a lone server. */
+import { dirname, join, resolve } from 'node:path'
+import pino from 'pino'
+import type { Browser, Page } from 'playwright-core'
+import * as assert from 'uvu/assert'
+import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
+import { type Api, openApi, readKubeconfigs } from '../../../bin/cli/client/api.ts'
+import { type Console, startConsole } from '../../../bin/console/server/loopback.ts'
+import { diagnosis } from '../../../bin/daemons/diagnosis.ts'
+import { findViolations, openBrowser, type Visit, visit } from '../../support/browser.ts'
+import { BUNDLE } from '../../support/product.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+
+const test = suiteOf("the console's object pages", { needs: ['chromium'] })
+let server: ApiServer
+let api: Api
+let running: Console
+let browser: Browser
+let opened: Visit
+let page: Page
+
+const CORE = '/api/v1/namespaces/shop'
+const APPS = '/apis/apps/v1/namespaces/shop'
+const RBAC = '/apis/rbac.authorization.k8s.io/v1/namespaces/shop'
+
+interface Stored {
+  readonly metadata: { readonly name: string; readonly uid: string }
+  readonly data?: Readonly<Record<string, string>>
+  readonly spec?: { readonly paused?: boolean; readonly size?: number }
+  readonly status?: { readonly token?: string }
+}
+
+const read = async (path: string) => (await api.request('GET', path)).value as Stored
+const patch = (path: string, body: object) =>
+  api.request('PATCH', path, { body, contentType: 'application/merge-patch+json' })
+
+async function create(path: string, kind: string, name: string, fields: object = {}, metadata: object = {}) {
+  const apiVersion = /^\/apis\/([^/]+\/[^/]+)/.exec(path)?.[1] ?? 'v1'
+  const body = { apiVersion, kind, metadata: { name, ...metadata }, ...fields }
+  return (await api.request('POST', path, { body })).value as Stored
+}
+
+function templateOf(app: string) {
+  const containers = [{ name: 'app', image: `shop/${app}:1.4`, envFrom: [{ configMapRef: { name: 'shared' } }] }]
+  return { metadata: { labels: { app } }, spec: { containers } }
+}
+
+/** Creates a Deployment with a ReplicaSet and one pod, as the controllers and an agent would. */
+async function deploy(app: string, status: object, container: Record<string, unknown>): Promise<void> {
+  const template = templateOf(app)
+  const spec = { replicas: 3, selector: { matchLabels: { app } }, template }
+  const ownedBy = (kind: string, { metadata: { name, uid } }: Stored) => ({
+    labels: { app },
+    ownerReferences: [{ apiVersion: 'apps/v1', kind, name, uid, controller: true }],
+  })
+  const deployment = await create(`${APPS}/deployments`, 'Deployment', app, { spec })
+  const set = await create(`${APPS}/replicasets`, 'ReplicaSet', `${app}-1`, { spec }, ownedBy('Deployment', deployment))
+  const pod = { spec: { ...template.spec, nodeName: 'm1' } }
+  await create(`${CORE}/pods`, 'Pod', `${app}-1-a`, pod, ownedBy('ReplicaSet', set))
+  const containerStatuses = [{ name: 'app', image: `shop/${app}:1.4`, imageID: '', restartCount: 0, ...container }]
+  const conditions = [{ type: 'Ready', status: container.ready ? 'True' : 'False' }]
+  await patch(`${CORE}/pods/${app}-1-a/status`, { status: { phase: 'Running', conditions, containerStatuses } })
+  await patch(`${APPS}/deployments/${app}/status`, { status: { observedGeneration: 1, ...status } })
+}
+
+async function addMachine(name: string): Promise<void> {
+  await create('/apis/flotilla.dev/v1/machines', 'Machine', name)
+  const lastTransitionTime = new Date().toISOString()
+  const conditions = [{ type: 'Ready', status: 'True', reason: 'AgentReady', message: '', lastTransitionTime }]
+  await patch(`/apis/flotilla.dev/v1/machines/${name}/status`, { status: { osImage: 'Flotilla OS 2.1', conditions } })
+}
+
+/** With a token, the console acts as that user instead of the administrator. */
+function serve(token?: string): Promise<Console> {
+  const load = () => {
+    const kubeconfig = readKubeconfigs([server.kubeconfigPath])
+    if (token) kubeconfig.users = kubeconfig.users.map(({ name }) => ({ name, token }))
+    return kubeconfig
+  }
+  return startConsole({ source: { load, version: () => '' }, port: 0, page: join(dirname(BUNDLE), 'console') })
+}
+
+test.before(async () => {
+  server = await startApiServer({
+    dataDir: tempDir(),
+    listen: '127.0.0.1:0',
+    diagnosis,
+    log: pino({ level: 'silent' }),
+  })
+  api = openApi({ kubeconfig: server.kubeconfigPath }, {})
+  await addMachine('m1')
+  await create('/api/v1/namespaces', 'Namespace', 'shop')
+  await until(() => read(`${CORE}/serviceaccounts/default`).catch(() => undefined), { what: 'the ServiceAccount' })
+  await create(`${CORE}/configmaps`, 'ConfigMap', 'shared', { data: { mode: 'fast' } })
+  await deploy(
+    'web',
+    { replicas: 4, updatedReplicas: 1, readyReplicas: 3, availableReplicas: 3 },
+    { ready: true, state: { running: {} } },
+  )
+  await deploy(
+    'checkout',
+    { replicas: 3, updatedReplicas: 3 },
+    {
+      ready: false,
+      restartCount: 5,
+      state: { waiting: { reason: 'CrashLoopBackOff' } },
+      lastState: { terminated: { exitCode: 3, reason: 'Error' } },
+    },
+  )
+  running = await serve()
+  browser = await openBrowser()
+  opened = await visit(browser, running.createLink())
+  page = opened.page
+})
+
+test.after(async () => {
+  await browser?.close()
+  await running?.close()
+  await api?.close()
+  await server?.close()
+})
+
+/** Navigates within the page, which is much cheaper than loading it again. */
+const open = (path: string, tab = page) =>
+  tab.evaluate(`history.pushState(null, '', ${JSON.stringify(path)}); dispatchEvent(new PopStateEvent('popstate'))`)
+const see = (text: string | RegExp, within = page.locator('main')) => within.getByText(text).first().waitFor()
+const follow = (name: string, tab = page) => tab.getByRole('link', { name, exact: true }).first().click()
+const press = (name: string) => page.getByRole('button', { name, exact: true }).click()
+const confirm = (name: string) => page.getByRole('dialog').getByRole('button', { name }).click()
+const region = (name: string) => page.getByRole('region', { name, exact: true })
+const isAccessible = async () => assert.equal([...(await findViolations(page)), ...opened.complaints], [])
+
+/** Set FLOTILLA_PICTURES=docs/console to regenerate the screenshots of docs/console.md. */
+async function saveScreenshot(name: string): Promise<void> {
+  const directory = process.env.FLOTILLA_PICTURES
+  if (directory) await page.screenshot({ path: resolve(import.meta.dirname, '../../..', directory, `${name}.png`) })
+}
+
+test('the overview traces a failed Deployment to its pod, and shows what runs on each machine', async () => {
+  await open('/')
+  const problem = region('Problems').getByRole('listitem').filter({ hasText: 'Deployment shop/checkout' })
+  await see(/Pod shop\/checkout-1-a.*code 3/, problem)
+  assert.not.match(await region('Problems').innerText(), 'shop/web')
+  await page
+    .getByRole('link', { name: /^(web-1-a|m1: ready)/ })
+    .first()
+    .waitFor()
+  await isAccessible()
+  await follow('shop/checkout')
+  await see(/code 3/, region('Why'))
+})
+
+test('workloads show their rollout progress as it changes, and a rollout can be paused', async () => {
+  await follow('Workloads')
+  await see('1 of 3 updated')
+  await patch(`${APPS}/deployments/web/status`, { status: { updatedReplicas: 2 } })
+  await see('2 of 3 updated')
+  await see('failed', page.getByRole('row').filter({ hasText: 'checkout' }))
+  await isAccessible()
+  await page.getByRole('combobox', { name: 'state' }).selectOption('updating')
+  await see('1 workload')
+  await follow('web')
+  await page.getByRole('img', { name: 'Updated: 2 of 3' }).waitFor()
+  await see('web-1-a', region('Pods'))
+  await region('Why').waitFor()
+  await saveScreenshot('workload')
+  await isAccessible()
+  await press('Pause')
+  await confirm('Pause web')
+  await page.getByRole('button', { name: 'Resume' }).waitFor()
+  assert.is((await read(`${APPS}/deployments/web`)).spec?.paused, true)
+})
+
+test('an activity entry leads to the diff, and undo restores the previous value', async () => {
+  const path = `${CORE}/configmaps/settings`
+  await create(`${CORE}/configmaps`, 'ConfigMap', 'settings', { data: { 'app.conf': 'listen 80\nworkers 4\n' } })
+  await patch(path, { data: { 'app.conf': 'listen 80\nworkers 64\n' } })
+  await follow('Activity')
+  const entry = page.getByRole('listitem').filter({ hasText: 'admin edited ConfigMap shop/settings' })
+  await entry.getByRole('link', { name: 'History' }).click()
+  await see('workers 64', page.getByRole('insertion'))
+  await isAccessible()
+  await press('Undo')
+  await see('workers 4', page.getByRole('dialog').getByRole('insertion'))
+  await confirm('Restore revision 1')
+  await see('#3')
+  await saveScreenshot('history')
+  assert.equal((await read(path)).data, { 'app.conf': 'listen 80\nworkers 4\n' })
+})
+
+test('undo does not overwrite a change that was made after the preview', async () => {
+  const path = `${CORE}/configmaps/contended`
+  await create(`${CORE}/configmaps`, 'ConfigMap', 'contended', { data: { a: '1' } })
+  await patch(path, { data: { a: '2' } })
+  await open('/configuration/configmaps/shop/contended?show=history')
+  await press('Undo')
+  await see('data.a', page.getByRole('dialog'))
+  await patch(path, { data: { a: '3' } })
+  await confirm('Restore revision 1')
+  await page.getByRole('alert').waitFor()
+  await press('Cancel')
+  assert.equal((await read(path)).data, { a: '3' })
+})
+
+test('a deleted Ingress is recreated from its page', async () => {
+  const backend = { service: { name: 'web', port: { number: 80 } } }
+  const rules = [{ host: 'shop.example', http: { paths: [{ path: '/', pathType: 'Prefix', backend }] } }]
+  await create('/apis/networking.k8s.io/v1/namespaces/shop/ingresses', 'Ingress', 'front', { spec: { rules } })
+  await follow('Ingresses')
+  await follow('front')
+  await press('Delete')
+  await confirm('Delete front')
+  await see('Ingress front was deleted')
+  await press('Undo')
+  await confirm('Restore revision')
+  await see('http://shop.example/', region('Routes'))
+  await api.request('DELETE', '/apis/networking.k8s.io/v1/namespaces/shop/ingresses/front')
+})
+
+test('claims and ConfigMaps list the pods that use them', async () => {
+  const spec = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '7Gi' } } }
+  await create(`${CORE}/persistentvolumeclaims`, 'PersistentVolumeClaim', 'uploads', { spec })
+  await follow('Volumes')
+  await follow('uploads')
+  await see('7Gi')
+  await see('No pod refers to this PersistentVolumeClaim.')
+  await follow('Configuration')
+  await follow('shared')
+  await see('web-1-a', region('Used by pods'))
+})
+
+test("a Secret's values appear only on request", async () => {
+  const annotations = { 'kubectl.kubernetes.io/last-applied-configuration': '{"stringData":{"password":"hunter2"}}' }
+  await create(`${CORE}/secrets`, 'Secret', 'db', { stringData: { password: 'hunter1' } }, { annotations })
+  await patch(`${CORE}/secrets/db`, { stringData: { password: 'hunter2' } })
+  const views = [
+    ['/activity', 'shop/db'],
+    ['/edit/secrets/shop/db', 'Show the values and edit'],
+    ['/configuration/secrets/shop/db?show=yaml', 'password: (hidden)'],
+    ['/configuration/secrets/shop/db?show=history', 'data.password'],
+    ['/configuration/secrets/shop/db', '••••'],
+  ] as const
+  for (const [path, text] of views) {
+    await open(path)
+    await see(text)
+    assert.not.match(await page.content(), /hunter|aHVudGVy/, path)
+  }
+  await press('Show password')
+  await see('hunter2')
+})
+
+test('a custom kind has a list with its own columns, YAML and undo', async () => {
+  const version = {
+    name: 'v1',
+    served: true,
+    storage: true,
+    schema: { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } },
+    additionalPrinterColumns: [{ name: 'Size', type: 'integer', jsonPath: '.spec.size' }],
+  }
+  const spec = {
+    group: 'example.com',
+    scope: 'Namespaced',
+    names: { kind: 'Cache', plural: 'caches' },
+    versions: [version],
+  }
+  await create(
+    '/apis/apiextensions.k8s.io/v1/customresourcedefinitions',
+    'CustomResourceDefinition',
+    'caches.example.com',
+    { spec },
+  )
+  const path = '/apis/example.com/v1/namespaces/shop/caches'
+  await until(() => read(path).catch(() => undefined), { what: 'the kind is served' })
+  await create(path, 'Cache', 'sessions', { spec: { size: 111 }, status: { conditions: [null, { type: {} }] } })
+  await patch(`${path}/sessions`, { spec: { size: 222 } })
+  await follow('All kinds')
+  await follow('Cache')
+  await page.getByRole('cell', { name: '222' }).waitFor()
+  await follow('sessions')
+  await region('Conditions').waitFor()
+  await follow('YAML')
+  await see('size: 222')
+  await isAccessible()
+  await follow('History')
+  await press('Undo')
+  await confirm('Restore revision 1')
+  await see('#3')
+  assert.is((await read(`${path}/sessions`)).spec?.size, 111)
+})
+
+test('a user who may only view one namespace gets its pages, without actions', async () => {
+  await create(`${CORE}/serviceaccounts`, 'ServiceAccount', 'viewer')
+  await create(`${RBAC}/rolebindings`, 'RoleBinding', 'viewer', {
+    roleRef: { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'view' },
+    subjects: [{ kind: 'ServiceAccount', namespace: 'shop', name: 'viewer' }],
+  })
+  await create(`${CORE}/configmaps`, 'ConfigMap', 'viewed', { data: { a: '1' } })
+  await patch(`${CORE}/configmaps/viewed`, { data: { a: '2' } })
+  const body = { apiVersion: 'authentication.k8s.io/v1', kind: 'TokenRequest', spec: {} }
+  const { value } = await api.request('POST', `${CORE}/serviceaccounts/viewer/token`, { body })
+  const narrow = await serve((value as Stored).status?.token ?? 'missing')
+  try {
+    await using viewer = await visit(browser, narrow.createLink())
+    const main = viewer.page.locator('main')
+    await see('Deployment shop/checkout', main)
+    await see('2 pods', main)
+    const views = await viewer.page.getByRole('navigation', { name: 'Views' }).innerText()
+    assert.not.match(views, /Machines|Units|Updates/)
+    await follow('Workloads', viewer.page)
+    await see('2 workloads', main)
+    await follow('Configuration', viewer.page)
+    await follow('viewed', viewer.page)
+    await follow('History', viewer.page)
+    await see('data.a', main)
+    assert.equal(await main.getByRole('button').allInnerTexts(), [])
+    assert.equal(viewer.complaints, [])
+  } finally {
+    await narrow.close()
+  }
+})
+
+test('a large fleet is drawn as a heat map that the arrow keys move through', async () => {
+  await open('/')
+  await see('Flotilla OS 2.1', page.getByRole('article', { name: 'm1' }))
+  await Promise.all(Array.from({ length: 24 }, (_, at) => addMachine(`m${at + 2}`)))
+  await page.getByRole('link', { name: 'm1: ready' }).focus()
+  await page.keyboard.press('ArrowRight')
+  await see(/^m2: ready.*Flotilla OS 2\.1/)
+})
+
+test('on a small screen, the menu opens the views, which fit its width', async () => {
+  await page.setViewportSize({ width: 360, height: 640 })
+  for (const view of ['Overview', 'Activity', 'Workloads', 'Configuration', 'All kinds']) {
+    await press('Menu')
+    await follow(view)
+    await page.getByRole('heading', { level: 1 }).waitFor()
+    assert.is(await page.evaluate('view.scrollWidth - view.clientWidth'), 0, view)
+  }
+  await page.setViewportSize({ width: 1280, height: 800 })
+})
+
+test.run()
