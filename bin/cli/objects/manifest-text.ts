@@ -31,6 +31,9 @@ function documentsOf(text: string): string[] {
   try {
     return jsonStream(text) ?? yamlToJson(text)
   } catch (error) {
+    // The parser quotes the faulty line after its message.
+    if (/\bkind["' \t]*:["' \t]*Secret\b/.test(text))
+      throw new Error((error as Error).message.split('\n')[0]?.replace(/:$/, ''))
     throw /^["' \t{-]*(apiVersion|kind)\b/m.test(text) ? error : new Error(NEITHER)
   }
 }

@@ -124,7 +124,7 @@ function createWaiter(session: Session, targets: readonly WaitTarget[], { stable
     const unhealthy = checked.filter(({ assessment }) => assessment.health !== 'healthy')
     const final = unhealthy.filter(isFinal).map(({ target }) => formatReference(target))
     if (final.length > 0) return { ...relapse(`${final.join(', ')} failed`, unhealthy), isFinal: true }
-    if (unhealthy.length > 0 || isRepairing) return relapse('timed out', unhealthy)
+    if (unhealthy.length > 0 || isRepairing) return relapse('timed out before everything was healthy', unhealthy)
     if (stableMs === 0) return 'done'
     if (period !== undefined && performance.now() < period.endMs) return 'settling'
     const instances = await readInstances(session, targets)

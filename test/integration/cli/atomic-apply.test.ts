@@ -1,8 +1,15 @@
-// deadline: 120 s
+// deadline: 180 s
 /** `apply --atomic` and `--wait` with real processes as units. Pods are covered by test/faults/workloads. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ConfigMap, Namespace, PersistentVolumeClaim, Secret, StatefulSet } from '../../../crds/kubernetes/index.ts'
+import {
+  ConfigMap,
+  Deployment,
+  Namespace,
+  PersistentVolumeClaim,
+  Secret,
+  StatefulSet,
+} from '../../../crds/kubernetes/index.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { isActive } from '../../../lib/fleet/unit-state.ts'
 import { until } from '../../support/until.ts'
@@ -59,6 +66,13 @@ test('one invalid object keeps all others from being applied', async () => {
   assert.match((await apply(1, '--timeout 1s', config('valid', {}))).stderr, /only work with --atomic or --wait/)
 })
 
+test('a syntax error in a Secret is reported by position only', async () => {
+  const stdin = 'apiVersion: v1\nkind: Secret\nstringData:\n  password: hunter2: x\n'
+  const { stderr } = await runCommand(['apply', '--atomic', '-f', '-'], { kubeconfig: fleet.kubeconfig, stdin })
+  assert.match(stderr, /at line 4, column \d+\nerror: nothing was applied/)
+  assert.not.match(stderr, 'hunter2')
+})
+
 test('a unit that crashes after starting is reverted with its configuration, and no secret is printed', async () => {
   const secret = (password: string) => core('Secret', 'web', { stringData: { password } })
   const good = [config('web', { a: '1' }), secret('first-password'), unit('web', SLEEP)]
@@ -106,6 +120,69 @@ test("Ctrl-C reverts across a lost connection, and keeps other clients' changes"
   assert.not(await exists('unit', 'blocks.service'))
 })
 
+test('a unit that restarted with a reverted value gets the old one, after an outage during the wait', async () => {
+  const environment = [{ name: 'WORD', configMapKeyRef: { name: 'word', key: 'a' } }]
+  const reader = unit('reader', `printenv WORD; ${SLEEP}`, { environment })
+  await apply(0, '--wait --min-ready 0', config('word', { a: 'old' }), reader)
+  const flotilla = (line: string) => runCommand(line.split(' '), { kubeconfig: fleet.kubeconfig })
+  const prints = (word: string) =>
+    until(async () => (await flotilla('logs reader -o cat')).stdout.match(/^(old|new)$/gm)?.at(-1) === word, {
+      what: `reader to print ${word}`,
+    })
+  const endpoint = await openBreakableEndpoint(fleet.kubeconfig)
+  const command = startApply('--atomic', [config('word', { a: 'new' }), pending('holds')], endpoint.kubeconfig)
+  await command.see(/ {2}unit\/holds.service /)
+  endpoint.refuse(true)
+  await command.see(/retrying/)
+  endpoint.refuse(false)
+  await flotilla('restart reader')
+  await prints('new')
+  await flotilla('delete unit holds.service')
+  const { code, stderr } = await command.ended
+  await endpoint.close()
+  assert.is(code, 1)
+  assert.match(stderr, 'restarting unit/reader.service, because it started with the reverted configuration')
+  await prints('old')
+})
+
+test("an autoscaler's replicas survive the revert, and a new admission policy does not block it", async () => {
+  const labels = { app: 'scaled' }
+  const deployment = (image: string, replicas: number) => ({
+    apiVersion: 'apps/v1',
+    kind: 'Deployment',
+    metadata: { name: 'scaled' },
+    spec: {
+      replicas,
+      selector: { matchLabels: labels },
+      template: { metadata: { labels }, spec: { nodeSelector: { no: 'where' }, containers: [{ name: 'c', image }] } },
+    },
+  })
+  const scaleTargetRef = { apiVersion: 'apps/v1', kind: 'Deployment', name: 'scaled' }
+  const autoscaler = { ...core('HorizontalPodAutoscaler', 'scaled'), apiVersion: 'autoscaling/v2' }
+  await apply(0, '', deployment('a:1', 3), { ...autoscaler, spec: { scaleTargetRef, minReplicas: 3, maxReplicas: 4 } })
+  const admission = (kind: string, spec: object) => ({
+    ...core(kind, 'new'),
+    apiVersion: 'admissionregistration.k8s.io/v1',
+    spec,
+  })
+  const rule = { apiGroups: ['apps'], apiVersions: ['v1'], operations: ['UPDATE'], resources: ['deployments'] }
+  const command = startApply('--atomic', [
+    deployment('a:2', 1),
+    admission('ValidatingAdmissionPolicy', {
+      matchConstraints: { resourceRules: [rule] },
+      validations: [{ expression: "object.spec.template.spec.containers[0].image == 'a:2'" }],
+    }),
+    admission('ValidatingAdmissionPolicyBinding', { policyName: 'new', validationActions: ['Deny'] }),
+  ])
+  await command.see(/ {2}deployment\/default\/scaled /)
+  const read = async () => (await fleet.client.get(Deployment, 'scaled', IN_DEFAULT)).spec
+  await until(async () => (await read()).replicas === 3, { what: 'the autoscaler to act', timeoutMs: 30_000 })
+  await fleet.client.patch(Deployment, 'scaled', { ...IN_DEFAULT, type: 'merge', body: { spec: { replicas: 4 } } })
+  assert.match((await command.interrupt()).stderr, 'deployment/default/scaled restored')
+  const { replicas, template } = await read()
+  assert.equal([replicas, template.spec?.containers[0]?.image], [4, 'a:1'])
+})
+
 test('a reverted server-side apply leaves no field ownership behind', async () => {
   await apply(0, '--server-side', config('owned', { a: '1' }))
   await apply(1, '--server-side --atomic --timeout 1ms', config('owned', { a: '2' }), pending('owned'))
@@ -132,6 +209,14 @@ test('objects may depend on a Namespace and a definition of the same apply', asy
   assert.not.match(stdout, /configmap/)
   assert.not(await exists('namespace', 'fresh'))
   assert.not(await exists('crd', DEFINITION.metadata.name))
+  const pod = core(
+    'Pod',
+    'early',
+    { spec: { serviceAccountName: 'app', nodeSelector: { no: 'where' }, containers: [{ name: 'c', image: 'a' }] } },
+    'fresh',
+  )
+  const withPod = await apply(1, '--atomic --timeout 1ms', pod, core('ServiceAccount', 'app', {}, 'fresh'), ...objects)
+  assert.match(withPod.stdout, 'pod/early created')
   await apply(0, '--atomic', ...objects)
   assert.ok(await exists('gadget', 'one', '-n', 'fresh'))
 })

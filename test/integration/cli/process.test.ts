@@ -26,7 +26,7 @@ test('the help of every command has examples', async () => {
   for (const name of ['apply', 'get', 'delete', 'watch', 'status', 'journal', 'exec', 'why', 'completion']) {
     const { code, stdout } = await runProcess([process.execPath, BUNDLE, name, '--help'])
     assert.is(code, 0)
-    assert.match(stdout, new RegExp(`^Usage: flotilla ${name} .*\\n(.*\\n)*Examples:\\n  .*flotilla`))
+    assert.match(stdout, new RegExp(`^Usage: flotilla ${name}[ |].*\\n(.*\\n)*Examples:\\n  .*flotilla`))
   }
 })
 

@@ -52,6 +52,7 @@ const AUTOSCALERS: ResourceType = {
 }
 /** Controllers update the status of a failing workload often. */
 const MAX_CONFLICTS = 20
+const MAX_INTERNAL_ERRORS = 4
 
 export const isAutoscaler = ({ type }: Change): boolean => type.kind === AUTOSCALERS.kind
 
@@ -70,7 +71,13 @@ export function createReverter(transaction: Transaction, untilMs: number): Rever
     try {
       // Otherwise each remaining object would wait for its own request to time out.
       if (outage !== undefined && performance.now() >= untilMs) throw outage
-      const result = await retryTransient(session.signal, () => revertChange(context, change), { untilMs, onRetry })
+      let internalErrors = 0
+      const attempt = () =>
+        revertChange(context, change).catch((error: unknown) => {
+          // A broken admission webhook affects one object, which must not use up the time of the others.
+          throw isApiError(error, 500) && ++internalErrors >= MAX_INTERNAL_ERRORS ? new Error(error.message) : error
+        })
+      const result = await retryTransient(session.signal, attempt, { untilMs, onRetry })
       outage = undefined
       return { change, ...result }
     } catch (error) {

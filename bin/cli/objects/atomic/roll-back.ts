@@ -64,7 +64,9 @@ async function revertAll(
   const { session } = transaction
   const { revert, results } = createReverter(transaction, untilMs)
   const isUpdate = ({ before }: Change): boolean => before !== undefined
-  // Configuration comes first, so that the previous versions start with the previous values.
+  // A new webhook or policy could reject the other writes.
+  await revert(({ type }) => type.group === 'admissionregistration.k8s.io')
+  // Configuration precedes the workloads, so that the previous versions start with the previous values.
   await revert((change) => isUpdate(change) && isConfiguration(change))
   let stale: Instance[] = []
   if (readers.length > 0 && results.some(({ change, outcome }) => changesValues(change) && outcome !== 'failed')) {
