@@ -5,8 +5,9 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { type Api, describeFailure } from '../client/api.ts'
 import { createLiveMerge } from './journal-merge.ts'
-import { type JournalLine, readSource, type Source, sourceName, subjectName } from './journal-source.ts'
+import { readSource, sourceName, subjectName } from './journal-source.ts'
 import { type Listing, type Subjects, sourcesOf, watchMembers } from './journal-subjects.ts'
+import type { JournalLine, Source } from './log-types.ts'
 
 /** Each open log is a connection here and a process on its machine. */
 export const MAX_OPEN = 96

@@ -1,6 +1,6 @@
 /** Merges logs by time. Each log keeps its own order, regardless of clock skew. */
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import type { JournalLine } from './journal-source.ts'
+import type { JournalLine } from './log-types.ts'
 
 type Batch = readonly JournalLine[]
 

@@ -7,45 +7,14 @@ import { createBackoff } from '../../../lib/controller/queue.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { renderLine } from '../../../node-agent/serve/log-text.ts'
-import { type JournalEntry, parseEntry } from '../../../node-agent/units/journal-entry.ts'
+import { parseEntry } from '../../../node-agent/units/journal-entry.ts'
 import { type Api, describeFailure } from '../client/api.ts'
 import { MACHINES, objectPath, UNITS } from '../client/resources.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
 import { holderOf } from '../units/units.ts'
-import { type Container, readContainerLog } from './pod-log.ts'
-
-export interface JournalLine extends JournalEntry {
-  readonly machine: string
-  /** The Unit object's name; absent for a pod and in a machine's own journal. */
-  readonly unit?: string
-  readonly namespace?: string
-  readonly pod?: string
-  readonly container?: string
-}
-
-export interface Source {
-  /** With neither `unit` nor `container`, the source is a machine's whole journal. */
-  readonly unit?: string
-  /** Replaced as the pod's status changes. */
-  container?: Container
-  /** Set when the pod is gone. Its log is not reopened, because the name may belong to a new pod. */
-  isDeleted?: boolean
-  readonly machine: string
-  /** The cursor of the last line returned. */
-  cursor: string | undefined
-  /** Older lines are not shown, µs since the epoch. */
-  readonly notBeforeUs: number
-}
-
-export interface ReadOptions {
-  readonly follow: boolean
-  /** Limits the output to the newest lines. To follow, read these first and then follow from the cursor. */
-  readonly lines?: number | undefined
-  readonly signal: AbortSignal
-  /** Reports disconnects and reconnects to the user. */
-  readonly onNotice: (text: string) => void
-}
+import type { Container, JournalLine, ReadOptions, Source } from './log-types.ts'
+import { readContainerLog } from './pod-log.ts'
 
 /** The agent reads entries of at most 1 MB; as JSON that is up to six times as much. */
 const MAX_LINE_BYTES = 8 * 1024 * 1024

@@ -14,7 +14,7 @@ import {
   selectMembers,
   selectUnitsByLabel,
 } from '../workloads/members.ts'
-import type { Source } from './journal-source.ts'
+import type { Source } from './log-types.ts'
 import { containersOf } from './pod-log.ts'
 
 export interface Subjects {

@@ -4,19 +4,7 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
 import type { Api } from '../client/api.ts'
 import { objectPath, PODS } from '../client/resources.ts'
-import type { JournalLine, ReadOptions, Source } from './journal-source.ts'
-
-/** A container that has a log. */
-export interface Container {
-  readonly namespace: string
-  readonly pod: string
-  readonly name: string
-  /** Identifies the newest instance. */
-  readonly id: string
-  readonly isRunning: boolean
-  /** Whether an earlier instance is kept, too. */
-  readonly hasPrevious: boolean
-}
+import type { Container, JournalLine, ReadOptions, Source } from './log-types.ts'
 
 const CURSOR_PREFIX = 'time='
 /** Docker's timestamps have a fixed width, so they sort as text. */

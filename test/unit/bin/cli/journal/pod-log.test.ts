@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Source } from '../../../../../bin/cli/journal/journal-source.ts'
+import type { Source } from '../../../../../bin/cli/journal/log-types.ts'
 import { containerCursorUs, decodeContainerLines, toContainerCursor } from '../../../../../bin/cli/journal/pod-log.ts'
 
 const test = suite('container logs')
