@@ -167,8 +167,7 @@ export function connect(options: ConnectOptions): ApiClient {
     delete: (kind, name, { uid, resourceVersion, graceSeconds, ...o } = {}) =>
       request<unknown>('DELETE', objectPath(kind, name, o), {
         ...o,
-        ...preconditions(uid, resourceVersion),
-        ...(graceSeconds !== undefined && { query: { gracePeriodSeconds: String(graceSeconds) } }),
+        ...deleteOptions({ uid, resourceVersion }, graceSeconds),
       }).then(() => undefined),
     createToken: async (account, { audiences, expirationSeconds, boundObjectRef, ...o }) => {
       const path = objectPath(ServiceAccount, account, { ...o, subresource: 'token' })
@@ -191,9 +190,13 @@ function selectors({ fieldSelector, labelSelector, resourceVersion }: ListOption
   return { fieldSelector, labelSelector, resourceVersion }
 }
 
-function preconditions(uid: string | undefined, resourceVersion: string | undefined): { readonly body?: unknown } {
-  if (uid === undefined && resourceVersion === undefined) return {}
-  return { body: { apiVersion: 'v1', kind: 'DeleteOptions', preconditions: { uid, resourceVersion } } }
+/** All options are in the body, because kube-apiserver ignores the query of a request that has one. */
+function deleteOptions(
+  preconditions: Readonly<Record<'uid' | 'resourceVersion', string | undefined>>,
+  gracePeriodSeconds: number | undefined,
+): { readonly body?: unknown } {
+  if ((preconditions.uid ?? preconditions.resourceVersion ?? gracePeriodSeconds) === undefined) return {}
+  return { body: { apiVersion: 'v1', kind: 'DeleteOptions', preconditions, gracePeriodSeconds } }
 }
 
 const TOKEN_REQUEST = { apiVersion: 'authentication.k8s.io/v1', kind: 'TokenRequest' }

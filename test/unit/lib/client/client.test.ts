@@ -67,7 +67,7 @@ test('paths come from the kind, its scope and the name, whatever the name holds'
     await client.create(Lease, { metadata: { name: 'm1', namespace: 'ns' } })
     await client.patch(Unit, 'a.service', { type: 'merge', subresource: 'status', body: { a: 1 } })
     await client.patch(Unit, 'a.service', { type: 'json', body: [] })
-    await client.delete(Unit, 'a.service', { uid: 'u1' })
+    await client.delete(Unit, 'a.service', { uid: 'u1', graceSeconds: 0 })
     assert.equal(asked, [
       'GET /prefix/apis/flotilla.dev/v1/units/web%40a%5Cx2db.service',
       'GET /prefix/apis/coordination.k8s.io/v1/namespaces/flotilla-machines/leases/m1',
@@ -75,7 +75,7 @@ test('paths come from the kind, its scope and the name, whatever the name holds'
       'POST /prefix/apis/coordination.k8s.io/v1/namespaces/ns/leases application/json {"apiVersion":"coordination.k8s.io/v1","kind":"Lease","metadata":{"name":"m1","namespace":"ns"}}',
       'PATCH /prefix/apis/flotilla.dev/v1/units/a.service/status application/merge-patch+json {"a":1}',
       'PATCH /prefix/apis/flotilla.dev/v1/units/a.service application/json-patch+json []',
-      'DELETE /prefix/apis/flotilla.dev/v1/units/a.service application/json {"apiVersion":"v1","kind":"DeleteOptions","preconditions":{"uid":"u1"}}',
+      'DELETE /prefix/apis/flotilla.dev/v1/units/a.service application/json {"apiVersion":"v1","kind":"DeleteOptions","preconditions":{"uid":"u1"},"gracePeriodSeconds":0}',
     ])
   }))
 
