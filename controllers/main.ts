@@ -3,7 +3,7 @@
  */
 import type { Logger } from 'pino'
 import { CONTROLLERS_LEASE, EVENT_NAMESPACE, MACHINE_LEASES } from '../crds/group.ts'
-import type { Kind, ObjectOf } from '../crds/kind/kind.ts'
+import type { ApiObject, Kind, ObjectOf } from '../crds/kind/kind.ts'
 import {
   ControllerRevision,
   CronJob,
@@ -39,6 +39,7 @@ import { createDisruption } from './disruption/index.ts'
 import { createDrain } from './drain/index.ts'
 import { createEndpointSlices } from './endpoint-slices/index.ts'
 import { createGarbageCollector } from './garbage-collector/index.ts'
+import type { SharedInformers } from './garbage-collector/kinds.ts'
 import { createIngress } from './ingress/index.ts'
 import { createLoadBalancers } from './load-balancer/index.ts'
 import { createMachineLifecycle, type MachineLifecycle } from './machine-lifecycle/index.ts'
@@ -142,7 +143,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     createUnitSet({ ...shared, pods }),
     ...createNetworkControllers(shared, workloads),
     ...createWorkloadControllers(shared, workloads),
-    createGarbageCollector(shared),
+    createGarbageCollector({ ...shared, informers: busiestInformers(shared, workloads) }),
     createDrain(all),
     createDisruption(all),
     createPersistentVolumes(all),
@@ -167,6 +168,19 @@ interface Workloads {
   readonly services: Informer<Service>
   readonly ingresses: Informer<ObjectOf<typeof Ingress>>
   readonly ingressClasses: Informer<ObjectOf<typeof IngressClass>>
+}
+
+/** Saves the garbage collector a second watch of the resources that change most often. */
+function busiestInformers({ units }: Shared, { pods, deployments, sets, jobs, services }: Workloads): SharedInformers {
+  const pairs = [
+    [Unit, units],
+    [Pod, pods],
+    [Deployment, deployments],
+    [ReplicaSet, sets],
+    [Job, jobs],
+    [Service, services],
+  ] as const
+  return new Map(pairs.map(([{ group, plural }, informer]) => [`${group}/${plural}`, informer as Informer<ApiObject>]))
 }
 
 function createNetworkControllers(

@@ -20,11 +20,12 @@ import type { EventRecorder, Subject } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { createGraph, FOREGROUND, type Graph, groupOf, type Item, idOf, isHeld, ORPHAN } from './graph.ts'
-import { createKinds, type Kinds } from './kinds.ts'
+import { createKinds, type Kinds, type SharedInformers } from './kinds.ts'
 import { type Action, type Observed, type OwnerState, plan } from './plan.ts'
 
 export interface GarbageCollectorOptions {
   readonly client: { readonly metadata: MetadataClient }
+  readonly informers?: SharedInformers
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
@@ -45,7 +46,7 @@ export function createGarbageCollector(options: GarbageCollectorOptions): Runnab
   const enqueueAll = () => {
     for (const { id } of graph.items()) collector.enqueue(id)
   }
-  const kinds = createKinds({ client, graph, onChange: enqueueAll, log, clock })
+  const kinds = createKinds({ client, informers: options.informers, graph, onChange: enqueueAll, log, clock })
   const misplaced = (item: Item, reference: OwnerReference) => recordInvalidReference(options, item, reference)
   const owners = createOwners({ client, graph, resolve: kinds.resolve, misplaced })
   const reconcile = createReconcile({ client, graph, owners, kinds, clock })

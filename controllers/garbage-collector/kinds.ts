@@ -6,13 +6,18 @@ import type { Logger } from 'pino'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { MetadataClient, Resource } from '../../lib/client/client.ts'
-import { createReflector, type ReflectorParts } from '../../lib/client/informer.ts'
+import { createReflector, type Informer, type ReflectorParts } from '../../lib/client/informer.ts'
 import { createController, type Reconcile } from '../../lib/controller/controller.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
-import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
+import { aborted, type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { type Graph, stripMetadata } from './graph.ts'
 
+/** Synced informers of whole resources, by `group/plural`. */
+export type SharedInformers = ReadonlyMap<string, Pick<Informer<ApiObject>, 'get' | 'list' | 'subscribe'>>
+
 export interface KindsOptions {
+  /** These resources need no watch of their own. */
+  readonly informers?: SharedInformers | undefined
   readonly client: Pick<MetadataClient, 'resources' | 'list' | 'watch'>
   readonly graph: Pick<Graph, 'put' | 'remove' | 'replace'>
   /** Called when the set of kinds changes. */
@@ -92,6 +97,13 @@ function createFollowers(options: KindsOptions, clock: Clock, onDefinition: () =
   /** Resolves when the resource has been listed, or after `LIST_WITHIN_MS`. */
   const follow = async (key: string, resource: Resource): Promise<void> => {
     const entry: Followed = { resource, isListed: false, stop: new AbortController(), ended: Promise.resolve() }
+    followed.set(key, entry)
+    const informer = options.informers?.get(key)
+    if (informer) {
+      entry.ended = followInformer(graph, resource, informer, entry.stop.signal)
+      entry.isListed = true
+      return
+    }
     const listed = new AbortController()
     const markReady = (): void => {
       entry.isListed = true
@@ -104,7 +116,6 @@ function createFollowers(options: KindsOptions, clock: Clock, onDefinition: () =
       { cache, clock, markReady, contact: () => {} },
     )
     entry.ended = run(entry.stop.signal)
-    followed.set(key, entry)
     await sleep(clock, LIST_WITHIN_MS, listed.signal)
   }
   const unfollow = async (key: string, { stop, ended }: Followed): Promise<void> => {
@@ -126,6 +137,23 @@ function createFollowers(options: KindsOptions, clock: Clock, onDefinition: () =
       for (const [key, resource] of wanted) if (!signal.aborted && !followed.has(key)) await follow(key, resource)
     },
   }
+}
+
+async function followInformer(
+  graph: KindsOptions['graph'],
+  resource: Resource,
+  informer: Pick<Informer<ApiObject>, 'get' | 'list' | 'subscribe'>,
+  signal: AbortSignal,
+): Promise<void> {
+  graph.replace(resource, informer.list())
+  const unsubscribe = informer.subscribe((key, previous) => {
+    const object = informer.get(key)
+    // A relist reports a recreated object as one change.
+    if (previous && previous.metadata.uid !== object?.metadata.uid) graph.remove(resource, previous)
+    if (object) graph.put(resource, object)
+  })
+  await aborted(signal)
+  unsubscribe()
 }
 
 const RETRY = { firstMs: 100, maxMs: 5_000 }

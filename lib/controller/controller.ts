@@ -2,7 +2,6 @@
  * The building blocks of a controller: workers that reconcile the keys of a queue and count, log, report and retry each
  * failure, and a trigger that coalesces changes.
  */
-import { randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import { isApiError } from '../client/api-error.ts'
@@ -131,20 +130,33 @@ interface Run {
 
 async function runOnce(name: string, run: Run): Promise<Outcome> {
   const { options, queue, stats, failing, signal } = run
-  const log = options.log.child({ controller: options.name, reconcileId: randomBytes(4).toString('hex') })
-  stats.runs++
+  const reconcileId = ++stats.runs
+  // Most reconciles log nothing.
+  let logger: Logger | undefined
+  const getLog = (): Logger => {
+    logger ??= options.log.child({ controller: options.name, reconcileId: reconcileId.toString(16).padStart(8, '0') })
+    return logger
+  }
   try {
     const { requeueAfterMs } = await withDeadline(signal, scaledTimeout(options.timeoutMs ?? 30_000), (s) => {
       // Each concurrent request of a reconcile listens to the signal.
       setMaxListeners(0, s)
-      return options.reconcile({ name }, { signal: s, log })
+      return options.reconcile(
+        { name },
+        {
+          signal: s,
+          get log() {
+            return getLog()
+          },
+        },
+      )
     })
     queue.forget(name)
     failing.delete(name)
     if (requeueAfterMs !== undefined) queue.add(name, { afterMs: Math.min(requeueAfterMs, MAX_REQUEUE_MS) })
     return requeueAfterMs === undefined ? 'success' : 'requeue_after'
   } catch (error) {
-    if (!signal.aborted) handleFailure(name, error, run, log)
+    if (!signal.aborted) handleFailure(name, error, run, getLog())
     return 'error'
   }
 }

@@ -151,7 +151,7 @@ test.before(async () => {
   await create(DaemonSet, 'daemon', workload('daemon', { nodeSelector: { role: 'edge' } }))
   await create(Unit, 'global.service', { content: `${CONTENT}[X-Fleet]\nGlobal=true\nMachineMetadata=role=edge\n` })
   await Promise.all([hasHealthy('unrelated', 2), hasHealthy('web', 2)])
-  await until(() => lookups.includes('deployments') && reconciles.has('garbage-collector kinds'), {
+  await until(() => reconciles.has('garbage-collector kinds'), {
     what: 'the garbage collector has started',
     ...PATIENT,
   })
