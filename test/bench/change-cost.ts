@@ -20,7 +20,8 @@ const UNITS_PER_MACHINE = 20
 const GROWTH = 10
 /** Changes are this far apart, so that controllers cannot combine them. */
 const PACE_MS = 25
-const SETTLE_MS = 500
+/** The control plane has settled when it uses less than this much CPU time in `ms`. */
+const SETTLED = { ms: 1_000, cpuMs: 60 }
 
 /** In ms of CPU time. */
 interface Costs {
@@ -83,15 +84,17 @@ async function measure(machines: number, { quick, say }: Settings): Promise<Cost
   const changes = quick ? 20 : 200
   // Without a warm-up, the larger fleet would benefit from the code that was compiled while it was filled.
   for (let at = 0; at < changes * 5; at++) await Promise.all([changePod(at), changeMachine(at)])
-  await delay(SETTLE_MS)
+  await settle(plane)
   const paced = (change: (at: number) => Promise<unknown>) => async () => {
     for (let at = 0; at < changes; at++) await Promise.all([change(at), delay(PACE_MS)])
-    await delay(SETTLE_MS)
+    await settle(plane)
   }
   const [pod, machine] = [await cpuOf(plane, paced(changePod)), await cpuOf(plane, paced(changeMachine))]
   const rest = await cpuOf(plane, () => delay(quick ? 1_000 : 10_000))
   const idle = rest.cpuMs / rest.seconds
   const perChange = ({ cpuMs, seconds }: typeof rest) => (cpuMs - idle * seconds) / changes
+  if (Math.min(perChange(pod), perChange(machine)) <= 0)
+    throw new Error('the control plane was not idle; repeat on a quiet host')
   return { pod: perChange(pod), machine: perChange(machine), idle }
 }
 
@@ -99,6 +102,12 @@ async function cpuOf(plane: Plane, work: () => Promise<void>) {
   const [begunMs, before] = [performance.now(), await totalCpuSeconds(plane)]
   await work()
   return { cpuMs: ((await totalCpuSeconds(plane)) - before) * 1_000, seconds: (performance.now() - begunMs) / 1_000 }
+}
+
+/** Waits for the controllers' backlog, which would otherwise count toward the next measurement. */
+async function settle(plane: Plane): Promise<void> {
+  const isSettled = async () => (await cpuOf(plane, () => delay(SETTLED.ms))).cpuMs < SETTLED.cpuMs
+  await until(isSettled, { what: 'the control plane is idle', timeoutMs: 60_000 })
 }
 
 async function populate(client: ApiClient, machines: number): Promise<void> {

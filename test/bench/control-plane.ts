@@ -81,6 +81,7 @@ async function measure(name: PlaneName, count: number, collect: Collector, { say
   const cpuBefore = new Map<number, number>()
   for (const pid of plane.pids.values()) cpuBefore.set(pid, await readCpuSeconds(pid))
   const memory = peakOf(() => totalResidentMB(plane))
+  await using _sampling = { [Symbol.asyncDispose]: async () => void (await memory.stop()) }
   let [seconds, cpuSeconds] = [0, 0]
   for (const phase of PHASES) {
     say(`${who}: ${phase}`)

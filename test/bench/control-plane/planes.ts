@@ -31,7 +31,7 @@ type AddPart = (name: string, pid: number, stop?: () => PromiseLike<unknown>) =>
 
 const STOP = { timeoutMs: 60_000 }
 /** A saturated server is slow, which must not fail the run. */
-const CLIENT = { timeoutMs: 120_000, maxConnections: 32, userAgent: 'benchmark' }
+const CLIENT = { timeoutMs: 120_000, connectTimeoutMs: 120_000, maxConnections: 32, userAgent: 'benchmark' }
 
 export async function startPlane(name: PlaneName): Promise<Plane> {
   const pids = new Map<string, number>()
@@ -62,6 +62,19 @@ export async function startPlane(name: PlaneName): Promise<Plane> {
   }
 }
 
+/** An unexpected exit is reported at once, because the benchmark would otherwise wait for its timeout. */
+async function startPart(add: AddPart, name: string, command: readonly string[]): Promise<void> {
+  const running = await startProcess(command)
+  let isStopping = false
+  void running.exited.then(({ code, signal }) => {
+    if (!isStopping) console.error(`${name} exited with ${code ?? signal}:\n${running.lines.slice(-20).join('\n')}`)
+  })
+  add(name, running.pid, () => {
+    isStopping = true
+    return running.stop('SIGTERM', STOP)
+  })
+}
+
 async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Target> {
   const etcd = store === 'etcd' ? await startEtcd() : undefined
   if (etcd) add('etcd', etcd.pid, etcd[Symbol.asyncDispose])
@@ -70,8 +83,7 @@ async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Targ
   const server = await startFlotilla(['server', lease, `--store=${store}`, ...endpoints])
   add('API server', server.pid, server[Symbol.asyncDispose])
   const files = [`--kubeconfig=${join(server.dataDir, 'controllers.kubeconfig')}`, `--data-dir=${server.dataDir}`]
-  const controllers = await startProcess([process.execPath, ...nodeFlags(), bundle(), 'controllers', lease, ...files])
-  add('controllers', controllers.pid, () => controllers.stop('SIGTERM', STOP))
+  await startPart(add, 'controllers', [process.execPath, ...nodeFlags(), bundle(), 'controllers', lease, ...files])
   return server.api
 }
 
@@ -90,8 +102,7 @@ async function startKubernetes(add: AddPart): Promise<Target> {
     '--secure-port=0',
   ]
   const start = async (part: string, program: string, ...flags: readonly string[]): Promise<void> => {
-    const running = await startProcess([join(dirname(process.env.KUBE_APISERVER ?? ''), program), ...shared, ...flags])
-    add(part, running.pid, () => running.stop('SIGTERM', STOP))
+    await startPart(add, part, [join(dirname(process.env.KUBE_APISERVER ?? ''), program), ...shared, ...flags])
   }
   // It would create the default plugin directory on the host.
   await start('controllers', 'kube-controller-manager', `--flex-volume-plugin-dir=${tempDir()}`)
