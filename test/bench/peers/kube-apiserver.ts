@@ -18,7 +18,7 @@ import { freePorts } from '../../support/free-ports.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { call } from '../flotilla/call.ts'
+import { call, callText } from '../flotilla/call.ts'
 import type { Target } from '../load/connection.ts'
 import { startEtcd } from './etcd.ts'
 
@@ -53,7 +53,9 @@ export async function startKubeApiserver(): Promise<KubeApiserver | undefined> {
   }
   const target = { host: '127.0.0.1', port, tls }
   try {
-    const ready = async () => (await call(target, 'GET', '/api/v1/namespaces/default')) !== undefined
+    // kube-controller-manager exits if the server stays unhealthy for ten seconds.
+    const ready = async () =>
+      (await callText(target, 'GET', '/readyz')) === 'ok' && call(target, 'GET', '/api/v1/namespaces/default')
     await Promise.race([until(ready, { timeoutMs: READY_TIMEOUT_MS, what: 'kube-apiserver ready' }), endOf(running)])
   } catch (cause) {
     await stop()
