@@ -10,7 +10,7 @@ import { fieldEquals } from '../../../lib/http/query.ts'
 import { assess, readEvidence } from '../client/diagnosis.ts'
 import { listObjects, readObject } from '../client/objects.ts'
 import type { Reference } from '../client/reference.ts'
-import { EVENTS } from '../client/resources.ts'
+import { EVENTS, PODS, SERVICES } from '../client/resources.ts'
 import type { Session } from '../client/session.ts'
 import { assessmentLines, checkFormat, resolveTarget, section, toJsonText } from './assessment-text.ts'
 import { probeEndpoints } from './probe-endpoints.ts'
@@ -27,7 +27,7 @@ export async function why(
 ): Promise<void> {
   const { api, out, signal } = session
   checkFormat(output)
-  const target = await resolveTarget(session, word)
+  const target = await withDefaultFallback(session, word, await resolveTarget(session, word))
   const { namespace, name } = target
   const object = 'type' in target ? await readObject(api, target.type, name, { namespace, signal }) : undefined
   const { probes: _, ...assessment } = await assessWithProbes(session, target)
@@ -55,6 +55,23 @@ export async function why(
     ...section('Next', next, out.paint),
   ]
   await out.line(lines.join('\n'))
+}
+
+/** `pod/NAME` and `service/NAME` also find an object in `default` if the kubeconfig's namespace has none. */
+async function withDefaultFallback(
+  { api, signal }: Session,
+  word: string,
+  target: Reference | ObjectRef,
+): Promise<Reference | ObjectRef> {
+  if (!('type' in target) || ![PODS, SERVICES].includes(target.type)) return target
+  if (target.namespace === 'default' || word.split('/').length > 2) return target
+  const isReadableIn = (namespace: string | undefined) =>
+    readObject(api, target.type, target.name, { namespace, signal }).then(
+      () => true,
+      () => false,
+    )
+  const isOnlyInDefault = !(await isReadableIn(target.namespace)) && (await isReadableIn('default'))
+  return isOnlyInDefault ? { ...target, namespace: 'default' } : target
 }
 
 /** Connections are tested with the user's permission to exec, so the client does it and asks again with the results. */

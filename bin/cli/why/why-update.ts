@@ -1,1 +1,0 @@
-export * from '../../../controllers/diagnosis/explain/update.ts'
