@@ -49,8 +49,9 @@ export const LIMITS: Limits = {
   closingMs: 2_000,
 }
 
-/** Disconnects and TLS failures, which get no response and are not logged as errors. */
-const NO_REQUEST = /^(?:ECONNRESET|ERR_TLS_HANDSHAKE_TIMEOUT|ERR_SSL_.*)$/
+/** Disconnects and TLS failures get no response and are not logged as errors. */
+const DISCONNECTED = /^(?:ECONNRESET|EPIPE|ETIMEDOUT|EHOSTUNREACH)$/
+const TLS_FAILED = /^(?:ERR_TLS_HANDSHAKE_TIMEOUT|ERR_SSL_.*)$/
 
 /** The client disconnected in the middle of a request. */
 const HUNG_UP = 'HPE_INVALID_EOF_STATE'
@@ -85,12 +86,12 @@ export function createTlsServer(
     keepAliveTimeout: limits.idleMs,
     clientErrorHandler: (error, socket) => {
       const { code: name = '' } = error as NodeJS.ErrnoException
-      if (!NO_REQUEST.test(name)) {
+      if (!DISCONNECTED.test(name) && !TLS_FAILED.test(name)) {
         const status = endWithFailure(socket, error, log)
         if (status && name !== HUNG_UP) recorder.cutOff(socket, { code: status.code, why: status.message ?? name })
         return
       }
-      if (name !== 'ECONNRESET') recorder.cutOff(socket, { code: undefined, why: `TLS handshake failed: ${name}` })
+      if (TLS_FAILED.test(name)) recorder.cutOff(socket, { code: undefined, why: `TLS handshake failed: ${name}` })
       socket.destroy()
     },
     frameworkErrors: (error, _request, reply) => void sendFailure(reply as unknown as FastifyReply, error, log),
