@@ -25,7 +25,7 @@ export const V2_PORT = 4001
 const API_PORT = 6443
 const PRODUCT = '/opt/flotilla'
 const NODE = '/opt/node'
-const LOGS = '/root/logs'
+const LOGS = '/etc/soak/logs'
 const VAR_SIZE = '768m'
 const SETUP_TIMEOUT_MS = 240_000
 

@@ -134,7 +134,7 @@ async function main(flags: Flags): Promise<number> {
     console.error(error.name === 'AbortError' ? 'interrupted' : error),
   )
   if (hasPassed && !flags.keep) removeTree(directory)
-  else console.log(`kept ${directory}: each host's logs and records are in lab/machines/HOST/root`)
+  else console.log(`kept ${directory}: each host's logs and records are in lab/machines/HOST/etc/soak`)
   console.log(hasPassed ? 'passed' : 'failed')
   return hasPassed ? 0 : 1
 }

@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { runOrThrow } from '../../lib/os/command.ts'
 import type { Acknowledgment, RecordedRun } from './evidence.ts'
 
-/** On a machine. It is outside /var, which faults fill. */
-export const RECORDS = '/root/soak'
+/** On a machine. It persists across reboots, and is outside /var, which faults fill. */
+export const RECORDS = '/etc/soak'
 export const V2_LEDGER = '/v2/keys/ledger'
 
 /**
