@@ -2,6 +2,7 @@
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../crds/kubernetes/shared/built-in.ts'
 import type { UndoRequest, UndoResult } from '../../lib/history/api.ts'
+import { deletesClaims } from '../../lib/history/claim-retention.ts'
 import { specOf, typeOf } from '../../lib/history/content.ts'
 import { hasSameContent, restoredObject, restoreNotes } from '../../lib/history/restore.ts'
 import { type Entry, managedFieldsOf, type ObjectLocation, objectOf } from '../registry/entry.ts'
@@ -100,6 +101,8 @@ function checkUpdate({ kind, name }: ObjectLocation, seen: ApiObject, current: A
   if (current.metadata.deletionTimestamp !== undefined) throw conflict(kind, name, BEING_DELETED)
   if (current.metadata.uid !== seen.metadata.uid || !hasSameContent(current, seen))
     throw conflict(kind, name, 'it was changed during the undo; review its history again')
+  if (deletesClaims(current, earlier))
+    throw conflict(kind, name, 'scaling it down deletes claims (whenScaled: Delete); run "kubectl scale" first')
   const erases = (volume: ApiObject) => specOf(volume).persistentVolumeReclaimPolicy === 'Delete'
   const isReleased = typeOf(current) === 'v1 PersistentVolume' && recordAt(current, 'status')?.phase === 'Released'
   if (isReleased && erases(earlier) && !erases(current))

@@ -1,5 +1,7 @@
 /** Computes the write that returns an object to an earlier state, and what that write cannot restore. Pure. */
 import type { ApiObject, Metadata } from '../../crds/kind/kind.ts'
+import { drainTaint, withoutDrain } from '../../crds/machine/drain.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
 import { sameJson } from '../encoding/same-json.ts'
 import { assignedFields, editableContent, filterKeys, STATE_ANNOTATIONS, specOf, typeOf } from './content.ts'
 
@@ -25,7 +27,22 @@ export function restoredObject(earlier: ApiObject, current: ApiObject | undefine
   const restored = { ...content, metadata }
   if (current === undefined) return RECREATE.get(typeOf(earlier))?.(restored, earlier) ?? restored
   const assigned = filterKeys(specOf(current), (field) => assignedFields(current).includes(field))
-  return { ...withSpec(restored, assigned), ...(current.status !== undefined && { status: current.status }) }
+  const merged = [earlier, current].some(isDrainedForUpdate) ? withDrainOf(current, restored) : restored
+  return { ...withSpec(merged, assigned), ...(current.status !== undefined && { status: current.status }) }
+}
+
+/** The update controller has drained this Machine or Node, and only it ends that drain. */
+function isDrainedForUpdate(object: ApiObject): boolean {
+  const isMachine = ['flotilla.dev/v1 Machine', 'v1 Node'].includes(typeOf(object))
+  return isMachine && object.metadata.annotations?.['flotilla.dev/update-undo'] !== undefined
+}
+
+function withDrainOf(current: ApiObject, machine: ApiObject): ApiObject {
+  const { unschedulable } = specOf(current)
+  const taints = [withoutDrain(machine as Machine), drainTaint(current as Machine) ?? []].flat()
+  const others = filterKeys(specOf(machine), (field) => field !== 'unschedulable' && field !== 'taints')
+  const drain = { ...(unschedulable !== undefined && { unschedulable }), ...(taints.length > 0 && { taints }) }
+  return { ...machine, spec: { ...others, ...drain } }
 }
 
 function withSpec(object: ApiObject, fields: Readonly<Record<string, unknown>> | undefined): ApiObject {
@@ -83,6 +100,8 @@ function updateNotes(earlier: ApiObject, current: ApiObject): string[] {
   const notes = assignedFields(earlier)
     .filter((field) => then[field] !== undefined && !sameJson(then[field], now[field]))
     .map((field) => `spec.${field} keeps its current value, because the system assigns it.`)
+  if ([earlier, current].some(isDrainedForUpdate))
+    notes.push('The cordon and the drain keep their current state, because an OS update set them.')
   if (['v1 ConfigMap', 'v1 Secret'].includes(typeOf(earlier)))
     notes.push('Containers that read it through environment variables keep their values until they restart.')
   return notes

@@ -258,6 +258,32 @@ test('undo does not erase a released volume by restoring its reclaim policy', as
   assert.match((await api.ask('POST', `${path}/undo`)).text, 'would erase its data')
 })
 
+test('undo does not delete claims by scaling down a StatefulSet', async () => {
+  const { metadata, spec } = deployment('db')
+  const set = { metadata, spec: { ...spec, persistentVolumeClaimRetentionPolicy: { whenScaled: 'Delete' } } }
+  const path = await admin.create('/apis/apps/v1/namespaces/default/statefulsets', set)
+  await admin.patch(path, { spec: { replicas: 3 } })
+  assert.match((await api.ask('POST', `${path}/undo`)).text, 'deletes claims')
+})
+
+test('undo leaves the OS update of a Machine and its drain as they are', async () => {
+  const path = await admin.create('/apis/flotilla.dev/v1/machines', { metadata: { name: 'updated' }, spec: {} })
+  const update = (undo: string | null, spec: object) =>
+    controllers.patch(path, { metadata: { annotations: { 'flotilla.dev/update-undo': undo } }, spec })
+  const taints = [{ key: 'flotilla.dev/drain', effect: 'NoSchedule' }]
+  const draining = { unschedulable: true, taints, desiredUpdate: { version: '2.0', allowReboot: true } }
+  await admin.patch(path, { metadata: { labels: { rack: 'a' } } })
+  await update('cordon', draining)
+  await admin.undo(path)
+  assert.equal((await admin.get(path)).spec, draining)
+  await admin.patch(path, { metadata: { labels: { rack: 'b' } } })
+  await update(null, { unschedulable: false, taints: null, desiredUpdate: { version: '3.0', allowReboot: null } })
+  await admin.undo(path)
+  const { metadata, spec } = await admin.get(path)
+  assert.not.ok(metadata.labels?.rack || spec.unschedulable || spec.taints)
+  assert.equal(spec.desiredUpdate, { version: '3.0' })
+})
+
 test('a server-side apply after an undo does not conflict', async () => {
   const path = `${CONFIG_MAPS}/applied`
   const apply = (a: string) =>
