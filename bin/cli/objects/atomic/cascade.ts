@@ -2,6 +2,7 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kubernetes/shared/built-in.ts'
 import { ApiError } from '../../../../lib/client/api-error.ts'
+import { RETENTION, STATEFUL_SET } from '../../../../lib/history/claim-retention.ts'
 import { specOf, typeOf } from '../../../../lib/history/content.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { listObjects, readObject } from '../../client/objects.ts'
@@ -9,7 +10,6 @@ import { formatReference, type Reference } from '../../client/reference.ts'
 import { CLAIMS, discover, objectPath, type ResourceType, STATEFUL_SETS } from '../../client/resources.ts'
 import { ignoreUnavailable } from '../../workloads/instances.ts'
 import type { Client } from '../../workloads/members.ts'
-import { RETENTION, STATEFUL_SET } from './revert-plan.ts'
 
 const MERGE = 'application/merge-patch+json'
 const POLL_MS = 200

@@ -2,6 +2,7 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { isRecord, recordAt } from '../../../../crds/kubernetes/shared/built-in.ts'
 import { isSameStored } from '../../../../lib/encoding/json.ts'
+import { deletesClaims, RETENTION } from '../../../../lib/history/claim-retention.ts'
 import { assignedFields, hasSameContent, STATE_ANNOTATIONS, specOf, typeOf } from '../../../../lib/history/content.ts'
 
 /** Whether an autoscaler controls the replicas, and whether that autoscaler outlasts the revert. */
@@ -19,8 +20,6 @@ export type RevertPlan =
   /** `object` carries the current resource version. */
   | { readonly do: 'update'; readonly object: ApiObject; readonly notes: readonly string[] }
 
-export const STATEFUL_SET = 'apps/v1 StatefulSet'
-export const RETENTION = 'persistentVolumeClaimRetentionPolicy'
 const SERVER_METADATA = ['resourceVersion', 'generation', 'managedFields']
 const MAX_FIELDS_SHOWN = 3
 
@@ -85,18 +84,6 @@ function withSpec(object: ApiObject, fields: Readonly<Record<string, unknown>>):
 
 function withReplicasOf(source: ApiObject, object: ApiObject): ApiObject {
   return withSpec(object, { replicas: specOf(source).replicas })
-}
-
-/** Whether changing a StatefulSet from `from` to `to` makes its controller delete claims. */
-export function deletesClaims(from: ApiObject, to: ApiObject): boolean {
-  if (typeOf(to) !== STATEFUL_SET || recordAt(to.spec, RETENTION)?.whenScaled !== 'Delete') return false
-  const [before, after] = [ordinalsOf(from), ordinalsOf(to)]
-  return before.end > before.start && (after.start > before.start || after.end < before.end)
-}
-
-function ordinalsOf(set: ApiObject): { readonly start: number; readonly end: number } {
-  const start = Number(recordAt(set.spec, 'ordinals')?.start ?? 0)
-  return { start, end: start + Number(specOf(set).replicas ?? 1) }
 }
 
 function protectData(reverted: ApiObject, current: ApiObject): { object: ApiObject; notes: string[] } {
