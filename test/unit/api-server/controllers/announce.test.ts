@@ -1,8 +1,10 @@
 /** API server EndpointSlices coexist with a user's Service of the same name. */
+
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { buildEndpointSlices, startAnnouncing } from '../../../../api-server/controllers/announce.ts'
+import { startAnnouncing } from '../../../../api-server/controllers/announce.ts'
+import { buildEndpointSlices } from '../../../../api-server/controllers/server-endpoints.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { EndpointSlice } from '../../../../crds/index.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'

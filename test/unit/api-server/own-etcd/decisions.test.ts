@@ -1,7 +1,7 @@
 /** The pure logic of managed etcd: join steps, member removal and messages. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { buildEndpointSlices } from '../../../../api-server/controllers/announce.ts'
+import { buildEndpointSlices } from '../../../../api-server/controllers/server-endpoints.ts'
 import {
   checkMemberRemoval,
   conditionsOf,
