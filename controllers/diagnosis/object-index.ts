@@ -14,7 +14,7 @@ export async function forEachSliced<T>(items: Iterable<T>, work: (item: T) => Pr
   let sliceEndMs = performance.now() + SLICE_MS
   for (const item of items) {
     const pending = work(item)
-    if (pending) await pending
+    if (pending !== undefined) await pending
     if (performance.now() < sliceEndMs) continue
     await nextTurn()
     sliceEndMs = performance.now() + SLICE_MS

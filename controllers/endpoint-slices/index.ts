@@ -3,6 +3,7 @@
  * user-written Endpoints for the others. The cost of a change depends on the affected Services, not on the fleet's
  * size. Concurrent instances are safe, because every write is conditional on the version that it was decided on.
  */
+
 import type { Logger } from 'pino'
 import { EndpointSlice, Endpoints, type Pod, type Service } from '../../crds/kubernetes/index.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
@@ -12,6 +13,7 @@ import { createInformer, type Informer, keyOf } from '../../lib/client/informer.
 import { createController } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
 import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
 import { createMutationCache } from '../mutation-cache.ts'
 import { createSelectorIndex } from '../selector-index.ts'
@@ -33,8 +35,6 @@ export interface EndpointSliceOptions {
 type Observed<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 
 const WORKERS = 8
-/** Units are cluster-scoped and are selected by the Services of this namespace. */
-const UNITS_NAMESPACE = 'default'
 /** Prefix that distinguishes unit names from pod keys. */
 const UNIT = 'unit '
 

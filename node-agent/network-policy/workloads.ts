@@ -1,9 +1,11 @@
 /** The workloads that NetworkPolicies can select: pods, and Units, which have their machine's addresses. Pure. */
+
 import type { Namespace, Pod } from '../../crds/kubernetes/index.ts'
 import { parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import { gatewayOf, readSubnets } from '../../crds/subnet/subnet-network.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
 import { uidOf } from '../bound-objects.ts'
 
 export type Labels = Readonly<Record<string, string>>
@@ -23,8 +25,6 @@ export interface Workload {
   readonly ports: readonly NamedPort[]
 }
 
-/** Units are not namespaced; policies treat them as part of this namespace. */
-const UNITS_NAMESPACE = 'default'
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
 const MAX_PORT = 65_535
 

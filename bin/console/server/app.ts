@@ -52,7 +52,6 @@ export async function createApp(options: AppOptions, watches: WatchSockets): Pro
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', (_request, _body, done) => done(null))
   await sessions.install?.(app, guard)
-  // biome-ignore lint/nursery/noMisusedPromises: fastify awaits async plugins, but the rule sees only the callback overload
   app.register(async (scope) => addSessionRoutes(scope, options))
   addApiRoutes(app, options, watches)
   addAssetRoutes(app, page)
