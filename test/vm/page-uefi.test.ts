@@ -6,6 +6,7 @@ scenario('on UEFI, the page leads to a joined machine that updates itself', asyn
   await buildRelease('2.0')
   const guest = await bootAndJoin('--uefi')
   await guest.run('test -d /sys/firmware/efi')
+  await guest.disconnect() // a logged-in user delays the reboot by 10 minutes
   await publishUpdate(guest)
   await waitForUpdate(guest, { phase: 'Confirmed', version: '2.0' })
   await expectWorkloads(guest)
