@@ -17,6 +17,7 @@ import {
 import { isRecord, recordAt, recordsAt } from '../../crds/kubernetes/shared/built-in.ts'
 import { toEncodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'
 import { isSameStored } from '../../lib/encoding/json.ts'
+import { LAST_APPLIED } from '../../lib/fleet/well-known-keys.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 
 type Json = Record<string, unknown>
@@ -118,7 +119,7 @@ function elementOf(list: unknown[], keys: Json): Json | undefined {
 type Declaration = (path: readonly Step[]) => boolean
 
 function lastApplied({ metadata }: ApiObject): string | undefined {
-  return metadata.annotations?.['kubectl.kubernetes.io/last-applied-configuration']
+  return metadata.annotations?.[LAST_APPLIED]
 }
 
 function inLastApplied(object: ApiObject): Declaration | undefined {

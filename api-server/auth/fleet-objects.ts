@@ -8,6 +8,7 @@ import { CONTROLLERS_LEASE, FLOTILLA } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kubernetes/shared/built-in.ts'
 import { isServerSlice, isWrittenByServers } from '../../crds/subnet/server-slices.ts'
+import { SERVICE_NAME_LABEL } from '../../lib/fleet/well-known-keys.ts'
 import type { ResourceAttributes } from './authorize.ts'
 import type { Identity } from './identity.ts'
 import type { Authorizer } from './rbac/authorizer.ts'
@@ -27,7 +28,7 @@ const serverSlice: FleetUse = ({ metadata }) => {
   const isFleetObject =
     isServerSlice({ ...metadata, namespace: NAMESPACE }) ||
     metadata.name === API_SERVICE ||
-    labels['kubernetes.io/service-name'] === API_SERVICE ||
+    labels[SERVICE_NAME_LABEL] === API_SERVICE ||
     isWrittenByServers(metadata)
   return isFleetObject ? 'it lists the API servers' : undefined
 }

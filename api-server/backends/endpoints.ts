@@ -2,11 +2,13 @@
  * Resolves a pod or a Service to tunnel targets. Users can write Endpoints, EndpointSlices and a pod's status, so the
  * addresses in them are never dialed: they only name a pod or a unit, whose agent knows where it listens.
  */
+
 import { EndpointSlice, Pod, Service, Unit } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
 import type { TunnelTarget } from '../../lib/fleet/tunnel.ts'
+import { SERVICE_NAME_LABEL } from '../../lib/fleet/well-known-keys.ts'
 import { objectOf } from '../registry/entry.ts'
 import { badRequest, StatusError, unavailable } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -39,7 +41,6 @@ export class UnresolvedService extends StatusError {
   }
 }
 
-export const SERVICE_NAME_LABEL = 'kubernetes.io/service-name'
 const HTTP_PORT = 80
 
 const isTcp = ({ protocol = 'TCP' }: { readonly protocol?: string | undefined }): boolean => protocol === 'TCP'

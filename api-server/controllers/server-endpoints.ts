@@ -1,10 +1,12 @@
 /** Writes the EndpointSlices, the Endpoints and the `kubernetes` Service that list the given API servers. */
+
 import { isIP } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import { EndpointSlice, Endpoints, Service } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { SERVER_SLICES, WRITTEN_BY_SERVERS } from '../../crds/subnet/server-slices.ts'
 import { CLUSTER_ADDRESS, CLUSTER_PORT } from '../../lib/fleet/cluster-address.ts'
+import { SERVICE_NAME_LABEL } from '../../lib/fleet/well-known-keys.ts'
 import type { Address } from '../address.ts'
 import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
@@ -26,8 +28,6 @@ const KUBERNETES_SERVICE_NAME = 'kubernetes'
 
 const ignoreRace = ignoreStatus(404, 409)
 
-const SERVICE_NAME = 'kubernetes.io/service-name'
-
 /**
  * An undefined value means that the label must be absent. A user's Service named `flotilla` must not select these
  * slices.
@@ -36,7 +36,7 @@ type Labels = Readonly<Record<string, string | undefined>>
 
 const labelsOf = (service: string): Labels => ({
   ...WRITTEN_BY_SERVERS,
-  [SERVICE_NAME]: service === AGENT_SLICE_NAME ? undefined : service,
+  [SERVICE_NAME_LABEL]: service === AGENT_SLICE_NAME ? undefined : service,
 })
 
 const hasLabels = (actual: Readonly<Record<string, string>> | undefined, labels: Labels): boolean =>

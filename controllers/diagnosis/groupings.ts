@@ -2,6 +2,7 @@
  * The indexes of the diagnosis. `bySuspicion` screens every object once per version, mostly by its status alone, so that
  * the health checks run only for the few that may be unhealthy. A screen must not depend on the time or on other objects.
  */
+
 import type {
   DaemonSet,
   Deployment,
@@ -21,6 +22,7 @@ import { isParent } from '../../crds/unit/unit-set.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { Handle, ObjectSource } from '../../lib/diagnosis/source.ts'
 import { isUnitHealthy } from '../../lib/fleet/unit-state.ts'
+import { SERVICE_NAME_LABEL } from '../../lib/fleet/well-known-keys.ts'
 import type { Grouping } from './object-index.ts'
 
 /** A container or unit with this many restarts may be in a crash loop even while it runs. */
@@ -134,7 +136,7 @@ export const byWarnedObject: Grouping = (handle, source) =>
 /** EndpointSlices, by `NAMESPACE/SERVICE`, and by `NAMESPACE/SERVICE:PORT` for each port that has a ready endpoint. */
 export const byService: Grouping = (handle, source) => {
   const { metadata, endpoints, ports } = source.read(handle) as unknown as EndpointSlice
-  const service = `${metadata.namespace}/${metadata.labels?.['kubernetes.io/service-name']}`
+  const service = `${metadata.namespace}/${metadata.labels?.[SERVICE_NAME_LABEL]}`
   const isServing = endpoints?.some(({ conditions }) => conditions?.ready !== false)
   return [service, ...(isServing ? (ports ?? []).map(({ name = '' }) => `${service}:${name}`) : [])]
 }

@@ -3,6 +3,7 @@
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { EndpointSlice, Endpoints, Service } from '../../crds/kubernetes/index.ts'
 import { DONE, forEachConcurrently, type Reconcile } from '../../lib/controller/controller.ts'
+import { SERVICE_NAME_LABEL } from '../../lib/fleet/well-known-keys.ts'
 import type { MutationCache } from '../mutation-cache.ts'
 import { controllerUid } from '../owner-references.ts'
 import type { Backend } from './backends.ts'
@@ -19,7 +20,6 @@ export interface RoundOptions {
 }
 
 const AT_ONCE = 8
-const SERVICE_NAME = 'kubernetes.io/service-name'
 const MANAGED_BY = 'endpointslice.kubernetes.io/managed-by'
 const HEADLESS = 'service.kubernetes.io/headless'
 /** The managed-by values that Kubernetes uses. Clients identify slices by them. */
@@ -28,7 +28,7 @@ const FROM_ENDPOINTS = 'endpointslicemirroring-controller.k8s.io'
 
 /** Key of the Service that the slice belongs to. */
 export function serviceOf({ metadata }: Readonly<EndpointSlice>): string | undefined {
-  const name = metadata.labels?.[SERVICE_NAME]
+  const name = metadata.labels?.[SERVICE_NAME_LABEL]
   return name && `${metadata.namespace}/${name}`
 }
 
@@ -74,5 +74,5 @@ function partition<T>(all: readonly T[], holds: (one: T) => boolean): readonly [
 }
 
 function markOf(key: string, by: string) {
-  return { [SERVICE_NAME]: key.slice(key.indexOf('/') + 1), [MANAGED_BY]: by }
+  return { [SERVICE_NAME_LABEL]: key.slice(key.indexOf('/') + 1), [MANAGED_BY]: by }
 }

@@ -1,9 +1,11 @@
 /** Watches the objects that the Ingresses refer to. */
+
 import type { Logger } from 'pino'
 import type { ObjectOf } from '../../crds/kind/kind.ts'
 import { EndpointSlice, Secret, Service } from '../../crds/kubernetes/index.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
+import { SERVICE_NAME_LABEL } from '../../lib/fleet/well-known-keys.ts'
 import { type ObjectWatcher, type WatchedState, watchObjectsByName } from '../object-watcher.ts'
 
 export type SecretObject = Readonly<ObjectOf<typeof Secret>>
@@ -31,7 +33,7 @@ interface SourcesOptions {
 }
 
 const serviceOf = ({ metadata }: Readonly<EndpointSlice>) =>
-  `${metadata.namespace}/${metadata.labels?.['kubernetes.io/service-name']}`
+  `${metadata.namespace}/${metadata.labels?.[SERVICE_NAME_LABEL]}`
 
 export function watchSources({ client, onChange, log }: SourcesOptions, signal: AbortSignal): WatchedSources {
   let followed: ReadonlySet<string> = new Set()

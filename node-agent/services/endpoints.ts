@@ -1,7 +1,9 @@
 /** Derives the backends of a Service from its EndpointSlices, as reached from this machine. Pure. */
+
 import type { EndpointSlice } from '../../crds/kubernetes/index.ts'
 import { contains, type Ipv4Range, parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import { SERVICE_RANGE } from '../../crds/subnet/service-range.ts'
+import { SERVICE_NAME_LABEL } from '../../lib/fleet/well-known-keys.ts'
 
 export type Protocol = 'tcp' | 'udp'
 
@@ -47,7 +49,6 @@ export interface MachineContext {
 type Slice = Readonly<EndpointSlice>
 type SlicePort = NonNullable<EndpointSlice['ports']>[number]
 
-const SERVICE_LABEL = 'kubernetes.io/service-name'
 const MAX_PORT = 65_535
 export const ANY_ADDRESS = '0.0.0.0'
 
@@ -85,7 +86,7 @@ export function slicesByService(slices: readonly Slice[]): ReadonlyMap<string, r
   const found = new Map<string, Slice[]>()
   for (const slice of slices) {
     const { namespace, labels } = slice.metadata
-    const key = `${namespace}/${labels?.[SERVICE_LABEL]}`
+    const key = `${namespace}/${labels?.[SERVICE_NAME_LABEL]}`
     const others = found.get(key)
     if (others) others.push(slice)
     else found.set(key, [slice])

@@ -5,6 +5,7 @@
 
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { canonicalJson, parseJson } from '../../../lib/encoding/json.ts'
+import { LAST_APPLIED } from '../../../lib/fleet/well-known-keys.ts'
 import { badRequest, type Cause, StatusError } from '../errors.ts'
 import { define } from '../patch/merge.ts'
 import { statusMetadataFields } from '../prepare.ts'
@@ -358,7 +359,6 @@ function formatManager({ manager, operation, apiVersion, subresource }: Entry): 
   return operation === 'Update' ? `${where} using ${apiVersion}` : where
 }
 
-export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
 /** kubectl's default field manager for server-side apply. */
 const KUBECTL = 'kubectl'
 /** Limit on the total size of an object's annotations. */

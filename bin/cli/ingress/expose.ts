@@ -1,4 +1,5 @@
 /** `flotilla expose`: creates the Service and Ingress that publish a unit or Deployment. */
+
 import { isIP } from 'node:net'
 import { settingsOf } from '../../../controllers/acme/settings.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
@@ -7,6 +8,7 @@ import type { Deployment, Service } from '../../../crds/kubernetes/index.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isOrderable } from '../../../lib/fleet/acme.ts'
+import { LAST_APPLIED } from '../../../lib/fleet/well-known-keys.ts'
 import { HTTPS_REDIRECT } from '../../../lib/ingress/annotations.ts'
 import { CLASS_NAME, type Ingress } from '../../../lib/ingress/class.ts'
 import { planIngresses } from '../../../lib/ingress/plan.ts'
@@ -178,7 +180,7 @@ function ingressOf({ target: { reference, namespace }, name, hosts, path, tls }:
 
 /** The Unit without the fields that the server and the scheduler set. */
 function manifestOf({ apiVersion, kind, metadata: { name, labels, annotations }, spec }: Unit): ApiObject {
-  const { 'kubectl.kubernetes.io/last-applied-configuration': _applied, ...own } = annotations ?? {}
+  const { [LAST_APPLIED]: _applied, ...own } = annotations ?? {}
   const { machineName: _machine, ...unbound } = spec
   const metadata = { name, ...(labels && { labels }), ...(Object.keys(own).length > 0 && { annotations: own }) }
   return { apiVersion, kind, metadata, spec: unbound }

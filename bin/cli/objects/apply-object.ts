@@ -1,7 +1,9 @@
 /** Applies one object: creates it, patches it with a three-way merge, or leaves it unchanged. */
+
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { isSameStored, parseJson, toJson } from '../../../lib/encoding/json.ts'
+import { LAST_APPLIED } from '../../../lib/fleet/well-known-keys.ts'
 import type { Requests } from '../client/api.ts'
 import { collectionPath, objectPath, type ResourceType } from '../client/resources.ts'
 
@@ -167,8 +169,6 @@ export function fieldManagerOf(options: {
 }
 
 // The last-applied annotation matches kubectl's byte for byte, so either tool sees the other's object as unchanged.
-
-export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
 
 export function withLastApplied(object: ApiObject): ApiObject {
   const { [LAST_APPLIED]: _, ...annotations } = object.metadata.annotations ?? {}

@@ -1,5 +1,7 @@
 /** Decides which ReplicaSets a Deployment creates, updates and deletes. Pure. */
+
 import type { Deployment, ReplicaSet } from '../../../crds/kubernetes/index.ts'
+import { LAST_APPLIED } from '../../../lib/fleet/well-known-keys.ts'
 import { ownerReference } from '../../owner-references.ts'
 import { computeHash, isSameTemplate, normalizeTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
 import { byAge } from '../shared/values.ts'
@@ -10,12 +12,7 @@ import { computeStatus } from './status.ts'
 export const REVISION = 'deployment.kubernetes.io/revision'
 const MAX_REPLICAS = 'deployment.kubernetes.io/max-replicas'
 /** Annotations of a Deployment that are not copied to its ReplicaSet. */
-const NOT_COPIED = new Set([
-  'kubectl.kubernetes.io/last-applied-configuration',
-  REVISION,
-  DESIRED_REPLICAS,
-  MAX_REPLICAS,
-])
+const NOT_COPIED = new Set([LAST_APPLIED, REVISION, DESIRED_REPLICAS, MAX_REPLICAS])
 
 type Annotations = Readonly<Record<string, string>>
 

@@ -1,7 +1,9 @@
 /** The template history of a DaemonSet or StatefulSet: the ControllerRevisions that `kubectl rollout history` and `undo` read. */
+
 import { ControllerRevision, type DaemonSet, type StatefulSet } from '../../../crds/kubernetes/index.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { canonicalJson, parseJson } from '../../../lib/encoding/json.ts'
+import { LAST_APPLIED } from '../../../lib/fleet/well-known-keys.ts'
 import { ownerReference } from '../../owner-references.ts'
 import type { Context } from './controller.ts'
 import { bySelector, type Ownership, type Source, type Write } from './dependents.ts'
@@ -82,8 +84,7 @@ export function revisionTemplate({ data }: Revision): PodTemplate {
 }
 
 function newRevision(set: Owner, hash: string, revision: number): Draft<typeof ControllerRevision> {
-  const { 'kubectl.kubernetes.io/last-applied-configuration': _applied, ...annotations } =
-    set.metadata.annotations ?? {}
+  const { [LAST_APPLIED]: _applied, ...annotations } = set.metadata.annotations ?? {}
   return {
     metadata: {
       name: `${set.metadata.name}-${hash}`,

@@ -2,7 +2,8 @@
 
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { isSameStored } from '../../../../lib/encoding/json.ts'
-import { type Json, LAST_APPLIED, threeWayPatch } from '../../../cli/objects/apply-object.ts'
+import { LAST_APPLIED } from '../../../../lib/fleet/well-known-keys.ts'
+import { type Json, threeWayPatch } from '../../../cli/objects/apply-object.ts'
 
 /** Strips the fields that the server manages. */
 export function editableFields(object: ApiObject): ApiObject {

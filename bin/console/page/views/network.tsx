@@ -1,9 +1,11 @@
 /** Network view: Services, port lookup and the overlay network. */
+
 import { useMemo } from 'preact/hooks'
 import { endpointsIn } from '../../../../controllers/diagnosis/explain/service.ts'
 import type { EndpointSlice, Service as ServiceObject } from '../../../../crds/kubernetes/index.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
+import { SERVICE_NAME_LABEL } from '../../../../lib/fleet/well-known-keys.ts'
 import { collectionPath, ENDPOINT_SLICES } from '../../../cli/client/resources.ts'
 import { NAME, NAMESPACE } from '../components/columns.tsx'
 import { Empty, formatCount, StateMark } from '../components/indicators.tsx'
@@ -51,8 +53,6 @@ function All() {
   )
 }
 
-const OF_SERVICE = 'kubernetes.io/service-name'
-
 function Services() {
   const namespace = namespaceFor(KINDS.service)
   const { items: services, refusal } = useObjects<ServiceObject>(collectionPath(KINDS.service, namespace))
@@ -90,7 +90,7 @@ function keyOf({ metadata: { namespace = 'default', name } }: ServiceObject): st
 function countsOf(slices: readonly EndpointSlice[]): ReadonlyMap<string, number> {
   const byService = new Map<string, Set<string>>()
   for (const slice of slices) {
-    const key = `${slice.metadata.namespace}/${slice.metadata.labels?.[OF_SERVICE]}`
+    const key = `${slice.metadata.namespace}/${slice.metadata.labels?.[SERVICE_NAME_LABEL]}`
     const known = byService.get(key) ?? new Set()
     byService.set(key, known)
     for (const { address } of endpointsIn([slice])) known.add(address)

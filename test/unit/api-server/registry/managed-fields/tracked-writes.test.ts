@@ -10,11 +10,12 @@ import {
   textWithoutManagedFields,
 } from '../../../../../api-server/registry/entry.ts'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
-import { applyTo, configurationOf, LAST_APPLIED } from '../../../../../api-server/registry/managed-fields/apply.ts'
+import { applyTo, configurationOf } from '../../../../../api-server/registry/managed-fields/apply.ts'
 import { formatFieldPath, pathsOf } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 import { AS_APPLIED, type Entry, updatedBy } from '../../../../../api-server/registry/managed-fields/ownership.ts'
 import type { Registry } from '../../../../../api-server/registry/registry.ts'
 import type { ApiObject } from '../../../../../crds/kind/kind.ts'
+import { LAST_APPLIED } from '../../../../../lib/fleet/well-known-keys.ts'
 import { at, UNIT, unitObject, withRegistry } from '../with-registry.ts'
 
 const test = suite('stored managedFields')

@@ -1,9 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { LAST_APPLIED, lastApplied, withLastApplied } from '../../../../../bin/cli/objects/apply-object.ts'
+import { lastApplied, withLastApplied } from '../../../../../bin/cli/objects/apply-object.ts'
 import { mapConcurrentlyInOrder, paintFor, printable } from '../../../../../bin/cli/terminal/output.ts'
 import { tablePrinter } from '../../../../../bin/cli/terminal/table.ts'
 import { readWatchLines } from '../../../../../lib/client/watch.ts'
+import { LAST_APPLIED } from '../../../../../lib/fleet/well-known-keys.ts'
 
 const test = suite('CLI text handling')
 const ESC = String.fromCharCode(27)
