@@ -19,12 +19,12 @@ export interface InactivePolicy {
   readonly activate: string
 }
 
-/** Omits the kinds that the user may not list. */
+/** Omits the kinds that the user may not list, and all while the store is down: `status` must still report that. */
 export async function inactivePolicies({ api, signal }: Pick<Session, 'api' | 'signal'>): Promise<InactivePolicy[]> {
   const listInactive = async (kind: Kind) => {
     const type = { ...kind, versions: [kind.version], namespaced: kind.scope === 'Namespaced' }
     const { items } = await listObjects(api, type, { signal }).catch((error: unknown) => {
-      if (isApiError(error, 403) || isApiError(error, 404)) return { items: [] }
+      if (isApiError(error, 403, 404, 503, 504)) return { items: [] }
       throw error
     })
     return items
