@@ -52,7 +52,10 @@ export async function createApp(options: AppOptions, watches: WatchSockets): Pro
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', (_request, _body, done) => done(null))
   await sessions.install?.(app, guard)
-  app.register(async (scope) => addSessionRoutes(scope, options))
+  app.register((scope, _options, done) => {
+    addSessionRoutes(scope, options)
+    done()
+  })
   addApiRoutes(app, options, watches)
   addAssetRoutes(app, page)
   app.server.on('upgrade', (request, socket, head) => routeUpgrade(app, request, socket as Socket, head))
