@@ -75,7 +75,11 @@ async function play(step: Step, place: Place): Promise<string[]> {
 }
 
 function run({ command }: Step, { folder, env }: Place): Promise<Ended> {
-  return runProcess(['bash', '-o', 'pipefail', '-c', command], { cwd: folder, env, timeoutMs: STEP_TIMEOUT_MS })
+  return runProcess(['bash', '--norc', '-o', 'pipefail', '-c', command], {
+    cwd: folder,
+    env,
+    timeoutMs: STEP_TIMEOUT_MS,
+  })
 }
 
 function isAsWritten(step: Step, { code, stdout, stderr }: Ended): boolean {
