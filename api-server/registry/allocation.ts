@@ -6,6 +6,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import type { Compare, Operation, Store, Transaction } from '../store/store.ts'
+import { claimIndexOf } from './claim-index.ts'
 import { type Entry, type ObjectLocation, objectOf, storeKey } from './entry.ts'
 import { conflict, invalid } from './errors.ts'
 import type { Feed } from './feed.ts'
@@ -43,12 +44,8 @@ export async function allocate(
   if (allotment === undefined) return { object: wanted, isWhole: true, ...EMPTY_TRANSACTION }
   const own = stored === undefined ? [] : allotment.claims(stored)
   const refused = new Set<string>()
-  let others: ReadonlySet<string> | undefined
-  const isTaken = (claim: string): boolean => {
-    if (own.includes(claim)) return refused.has(claim)
-    others ??= claimsOfOthers(registry, place)
-    return refused.has(claim) || others.has(claim)
-  }
+  const isTaken = (claim: string): boolean =>
+    refused.has(claim) || (!own.includes(claim) && isUsedByOthers(registry, place, claim))
   for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
     const object = structuredClone(wanted)
     const violations = allotment.allot(object, { isTaken, dice: Math.random })
@@ -57,8 +54,6 @@ export async function allocate(
     if (!('taken' in change))
       return { object, isWhole: change.operations.length === 0 && isDeepStrictEqual(object, wanted), ...change }
     for (const claim of change.taken) refused.add(claim)
-    // The owner of one value may hold others, and the error must list all of them.
-    others = undefined
   }
   throw conflict(kind, place.name)
 }
@@ -118,29 +113,17 @@ async function stillHoldsClaim(
   return entry !== undefined && claimsOf(kind, entry).includes(claim)
 }
 
-const claimsOfEntries = new WeakMap<Entry, readonly string[]>()
-
 function claimsOf(kind: Kind, entry: Entry): readonly string[] {
-  return cachedClaims(entry, () => kind.allotment?.claims(objectOf(entry)) ?? [])
+  return kind.allotment?.claims(objectOf(entry)) ?? []
 }
 
-function cachedClaims(entry: Entry, read: () => readonly string[]): readonly string[] {
-  const known = claimsOfEntries.get(entry)
-  if (known) return known
-  const claims = read()
-  claimsOfEntries.set(entry, claims)
-  return claims
-}
-
-function claimsOfOthers(registry: RegistryReader, { kind, namespace, name }: ObjectLocation): Set<string> {
-  const own = registry.find({ kind, namespace, name })
-  const claims = new Set<string>()
-  const add = (all: readonly string[]): void => {
-    for (const claim of all) claims.add(claim)
-  }
-  for (const entry of registry.feed.cache(kind).entries.from('')) if (entry !== own) add(claimsOf(kind, entry))
-  for (const { kind: other, mark, uses } of kind.allotment?.users ?? [])
-    for (const entry of registry.feed.cache(other).entries.from(''))
-      add(cachedClaims(entry, () => (entry.bytes.includes(mark) ? uses(objectOf(entry)) : [])))
-  return claims
+/** Whether any other object uses the value, according to this server's cache. */
+function isUsedByOthers(registry: RegistryReader, place: ObjectLocation, claim: string): boolean {
+  const { kind } = place
+  const holders = claimIndexOf(registry.feed.cache(kind), kind, (entry) => claimsOf(kind, entry)).get(claim)
+  if (holders && (holders.size > 1 || !holders.has(registry.find(place)?.key ?? ''))) return true
+  return (kind.allotment?.users ?? []).some((user) => {
+    const usedBy = (entry: Entry) => (entry.bytes.includes(user.mark) ? user.uses(objectOf(entry)) : [])
+    return claim.startsWith(user.prefix) && claimIndexOf(registry.feed.cache(user.kind), user, usedBy).has(claim)
+  })
 }

@@ -145,6 +145,8 @@ export interface AllocationState {
 
 export interface ClaimUser {
   readonly kind: Kind
+  /** The prefix of all values that the kind can use. */
+  readonly prefix: string
   /** A substring of the JSON of every object that uses a value, so that the others need not be decoded. */
   readonly mark: string
   uses(object: ApiObject): readonly string[]

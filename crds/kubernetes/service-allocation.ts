@@ -12,6 +12,7 @@ type Spec = Record<string, unknown>
 /** Low values are allocated last, because users tend to choose them explicitly. */
 const LOW_ADDRESSES = 256
 const LOW_PORTS = 86
+const PORT_PREFIX = 'port/'
 
 export const SERVICE_ALLOCATOR: Allocator = {
   claims: ({ spec }) => {
@@ -22,8 +23,13 @@ export const SERVICE_ALLOCATOR: Allocator = {
     return [...new Set([...address, ...(hasNodePorts(spec) ? recordsAt(spec, 'ports').flatMap(portClaims) : [])])]
   },
   users: [
-    { kind: Pod as Kind, mark: '"hostPort"', uses: portsOfPod },
-    { kind: Unit as Kind, mark: '"ports"', uses: ({ spec }) => recordsAt(spec, 'ports').map(portUsed) },
+    { kind: Pod as Kind, prefix: PORT_PREFIX, mark: '"hostPort"', uses: portsOfPod },
+    {
+      kind: Unit as Kind,
+      prefix: PORT_PREFIX,
+      mark: '"ports"',
+      uses: ({ spec }) => recordsAt(spec, 'ports').map(portUsed),
+    },
   ],
   allot: (object, state) => {
     const spec = recordAt(object, 'spec')
@@ -40,7 +46,7 @@ export function hasNodePorts({ type }: Spec): boolean {
 }
 
 const addressClaim = (address: string) => `address/${address}`
-const portClaim = (protocol: unknown, port: unknown) => `port/${protocol}/${port}`
+const portClaim = (protocol: unknown, port: unknown) => `${PORT_PREFIX}${protocol}/${port}`
 const portClaims = ({ protocol, nodePort }: Spec) => (nodePort ? [portClaim(protocol, nodePort)] : [])
 
 const portUsed = ({ protocol, port }: Spec) => portClaim(protocol, port)
