@@ -86,10 +86,7 @@ interface MemberContext {
   readonly pidFile: string
 }
 
-/**
- * A request to a failed member is retried after `attemptMs`. With the election (1 to 2 s by default), this bounds how
- * long writes stall.
- */
+/** A request to a failed member is retried after `attemptMs`, or as soon as etcd has elected a new leader. */
 const TIMEOUTS = { attemptMs: 1_000, callMs: 10_000 }
 const POLL_MS = 100
 const NO_LEADER_WARNING_MS = 10_000

@@ -4,6 +4,7 @@ import { console } from './console.ts'
 import { controlPlane } from './control-plane.ts'
 import { creates } from './creates.ts'
 import { diagnosis } from './diagnosis.ts'
+import { etcdLeader } from './etcd-leader.ts'
 import { etcdV2 } from './etcd-v2.ts'
 import { failover } from './failover.ts'
 import { fleet } from './fleet.ts'
@@ -31,6 +32,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   unitLatency,
   pods,
   failover,
+  etcdLeader,
   creates,
   history,
   gets,

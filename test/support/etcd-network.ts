@@ -3,7 +3,7 @@
  * private network namespace (`unshare --net`), whose removal cleans everything up.
  */
 import { readlinkSync } from 'node:fs'
-import { type EtcdLocation, type EtcdMember, startEtcdCluster } from './etcd.ts'
+import { type EtcdLocation, type EtcdMember, findLeader, startEtcdCluster } from './etcd.ts'
 import { type RunningProcess, runProcess, startProcess } from './process.ts'
 import { until } from './until.ts'
 
@@ -68,16 +68,6 @@ async function drop({ place }: EtcdMember, addresses: readonly string[]): Promis
   }
 }
 
-interface Status {
-  readonly Status: { readonly leader: number; readonly header: { readonly member_id: number } }
-}
-
-async function isLeader(member: EtcdMember): Promise<boolean> {
-  const text = await member.ctl('endpoint', 'status', '-w', 'json', '--command-timeout', '1s').catch(() => '[]')
-  const [status] = JSON.parse(text) as [Status | undefined]
-  return status !== undefined && status.Status.leader === status.Status.header.member_id
-}
-
 export async function startEtcdNetwork(size: number): Promise<EtcdNetwork> {
   await bridge()
   const places = await Promise.all(Array.from({ length: size }, (_, number) => placeOf(number)))
@@ -86,13 +76,7 @@ export async function startEtcdNetwork(size: number): Promise<EtcdNetwork> {
     places.map(({ address }) => address).filter((a) => a !== member.place.address)
   return {
     members,
-    async leader() {
-      const find = async () => {
-        const leads = await Promise.all(members.map(isLeader))
-        return members.find((_, i) => leads[i])
-      }
-      return until(find, { what: 'a leader', timeoutMs: 15_000 })
-    },
+    leader: () => findLeader(members),
     partFromPeers: (member) => drop(member, othersThan(member)),
     partFromAll: (member) => drop(member, [...othersThan(member), OWN_ADDRESS]),
     heal: (member) => must([...member.place.before, 'iptables', '-w', '-F']),

@@ -135,3 +135,22 @@ export async function startEtcd(options: EtcdStart = {}): Promise<EtcdMember> {
   if (member === undefined) throw new Error('no member')
   return member
 }
+
+interface Status {
+  readonly Status: { readonly leader: number; readonly header: { readonly member_id: number } }
+}
+
+async function isLeader(member: EtcdMember): Promise<boolean> {
+  const text = await member.ctl('endpoint', 'status', '-w', 'json', '--command-timeout', '1s').catch(() => '[]')
+  const [status] = JSON.parse(text) as [Status | undefined]
+  return status !== undefined && status.Status.leader === status.Status.header.member_id
+}
+
+/** Waits for a leader and returns it. */
+export function findLeader(members: readonly EtcdMember[]): Promise<EtcdMember> {
+  const find = async () => {
+    const leads = await Promise.all(members.map(isLeader))
+    return members.find((_, i) => leads[i])
+  }
+  return until(find, { what: 'a leader', timeoutMs: 15_000 })
+}

@@ -2,14 +2,15 @@
  * Failover between etcd members. All callers share one current endpoint, and any failed call advances it.
  *
  * A request that may have been sent is retried only if it is idempotent. One that was certainly not processed (no
- * connection, no leader) is always retried on the next endpoint.
+ * connection, no leader) is always retried on the next endpoint. An election triggers the retries at once.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ServiceError } from '@grpc/grpc-js'
 import type { Logger } from 'pino'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { UnavailableError, UnknownOutcomeError } from '../store.ts'
-import { createEndpoint, type Endpoint, type EtcdTls } from './endpoint.ts'
+import { ElectionMonitor, LeaderChangedError, type PendingCall, untilElection } from './elections.ts'
+import { type CallLimits, createEndpoint, type Endpoint, type EtcdTls } from './endpoint.ts'
 import { classifyError, type ErrorOutcome, isCompacted, isFuture, toStoreError } from './errors.ts'
 import type { EtcdResponse, StatusResponse } from './messages.ts'
 
@@ -34,6 +35,8 @@ export interface CallOptions {
   readonly repeatable: boolean
   /** The request modifies data, so a missing response must be reported as an unknown outcome. */
   readonly writes?: boolean
+  /** Runs before a request that may have been committed is sent again, and cancels the call by rejecting. */
+  readonly beforeRepeat?: (timeoutMs: number) => Promise<void>
   readonly signal?: AbortSignal | undefined
 }
 
@@ -52,6 +55,7 @@ export class Endpoints {
   readonly #onLeft = new Set<(left: Endpoint) => void>()
   /** Endpoints whose last response had a different cluster ID than the first response. */
   readonly #ofOtherCluster = new Set<Endpoint>()
+  readonly #elections: ElectionMonitor
   #at = 0
   #clusterId: string | undefined
   #closed = false
@@ -62,6 +66,12 @@ export class Endpoints {
     this.#all = urls.map((url) => createEndpoint(url, tls))
     this.timeouts = { attemptMs: scaledTimeout(timeouts.attemptMs), callMs: scaledTimeout(timeouts.callMs) }
     this.#log = log
+    this.#elections = new ElectionMonitor({
+      members: () => (this.#closed ? [] : this.#all),
+      pollTimeoutMs: this.timeouts.attemptMs,
+      isOfCluster: ({ header }) => header?.cluster_id === this.#clusterId,
+      onElected: (member) => this.#switchTo(member, 'etcd has elected a new leader'),
+    })
   }
 
   get current(): Endpoint {
@@ -89,13 +99,20 @@ export class Endpoints {
     if (this.current !== current) for (const listener of this.#onLeft) listener(current)
   }
 
-  /** Records a failure of `endpoint` and, if it is current, fails over to the next one. */
+  /** Records a failure of `endpoint` and, if it is current, fails over to the next one, preferably a responsive one. */
   leave(endpoint: Endpoint, why: string): void {
     this.#faults.set(endpoint, why)
-    if (endpoint !== this.current || this.#all.length === 1) return
-    this.#at = (this.#at + 1) % this.#all.length
-    this.#log?.warn({ left: endpoint.url, now: this.current.url, why }, 'failing over to the next etcd endpoint')
-    for (const listener of this.#onLeft) listener(endpoint)
+    if (endpoint !== this.current) return
+    const others = [...this.#all.slice(this.#at + 1), ...this.#all.slice(0, this.#at)]
+    this.#switchTo(others.find((other) => this.#elections.isResponsive(other)) ?? others[0] ?? endpoint, why)
+  }
+
+  #switchTo(endpoint: Endpoint, why: string): void {
+    const [left, at] = [this.current, this.#all.indexOf(endpoint)]
+    if (endpoint === left || at < 0) return
+    this.#at = at
+    this.#log?.warn({ left: left.url, now: endpoint.url, why }, 'failing over to the next etcd endpoint')
+    for (const listener of this.#onLeft) listener(left)
   }
 
   /** True if every endpoint has a new cluster ID, which means that the cluster was recreated at the same addresses. */
@@ -104,12 +121,15 @@ export class Endpoints {
   }
 
   /** Throws UnavailableError if a response has a different cluster ID than the first response. */
-  check(endpoint: Endpoint, { header }: EtcdResponse): void {
-    const id = header?.cluster_id
+  check(endpoint: Endpoint, response: EtcdResponse): void {
+    const id = response.header?.cluster_id
     if (id === undefined || id === '0') return
     this.#clusterId ??= id
     this.#ofOtherCluster.delete(endpoint)
-    if (id === this.#clusterId) return
+    if (id === this.#clusterId) {
+      this.#elections.observe(endpoint, response)
+      return
+    }
     this.#ofOtherCluster.add(endpoint)
     const why = `it belongs to another etcd cluster (id ${id}) than the other endpoints (id ${this.#clusterId})`
     this.leave(endpoint, why)
@@ -121,17 +141,33 @@ export class Endpoints {
    * `InvalidTransactionError`, the signal's reason, or grpc-js' own error for a compacted or future revision.
    */
   async call<T extends EtcdResponse>(method: Method, request: object, options: CallOptions): Promise<T> {
-    const { signal, writes } = options
+    const call = this.#elections.begin()
+    try {
+      return await this.#retry<T>(call, method, request, options)
+    } finally {
+      this.#elections.end(call)
+    }
+  }
+
+  async #retry<T extends EtcdResponse>(
+    call: PendingCall,
+    method: Method,
+    request: object,
+    options: CallOptions,
+  ): Promise<T> {
+    const { signal, writes, repeatable, beforeRepeat } = options
+    const leftMs = () => call.startedMs + this.timeouts.callMs - performance.now()
     let sent = false
-    const deadlineMs = performance.now() + this.timeouts.callMs
     for (let tries = 1; ; tries++) {
+      if (sent) await beforeRepeat?.(leftMs())
       if (this.#closed) throw asUnknownOutcome(new UnavailableError('the store is closed'), sent && writes)
       signal?.throwIfAborted()
       const endpoint = this.current
-      const timeoutMs = Math.min(this.timeouts.attemptMs, deadlineMs - performance.now())
+      const timeoutMs = Math.min(this.timeouts.attemptMs, leftMs())
       if (timeoutMs <= 0) throw asUnknownOutcome(new UnavailableError(this.#unreachableMessage()), sent && writes)
       try {
-        return await this.#attempt<T>(endpoint, method, request, { timeoutMs, signal })
+        const answer = await this.#attempt<T>(call, endpoint, method, request, { timeoutMs, signal, repeatable })
+        if (answer !== undefined) return answer
       } catch (error) {
         sent = this.#classifyFailure(endpoint, error, options, sent) === 'unknown' || sent
       }
@@ -144,14 +180,22 @@ export class Endpoints {
     for (const endpoint of this.#all) endpoint.close()
   }
 
+  /** Returns undefined if an election came before the request was sent, so that any call may start over. */
   async #attempt<T extends EtcdResponse>(
+    call: PendingCall,
     endpoint: Endpoint,
     method: Method,
     request: object,
-    limits: { readonly timeoutMs: number; readonly signal?: AbortSignal | undefined },
-  ): Promise<T> {
-    if (!endpoint.connected) await abortable(this.#connect(endpoint), limits.signal)
-    const answer = await endpoint.call<T>(method, request, limits)
+    limits: CallLimits & Pick<CallOptions, 'repeatable'>,
+  ): Promise<T | undefined> {
+    try {
+      if (!endpoint.connected) await untilElection(call, abortable(this.#connect(endpoint), limits.signal))
+    } catch (error) {
+      if (error instanceof LeaderChangedError) return undefined
+      throw error
+    }
+    const attempt = endpoint.call<T>(method, request, limits)
+    const answer = await (limits.repeatable ? untilElection(call, attempt) : attempt)
     this.check(endpoint, answer)
     return answer
   }
@@ -163,6 +207,7 @@ export class Endpoints {
     { repeatable, writes, signal }: CallOptions,
     sent: boolean,
   ): ErrorOutcome {
+    if (error instanceof LeaderChangedError) return 'unknown'
     if (signal?.aborted || isCompacted(error) || isFuture(error)) throw error
     if (error instanceof UnavailableError) throw asUnknownOutcome(error, sent && writes)
     const failure = error as ServiceError

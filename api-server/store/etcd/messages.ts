@@ -1,7 +1,7 @@
 /** Types of the etcd requests and responses in protocol.ts. 64-bit integers are decimal strings. */
 
 export interface EtcdResponse {
-  readonly header: { readonly cluster_id: string; readonly revision: string } | null
+  readonly header: { readonly cluster_id: string; readonly revision: string; readonly raft_term?: string } | null
 }
 
 export interface EtcdKeyValue {

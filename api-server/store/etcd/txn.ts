@@ -4,7 +4,8 @@
  *
  * - The watch delivers the id: the transaction was committed.
  * - No response, and a compare guards a key that the transaction itself changes: it is sent again, to the next member. If
- *   both arrive the second fails its compare, and the ID shows that the first was committed.
+ *   both arrive the second fails its compare, and the ID shows that the first was committed. A create would succeed
+ *   again if its key was deleted meanwhile, so it is repeated only once the watch has caught up without its ID.
  * - No response and no such compare: it is not retried. If its ID is not delivered in time, the caller gets
  *   an UnknownOutcomeError.
  * - "No space": etcd may still have committed it. The ID decides once the watch has caught up.
@@ -16,7 +17,7 @@ import { randomBytes } from 'node:crypto'
 import type { CallOptions, KeyValue, Revision, Transaction, TransactionResult } from '../store.ts'
 import { UnavailableError, UnknownOutcomeError } from '../store.ts'
 import { comparesHold } from '../transaction.ts'
-import type { Endpoints } from './endpoints.ts'
+import type { Endpoints, CallOptions as RequestOptions } from './endpoints.ts'
 import { NoSpaceError } from './errors.ts'
 import { encodeHead, keyValueOf, type Layout, type RevisionMapping } from './layout.ts'
 import type { EtcdCompare, RequestOp, TxnResponse } from './messages.ts'
@@ -112,11 +113,7 @@ export class Transactions {
     }
   }
 
-  async #send(
-    transaction: Transaction,
-    request: object,
-    options: { readonly repeatable: boolean; readonly signal: AbortSignal | undefined },
-  ): Promise<TransactionResult> {
+  async #send(transaction: Transaction, request: object, options: RequestOptions): Promise<TransactionResult> {
     const { endpoints, revisions } = this.#deps
     const answer = await endpoints.call<TxnResponse>('KV.Txn', request, { ...options, writes: true })
     if (answer.succeeded) return { ok: true, revision: revisions.toStore(answer.header?.revision ?? 0n) }
@@ -130,13 +127,20 @@ export class Transactions {
     signal: AbortSignal | undefined,
   ): Promise<TransactionResult> {
     const repeatable = isSelfGuarding(transaction)
+    const beforeRepeat = async (timeoutMs: number): Promise<void> => {
+      if (hasLastingGuard(transaction)) return
+      const caughtUp = this.#allDelivered('etcd', signal).then(() => 'not committed')
+      // If the ID has arrived, the caller already has its result and ignores this error.
+      if ((await within(timeoutMs, Promise.race([byId, caughtUp]))) !== 'not committed')
+        throw new UnknownOutcomeError('etcd is not responding')
+    }
     try {
-      const result = await this.#send(transaction, request, { repeatable, signal })
+      const result = await this.#send(transaction, request, { repeatable, signal, beforeRepeat })
       // If an earlier attempt was committed, its ID arrives before the watch reaches the failed compare's revision.
       if (result.ok || (await this.#delivered(result.revision, signal)) || !repeatable) return result
       throw new UnknownOutcomeError('timed out waiting for the etcd watch')
     } catch (error) {
-      if (error instanceof NoSpaceError) await this.#allDelivered(signal)
+      if (error instanceof NoSpaceError) await this.#allDelivered('etcd is out of space and', signal)
       else if (!(error instanceof UnknownOutcomeError)) throw error
       const outcome = await within(error instanceof NoSpaceError ? 0 : DELIVERY_TIMEOUT_MS, byId)
       if (outcome === undefined) throw error
@@ -145,13 +149,13 @@ export class Transactions {
   }
 
   /** Resolves once the watch has delivered all transactions committed so far. */
-  async #allDelivered(signal: AbortSignal | undefined): Promise<void> {
+  async #allDelivered(subject: string, signal: AbortSignal | undefined): Promise<void> {
     const { endpoints, layout, revisions } = this.#deps
     const { revision } = await readHead(endpoints, layout, signal).catch((error: unknown) => {
-      throw signal?.aborted ? error : new UnknownOutcomeError('etcd is out of space and is not responding')
+      throw signal?.aborted ? error : new UnknownOutcomeError(`${subject} is not responding`)
     })
     if (!(await this.#delivered(revisions.toStore(revision), signal)))
-      throw new UnknownOutcomeError('etcd is out of space and its watch timed out')
+      throw new UnknownOutcomeError(`${subject} does not deliver its changes in time`)
   }
 
   /**
@@ -226,6 +230,11 @@ export function isSelfGuarding({ compare, operations }: Transaction): boolean {
     const modified = guarded.get(key)
     return modified !== undefined && (verb === 'put' || modified !== 0n)
   })
+}
+
+/** Whether it changes a key whose revision it compares. Unlike a key's absence, that can never hold again. */
+function hasLastingGuard({ compare, operations }: Transaction): boolean {
+  return compare.some(({ key, modified }) => modified !== 0n && operations.some((each) => each.key === key))
 }
 
 /** Whether the transaction writes if its compares hold: it has a put, or deletes a key that is known to exist. */
