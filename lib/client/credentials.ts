@@ -5,9 +5,10 @@
 import { createSecureContext, type SecureContextOptions } from 'node:tls'
 import { type DispatcherOptions, HttpMethod, KubeConfig, RequestContext } from '@kubernetes/client-node'
 import { Agent, buildConnector, type Dispatcher } from 'undici'
+import { limiter } from '../controller/limiter.ts'
 import { trimEnd } from '../encoding/trim.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
-import { failOver, type ServerList } from './server-list.ts'
+import { failOver, type ServerAddress, type ServerList } from './server-list.ts'
 
 export interface Access {
   readonly dispatcher: Dispatcher
@@ -23,6 +24,13 @@ export interface Credentials {
   refused(): void
   /** Uses a separate pool, because each watch holds a connection. Rereads the credentials every time. */
   watchAccess(): Promise<Access>
+  /** Uses a separate pool, so that a renewal neither waits for other calls nor loses its connection when they fail. */
+  leaseAccess(): Promise<Access>
+  /**
+   * Runs `open` when few other watches are being opened. Dozens reconnect after an outage, and all their handshakes at
+   * once would delay the lease renewals, and each other beyond their timeouts.
+   */
+  inTurn<T>(open: () => Promise<T>): Promise<T>
   /** Reports a timeout on `dispatcher`, so that calls fail over to another server if one is known. */
   silent(dispatcher: Dispatcher): void
   /** Closes open watches and uses new connections for later calls. In-flight calls may complete. */
@@ -42,6 +50,7 @@ export type CredentialsSource = ({ readonly kubeconfigPath: string } | { readonl
 }
 
 export const DEFAULT_CONNECTIONS = 16
+const WATCHES_OPENING = 4
 const MAX_AGE_MS = 60_000
 const MAX_RESPONSE_BYTES = 512 * 1024 * 1024
 const CONNECT_TIMEOUT_MS = 3_000
@@ -54,45 +63,50 @@ export function createCredentials(source: CredentialsSource): Credentials {
   const server = trimEnd(cluster.server, '/')
   const { servers, maxConnections = DEFAULT_CONNECTIONS, maxAgeMs = MAX_AGE_MS } = source
   const dialing = { servers, timeoutMs: source.connectTimeoutMs ?? scaledTimeout(CONNECT_TIMEOUT_MS) }
-  const calls = pooled(kubeconfig, { connections: maxConnections, maxResponseSize: MAX_RESPONSE_BYTES }, dialing)
+  const limits = { connections: maxConnections, maxResponseSize: MAX_RESPONSE_BYTES }
+  const [calls, leases] = [pooled(kubeconfig, limits, dialing), pooled(kubeconfig, limits, dialing)]
   const watches = pooled(kubeconfig, { bodyTimeout: 0 }, dialing)
-  let known: { readonly access: Promise<Access>; readonly readAtMs: number } | undefined
+  const known = new Map<Pool, { readonly access: Promise<Access>; readonly readAtMs: number }>()
+  const accessTo = (pool: Pool): Promise<Access> => {
+    const cached = known.get(pool)
+    if (cached && performance.now() - cached.readAtMs <= maxAgeMs) return cached.access
+    const access = readAccess(pool.kubeconfig, server)
+    known.set(pool, { access, readAtMs: performance.now() })
+    return access
+  }
+  /** The calls in flight end by response or deadline. */
+  const leave = (pool: Pool): void => {
+    known.delete(pool)
+    pool
+      .leave()
+      ?.close()
+      .catch(() => {})
+  }
   return {
     server,
-    access: () => {
-      if (!known || performance.now() - known.readAtMs > maxAgeMs)
-        known = { access: readAccess(calls.kubeconfig, server), readAtMs: performance.now() }
-      return known.access
-    },
-    refused: () => {
-      known = undefined
-    },
+    access: () => accessTo(calls),
+    leaseAccess: () => accessTo(leases),
+    refused: () => known.clear(),
     watchAccess: () => readAccess(watches.kubeconfig, server),
+    inTurn: limiter(WATCHES_OPENING),
     silent: (dispatcher) => {
       const [first, second] = servers?.inOrder() ?? []
-      if (first === undefined || second === undefined || !calls.isCurrent(dispatcher)) return
-      servers?.failed(first)
-      known = undefined
-      // Each of its idle connections would otherwise time out another call.
-      calls
-        .leave()
-        ?.close()
-        .catch(() => {})
+      const pool = [calls, leases].find((each) => each.isCurrent(dispatcher))
+      if (first === undefined || second === undefined || pool === undefined) return
+      servers?.failed(pool.connectedTo() ?? first)
+      // Each idle connection would otherwise time out another call.
+      leave(calls)
+      if (pool === leases) leave(leases)
     },
     reconnect: () => {
-      known = undefined
-      // Calls end by response or deadline, but watches must be destroyed.
-      calls
-        .leave()
-        ?.close()
-        .catch(() => {})
+      leave(calls)
       watches
         .leave()
         ?.destroy()
         .catch(() => {})
     },
     close: async () => {
-      await Promise.all([calls.destroy(), watches.destroy()])
+      await Promise.all([calls, leases, watches].map((pool) => pool.destroy()))
     },
   }
 }
@@ -122,25 +136,32 @@ interface Dialing {
   readonly timeoutMs: number
 }
 
+type Pool = ReturnType<typeof pooled>
+
 /** A view of `kubeconfig`, which stays untouched, that keeps one pool until certificates or proxy change. */
 function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: Dialing) {
   const original = kubeconfig as unknown as Factory
   let pool: { readonly key: string; readonly dispatcher: Dispatcher } | undefined
+  let connectedTo: ServerAddress | undefined
+  const onConnected = (server: ServerAddress): void => {
+    connectedTo = server
+  }
   const createDispatcher: Factory['createDispatcher'] = (cluster, tls) => {
     const options = original.createDispatcherOptions(cluster, tls)
     const key = JSON.stringify(options)
     if (pool?.key === key) return pool.dispatcher
     // The old pool closes after its in-flight requests finish.
     pool?.dispatcher.close().catch(() => {})
-    pool = {
-      key,
-      dispatcher: open(options, limits, dialing) ?? original.createDispatcher(cluster, tls) ?? new Agent(limits),
-    }
+    connectedTo = undefined
+    const direct = open(options, limits, dialing, onConnected)
+    pool = { key, dispatcher: direct ?? original.createDispatcher(cluster, tls) ?? new Agent(limits) }
     return pool.dispatcher
   }
   return {
     kubeconfig: Object.assign(Object.create(kubeconfig), { createDispatcher }) as KubeConfig,
     isCurrent: (dispatcher: Dispatcher) => pool?.dispatcher === dispatcher,
+    /** The server of the newest connection. */
+    connectedTo: () => connectedTo,
     /** Detaches the pool, which the caller must close. The next use opens a new one. */
     leave: (): Dispatcher | undefined => {
       const left = pool?.dispatcher
@@ -156,6 +177,7 @@ function open(
   options: DispatcherOptions,
   limits: Agent.Options,
   { servers, timeoutMs }: Dialing,
+  onConnected: (server: ServerAddress) => void,
 ): Dispatcher | undefined {
   if (options.type !== 'agent' && options.type !== 'none') return undefined
   const tls = options.type === 'agent' ? options.connect : {}
@@ -165,5 +187,9 @@ function open(
   if (servers === undefined) return new Agent({ ...limits, keepAliveTimeout: 30_000, connect })
   // A watch sends nothing, so only TCP keepalive detects a server that lost power.
   const dial = buildConnector({ ...connect, keepAliveInitialDelay: KEEP_ALIVE_MS })
-  return new Agent({ ...limits, keepAliveTimeout: 30_000, connect: failOver(dial, servers) })
+  const answered: ServerList['answered'] = (server, tookMs) => {
+    onConnected(server)
+    servers.answered(server, tookMs)
+  }
+  return new Agent({ ...limits, keepAliveTimeout: 30_000, connect: failOver(dial, { ...servers, answered }) })
 }

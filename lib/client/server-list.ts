@@ -18,15 +18,21 @@ export interface ServerList {
   inOrder(): readonly ServerAddress[]
   /** Replaces the list and keeps the state of the remaining servers. */
   replace(servers: readonly ServerAddress[]): void
-  answered(server: ServerAddress): void
+  /** `tookMs` is how long the connection took to open. */
+  answered(server: ServerAddress, tookMs?: number): void
+  /** How long to wait for one server before also trying the next. */
+  nextAfterMs(): number
   failed(server: ServerAddress): void
 }
 
 /** How long a failed server is tried last. */
 const PENALTY_MS = 5_000
 const MAX_SERVERS = 16
-/** Longer than a LAN handshake, but much shorter than a heartbeat. */
-const NEXT_AFTER_MS = 300
+/**
+ * The least is longer than a LAN handshake, but much shorter than a heartbeat. The delay grows while handshakes are
+ * slow, because dialing every server would multiply the load that makes them slow.
+ */
+const NEXT_AFTER_MS = { least: 300, most: 2_000 }
 
 type Connector = buildConnector.connector
 type Target = buildConnector.Options
@@ -35,6 +41,7 @@ type Callback = buildConnector.Callback
 export function createServerList(servers: readonly ServerAddress[], clock: Clock = systemClock): ServerList {
   let known = unique(servers)
   let preferred: string | undefined
+  let handshakeMs = 0
   const failures = new Map<string, number>()
   const rank = (server: ServerAddress): number => {
     const key = keyOf(server)
@@ -49,7 +56,9 @@ export function createServerList(servers: readonly ServerAddress[], clock: Clock
       const kept = new Set(known.map(keyOf))
       for (const key of failures.keys()) if (!kept.has(key)) failures.delete(key)
     },
-    answered: (server) => {
+    nextAfterMs: () => Math.min(Math.max(2 * handshakeMs, NEXT_AFTER_MS.least), NEXT_AFTER_MS.most),
+    answered: (server, tookMs = 0) => {
+      handshakeMs = tookMs
       preferred = keyOf(server)
       failures.delete(preferred)
     },
@@ -96,12 +105,14 @@ class Race {
     const server = this.#waiting.shift()
     if (server === undefined) return
     this.#underWay += 1
+    const beganMs = performance.now()
     this.#dial(at(server, this.#target), (...[error, socket]: Parameters<Callback>) => {
       this.#underWay -= 1
       if (error) this.#failed(server, error)
-      else this.#answered(server, socket)
+      else this.#answered(server, socket, performance.now() - beganMs)
     })
-    if (!this.#isOver && this.#waiting.length > 0) this.#timer = setTimeout(() => this.next(), NEXT_AFTER_MS)
+    if (this.#isOver || this.#waiting.length === 0) return
+    this.#timer = setTimeout(() => this.next(), this.#servers.nextAfterMs())
   }
 
   #failed(server: ServerAddress, error: Error): void {
@@ -111,14 +122,14 @@ class Race {
     else if (this.#underWay === 0) this.#callback(error, null)
   }
 
-  #answered(server: ServerAddress, socket: NonNullable<Parameters<Callback>[1]>): void {
+  #answered(server: ServerAddress, socket: NonNullable<Parameters<Callback>[1]>, tookMs: number): void {
     if (this.#isOver) {
       socket.on('error', () => undefined).destroy()
       return
     }
     this.#isOver = true
     clearTimeout(this.#timer)
-    this.#servers.answered(server)
+    this.#servers.answered(server, tookMs)
     this.#callback(null, socket)
   }
 }

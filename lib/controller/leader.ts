@@ -180,7 +180,8 @@ function createLeaderLease(settings: LeaseSettings): LeaderLease {
 async function acquire(state: LeaseState, signal: AbortSignal): Promise<boolean> {
   const { name, log, timing } = state.settings
   try {
-    const current = await read(state, signal, timing.callTimeoutMs)
+    // After a timeout, this read also has to open a connection.
+    const current = await read(state, signal, timing.leaseDurationMs)
     if (current && !isFree(state, current)) return false
     await write(state, current, signal, timing.callTimeoutMs)
     return true

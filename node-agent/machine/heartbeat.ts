@@ -27,6 +27,7 @@ const RENEWALS_PER_LEASE = 4
 const TIMEOUT_MS = 1_000
 /** With a long lease, a failed renewal is retried before the next one is due. */
 const RETRY_MS = 2_000
+const MAX_PROBE_FACTOR = 4
 
 export function heartbeat(options: HeartbeatOptions): Runnable {
   return { name: 'heartbeat', start: (signal) => runHeartbeat(options, signal) }
@@ -40,7 +41,7 @@ async function runHeartbeat(options: HeartbeatOptions, signal: AbortSignal): Pro
     const beganMs = performance.now()
     try {
       // Read first: a machine that can send but not receive would otherwise keep renewing over its open connections.
-      if (failures > 0) await probeServer(options, signal)
+      if (failures > 0) await probeServer(options, failures, signal)
       const sentAtUs = monotonicUs()
       await renew(options, signal)
       // Not awaited: a slow service manager must not delay the next heartbeat.
@@ -72,9 +73,14 @@ function failureLogger(log: Logger): (error: unknown, failures: number) => void 
   }
 }
 
-/** Resolves on any response from the server. */
-async function probeServer(options: HeartbeatOptions, signal: AbortSignal): Promise<void> {
-  await options.client.get(Lease, options.machineName, requestOptions(options, signal)).catch((error: unknown) => {
+/**
+ * Resolves on any response from the server. It waits longer after each failure: a timeout closes the connection, and a
+ * busy server may need more than a renewal's timeout for the new handshake alone.
+ */
+async function probeServer(options: HeartbeatOptions, failures: number, signal: AbortSignal): Promise<void> {
+  const call = requestOptions(options, signal)
+  const timeoutMs = call.timeoutMs * Math.min(failures + 1, MAX_PROBE_FACTOR)
+  await options.client.get(Lease, options.machineName, { ...call, timeoutMs }).catch((error: unknown) => {
     if (!isApiError(error)) throw error
   })
 }

@@ -26,6 +26,15 @@ test('the last server that responded is tried first, and a failed one last', asy
   assert.is(order(list), 'cab', 'after a while it is as good as before')
 })
 
+test('the next server is dialed later while handshakes are slow', () => {
+  const list = createServerList([a, b], createFakeClock())
+  const after = (tookMs) => {
+    list.answered(a, tookMs)
+    return list.nextAfterMs()
+  }
+  assert.equal([5, 400, 2_900, 5].map(after), [300, 800, 2_000, 300])
+})
+
 test('servers are still tried when all have failed', () => {
   const list = createServerList([a, b], createFakeClock())
   list.failed(a)

@@ -69,4 +69,14 @@ test('the timeout of a renewal grows with the lease', async () => {
   assert.equal(timeouts, [500, 1_000, 15_000])
 })
 
+test('the read after a failure waits longer each time, up to a limit', async () => {
+  const timeouts = []
+  const get = async (_kind, _name, { timeoutMs }) => {
+    timeouts.push(timeoutMs)
+    throw new Error('no answer')
+  }
+  await beatUntil(timeouts, { get, patch: () => Promise.reject(new Error('no answer')) }, 4)
+  assert.equal(timeouts.slice(0, 4), [20, 30, 40, 40])
+})
+
 test.run()
