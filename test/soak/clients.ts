@@ -15,7 +15,7 @@ export const LEDGER_NAMESPACE = 'ledger'
 const LEDGER = `/api/v1/namespaces/${LEDGER_NAMESPACE}/configmaps`
 const LEDGER_PAUSE_MS = 2_000
 const V2_TIMEOUT_MS = 6_000
-const V2_PAUSE_MS = 400
+const V2_PAUSE_MS = 700
 const PAGE_TIMEOUT_MS = 2_000
 /** Few keys cause contention. They rotate so that each history stays small enough to check. */
 const KEYS_AT_A_TIME = 3

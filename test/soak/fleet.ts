@@ -22,7 +22,7 @@ import { MACHINES, SERVERS } from './schedule.ts'
 export const IMAGE = 'soak:1'
 export const BUSYBOX = commandPath('busybox') ?? 'busybox'
 export const V2_PORT = 4001
-const API_PORT = 6443
+export const API_PORT = 6443
 const PRODUCT = '/opt/flotilla'
 const NODE = '/opt/node'
 const LOGS = '/etc/soak/logs'

@@ -2,23 +2,42 @@
 import { readdir } from 'node:fs/promises'
 import { runOrThrow } from '../../lib/os/command.ts'
 import type { Sample } from './evidence.ts'
-import type { Fleet } from './fleet.ts'
+import { API_PORT, type Fleet, V2_PORT } from './fleet.ts'
 import { findDaemons, readProc } from './processes.ts'
 import { nowS } from './records.ts'
 import { MACHINES } from './schedule.ts'
 
 const ROLES = ['server', 'controllers', 'agent', 'names']
 const LIST_RULES = 'nft list ruleset 2>/dev/null; iptables-legacy-save 2>/dev/null; true'
+const ESTABLISHED = '01'
+
+/** The TCP connections in a process's network namespace, as pairs of hexadecimal `IPV4:PORT`. */
+function readConnections(pid: number): { readonly local: string; readonly remote: string }[] {
+  return `${readProc(pid, 'net/tcp')}${readProc(pid, 'net/tcp6')}`.split('\n').flatMap((line) => {
+    const [, local = '', remote = '', state] = line.trim().split(/\s+/)
+    return state === ESTABLISHED ? [{ local: local.slice(-13), remote: remote.slice(-13) }] : []
+  })
+}
+
+/** Clients move between the servers, so a connection that its client still holds counts only for the client. */
+function countClients(pid: number, held: ReadonlySet<string>): number {
+  const isListener = (address: string) => [API_PORT, V2_PORT].includes(Number.parseInt(address.slice(-4), 16))
+  return readConnections(pid).filter(({ local, remote }) => isListener(local) && held.has(`${remote} ${local}`)).length
+}
 
 export async function sampleProcesses({ lab }: Fleet): Promise<Sample[]> {
   const samples: Sample[] = []
-  for (const { host, role, pid } of findDaemons(lab).filter(({ role }) => ROLES.includes(role))) {
+  const daemons = findDaemons(lab).filter(({ role }) => ROLES.includes(role))
+  const onePerHost = [process.pid, ...new Map(daemons.map(({ host, pid }) => [host, pid])).values()]
+  const held = new Set(onePerHost.flatMap(readConnections).map(({ local, remote }) => `${local} ${remote}`))
+  for (const { host, role, pid } of daemons) {
+    const clients = role === 'server' ? countClients(pid, held) : 0
     const kibibytes = /^VmRSS:\s+(\d+)/m.exec(readProc(pid, 'status'))?.[1]
     const descriptors = await readdir(`/proc/${pid}/fd`).catch(() => undefined)
     if (kibibytes === undefined || descriptors === undefined) continue
     const of = { owner: `${role} ${pid} on ${host}`, atS: nowS() }
     samples.push({ ...of, resource: 'MiB', value: Math.round(Number(kibibytes) / 1024) })
-    samples.push({ ...of, resource: 'file descriptors', value: descriptors.length })
+    samples.push({ ...of, resource: 'file descriptors', value: descriptors.length - clients })
   }
   return samples
 }

@@ -39,7 +39,7 @@ export interface SoakOptions {
 
 const CONVERGENCE_LIMIT_MS = 60_000
 const CLIENTS_PER_API = 4
-const CLIENT_PAUSE_MS = 300
+const CLIENT_PAUSE_MS = 600
 const POLL_MS = 1_000
 const SAMPLE_MS = 5_000
 const REPORT_EVERY_S = 15

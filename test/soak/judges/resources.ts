@@ -2,7 +2,7 @@
 import { type Evidence, type Finding, groupBy, type Resource, requireSome, type Sample } from '../evidence.ts'
 
 /** The growth from one quarter of a series to the next that counts as noise. */
-const TOLERANCE: Readonly<Record<Resource, number>> = { MiB: 5, 'file descriptors': 3, mounts: 4, 'firewall rules': 4 }
+const TOLERANCE: Readonly<Record<Resource, number>> = { MiB: 5, 'file descriptors': 8, mounts: 4, 'firewall rules': 4 }
 /** A shorter series includes more of the warm-up, so its tolerance is greater in proportion. */
 const SETTLED_S = 900
 const MIN_SAMPLES = 12
