@@ -34,7 +34,9 @@ export function toStartFailure(
 ): StartFailure {
   const message = error instanceof Error ? error.message : String(error)
   const reason = error instanceof ContainerError ? error.reason : 'CreateContainerError'
-  const pauseMs = before?.reason === reason ? nextBackoffMs(before.retryAtMs - before.sinceMs) : INITIAL_BACKOFF_MS
+  // A backoff that was ended early starts over.
+  const isRepeated = before?.reason === reason && before.retryAtMs > before.sinceMs
+  const pauseMs = isRepeated ? nextBackoffMs(before.retryAtMs - before.sinceMs) : INITIAL_BACKOFF_MS
   const hasChanged = error instanceof ContainerError ? error.hasChanged : undefined
   return { reason, message, image, sinceMs: nowMs, retryAtMs: nowMs + pauseMs, hasChanged }
 }
