@@ -30,8 +30,8 @@ export interface PressureMonitor extends Runnable {
 
 /** The kubelet's housekeeping interval. */
 export const MONITOR_INTERVAL_MS = 10_000
-/** A condition stays True for this long after the shortage, so that it does not flap. */
-const TRANSITION_MS = 60_000
+/** A condition stays True for this long after the shortage, so that it does not flap. Pods wait meanwhile. */
+const TRANSITION_MS = 30_000
 const STATFS_MS = 5_000
 
 const REASONS = {

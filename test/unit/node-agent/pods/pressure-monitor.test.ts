@@ -37,7 +37,7 @@ test('an invalid threshold is refused', () => {
     assert.throws(() => parseThresholds(text), /invalid eviction threshold/, text)
 })
 
-test('a condition turns True at once, and False a minute after the shortage', async () => {
+test('a condition turns True at once, and False 30 s after the shortage', async () => {
   const clock = createFakeClock()
   const dataDir = tempDir()
   const evictionHard = 'memory.available<0,nodefs.available<0,nodefs.inodesFree<0,imagefs.available<99999Ti'
@@ -49,7 +49,7 @@ test('a condition turns True at once, and False a minute after the shortage', as
   let changes = 0
   monitor.subscribe(() => changes++)
   monitor.setImageDirectory(`${dataDir}/absent`)
-  await clock.advance(50_000)
+  await clock.advance(20_000)
   assert.equal([await monitor.measure(), monitor.active(), changes], [[], ['DiskPressure'], 0])
   await clock.advance(10_000)
   await monitor.measure()
