@@ -3,7 +3,7 @@ import { type Dispatcher, request as send } from 'undici'
 import { withDeadline } from '../time/deadline.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { ApiError, isAuthenticationFailure } from './api-error.ts'
-import { type Access, type Credentials, DEFAULT_CONNECTIONS } from './credentials.ts'
+import type { Access, Credentials } from './credentials.ts'
 
 export type Query = Readonly<Record<string, string | undefined>>
 
@@ -129,14 +129,10 @@ function retryWithFreshCredentials(
   credentials: Credentials,
   attempt: (access: Access, ...call: Attempt) => Promise<ApiResponse>,
 ) {
-  let inFlight = 0
-  // Writes that wait for a hanging admission webhook can fill the pool, and a Lease renewal must not queue behind them.
-  const accessFor = (path: string) =>
-    inFlight >= DEFAULT_CONNECTIONS && path.startsWith(LEASE_API) ? credentials.watchAccess() : credentials.access()
+  const accessFor = (path: string) => (path.startsWith(LEASE_API) ? credentials.leaseAccess() : credentials.access())
   return async (...call: Attempt): Promise<ApiResponse> => {
     const [, path] = call
     const access = await accessFor(path)
-    inFlight++
     try {
       return await attempt(access, ...call)
     } catch (error) {
@@ -145,8 +141,6 @@ function retryWithFreshCredentials(
       const newest = await accessFor(path)
       if (newest.dispatcher === access.dispatcher) throw error
       return await attempt(newest, ...call)
-    } finally {
-      inFlight--
     }
   }
 }

@@ -36,6 +36,7 @@ interface WatchRequest extends WatchOptions {
 }
 
 const CONNECT_TIMEOUT_MS = 5_000
+const MAX_QUEUED_MS = 60_000
 const SILENCE_MS = 25_000
 /** Far above the largest object (1.5 MB), or a Table row that embeds one. */
 const MAX_LINE_BYTES = 16 * 1024 * 1024
@@ -52,9 +53,9 @@ export async function watchOnce(credentials: Credentials, path: string, options:
   signal?.addEventListener('abort', stop, { once: true })
   let silence: NodeJS.Timeout | undefined
   try {
-    const response = await withDeadline(end.signal, scaledTimeout(CONNECT_TIMEOUT_MS), () =>
-      open(credentials, path, options, end.signal),
-    )
+    const connect = () =>
+      withDeadline(end.signal, scaledTimeout(CONNECT_TIMEOUT_MS), () => open(credentials, path, options, end.signal))
+    const response = await withDeadline(end.signal, scaledTimeout(MAX_QUEUED_MS), () => credentials.inTurn(connect))
     silence = setTimeout(() => end.abort(new DeadlineError(silenceMs)), silenceMs)
     options.onOpen?.()
     for await (const lines of readWatchLines(response.body)) {
