@@ -3,6 +3,7 @@ import type { AddressInfo, Socket } from 'node:net'
 import { KubeConfig } from '@kubernetes/client-node'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { Lease } from '../../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../../crds/machine/machine.ts'
 import { type ApiClient, connect } from '../../../../lib/client/client.ts'
 import { createServerList, failOver } from '../../../../lib/client/server-list.ts'
@@ -14,9 +15,11 @@ const test = suite('one client, several servers')
 let server: Server
 let code = 200
 let watches = 0
+const held = []
 
 test.before(async () => {
   server = createServer((request, response) => {
+    if (request.url?.includes('resourceVersion=held')) return void held.push(response)
     if (request.url?.includes('watch=true')) {
       watches++
       response.writeHead(200).flushHeaders()
@@ -68,6 +71,37 @@ test('an unresponsive server times out only one call, however many connections a
     assert.instance(lost, DeadlineError)
     await client.get(Machine, 'm1')
     assert.ok(second.open > 0)
+  }))
+
+test('a lease renewal keeps its connection when another call fails over, and then fails over on its own', () =>
+  withTwo(async (client, [first, second]) => {
+    const renew = (timeoutMs = 5_000) => client.get(Lease, 'm1', { namespace: 'default', timeoutMs })
+    await renew()
+    code = 503
+    await client.get(Machine, 'm1').catch(() => undefined)
+    await renew()
+    assert.is(second.open, 0)
+    await client.get(Machine, 'm1')
+    first.swallow()
+    assert.instance(await renew(200).catch((error: unknown) => error), DeadlineError)
+    await renew()
+  }))
+
+test('watches are opened a few at a time, and a waiting one can be stopped', () =>
+  withTwo(async (client) => {
+    const watch = (signal) => client.watch(Machine, { resourceVersion: 'held', onEvent: () => undefined, signal })
+    const [stop, stopLast] = [new AbortController(), new AbortController()]
+    const watching = Array.from({ length: 8 }, () => watch(stop.signal))
+    const last = watch(stopLast.signal)
+    await until(() => held.length >= 4, { what: 'the first watches' })
+    stopLast.abort()
+    await last
+    await client.get(Machine, 'm1')
+    assert.is(held.length, 4)
+    for (const response of held) response.writeHead(200).flushHeaders()
+    await until(() => held.length === 8, { what: 'the other watches' })
+    stop.abort()
+    await Promise.all(watching)
   }))
 
 test('calls fail over from a server that has lost its store', () =>
