@@ -23,7 +23,7 @@ export function sendCommand(socketPath: string, command: string): Promise<string
   })
 }
 
-export function isNotListening(error: unknown): boolean {
+function isNotListening(error: unknown): boolean {
   const { code } = error as NodeJS.ErrnoException
   return code === 'ENOENT' || code === 'ECONNREFUSED'
 }

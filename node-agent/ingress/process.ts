@@ -6,7 +6,7 @@ import { networkInterfaces } from 'node:os'
 import { run, runOrThrow, toolEnv, waitFor } from '../../lib/os/command.ts'
 import { isDockerBridge, isPodNetworkLink } from '../network/names.ts'
 import { isRoutable } from '../services/endpoints.ts'
-import { isNotListening, runningVersion, sendCommand } from './admin-socket.ts'
+import { runningVersion, sendCommand } from './admin-socket.ts'
 import { CONFIG_FILE, type Listeners } from './render.ts'
 import { PROXY_SERVICE, ProxyUnavailable, RUN_DIRECTORY } from './state.ts'
 
@@ -56,8 +56,19 @@ export async function startProxy(hasSystemd: boolean): Promise<void> {
   if (code !== 0) throw new Error(`HAProxy did not start; run "journalctl -u ${PROXY_SERVICE}" on the machine`)
 }
 
+/**
+ * Undefined if the master does not answer, which does not mean that HAProxy has stopped: after each start and reload,
+ * the master executes itself again, and refuses or drops connections while the new worker is already serving.
+ */
+async function masterPid(): Promise<number | undefined> {
+  const processes = await sendCommand(MASTER_SOCKET, 'show proc').catch(() => '')
+  const pid = /^(\d{1,10}) {1,20}master /m.exec(processes)?.[1]
+  return pid === undefined ? undefined : Number(pid)
+}
+
 /** The new worker takes over the listening sockets, and the old one finishes its connections. */
-export async function reloadProxy(): Promise<void> {
+export async function reloadProxy(signal: AbortSignal): Promise<void> {
+  await waitFor(masterPid, { timeoutMs: LOAD_TIMEOUT_MS, what: "connecting to HAProxy's master process", signal })
   await sendCommand(MASTER_SOCKET, 'reload').catch((error: NodeJS.ErrnoException) => {
     // The master drops the connection when it executes itself again.
     if (error.code !== 'ECONNRESET') throw error
@@ -66,15 +77,20 @@ export async function reloadProxy(): Promise<void> {
 
 export async function stopProxy(hasSystemd: boolean): Promise<void> {
   if (hasSystemd) return void (await run('systemctl', ['stop', PROXY_SERVICE], { timeoutMs: LOAD_TIMEOUT_MS }))
-  const processes = await sendCommand(MASTER_SOCKET, 'show proc').catch((error: unknown) => {
-    if (isNotListening(error)) return ''
-    throw error
-  })
-  const master = /^(\d{1,10}) {1,20}master /m.exec(processes)?.[1]
-  if (master === undefined) return
-  process.kill(Number(master), 'SIGTERM')
-  const isStopped = async () => (await runningVersion().catch(() => '')) === undefined || undefined
+  const isStopped = async () => {
+    const master = await masterPid()
+    if (master !== undefined) return void terminate(master)
+    return (await runningVersion().catch(() => '')) === undefined || undefined
+  }
   await waitFor(isStopped, { timeoutMs: LOAD_TIMEOUT_MS, what: 'stopping HAProxy' })
+}
+
+function terminate(pid: number): void {
+  try {
+    process.kill(pid, 'SIGTERM')
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
+  }
 }
 
 async function requireFreePort(port: number, address?: string): Promise<void> {

@@ -15,6 +15,8 @@ export interface IngressProxy {
   readonly rejected: ReadonlySet<string>
   /** Whether HAProxy was running at the last `apply`. A failed reload leaves the previous routes in service. */
   readonly isRunning: boolean
+  /** Whether there is anything to remove: HAProxy was running, or files were written for one that failed to start. */
+  readonly isInstalled: boolean
   /** Resolves with a delay if the plan is not fully applied yet. `beforeStart` may throw to prevent a start. */
   apply(plan: ProxyPlan, beforeStart: () => void, signal: AbortSignal): Promise<number | undefined>
   remove(): Promise<void>
@@ -29,6 +31,7 @@ export function createProxy(hasSystemd: boolean): IngressProxy {
   let loadedAtMs = Number.NEGATIVE_INFINITY
   let written: string | undefined
   let isRunning = false
+  let hasFiles = false
   const apply: IngressProxy['apply'] = async (plan, beforeStart, signal) => {
     const running = await runningVersion()
     isRunning = running !== undefined
@@ -44,13 +47,14 @@ export function createProxy(hasSystemd: boolean): IngressProxy {
       return undefined
     }
     if (nowMs < loadedAtMs + RELOAD_INTERVAL_MS) return loadedAtMs + RELOAD_INTERVAL_MS - nowMs
+    hasFiles = true
     const refused = await install(rendered, signal)
     if (refused !== undefined) {
       rejected.add(refused)
       return 0
     }
     written = rendered.config
-    await (isRunning ? reloadProxy() : startProxy(hasSystemd))
+    await (isRunning ? reloadProxy(signal) : startProxy(hasSystemd))
     const isLoaded = async () => (await runningVersion().catch(() => '')) === rendered.version || undefined
     await waitFor(isLoaded, { timeoutMs: LOAD_TIMEOUT_MS, what: "loading HAProxy's configuration", signal })
     isRunning = true
@@ -63,11 +67,15 @@ export function createProxy(hasSystemd: boolean): IngressProxy {
     get isRunning() {
       return isRunning
     },
+    get isInstalled() {
+      return isRunning || hasFiles
+    },
     apply,
     remove: async () => {
       if (existsSync(RUN_DIRECTORY)) await stopProxy(hasSystemd)
       await rm(RUN_DIRECTORY, { recursive: true, force: true })
       isRunning = false
+      hasFiles = false
     },
   }
 }

@@ -58,7 +58,7 @@ export async function serveIngresses(
   }
   const pass = async (current: IngressPlan, thumbprint: string | undefined): Promise<number | undefined> => {
     if (![...current.verdicts.values()].some(isOurs)) {
-      if (hasSystemd || proxy.isRunning) await proxy.remove()
+      if (hasSystemd || proxy.isInstalled) await proxy.remove()
       sync.release()
       return void publish(null)
     }
@@ -89,7 +89,7 @@ export async function serveIngresses(
   unsubscribe()
   signal.removeEventListener('abort', stop)
   stop()
-  if (proxy.isRunning && (options.isTemporary || !hasSystemd))
+  if (proxy.isInstalled && (options.isTemporary || !hasSystemd))
     await proxy.remove().catch((error: unknown) => warnOnce('failed to stop the ingress proxy', error))
   await Promise.all([watching, sync.ended()])
 }

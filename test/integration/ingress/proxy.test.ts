@@ -1,8 +1,8 @@
-// deadline: 180 s
+// deadline: 90 s
 /** The ingress controller and the agent's proxy, with a real HAProxy in a private network namespace. */
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync } from 'node:fs'
+import { existsSync, renameSync } from 'node:fs'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { connect as connectHttp2, createServer as createHttp2Server } from 'node:http2'
 import { type AddressInfo, createServer as createTcpServer } from 'node:net'
@@ -222,8 +222,10 @@ test('basic auth, source ranges, body size and timeouts are enforced under any s
   await create('silent', at('/silent'), { [`${NGINX}/proxy-read-timeout`]: '1' })
   const url = (path: string) => `http://guard.example${path}`
   const expected = { '/': A, '/admin': 401, '//admin': 401, '/%61dmin': 401, '/x/../admin': 400, '/%61dmin/%z': 400 }
-  const others = { '/plain': 401, '/no-secret': 503, '/sso': 503, '/office': 403, '/small': B, '/silent': 504 }
+  const others = { '/plain': 401, '/no-secret': 503, '/sso': 503, '/office': 403, '/small': B, '/silent/x': B }
   await routes(Object.fromEntries(Object.entries({ ...expected, ...others }).map(([path, is]) => [url(path), is])))
+  // Not polled with the others: until its own route is loaded, this request would hang on the open one.
+  assert.is(await outcome(url('/silent')), 504)
   assert.is((await send(ADDRESS, url('/admin'))).headers['www-authenticate'], `Basic realm="a' #$X"`)
   for (const user of ['apr', 'sha512', 'sha1']) {
     assert.is(await outcome(url('/admin'), { auth: `${user}:secret` }), B, user)
@@ -300,6 +302,30 @@ test('a taken port is reported on the Ingress, and used once it is free', async 
   other.close()
   await routes({ 'http://any.example/': A })
   await eventually(() => addressesOf('waiting'), [{ ip: ADDRESS }])
+})
+
+test('the files of a proxy that could not start are removed with the last Ingress', async () => {
+  const other = createTcpServer().listen(80).unref()
+  await once(other, 'listening')
+  await create('blocked', { defaultBackend: backendOf('a') })
+  await warning('blocked', 'PortInUse')
+  await stage.admin.delete(Ingress, 'blocked', IN_DEFAULT)
+  await until(() => !existsSync(stage.directory), { what: 'the files are removed' }).finally(() => other.close())
+})
+
+test('a proxy is stopped even if its master does not answer at first, as after a reload', async () => {
+  await create('brief', { defaultBackend: backendOf('a') })
+  await routes({ 'http://any.example/': A })
+  const [socket, moved] = [`${stage.directory}/master.sock`, `${stage.directory}/moved.sock`]
+  await until(() => sendCommand(socket, 'show proc'), { what: 'the master answers' })
+  renameSync(socket, moved)
+  const dropping = createTcpServer((connection) => connection.destroy()).listen(socket)
+  const dropped = once(dropping.unref(), 'connection')
+  await stage.admin.delete(Ingress, 'brief', IN_DEFAULT)
+  await dropped
+  dropping.close()
+  renameSync(moved, socket)
+  await eventually(() => outcome('http://any.example/').catch(({ code }) => code), 'ECONNREFUSED')
 })
 
 test('the address is withdrawn from an Ingress that moves to another class, and the ports are released', async () => {
