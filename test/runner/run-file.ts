@@ -9,13 +9,13 @@ import { TIMEOUT_FACTOR } from '../support/timeouts.ts'
 import { within } from '../support/within.ts'
 import type { TestFile } from './groups.ts'
 import { removeLabResidue } from './lab-residue.ts'
-import { killMarked, MARK, newMark, readCpuMs, waitForMarked } from './survivors.ts'
+import { killMarked, MARK, newMark, readTreeCpuMs, waitForMarked } from './survivors.ts'
 
 /** The raw result of running one test file. */
 export interface FileRun {
   readonly path: string
   readonly durationMs: number
-  /** CPU time of the process and its reaped children, or 0 if it printed no summary. */
+  /** CPU time of the process and its descendants, or 0 if it printed no summary. */
   readonly processorMs: number
   /** Combined stdout and stderr, truncated to the tail. */
   readonly output: string
@@ -124,7 +124,7 @@ export async function runFile(root: string, file: TestFile, stop: AbortSignal, b
   let killed: string | undefined
   let processorMs = 0
   void output.closed.then(() => {
-    processorMs = readCpuMs(child.pid)
+    processorMs = readTreeCpuMs(child.pid, mark)
   })
   const killing = reasonToKill(file, output, stop, done.signal)
     .then(async (reason) => {

@@ -35,7 +35,7 @@ function isAlive(pid: number): boolean {
 }
 
 /** CPU time of a process and its reaped descendants, with a resolution of 10 ms. */
-export function readCpuMs(pid: number | undefined): number {
+function readCpuMs(pid: number | undefined): number {
   const fields = readOrEmpty(`/proc/${pid}/stat`)
     .replace(/^.*\) /, '')
     .split(' ')
@@ -50,6 +50,15 @@ export function findSurvivors(mark: string): Survivor[] {
     .map(Number)
     .filter((pid) => carries(readOrEmpty(`/proc/${pid}/environ`), mark) && isAlive(pid))
     .map((pid) => ({ pid, command: readOrEmpty(`/proc/${pid}/cmdline`).replaceAll('\0', ' ').trim() || `pid ${pid}` }))
+}
+
+/** CPU time of a test file, including descendants that are still running, such as its copy in a network namespace. */
+export function readTreeCpuMs(root: number | undefined, mark: string): number {
+  const own = readCpuMs(root)
+  const living = findSurvivors(mark).filter(({ pid }) => pid !== root)
+  const total = living.reduce((sum, { pid }) => sum + readCpuMs(pid), own)
+  // A descendant that was reaped during the scan appears only in a second reading of the root.
+  return Math.max(total, readCpuMs(root))
 }
 
 /** Waits up to `timeoutMs` for the marked processes to exit, and returns those that remain. */

@@ -17,6 +17,14 @@ const keepPlaces: Plugin = {
     })),
 }
 
+const UVU_WRAPPER = join(import.meta.dirname, '../runner/hook-errors.ts')
+
+const wrapUvu: Plugin = {
+  name: 'wrap uvu',
+  setup: ({ onResolve }) =>
+    onResolve({ filter: /^uvu$/ }, ({ importer }) => (importer === UVU_WRAPPER ? undefined : { path: UVU_WRAPPER })),
+}
+
 const nameOf = (path: string) => path.replace(/\.ts$/, '').replaceAll('/', '-')
 
 export interface Bundle extends Disposable {
@@ -44,7 +52,7 @@ export async function bundle(root: string, paths: readonly string[]): Promise<Bu
     target: 'node20',
     mainFields: ['module', 'main'],
     external: EXTERNAL,
-    plugins: [keepPlaces],
+    plugins: [keepPlaces, wrapUvu],
     banner: { js: REQUIRE },
     sourcemap: 'linked',
     sourcesContent: false,

@@ -33,6 +33,16 @@ test('a failing test is counted once and shown', async () => {
   assert.match(verdict.output, '"two"')
 })
 
+test('the CPU time of a file includes the child that runs its tests', async () => {
+  const verdict = await verdictOn(`import { spawnSync } from 'node:child_process'
+const child = \`while (process.cpuUsage().user < 1e6);
+console.log('Total: 1\\\\nPassed: 1\\\\nSkipped: 0\\\\nDuration: 1ms')
+setTimeout(() => {}, 1_000)\`
+process.exit(spawnSync(process.execPath, ['-e', child], { stdio: 'inherit' }).status)`)
+  assert.is(verdict.passed, 1, verdict.output)
+  assert.ok(verdict.processorMs >= 950, `${verdict.processorMs} ms`)
+})
+
 test('a file that forgot .run() is a failure', async () => {
   assertRefused(await verdictOn(`test('one', () => {})`), /ran no tests|no summary/)
 })

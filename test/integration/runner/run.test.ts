@@ -34,6 +34,20 @@ test('a failure anywhere fails the run and shows its output', async () => {
   assert.is(run.code, 1)
 })
 
+test('the errors of hooks are shown, with that of the test before them', async () => {
+  const source = `import { suite } from 'uvu'
+const [one, two] = [suite('one'), suite('two')]
+one.before(() => { throw new Error('setup failed') })
+one('never runs', () => {})
+two.after.each(() => { throw new Error('cleanup failed') })
+two('bad', () => { throw new Error('as planned') })
+one.run()
+two.run()`
+  const run = await runIn(repositoryOf({ 'test/unit/hooks.test.ts': source }), 'unit')
+  for (const message of ['setup failed', 'cleanup failed', 'as planned']) assert.match(run.stdout, `Error: ${message}`)
+  assert.equal([run.lastLine, run.code], ['0 passed, 2 failed', 1])
+})
+
 test('a filter selects files by path substring, and an empty selection fails', async () => {
   const root = repositoryOf({ 'test/unit/good.test.ts': GOOD, 'test/unit/bad.test.ts': BAD })
   assert.is((await runIn(root, 'unit', 'unit/good')).lastLine, '1 passed, 0 failed')
