@@ -1,6 +1,8 @@
 /**
  * The test runner: `tsx test/run.ts unit|integration|lab|faults|vm|all|extended [part of a path …]`.
  *
+ * `all` is `npm test`. Outside CI, it runs only the integration files that runner/smoke.ts lists.
+ *
  * uvu alone runs all files in one process, accepts a file that forgot `.run()` and hangs on an open handle. Here every
  * file has its own process and deadline, and is judged by its summary, its exit and what it left behind.
  */
@@ -10,6 +12,7 @@ import { findTestFiles, GROUPS, type Group, type GroupName, type TestFile } from
 import { closingLine, createReport, totalsOf } from './runner/report.ts'
 import { BATCH_MAIN } from './runner/run-file.ts'
 import { type GroupResult, runGroup } from './runner/run-group.ts'
+import { SMOKE_PATHS } from './runner/smoke.ts'
 import { bundle } from './support/bundle.ts'
 import { ALLOWED_TO_LACK_IN_CI, requirement } from './support/requirements.ts'
 
@@ -40,15 +43,28 @@ function stopSignal(): AbortSignal {
 interface Chosen {
   readonly group: Group
   readonly files: readonly TestFile[]
-  /** Number of CI-only and extended files that are not run. */
-  readonly left: number
 }
 
-function chosenFrom(group: Group, filters: readonly string[], onlyExtended: boolean): Chosen[] {
-  const all = findTestFiles(root, group, filters).filter(({ isExtended }) => isExtended || !onlyExtended)
-  const isSelected = onlyExtended || filters.length > 0
-  const files = isSelected ? all : all.filter(({ ciOnly, isExtended }) => !isExtended && (ci || !ciOnly))
-  return files.length === 0 ? [] : [{ group, files, left: all.length - files.length }]
+function chosenFrom(group: Group, command: string | undefined, filters: readonly string[]): Chosen[] {
+  const onlySmoke = command === 'all' && group === GROUPS.integration && !ci
+  const files = findTestFiles(root, group, filters).filter(({ path, isExtended }) => {
+    if (command === 'extended') return isExtended
+    return filters.length > 0 || (!isExtended && (!onlySmoke || SMOKE_PATHS.includes(path)))
+  })
+  return files.length === 0 ? [] : [{ group, files }]
+}
+
+/** Counts the files of these groups that are not run, by the command that runs them. */
+function omissionsOf(groups: readonly Group[], chosen: readonly Chosen[]): string[] {
+  const run = new Set(chosen.flatMap(({ files }) => files.map(({ path }) => path)))
+  const scripts = groups.flatMap((group) =>
+    findTestFiles(root, group)
+      .filter(({ path }) => !run.has(path))
+      .map(({ isExtended }) => (isExtended ? 'test:extended' : group.name)),
+  )
+  return [...new Set(scripts)]
+    .sort()
+    .map((script) => `${scripts.filter((each) => each === script).length} files: npm run ${script}`)
 }
 
 /**
@@ -60,10 +76,9 @@ function queuesOf(chosen: readonly Chosen[]): Chosen[] {
   const others = chosen.filter(({ group }) => group.batch > 1)
   if (first === undefined) return others
   const queue = more.reduce(
-    (all, { group, files, left }) => ({
+    (all, { group, files }) => ({
       group: { ...all.group, name: `${all.group.name} and ${group.name}` },
       files: [...all.files, ...files],
-      left: all.left + left,
     }),
     first,
   )
@@ -72,7 +87,10 @@ function queuesOf(chosen: readonly Chosen[]): Chosen[] {
 
 async function main([name, ...filters]: readonly string[]): Promise<number> {
   const signal = stopSignal()
-  const chosen = queuesOf(groupsNamed(name).flatMap((group) => chosenFrom(group, filters, name === 'extended')))
+  // Node.js 20 parses this file at every start, and only the extended and fault tests download with Node.js.
+  if (name === 'all') delete process.env.NODE_EXTRA_CA_CERTS
+  const groups = groupsNamed(name)
+  const chosen = queuesOf(groups.flatMap((group) => chosenFrom(group, name, filters)))
   if (chosen.length === 0) {
     console.log(`no test file matches\n${closingLine({ passed: 0, failed: 1, skipped: 0 })}`)
     return 1
@@ -82,13 +100,14 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
   const rules = { ci, allowedToLack: ALLOWED_TO_LACK_IN_CI }
   const options = { ...rules, root, bundled, signal, onVerdict: report.file }
   const results: GroupResult[] = []
-  for (const { group, files, left } of chosen) {
-    report.begin(group, files.length, left)
+  for (const { group, files } of chosen) {
+    report.begin(group, files.length)
     const result = await runGroup(group, files, options)
     report.end(result)
     results.push(result)
   }
-  report.close(results)
+  const offered = name === 'all' ? [GROUPS.integration, GROUPS.lab] : groups
+  report.close(results, filters.length > 0 || name === 'extended' ? [] : omissionsOf(offered, chosen))
   return totalsOf(results).failed === 0 ? 0 : 1
 }
 

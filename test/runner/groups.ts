@@ -18,29 +18,27 @@ export interface TestFile {
   /** Relative to the root of the repository, with forward slashes. */
   readonly path: string
   readonly deadlineMs: number
-  /** The file runs only with CI=true or when a filter selects it. */
-  readonly ciOnly: boolean
   /** The file is too slow for CI. It runs only with `npm run test:extended` or when a filter selects it. */
   readonly isExtended?: true
 }
 
+/** One more than the cores, because every file spends part of its time waiting. */
+const LANES = availableParallelism() + 1
+
 export const GROUPS: Readonly<Record<GroupName, Group>> = {
-  unit: { name: 'unit', lanes: availableParallelism() + 1, spareLanes: 0, batch: 24, deadlineMs: 30_000 },
-  integration: { name: 'integration', lanes: availableParallelism(), spareLanes: 6, batch: 1, deadlineMs: 60_000 },
+  unit: { name: 'unit', lanes: LANES, spareLanes: 0, batch: 24, deadlineMs: 30_000 },
+  integration: { name: 'integration', lanes: LANES, spareLanes: 5, batch: 1, deadlineMs: 60_000 },
   lab: { name: 'lab', lanes: 2, spareLanes: 6, batch: 1, deadlineMs: 120_000 },
   faults: { name: 'faults', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 600_000 },
   vm: { name: 'vm', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 7_200_000 },
 }
 
-/**
- * Parses the first line of a test file: `// deadline: 90 s`, `// ci`, `// extended`, or a list: `// ci, deadline: 90 s`.
- */
+/** Parses the first line of a test file: `// deadline: 90 s`, `// extended`, or `// extended, deadline: 90 s`. */
 export function parseDirectives(firstLine: string, group: Group): Omit<TestFile, 'path'> {
   const comment = /^\/\/(.*)/.exec(firstLine)?.[1] ?? ''
   const seconds = /\bdeadline: (\d+) s\b/.exec(comment)?.[1]
   return {
     deadlineMs: seconds === undefined ? group.deadlineMs : Number(seconds) * 1000,
-    ciOnly: /^ ci\b|, ci\b/.test(comment),
     ...(/^ extended\b/.test(comment) && { isExtended: true }),
   }
 }

@@ -32,7 +32,9 @@ export function suite<T>(name = '', context?: T): uvu.Test<T> {
     })
   return Object.assign((title: string, handler: uvu.Callback<T>) => real(title, remembering(handler)), real, {
     before: Object.assign(printing('before', real.before), { each: real.before.each }),
-    after: Object.assign((hook: uvu.Callback<T>) => real.after(hook), { each: printing('after.each', real.after.each) }),
+    after: Object.assign((hook: uvu.Callback<T>) => real.after(hook), {
+      each: printing('after.each', real.after.each),
+    }),
   })
 }
 

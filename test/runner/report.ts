@@ -4,12 +4,11 @@ import type { GroupResult } from './run-group.ts'
 import type { Verdict } from './verdict.ts'
 
 export interface Report {
-  /** `left` is the number of CI-only files that are not run. */
-  begin(group: Group, files: number, left: number): void
+  begin(group: Group, files: number): void
   file(verdict: Verdict): void
   end(result: GroupResult): void
-  /** Lists the skips and failures, then prints the counts as the last line. */
-  close(results: readonly GroupResult[]): void
+  /** Lists the omitted files, the skips and the failures, then prints the counts as the last line. */
+  close(results: readonly GroupResult[], omissions: readonly string[]): void
 }
 
 export interface Totals {
@@ -77,7 +76,9 @@ export function createReport(print: (line: string) => void, colours: boolean): R
     print(paint('dim', `  ${group.name}: ${timesOf({ durationMs, processorMs })}`))
   }
 
-  function close(results: readonly GroupResult[]): void {
+  function close(results: readonly GroupResult[], omissions: readonly string[]): void {
+    if (omissions.length > 0) print(`\n${paint('bold', 'not run')}`)
+    for (const omission of omissions) print(`  ${omission}`)
     const verdicts = results.flatMap((result) => result.verdicts)
     const skips = verdicts.filter(({ skipped }) => skipped > 0)
     if (skips.length > 0) print(`\n${paint('yellow', 'skipped')}`)
@@ -89,10 +90,7 @@ export function createReport(print: (line: string) => void, colours: boolean): R
   }
 
   return {
-    begin: (group, files, left) => {
-      const rest = left === 0 ? '' : `; ${left} more are left to CI and test:extended, or run when selected by name`
-      print(`${paint('bold', group.name)} (${files} files${rest})`)
-    },
+    begin: (group, files) => print(`${paint('bold', group.name)} (${files} files)`),
     file,
     end,
     close,

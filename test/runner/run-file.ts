@@ -9,6 +9,7 @@ import { TIMEOUT_FACTOR } from '../support/timeouts.ts'
 import { within } from '../support/within.ts'
 import type { TestFile } from './groups.ts'
 import { removeLabResidue } from './lab-residue.ts'
+import { withSourcePositions } from './source-positions.ts'
 import { killMarked, MARK, newMark, readTreeCpuMs, waitForMarked } from './survivors.ts'
 
 /** The raw result of running one test file. */
@@ -44,11 +45,11 @@ function argumentsFor(path: string, bundle: Bundle | undefined): string[] {
   const sources = files.length > 1 ? [BATCH_MAIN, ...files] : files
   const programs = sources.flatMap((source) => bundle?.programOf(source) ?? [])
   // tsx/esm leaves CommonJS packages alone: half the start-up time of plain tsx.
-  return programs.length > 0 ? programs : ['--import', 'tsx/esm', ...sources]
+  return programs.length > 0 ? programs : ['--enable-source-maps', '--import', 'tsx/esm', ...sources]
 }
 
 function start(root: string, argv: readonly string[], mark: string, folder: string): ChildProcess {
-  return spawn(process.execPath, ['--enable-source-maps', ...argv], {
+  return spawn(process.execPath, argv, {
     cwd: root,
     detached: true, // a process group of its own, to be killed as one
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -144,7 +145,7 @@ export async function runFile(root: string, file: TestFile, stop: AbortSignal, b
     path: file.path,
     durationMs: performance.now() - begun,
     processorMs,
-    output: output.text(),
+    output: withSourcePositions(output.text()),
     killed,
     ...end,
     leftBehind,

@@ -32,7 +32,7 @@ function batches(files: readonly TestFile[], size: number): TestFile[][] {
 /** The batch as one file: runFile gives it one process. */
 function together(batch: readonly TestFile[]): TestFile {
   const deadlineMs = Math.max(...batch.map((file) => file.deadlineMs))
-  return { path: batch.map(({ path }) => path).join(' '), deadlineMs, ciOnly: false }
+  return { path: batch.map(({ path }) => path).join(' '), deadlineMs }
 }
 
 function nameOf(batch: readonly TestFile[]): string {

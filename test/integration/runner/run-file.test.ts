@@ -1,17 +1,17 @@
-// ci
 import { existsSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { runFile } from '../../runner/run-file.ts'
-import { findSurvivors } from '../../runner/survivors.ts'
+import { findSurvivors, MARK, newMark, readTreeCpuMs } from '../../runner/survivors.ts'
 import { evaluateRun, type Verdict } from '../../runner/verdict.ts'
+import { startProcess } from '../../support/process.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 
 const HEAD = `import { suite } from 'uvu'\nimport * as assert from 'uvu/assert'\nconst test = suite('s')\n`
 
 async function verdictOn(source: string, { deadlineMs = 20_000, ci = false } = {}): Promise<Verdict> {
   const root = repositoryOf({ 'a.test.ts': HEAD + source })
-  const run = await runFile(root, { path: 'a.test.ts', deadlineMs, ciOnly: false }, new AbortController().signal)
+  const run = await runFile(root, { path: 'a.test.ts', deadlineMs }, new AbortController().signal)
   return evaluateRun(run, { ci, allowedToLack: ['kubectl 1.32'] })
 }
 
@@ -33,14 +33,14 @@ test('a failing test is counted once and shown', async () => {
   assert.match(verdict.output, '"two"')
 })
 
-test('the CPU time of a file includes the child that runs its tests', async () => {
-  const verdict = await verdictOn(`import { spawnSync } from 'node:child_process'
-const child = \`while (process.cpuUsage().user < 1e6);
-console.log('Total: 1\\\\nPassed: 1\\\\nSkipped: 0\\\\nDuration: 1ms')
-setTimeout(() => {}, 1_000)\`
-process.exit(spawnSync(process.execPath, ['-e', child], { stdio: 'inherit' }).status)`)
-  assert.is(verdict.passed, 1, verdict.output)
-  assert.ok(verdict.processorMs >= 950, `${verdict.processorMs} ms`)
+test('the CPU time of a file includes a child that is still running', async () => {
+  const script = "while (process.cpuUsage().user < 3e5); console.log('done'); setInterval(() => {}, 1_000)"
+  const mark = newMark()
+  const argv = ['sh', '-c', '"$@"; exit', 'sh', process.execPath, '-e', script]
+  await using parent = await startProcess(argv, { env: { [MARK]: mark } })
+  await parent.waitForLine(/^done$/)
+  const cpuMs = readTreeCpuMs(parent.pid, mark)
+  assert.ok(cpuMs >= 250, `${cpuMs} ms`)
 })
 
 test('a file that forgot .run() is a failure', async () => {
@@ -101,7 +101,7 @@ test('aborting a run kills the file', async () => {
     'a.test.ts': `${HEAD}test('one', () => new Promise((done) => setTimeout(done, 60_000)))\ntest.run()`,
   })
   const stop = new AbortController()
-  const running = runFile(root, { path: 'a.test.ts', deadlineMs: 20_000, ciOnly: false }, stop.signal)
+  const running = runFile(root, { path: 'a.test.ts', deadlineMs: 20_000 }, stop.signal)
   stop.abort()
   const run = await running
   assert.is(run.killed, 'the run was stopped')
@@ -111,7 +111,7 @@ test('aborting a run also kills a nested run and removes its directories', async
   const inner = repositoryOf({ 'b.test.ts': 'for (;;) await new Promise((done) => setTimeout(done, 5))' })
   const source = `import { runFile } from '${REPOSITORY}/test/runner/run-file.ts'
 console.log('mark', process.env.FLOTILLA_TEST_MARK, 'folder', process.env.FLOTILLA_TEST_TMP)
-const file = { path: 'b.test.ts', deadlineMs: 20_000, ciOnly: false }
+const file = { path: 'b.test.ts', deadlineMs: 20_000 }
 test('one', async () => { await runFile('${inner}', file, new AbortController().signal) })
 test.run()`
   const verdict = await verdictOn(source, { deadlineMs: 1_500 })

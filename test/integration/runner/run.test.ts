@@ -3,16 +3,19 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { findTestFiles, GROUPS, parseDirectives } from '../../runner/groups.ts'
 import { runGroup } from '../../runner/run-group.ts'
+import { SMOKE_PATHS } from '../../runner/smoke.ts'
 import { runProcess } from '../../support/process.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 
+const [SMOKE = ''] = SMOKE_PATHS
 const GOOD = `import { test } from 'uvu'\ntest('good', () => {})\ntest.run()\n`
 const BAD = `import { test } from 'uvu'\ntest('bad', () => { throw new Error('as planned') })\ntest.run()\n`
 const SKIPPED = `import { test } from 'uvu'\nconsole.log('skip: x: root: needs root')\ntest.skip('x', () => {})\ntest.run()\n`
 
-async function runIn(root: string, ...args: string[]) {
+async function runIn(root: string, args: readonly string[], CI?: string) {
   const argv = [process.execPath, '--import', 'tsx/esm', join(REPOSITORY, 'test/run.ts'), ...args]
-  const run = await runProcess(argv, { cwd: REPOSITORY, env: { FLOTILLA_TEST_ROOT: root, CI: undefined } })
+  const env = { FLOTILLA_TEST_ROOT: root, FLOTILLA_TEST_LAB: undefined, CI }
+  const run = await runProcess(argv, { cwd: REPOSITORY, env, timeoutMs: 30_000 })
   return { ...run, lastLine: run.stdout.trimEnd().split('\n').at(-1) }
 }
 
@@ -20,17 +23,18 @@ const test = suite('the test runner')
 
 test('the last line has only the counts', async () => {
   const root = repositoryOf({ 'test/unit/a/good.test.ts': GOOD, 'test/unit/skipped.test.ts': SKIPPED })
-  const run = await runIn(root, 'unit')
+  const run = await runIn(root, ['unit'])
   assert.is(run.lastLine, '1 passed, 0 failed, 1 skipped')
   assert.match(run.stdout, 'test/unit/skipped.test.ts: 1 tests: x: root: needs root')
   assert.is(run.code, 0, run.stdout)
 })
 
 test('a failure anywhere fails the run and shows its output', async () => {
-  const root = repositoryOf({ 'test/unit/good.test.ts': GOOD, 'test/integration/bad.test.ts': BAD })
-  const run = await runIn(root, 'all')
+  const root = repositoryOf({ 'test/unit/good.test.ts': GOOD, [SMOKE]: BAD })
+  const run = await runIn(root, ['all'])
   assert.is(run.lastLine, '1 passed, 1 failed')
   assert.match(run.stdout, 'as planned')
+  assert.match(run.stdout, `${SMOKE}:2:`, 'the stack trace names the source')
   assert.is(run.code, 1)
 })
 
@@ -43,28 +47,37 @@ two.after.each(() => { throw new Error('cleanup failed') })
 two('bad', () => { throw new Error('as planned') })
 one.run()
 two.run()`
-  const run = await runIn(repositoryOf({ 'test/unit/hooks.test.ts': source }), 'unit')
+  const run = await runIn(repositoryOf({ 'test/unit/hooks.test.ts': source }), ['unit'])
   for (const message of ['setup failed', 'cleanup failed', 'as planned']) assert.match(run.stdout, `Error: ${message}`)
   assert.equal([run.lastLine, run.code], ['0 passed, 2 failed', 1])
 })
 
 test('a filter selects files by path substring, and an empty selection fails', async () => {
   const root = repositoryOf({ 'test/unit/good.test.ts': GOOD, 'test/unit/bad.test.ts': BAD })
-  assert.is((await runIn(root, 'unit', 'unit/good')).lastLine, '1 passed, 0 failed')
-  const nothing = await runIn(root, 'unit', 'absent')
+  assert.is((await runIn(root, ['unit', 'unit/good'])).lastLine, '1 passed, 0 failed')
+  const nothing = await runIn(root, ['unit', 'absent'])
   assert.equal([nothing.lastLine, nothing.code], ['0 passed, 1 failed', 1])
 })
 
-test('the first line of a file sets its deadline and whether it is for CI', () => {
-  const group = GROUPS.integration
-  assert.equal(parseDirectives('// deadline: 90 s', group), { deadlineMs: 90_000, ciOnly: false })
-  assert.equal(parseDirectives('// ci, deadline: 90 s', group), { deadlineMs: 90_000, ciOnly: true })
-  assert.is(parseDirectives('// extended, deadline: 90 s', group).isExtended, true)
-  assert.equal(parseDirectives('// ci', group), { deadlineMs: group.deadlineMs, ciOnly: true })
-  assert.equal(parseDirectives("import { suite } from 'uvu' // ci", group), {
-    deadlineMs: group.deadlineMs,
-    ciOnly: false,
+test('outside CI only the smoke selection runs, and the rest is named with its command', async () => {
+  const root = repositoryOf({
+    [SMOKE]: GOOD,
+    'test/integration/api/new.test.ts': GOOD,
+    'test/integration/api/slow.test.ts': `// extended\n${BAD}`,
+    'test/lab/machine.test.ts': GOOD,
   })
+  const run = await runIn(root, ['all'])
+  assert.is(run.lastLine, '1 passed, 0 failed')
+  for (const script of ['integration', 'lab', 'test:extended']) assert.match(run.stdout, `1 files: npm run ${script}\n`)
+  assert.is((await runIn(root, ['integration'])).lastLine, '2 passed, 0 failed')
+  assert.is((await runIn(root, ['all'], 'true')).lastLine, '3 passed, 0 failed')
+})
+
+test('the first line of a file sets its deadline and whether it is extended', () => {
+  const group = GROUPS.integration
+  assert.equal(parseDirectives('// deadline: 90 s', group), { deadlineMs: 90_000 })
+  assert.equal(parseDirectives('// extended, deadline: 90 s', group), { deadlineMs: 90_000, isExtended: true })
+  assert.equal(parseDirectives("import { suite } from 'uvu' // extended", group), { deadlineMs: group.deadlineMs })
 })
 
 const quiet = { ci: true, allowedToLack: [], signal: new AbortController().signal, onVerdict: () => undefined }

@@ -1,0 +1,41 @@
+/**
+ * The integration files that `npm test` runs outside CI: the main flows of each subject. A new file is not included
+ * until it is listed here, so that the command stays within five minutes on two cores.
+ */
+export const SMOKE_FILES: Readonly<Record<string, readonly string[]>> = {
+  access: ['users', 'machine-writes'],
+  acme: ['expose'],
+  admission: ['pod-security', 'webhooks'],
+  agent: ['units', 'machine-updates'],
+  api: ['auth', 'verbs', 'watch', 'custom-kinds'],
+  cli: ['objects', 'diagnosis'],
+  client: ['informer'],
+  console: ['console'],
+  controllers: ['controllers'],
+  'etcd-v2': ['api'],
+  'fleet-v1': ['fleet-v1-responses'],
+  history: ['recording'],
+  ingress: ['proxy'],
+  kubectl: ['server-side-apply'],
+  lock: ['exclusion'],
+  // Its only file takes over a minute.
+  network: [],
+  os: ['local-changes'],
+  pods: ['pods'],
+  policies: ['workload-cache'],
+  proxy: ['proxies'],
+  rauc: ['channels'],
+  // Its only file downloads kubectl.
+  rights: [],
+  runner: ['requirements'],
+  services: ['endpoints', 'dns'],
+  store: ['etcd', 'damaged-log'],
+  workloads: ['deployments', 'budgets'],
+}
+
+/** A unit test enforces it, so that a file is replaced instead of added. */
+export const MAX_SMOKE_FILES = 35
+
+export const SMOKE_PATHS: readonly string[] = Object.entries(SMOKE_FILES).flatMap(([subject, names]) =>
+  names.map((name) => `test/integration/${subject}/${name}.test.ts`),
+)
