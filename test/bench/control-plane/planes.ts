@@ -18,16 +18,24 @@ import { startKubeApiserver } from '../peers/kube-apiserver.ts'
 export const PLANES = ['embedded', 'etcd', 'kubernetes'] as const
 export type PlaneName = (typeof PLANES)[number]
 
+export const titleOf = (name: PlaneName) => (name === 'kubernetes' ? name : `flotilla, ${name}`)
+
 export interface Plane extends AsyncDisposable {
   readonly client: ApiClient
   readonly target: Target
   readonly nodeKind: NodeOptions['kind']
   /** By the name of the part. */
   readonly pids: ReadonlyMap<string, number>
+  /** The last few warnings and errors that each part logged. */
+  warnings(): string[]
 }
 
 /** Registers a started part, which is stopped with the control plane. */
-type AddPart = (name: string, pid: number, stop?: () => PromiseLike<unknown>) => void
+type AddPart = (name: string, pid: number, stop?: () => PromiseLike<unknown>, lines?: readonly string[]) => void
+
+/** A warning or error in the format of pino or klog. */
+const WARNING = /"level":(?:[456]0|"(?:warn|error|fatal)")|^[EF]\d{4} /
+const SHOWN_WARNINGS = 3
 
 const STOP = { timeoutMs: 60_000 }
 /** A saturated server is slow, which must not fail the run. */
@@ -36,12 +44,15 @@ const CLIENT = { timeoutMs: 120_000, connectTimeoutMs: 120_000, maxConnections: 
 export async function startPlane(name: PlaneName): Promise<Plane> {
   const pids = new Map<string, number>()
   const stops: (() => PromiseLike<unknown>)[] = []
-  const add: AddPart = (part, pid, stop) => {
+  const logs = new Map<string, readonly string[]>()
+  const add: AddPart = (part, pid, stop, lines = []) => {
+    logs.set(part, lines)
     pids.set(part, pid)
     if (stop) stops.unshift(stop)
   }
   const stopAll = async (): Promise<void> => {
-    for (const stop of stops) await stop()
+    // A part that does not stop in time is killed, which must cost neither the result nor the other parts' stop.
+    for (const stop of stops) await stop().then(undefined, (error: unknown) => console.error(String(error)))
   }
   try {
     const target = name === 'kubernetes' ? await startKubernetes(add) : await startOurs(name, add)
@@ -53,6 +64,13 @@ export async function startPlane(name: PlaneName): Promise<Plane> {
       client,
       target,
       pids,
+      warnings: () =>
+        [...logs].flatMap(([part, lines]) =>
+          lines
+            .filter((line) => WARNING.test(line))
+            .slice(-SHOWN_WARNINGS)
+            .map((line) => `… ${titleOf(name)}: ${part} logged: ${line.slice(0, 400)}`),
+        ),
       nodeKind: name === 'kubernetes' ? 'Node' : 'Machine',
       [Symbol.asyncDispose]: stopAll,
     }
@@ -69,10 +87,11 @@ async function startPart(add: AddPart, name: string, command: readonly string[])
   void running.exited.then(({ code, signal }) => {
     if (!isStopping) console.error(`${name} exited with ${code ?? signal}:\n${running.lines.slice(-20).join('\n')}`)
   })
-  add(name, running.pid, () => {
+  const stop = () => {
     isStopping = true
     return running.stop('SIGTERM', STOP)
-  })
+  }
+  add(name, running.pid, stop, running.lines)
 }
 
 async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Target> {
@@ -81,7 +100,7 @@ async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Targ
   const lease = `--lease-duration=${NODE_LEASE_SECONDS}s`
   const endpoints = etcd ? [`--etcd-endpoints=http://127.0.0.1:${etcd.target.port}`] : []
   const server = await startFlotilla(['server', lease, `--store=${store}`, ...endpoints])
-  add('API server', server.pid, server[Symbol.asyncDispose])
+  add('API server', server.pid, server[Symbol.asyncDispose], server.lines)
   const files = [`--kubeconfig=${join(server.dataDir, 'controllers.kubeconfig')}`, `--data-dir=${server.dataDir}`]
   await startPart(add, 'controllers', [process.execPath, ...nodeFlags(), bundle(), 'controllers', lease, ...files])
   return server.api

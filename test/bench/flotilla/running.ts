@@ -16,6 +16,8 @@ export interface Flotilla extends AsyncDisposable {
   readonly api: Target
   /** From the start of the process to its ready line. */
   readonly readyMs: number
+  /** Its most recent output. */
+  readonly lines: readonly string[]
 }
 
 const started = new Set<RunningProcess>()
@@ -44,7 +46,8 @@ export async function startFlotilla(args: readonly string[], dataDir = tempDir()
     const readyMs = performance.now() - begun
     const api = await targetOf(ready[1] ?? '')
     const endpoints = JSON.parse(await readFile(join(dataDir, 'endpoints.json'), 'utf8'))
-    return { pid: running.pid, dataDir, endpoints, api, readyMs, [Symbol.asyncDispose]: () => stop(running) }
+    const { pid, lines } = running
+    return { pid, lines, dataDir, endpoints, api, readyMs, [Symbol.asyncDispose]: () => stop(running) }
   } catch (error) {
     await stop(running)
     throw error

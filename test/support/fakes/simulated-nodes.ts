@@ -29,6 +29,8 @@ export interface SimulatedNodes extends AsyncDisposable {
 /** The kubelet's lease duration and renewal interval. */
 export const NODE_LEASE_SECONDS = 40
 const RENEW_MS = 10_000
+/** kube-apiserver sends bookmarks only once a minute, and an idle watch must not be reopened in between. */
+export const WATCH_SILENCE_MS = 300_000
 const CAPACITY = { cpu: '64', memory: '256Gi', pods: '250' }
 const FIRST_ADDRESS = parseAddress('10.128.0.1') ?? 0
 const WORKERS = 16
@@ -50,10 +52,17 @@ export async function simulateNodes(client: ApiClient, { names, kind }: NodeOpti
   const namespace = kind === 'Machine' ? MACHINE_LEASES : 'kube-node-lease'
   for (const name of names) await register(client, kind, name, namespace)
   const informers = new Map<string, Informer<Pod>>()
-  const kubelets = createController({ name: 'nodes', reconcile: runPods(client, informers), log, workers: WORKERS })
+  const kubelets = createController({
+    name: 'nodes',
+    reconcile: runPods(client, informers),
+    log,
+    workers: WORKERS,
+    timeoutMs: 120_000,
+  })
   for (const name of names) {
     const onChange = (key: string) => kubelets.enqueue(`${name} ${key}`)
-    informers.set(name, createInformer({ client, kind: Pod, fieldSelector: `spec.nodeName=${name}`, onChange, log }))
+    const watch = { fieldSelector: `spec.nodeName=${name}`, silenceMs: WATCH_SILENCE_MS }
+    informers.set(name, createInformer({ client, kind: Pod, ...watch, onChange, log }))
   }
   const all = group('nodes', [renewLeases(client, names, namespace), kubelets, ...informers.values()])
   const stop = new AbortController()
