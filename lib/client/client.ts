@@ -10,6 +10,7 @@ import type { ApiObject, Kind, Metadata, ObjectOf } from '../../crds/kind/kind.t
 import { ServiceAccount } from '../../crds/kubernetes/index.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { type Credentials, type CredentialsSource, createCredentials } from './credentials.ts'
+import { parseSkippingManagedFields } from './managed-fields.ts'
 import { createTransport, type Query, type Transport } from './transport.ts'
 import { type WatchOptions, watchOnce } from './watch.ts'
 
@@ -138,6 +139,8 @@ export type ConnectOptions = CredentialsSource & {
   readonly timeoutMs?: number
   /** After an outage of this length, open watches are reconnected. Default 4 000. */
   readonly silenceMs?: number
+  /** Lets responses lack managedFields, which saves parsing them and sending them back in updates. */
+  readonly skipManagedFields?: boolean
 }
 
 const LIST_TIMEOUT_MS = 30_000
@@ -146,7 +149,8 @@ const PATCH_TYPES = { merge: 'application/merge-patch+json', json: 'application/
 /** Reads the kubeconfig, throwing if it is unreadable. Connects on the first call. */
 export function connect(options: ConnectOptions): ApiClient {
   const credentials = createCredentials(options)
-  const { request } = createTransport(credentials, options.userAgent ?? 'flotilla', options)
+  const json = options.skipManagedFields ? { parse: parseSkippingManagedFields, stringify: JSON.stringify } : JSON
+  const { request } = createTransport(credentials, options.userAgent ?? 'flotilla', { ...options, json })
   return {
     metadata: createMetadataClient(request, credentials),
     get: (kind, name, o) => request('GET', objectPath(kind, name, o), { ...o }),
@@ -159,16 +163,17 @@ export function connect(options: ConnectOptions): ApiClient {
         body: { apiVersion: kind.apiVersion, kind: kind.kind, ...object },
       }),
     post: (kind, name, { subresource, body, ...o }) =>
-      request<unknown>('POST', objectPath(kind, name, { ...o, subresource }), { ...o, body }).then(() => undefined),
+      request('POST', objectPath(kind, name, { ...o, subresource }), { ...o, body, ignoreBody: true }),
     update: (kind, object, o) =>
       request('PUT', objectPath(kind, object.metadata.name, { ...object.metadata, ...o }), { ...o, body: object }),
     patch: (kind, name, { type, ...o }) =>
       request('PATCH', objectPath(kind, name, o), { ...o, contentType: PATCH_TYPES[type] }),
     delete: (kind, name, { uid, resourceVersion, graceSeconds, ...o } = {}) =>
-      request<unknown>('DELETE', objectPath(kind, name, o), {
+      request('DELETE', objectPath(kind, name, o), {
         ...o,
         ...deleteOptions({ uid, resourceVersion }, graceSeconds),
-      }).then(() => undefined),
+        ignoreBody: true,
+      }),
     createToken: async (account, { audiences, expirationSeconds, boundObjectRef, ...o }) => {
       const path = objectPath(ServiceAccount, account, { ...o, subresource: 'token' })
       const body = { ...TOKEN_REQUEST, spec: { audiences, expirationSeconds, boundObjectRef } }
@@ -226,7 +231,7 @@ function createMetadataClient(request: Transport['request'], credentials: Creden
     delete: async (resource, name, { uid, resourceVersion, propagationPolicy, ...o }) => {
       const preconditions = { uid, resourceVersion }
       const body = { apiVersion: 'v1', kind: 'DeleteOptions', preconditions, propagationPolicy }
-      await request<unknown>('DELETE', objectPath(resource, name, o), { ...o, ...ONE, body })
+      await request('DELETE', objectPath(resource, name, o), { ...o, ...ONE, body, ignoreBody: true })
     },
   }
 }

@@ -13,6 +13,7 @@ import type { Runnable } from '../controller/runnable.ts'
 import { type Clock, sleep, systemClock } from '../time/clock.ts'
 import { isApiError } from './api-error.ts'
 import type { ApiReader, List, ListOptions } from './client.ts'
+import { parseSkippingManagedFields } from './managed-fields.ts'
 import { createObjectIndex, type GroupOf, type ObjectIndex } from './object-index.ts'
 import type { WatchEvent, WatchOptions } from './watch.ts'
 
@@ -92,7 +93,7 @@ function sourceOf<K extends Kind>(options: InformerOptions<K>): Source {
   return {
     name: kind.plural,
     list: async (signal) => (await client.list(kind, { ...selection, signal })) as unknown as List<ApiObject>,
-    watch: (watch) => client.watch(kind, { ...selection, ...watch }),
+    watch: (watch) => client.watch(kind, { ...selection, ...watch, parse: parseSkippingManagedFields }),
   }
 }
 
@@ -285,7 +286,7 @@ export function createObjectCache(log: Logger): ObjectCache {
 
 /** Drops managedFields, which no informer needs and which often make up most of an object. */
 function stripManagedFields(object: ApiObject): ApiObject {
-  delete object.metadata.managedFields
+  if (object.metadata.managedFields) delete object.metadata.managedFields
   return object
 }
 

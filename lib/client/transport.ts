@@ -3,6 +3,7 @@ import { type Dispatcher, request as send } from 'undici'
 import { withDeadline } from '../time/deadline.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { ApiError, isAuthenticationFailure } from './api-error.ts'
+import { type BufferedResponse, sendBuffered } from './buffered-request.ts'
 import type { Access, Credentials } from './credentials.ts'
 
 export type Query = Readonly<Record<string, string | undefined>>
@@ -13,6 +14,8 @@ export interface RequestOptions {
   readonly contentType?: string
   /** Defaults to application/json. */
   readonly accept?: string
+  /** Skips parsing a successful response. */
+  readonly ignoreBody?: boolean
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
 }
@@ -61,37 +64,33 @@ export function createTransport(
   { silenceMs = scaledTimeout(SILENCE_MS), timeoutMs = scaledTimeout(TIMEOUT_MS), json = JSON }: TransportOptions = {},
 ): Transport {
   const silence = createOutageDetector(silenceMs, credentials.reconnect)
-  const dispatch = (
-    { dispatcher, headers }: Access,
+  const urlOf = (path: string, { query }: RequestOptions) => `${credentials.server}${path}${queryString(query)}`
+  const describe = (
+    { headers }: Access,
     method: Dispatcher.HttpMethod,
-    path: string,
-    { query, body, accept = 'application/json', contentType = 'application/json' }: RequestOptions,
-    limits: Pick<Dispatcher.RequestOptions, 'signal' | 'bodyTimeout' | 'headersTimeout'>,
-  ) =>
-    send(`${credentials.server}${path}${queryString(query)}`, {
-      ...limits,
-      dispatcher,
-      method,
-      headers: {
-        ...headers,
-        accept,
-        'user-agent': userAgent,
-        ...(body !== undefined && { 'content-type': contentType }),
-      },
-      body: body === undefined ? null : json.stringify(body),
-      // Otherwise undici closes the connection after a DELETE with a body, which costs a TLS handshake.
-      reset: false,
-    })
+    { body, accept = 'application/json', contentType = 'application/json' }: RequestOptions,
+  ) => ({
+    method,
+    headers: {
+      ...headers,
+      accept,
+      'user-agent': userAgent,
+      ...(body !== undefined && { 'content-type': contentType }),
+    },
+    body: body === undefined ? null : json.stringify(body),
+    // Otherwise undici closes the connection after a DELETE with a body, which costs a TLS handshake.
+    reset: false,
+  })
   const attempt = retryWithFreshCredentials(credentials, async (access, method, path, options, signal) => {
     const { dispatcher } = access
     try {
-      const response = await dispatch(access, method, path, options, { signal })
+      const response = await sendBuffered(dispatcher, urlOf(path, options), describe(access, method, options), signal)
       silence.answered()
       if (response.statusCode === 401) credentials.refused()
       // A server that has lost its store responds with 503.
       if (response.statusCode === 503) credentials.silent(dispatcher)
-      if (response.statusCode >= 300) throw await readApiError(response)
-      const value = parseBody(await response.body.text(), json)
+      if (response.statusCode >= 300) throw apiErrorOf(response)
+      const value = options.ignoreBody ? undefined : parseBody(response.text, json)
       return { code: response.statusCode, value, warnings: parseWarnings(response.headers.warning) }
     } catch (error) {
       if (signal.aborted && !options.signal?.aborted) credentials.silent(dispatcher)
@@ -115,7 +114,9 @@ export function createTransport(
     request: async <T>(...call: Parameters<Transport['exchange']>) => (await exchange(...call)).value as T,
     stream: async (path, options) => {
       const limits = { signal: options.signal, bodyTimeout: options.silenceMs, headersTimeout: timeoutMs }
-      const response = await dispatch(await credentials.access(), 'GET', path, options, limits)
+      const access = await credentials.access()
+      const { dispatcher } = access
+      const response = await send(urlOf(path, options), { ...describe(access, 'GET', options), ...limits, dispatcher })
       if (response.statusCode >= 300) throw await readApiError(response)
       return response.body
     },
@@ -163,10 +164,13 @@ function createOutageDetector(longMs: number, onEnd: () => void) {
   }
 }
 
-export async function readApiError(response: Dispatcher.ResponseData): Promise<ApiError> {
-  const status = parseBody(await response.body.text(), JSON)
-  const retryAfter = Number(response.headers['retry-after'])
-  return new ApiError(response.statusCode, status, retryAfter > 0 ? retryAfter * 1_000 : undefined)
+export async function readApiError({ statusCode, headers, body }: Dispatcher.ResponseData): Promise<ApiError> {
+  return apiErrorOf({ statusCode, headers, text: await body.text() })
+}
+
+function apiErrorOf({ statusCode, headers, text }: BufferedResponse): ApiError {
+  const retryAfter = Number(headers['retry-after'])
+  return new ApiError(statusCode, parseBody(text, JSON), retryAfter > 0 ? retryAfter * 1_000 : undefined)
 }
 
 function parseBody(text: string, json: JsonCodec): unknown {

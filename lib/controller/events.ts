@@ -2,7 +2,7 @@
  * Records Events without blocking or failing the caller. Repeats increment an Event's count; excess Events are
  * rate-limited per object, dropped and counted.
  */
-import { randomBytes } from 'node:crypto'
+import { randomUUID } from 'node:crypto'
 import type { Logger } from 'pino'
 import { EVENT_NAMESPACE } from '../../crds/group.ts'
 import type { Metadata } from '../../crds/kind/kind.ts'
@@ -168,7 +168,13 @@ function eventName(name: string): string {
     .toLowerCase()
     .replace(/[^a-z0-9.-]+/g, '-')
     .replace(/^[.-]+|(?<![.-])[.-]+(?=\.)/g, '')
-  return `${trimEnd(legal.slice(0, 200), '.-') || 'object'}.${randomBytes(8).toString('hex')}`
+  return `${trimEnd(legal.slice(0, 200), '.-') || 'object'}.${randomSuffix()}`
+}
+
+/** Sixteen hexadecimal digits. Unlike `randomBytes`, `randomUUID` draws from a buffer. */
+function randomSuffix(): string {
+  const uuid = randomUUID()
+  return uuid.slice(0, 8) + uuid.slice(-8)
 }
 
 function namespaceOf({ metadata }: Subject): string {

@@ -21,11 +21,19 @@ export async function withDeadline<T>(
 ): Promise<T> {
   signal?.throwIfAborted()
   const child = new AbortController()
-  const cancel = () => child.abort(signal?.reason)
-  const timer = setTimeout(() => child.abort(new DeadlineError(timeoutMs)), timeoutMs)
-  signal?.addEventListener('abort', cancel, { once: true })
+  let giveUp: (reason: unknown) => void = () => {}
+  const abort = (reason: unknown): void => {
+    child.abort(reason)
+    giveUp(reason)
+  }
+  const cancel = () => abort(signal?.reason)
+  const timer = setTimeout(() => abort(new DeadlineError(timeoutMs)), timeoutMs)
+  signal?.addEventListener('abort', cancel)
   try {
-    return await Promise.race([fn(child.signal), rejectOnAbort(child.signal)])
+    return await new Promise<T>((resolve, reject) => {
+      giveUp = reject
+      Promise.resolve(fn(child.signal)).then(resolve, reject)
+    })
   } catch (error) {
     // Libraries wrap the abort reason in their own errors.
     throw child.signal.aborted ? child.signal.reason : error
@@ -33,11 +41,4 @@ export async function withDeadline<T>(
     clearTimeout(timer)
     signal?.removeEventListener('abort', cancel)
   }
-}
-
-/** Never resolves. The signal is private to one call, so its listener goes with it. */
-function rejectOnAbort(signal: AbortSignal): Promise<never> {
-  return new Promise((_, reject) => {
-    signal.addEventListener('abort', () => reject(signal.reason), { once: true })
-  })
 }

@@ -8,6 +8,7 @@ import { Unit } from '../../../../crds/unit/unit.ts'
 import { ApiError } from '../../../../lib/client/api-error.ts'
 import { type ApiClient, connect } from '../../../../lib/client/client.ts'
 import { DeadlineError } from '../../../../lib/time/deadline.ts'
+import { until } from '../../../support/until.ts'
 import { within } from '../../../support/within.ts'
 
 const test = suite('client')
@@ -24,7 +25,7 @@ interface Answer {
 async function withServer(
   answers: Answer[],
   use: (client: ApiClient, asked: string[], sockets: () => number) => Promise<void>,
-  options: { readonly silenceMs?: number } = {},
+  options: { readonly silenceMs?: number; readonly maxConnections?: number } = {},
 ) {
   const asked: string[] = []
   let sockets = 0
@@ -104,6 +105,29 @@ test('a call rejects at its deadline, or with the abort reason', () =>
     stop.abort(new Error('stopping'))
     assert.is(((await rejection(call)) as Error).message, 'stopping')
   }))
+
+test('a call that is canceled while it waits for a connection is never sent', () =>
+  withServer(
+    [],
+    async (client, asked) => {
+      const [holder, waiter] = [new AbortController(), new AbortController()]
+      const holding = rejection(client.get(Unit, 'silent.service', { signal: holder.signal }))
+      const waiting = rejection(client.delete(Unit, 'canceled.service', { signal: waiter.signal }))
+      await until(() => asked.length === 1, { what: 'the only connection is in use' })
+      waiter.abort()
+      await waiting
+      holder.abort()
+      await holding
+      await client.get(Unit, 'last.service')
+      assert.not.match(asked.join(), 'canceled.service')
+    },
+    { maxConnections: 1 },
+  ))
+
+test('a response in several chunks is decoded whole', () => {
+  const body = { text: '€'.repeat(200_000) }
+  return withServer([{ body }], async (client) => assert.equal(await client.get(Unit, 'a.service'), body))
+})
 
 test('sequential calls reuse connections', () =>
   withServer([], async (client, _, sockets) => {
