@@ -147,7 +147,11 @@ export function trackDependents<Owner extends ApiObject, T extends ApiObject>(
       const items = owned.filter((object) => keeps(owner, object))
       const dependents = { items, ...createWriter(scope, ownership, cache, () => uncertain.add(keyOf(owner))) }
       const relist = async (): Promise<void> => {
-        const listed = (await scope.client.list(ownership.kind, scope.call)).items as T[]
+        // Creates time out on an overloaded server, which must not be asked for the whole namespace each time.
+        const labels = Object.entries(candidates(owner)?.matchLabels ?? {})
+        const labelSelector = labels.map(([label, value]) => `${label}=${value}`).join()
+        const options = { ...scope.call, ...(labelSelector && { labelSelector }) }
+        const listed = (await scope.client.list(ownership.kind, options)).items as T[]
         for (const object of listed) if (controllerUid(object) === uid) cache.learn(object)
         uncertain.delete(keyOf(owner))
       }
