@@ -18,6 +18,7 @@ import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
 import { createMutationCache } from '../mutation-cache.ts'
 import { createSelectorIndex } from '../selector-index.ts'
 import { type Backend, backendOfPod, backendOfUnit } from './backends.ts'
+import { createBatching } from './batching.ts'
 import { createMachineAddresses } from './machine-addresses.ts'
 import { createRound, selectorOf, serviceOf } from './reconcile.ts'
 import type { WriterOptions } from './writer.ts'
@@ -60,6 +61,7 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
   const reconcile = createRound({
     ...newest,
     client,
+    batching: createBatching(clock),
     serviceAt: services.get,
     backendsOf: (service) => members.targetsOf(keyOf(service)).flatMap((key) => backendAt(service, key) ?? []),
   })

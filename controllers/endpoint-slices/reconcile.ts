@@ -7,6 +7,7 @@ import { SERVICE_NAME_LABEL } from '../../lib/fleet/well-known-keys.ts'
 import type { MutationCache } from '../mutation-cache.ts'
 import { controllerUid } from '../owner-references.ts'
 import type { Backend } from './backends.ts'
+import { type Batching, hasLostReadyEndpoint } from './batching.ts'
 import { buildEndpoints, endpointsMatch, isMirrored, mirrorOf } from './legacy-endpoints.ts'
 import { type Group, groupsOf, plan } from './plan.ts'
 import { type WriterOptions, writeEndpoints, writeSlice } from './writer.ts'
@@ -17,6 +18,7 @@ export interface RoundOptions {
   readonly backendsOf: (service: Readonly<Service>) => readonly Backend[]
   readonly slices: MutationCache<EndpointSlice>
   readonly classics: MutationCache<Endpoints>
+  readonly batching: Batching
 }
 
 const AT_ONCE = 8
@@ -39,7 +41,7 @@ export function selectorOf({ spec }: Readonly<Service>): Readonly<Record<string,
 }
 
 export function createRound(options: RoundOptions): Reconcile {
-  const { client, serviceAt, backendsOf, slices, classics } = options
+  const { client, serviceAt, backendsOf, slices, classics, batching } = options
   return async ({ name: key }, { signal }) => {
     const service = serviceAt(key)
     const classic = classics.get(key)
@@ -50,18 +52,21 @@ export function createRound(options: RoundOptions): Reconcile {
       // A recreated Service has a new uid, so the slices of its predecessor are deleted.
       const [own, left] = partition(slicesManagedBy(by), (slice) => controllerUid(slice) === owner.metadata.uid)
       const actions = [...plan({ groups, labels }, own), ...left.map((slice) => ({ do: 'delete', slice }) as const)]
+      if (actions.length > 0) batching.wrote()
       await forEachConcurrently(actions, AT_ONCE, (one) => writeSlice({ client, newest: slices, signal }, owner, one))
     }
     const slicesManagedBy = (by: string) =>
       slices.childrenOf(key).filter(({ metadata }) => metadata.labels?.[MANAGED_BY] === by)
     if (isSelecting) {
       const backends = backendsOf(service)
+      const delayMs = batching.delayMs(key, () => hasLostReadyEndpoint(slicesManagedBy(FROM_SELECTOR), backends))
+      if (delayMs > 0) return { requeueAfterMs: delayMs }
       await write(service, FROM_SELECTOR, groupsOf(backends))
       const content = buildEndpoints(service, backends)
       const isOwn = classic !== undefined && controllerUid(classic) === service.metadata.uid
       if (!(isOwn && endpointsMatch(classic, content)))
         classics.learn(await writeEndpoints({ client, signal }, service, classic, content))
-    }
+    } else batching.forget(key)
     const isMirror = service !== undefined && !isSelecting && classic !== undefined && isMirrored(classic)
     if (isMirror) await write(classic, FROM_ENDPOINTS, mirrorOf(classic))
     else if (service && slicesManagedBy(FROM_ENDPOINTS).length > 0) await write(service, FROM_ENDPOINTS, [])

@@ -1,6 +1,7 @@
 /** The endpoints that the controllers write for Services, with simulated machines. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { BURST } from '../../../controllers/endpoint-slices/batching.ts'
 import { Deployment, EndpointSlice, Endpoints, Pod, Service } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
@@ -144,6 +145,18 @@ test('a recreated Service gets its endpoints immediately, and none from its pred
     { what: 'one slice and Endpoints, of the new Service' },
   )
   await readyAre('web', 2)
+})
+
+test('every Service gets its endpoints when so many change that their updates are batched', async () => {
+  await run('many', 1)
+  const names = Array.from({ length: 2 * BURST }, (_, index) => `many-${index}`)
+  await Promise.all(names.map((name) => serve(name, { clusterIP: 'None', selector: { app: 'many' } })))
+  const isListed = async () => {
+    const { items } = await admin.list(EndpointSlice, IN)
+    const own = items.filter(({ metadata }) => metadata.name.startsWith('many-'))
+    return own.filter(({ endpoints }) => endpoints[0]?.conditions?.ready).length === names.length
+  }
+  await until(isListed, { what: 'the pod is in every slice', timeoutMs: 20_000 })
 })
 
 test.run()
