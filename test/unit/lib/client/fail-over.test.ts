@@ -1,4 +1,4 @@
-import { createServer, type Server } from 'node:http'
+import { createServer, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 import { KubeConfig } from '@kubernetes/client-node'
 import { suite } from 'uvu'
@@ -15,7 +15,7 @@ const test = suite('one client, several servers')
 let server: Server
 let code = 200
 let watches = 0
-const held = []
+const held: ServerResponse[] = []
 
 test.before(async () => {
   server = createServer((request, response) => {
@@ -89,7 +89,8 @@ test('a lease renewal keeps its connection when another call fails over, and the
 
 test('watches are opened a few at a time, and a waiting one can be stopped', () =>
   withTwo(async (client) => {
-    const watch = (signal) => client.watch(Machine, { resourceVersion: 'held', onEvent: () => undefined, signal })
+    const watch = (signal: AbortSignal) =>
+      client.watch(Machine, { resourceVersion: 'held', onEvent: () => undefined, signal })
     const [stop, stopLast] = [new AbortController(), new AbortController()]
     const watching = Array.from({ length: 8 }, () => watch(stop.signal))
     const last = watch(stopLast.signal)

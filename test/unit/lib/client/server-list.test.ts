@@ -28,7 +28,7 @@ test('the last server that responded is tried first, and a failed one last', asy
 
 test('the next server is dialed later while handshakes are slow', () => {
   const list = createServerList([a, b], createFakeClock())
-  const after = (tookMs) => {
+  const after = (tookMs: number) => {
     list.answered(a, tookMs)
     return list.nextAfterMs()
   }

@@ -21,7 +21,7 @@ function recorded(answer: (verb: string, count: number) => void) {
   return { calls, client }
 }
 
-async function beatUntil(calls: string[], client: ApiClient, count: number) {
+async function beatUntil(calls: unknown[], client: ApiClient, count: number) {
   const stop = new AbortController()
   const log = pino({ level: 'silent' })
   const onRenewed = async () => void calls.push('renewed')
@@ -70,12 +70,13 @@ test('the timeout of a renewal grows with the lease', async () => {
 })
 
 test('the read after a failure waits longer each time, up to a limit', async () => {
-  const timeouts = []
-  const get = async (_kind, _name, { timeoutMs }) => {
+  const timeouts: number[] = []
+  const get = async (_kind: unknown, _name: string, { timeoutMs }: { readonly timeoutMs: number }) => {
     timeouts.push(timeoutMs)
     throw new Error('no answer')
   }
-  await beatUntil(timeouts, { get, patch: () => Promise.reject(new Error('no answer')) }, 4)
+  const client = { get, patch: () => Promise.reject(new Error('no answer')) } as unknown as ApiClient
+  await beatUntil(timeouts, client, 4)
   assert.equal(timeouts.slice(0, 4), [20, 30, 40, 40])
 })
 

@@ -15,7 +15,7 @@ test('a failure after an early retry backs off again', () => {
   const resolved = new ContainerError('CreatePodSandboxError', 'the disk is full', () => true)
   const failures = new Map([['', toStartFailure(resolved, '', undefined, NOW_MS)]])
   expireResolvedBackoffs(failures)
-  assert.ok(failures.get('').retryAtMs <= NOW_MS)
+  assert.is(failures.get('')?.retryAtMs, 0)
   const pressure = new ContainerError('CreatePodSandboxError', 'DiskPressure')
   assert.is(toStartFailure(pressure, '', failures.get(''), NOW_MS).retryAtMs, NOW_MS + 10_000)
 })
