@@ -79,7 +79,7 @@ export function evaluateSlot(
   if (objection !== undefined) return { is: 'withdrawn', why: objection, isInVain: false }
   const { opening, now } = rules
   if (!opening.isOpen) return { is: 'withdrawn', why: 'the maintenance window has closed', isInVain: false }
-  if (!isReady(machine)) return { is: 'withdrawn', why: 'the machine is not ready', isInVain: true }
+  if (!isReady(machine)) return { is: 'withdrawn', why: 'the machine is not ready', isInVain: false }
   if (isPostponed(machine, now)) return { is: 'withdrawn', why: 'the reboot slot was revoked', isInVain: false }
   const { allowReboot, until } = machine.spec?.desiredUpdate ?? {}
   if (allowReboot && until !== undefined) {

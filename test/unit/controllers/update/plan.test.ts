@@ -201,6 +201,19 @@ test('a drain timeout revokes the slot or forces the reboot, depending on the po
   }
 })
 
+test('a machine that lost its slot in a brief outage is updated soon after it returns', () => {
+  const fleet = stage(fleetOf({}, ['a']))
+  fleet.control()
+  assert.equal(turns(fleet), ['a'])
+  fleet.setReady('a', false)
+  for (let round = 0; round < 5; round++) fleet.control()
+  assert.equal(turns(fleet), [])
+  fleet.setReady('a', true)
+  fleet.pass(30_000)
+  for (let round = 0; round < 3; round++) fleet.control()
+  assert.equal(turns(fleet), ['a'])
+})
+
 test('a manually cordoned machine stays cordoned', () => {
   const fleet = fleetOf({}, ['a'])
   fleet.change('a', (machine) => ({ ...machine, spec: { unschedulable: true } }))
