@@ -3,7 +3,7 @@ import { type Evidence, type Finding, groupBy, type Resource, requireSome, type 
 
 /** The growth from one quarter of a series to the next that counts as noise. */
 const TOLERANCE: Readonly<Record<Resource, number>> = { MiB: 5, 'file descriptors': 8, mounts: 4, 'firewall rules': 4 }
-/** A shorter series includes more of the warm-up, so its tolerance is greater in proportion. */
+/** A shorter series includes more of the warm-up, when code is compiled and heaps are sized, so it has more tolerance. */
 const SETTLED_S = 900
 const MIN_SAMPLES = 12
 
@@ -21,7 +21,7 @@ function findRise(series: readonly Sample[]): string[] {
   const quarter = (n: number) => median(series.slice((series.length * (n - 1)) >> 2, (series.length * n) >> 2))
   const [second, third, fourth] = [quarter(2), quarter(3), quarter(4)]
   const spanS = last.atS - first.atS
-  const tolerance = TOLERANCE[first.resource] * Math.max(1, SETTLED_S / spanS)
+  const tolerance = TOLERANCE[first.resource] * Math.max(1, SETTLED_S / spanS) ** 1.5
   if (third - second <= tolerance || fourth - third <= tolerance) return []
   return [`${first.owner} keeps growing: ${second}, ${third}, ${fourth} ${first.resource} within ${spanS.toFixed(0)} s`]
 }
