@@ -19,6 +19,16 @@ export function limitStartupHeap(): void {
 }
 
 /**
+ * For the daemons that run on every machine, whose memory is taken from its workloads. The young generation keeps its
+ * initial size; one burst of work would otherwise grow it by up to 30 MB for good. The HTTP parser, which is WebAssembly,
+ * stays on the baseline compiler, because the C library keeps much of the memory that optimizing it takes.
+ */
+export function minimizeHeap(): void {
+  for (const flag of ['--semi-space-growth-factor=1', '--no-wasm-dynamic-tiering', '--no-wasm-tier-up'])
+    setFlagsFromString(flag)
+}
+
+/**
  * On a host with much memory, V8 lets the old generation reach four times its live size before it collects it, which
  * takes many minutes under light load and looks like a leak. This collects sooner, except while the process is busy.
  */

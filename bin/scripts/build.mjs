@@ -23,8 +23,23 @@ const require = flotillaCreateRequire(import.meta.url);`
 /** Optional dependencies that are not installed: dbus-next's X11 client, and a native helper of lmdb's encoder. */
 const EXTERNAL = ['x11', 'msgpackr-extract']
 
-/** Only needed to build images, and would load gRPC into every agent that runs pods. */
-const UNUSED = /dockerode\/lib\/session\.js$/
+const DBUS_EXPORTS = `export { MessageType } from './lib/constants.js'
+export { Message } from './lib/message-type.js'
+export { Variant } from './lib/variant.js'`
+
+/**
+ * Replacements for modules that would load unused code into every daemon. Importing a name that a replaced index omits
+ * fails the build.
+ */
+const REPLACED = [
+  // Only needed to build images: gRPC and protobuf.
+  [/dockerode\/lib\/(?:session|buildkit)\.js$/, 'module.exports = null'],
+  // Only kubeconfig handling is used, not the generated REST client and its models.
+  [/client-node\/dist\/index\.js$/, `export * from './config.js'; export * from './gen/http/http.js'`],
+  [/client-node\/dist\/gen\/index\.js$/, `export * from './configuration.js'; export * from './servers.js'`],
+  // Only the wire layer is used, not the proxies and their XML parser.
+  [/dbus-next\/index\.js$/, DBUS_EXPORTS],
+]
 
 /** The license notices that must be distributed with the bundled packages. */
 const LICENCES = 'packages.LEGAL.txt'
@@ -86,7 +101,9 @@ const { metafile } = await build({
   plugins: [
     {
       name: 'unused',
-      setup: ({ onLoad }) => onLoad({ filter: UNUSED }, () => ({ contents: 'module.exports = null' })),
+      setup: ({ onLoad }) => {
+        for (const [filter, contents] of REPLACED) onLoad({ filter }, () => ({ contents }))
+      },
     },
   ],
   // Cuts the size to a third and speeds up startup. Identifiers are kept for readable stack traces.

@@ -49,7 +49,7 @@ StartLimitIntervalSec=0
 Type=exec
 Environment=FLOTILLA_DOCKER_OVERLAY=true
 EnvironmentFile=-/etc/flotilla/agent.env
-ExecStart=${node} --max-semi-space-size=2 ${BUNDLE}/flotilla.js agent --name ${name} --kubeconfig /etc/flotilla/kubeconfig --data-dir /var/lib/flotilla --driver system --listen 0.0.0.0:${AGENT_PORT} --lease-duration ${leaseDurationMs / 1_000}s${allowedHosts.length > 0 ? ` --allowed-hosts ${allowedHosts}` : ''}
+ExecStart=${node} ${BUNDLE}/flotilla.js agent --name ${name} --kubeconfig /etc/flotilla/kubeconfig --data-dir /var/lib/flotilla --driver system --listen 0.0.0.0:${AGENT_PORT} --lease-duration ${leaseDurationMs / 1_000}s${allowedHosts.length > 0 ? ` --allowed-hosts ${allowedHosts}` : ''}
 Restart=always
 RestartSec=1
 OOMScoreAdjust=-500
@@ -65,7 +65,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=exec
-ExecStart=${node} --max-semi-space-size=2 ${BUNDLE}/flotilla.js names --data-dir /var/lib/flotilla
+ExecStart=${node} ${BUNDLE}/flotilla.js names --data-dir /var/lib/flotilla
 Restart=always
 RestartSec=100ms
 OOMScoreAdjust=-500

@@ -5,7 +5,7 @@
  * unanswered calls, and throws an uncatchable error if Hello is rejected. Only its wire layer (handshake, marshaling,
  * framing) is used here. The `unix:socket=` address form always selects node:net.
  */
-import dbus from 'dbus-next'
+import { Message, MessageType, Variant } from 'dbus-next'
 import createConnection, { type Connection } from 'dbus-next/lib/connection.js'
 import { DriverUnavailableError } from '../driver.ts'
 
@@ -65,7 +65,7 @@ export class BusRefusedError extends Error {
 }
 
 interface Pending {
-  readonly message: dbus.Message
+  readonly message: Message
   readonly resolve: (body: readonly unknown[]) => void
   readonly reject: (error: Error) => void
   readonly timer: NodeJS.Timeout
@@ -75,8 +75,8 @@ export async function connectBus(options: BusConnectOptions): Promise<BusConnect
   const wire = createConnection({ busAddress: `unix:socket=${encodePath(options.socketPath)}` })
   const calls = callTable(wire, options.timeoutMs)
   const closed = watchClose(wire, calls.rejectAll)
-  wire.on('message', (message: dbus.Message) => {
-    if (message.type === dbus.MessageType.SIGNAL) options.onSignal(signalOf(message))
+  wire.on('message', (message: Message) => {
+    if (message.type === MessageType.SIGNAL) options.onSignal(signalOf(message))
     else calls.settle(message)
   })
   try {
@@ -103,7 +103,7 @@ function encodePath(path: string): string {
   return path
 }
 
-function signalOf(message: dbus.Message): BusSignal {
+function signalOf(message: Message): BusSignal {
   return { path: message.path, interface: message.interface, member: message.member, body: message.body ?? [] }
 }
 
@@ -203,9 +203,9 @@ function callTable(wire: Connection, defaultTimeoutMs: number) {
 
   return {
     call,
-    settle(reply: dbus.Message) {
+    settle(reply: Message) {
       const pending = finish(Number(reply.replySerial))
-      if (reply.type === dbus.MessageType.ERROR) pending?.reject(refusedBy(reply))
+      if (reply.type === MessageType.ERROR) pending?.reject(refusedBy(reply))
       else pending?.resolve(reply.body ?? [])
       sendNext()
     },
@@ -216,12 +216,12 @@ function callTable(wire: Connection, defaultTimeoutMs: number) {
   }
 }
 
-function refusedBy({ errorName, body }: dbus.Message): BusRefusedError {
+function refusedBy({ errorName, body }: Message): BusRefusedError {
   return new BusRefusedError(errorName, String(body?.[0] ?? errorName))
 }
 
-function messageOf(call: BusCall, serial: number): dbus.Message {
-  return new dbus.Message({
+function messageOf(call: BusCall, serial: number): Message {
+  return new Message({
     destination: call.destination,
     path: call.path,
     interface: call.interface,
@@ -235,7 +235,7 @@ function messageOf(call: BusCall, serial: number): dbus.Message {
 /** Unwraps variants and converts 64-bit integers to numbers; the times and limits we read are below 2^53. */
 export function plainValue(value: unknown): unknown {
   if (typeof value === 'bigint') return Number(value)
-  if (value instanceof dbus.Variant) return plainValue(value.value)
+  if (value instanceof Variant) return plainValue(value.value)
   if (Array.isArray(value)) return value.map(plainValue)
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return value
   return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, plainValue(each)]))

@@ -1,7 +1,8 @@
 /** The YAML file that customizes an image. */
 import { readFile } from 'node:fs/promises'
 import { dirname, posix, resolve } from 'node:path'
-import { z } from 'zod'
+import * as z from 'zod'
+import { toDotPath } from 'zod/v4/core'
 import { yamlToJson } from '../../../../lib/encoding/yaml.ts'
 import { describeFileError } from '../../terminal/failure.ts'
 import { bytesOf, GIB, MIB } from '../options.ts'
@@ -78,7 +79,7 @@ export async function loadConfig(configFile: string | undefined): Promise<ImageC
   const parsed = schema.safeParse(parseYaml(configFile, (await read(configFile)).toString()))
   if (!parsed.success) {
     const problems = parsed.error.issues.map(({ path: at, message }) =>
-      [z.core.toDotPath(at), message].filter(Boolean).join(': '),
+      [toDotPath(at), message].filter(Boolean).join(': '),
     )
     throw new Error(`${configFile} is not a valid image configuration:\n  ${problems.join('\n  ')}`)
   }
