@@ -11,6 +11,8 @@ import type { ObservedUnit } from './observed-unit.ts'
 export interface AgentState {
   /** The objects cached on disk, by UID. */
   readonly copies: Map<string, Readonly<Unit>>
+  /** Units that this machine may have claimed and has not cached yet, by UID. If one moves away, it must be released. */
+  readonly claimed: Map<string, Readonly<Unit>>
   readonly records: Map<string, UnitRecord>
   /** By unit name. */
   readonly installed: Map<string, Installed>
@@ -67,6 +69,7 @@ export function createAgentState(
   }
   const state: AgentState = {
     copies: new Map(copies),
+    claimed: new Map(),
     records: new Map(records),
     installed: new Map(),
     observed: new Map(),

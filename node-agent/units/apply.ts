@@ -88,7 +88,10 @@ async function cacheObjects(
   const objects = actions.flatMap(({ uid }) => unit(uid) ?? [])
   try {
     await copies.keep(objects)
-    for (const object of objects) state.copies.set(uidOf(object), object)
+    for (const object of objects) {
+      state.copies.set(uidOf(object), object)
+      state.claimed.delete(uidOf(object))
+    }
     return []
   } catch (error) {
     const refused = `cannot keep a copy of the Unit on disk: ${(error as Error).message}`

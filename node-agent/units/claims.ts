@@ -3,8 +3,10 @@
  * another unit. The loop skips a unit while it is `busy` with a request.
  */
 import type { Logger } from 'pino'
+import { isMirror } from '../../crds/machine/mirror.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, type ActiveReason, SCHEDULED, type ScheduledReason } from '../../crds/unit/unit-conditions.ts'
+import { isTemplate } from '../../crds/unit/unit-name.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { setCondition } from '../../lib/controller/conditions.ts'
@@ -12,7 +14,7 @@ import { backoffMs } from '../../lib/controller/queue.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { ObjectCache } from '../object-cache.ts'
 import type { AgentState } from './agent-state.ts'
-import type { BoundUnits } from './bound-units.ts'
+import { type BoundUnits, unitNameOf } from './bound-units.ts'
 import { type Exclusive, isExclusive } from './exclusive.ts'
 import { limiter } from './limiter.ts'
 import type { Action } from './plan.ts'
@@ -33,6 +35,11 @@ interface ClaimsDeps {
 export interface Claims {
   /** Starts a claim or release in the background. */
   begin(action: Action): void
+  /**
+   * Claims a newly scheduled unit without waiting for a pass, which may be waiting for the service manager. Exclusive
+   * units are left to the pass, because their claim depends on the lease and on what is running.
+   */
+  claimOnArrival(unit: Readonly<Unit>): void
   /** Resolves when no request is in flight. */
   idle(): Promise<void>
 }
@@ -70,11 +77,20 @@ export function createClaims(deps: ClaimsDeps): Claims {
       retryLater(action, error)
     }
   }
+  const begin = (action: Action): void => {
+    state.busy.add(action.uid)
+    const task = work(action).finally(() => running.delete(task))
+    running.add(task)
+  }
   return {
-    begin: (action) => {
-      state.busy.add(action.uid)
-      const task = work(action).finally(() => running.delete(task))
-      running.add(task)
+    begin,
+    claimOnArrival: (arrived) => {
+      const uid = uidOf(arrived)
+      // The response to an earlier write may be newer than the watch event.
+      const unit = isPlainlyClaimable(arrived) && !state.busy.has(uid) ? deps.units.get(uid) : undefined
+      if (unit === undefined || !isPlainlyClaimable(unit)) return
+      const { name } = unit.metadata
+      begin({ do: 'claim', uid, name, unitName: unitNameOf(unit), reason: 'scheduled here and unclaimed' })
     },
     idle: async () => {
       await Promise.all(running)
@@ -82,14 +98,22 @@ export function createClaims(deps: ClaimsDeps): Claims {
   }
 }
 
+function isPlainlyClaimable(unit: Readonly<Unit>): boolean {
+  const { metadata, spec, status } = unit
+  const isWanted = spec.desiredState !== 'inactive' && metadata.deletionTimestamp === undefined
+  return isWanted && !status?.machineName && !isExclusive(unit) && !isMirror(unit) && !isTemplate(unitNameOf(unit))
+}
+
 async function claim({ uid }: Action, deps: ClaimsDeps): Promise<void> {
-  const { client, machineName, units, exclusive, signal } = deps
+  const { client, machineName, units, state, exclusive, signal } = deps
   const unit = units.get(uid)
   const term = exclusive.term()
   if (unit === undefined) return
   if (isExclusive(unit) && term === undefined && exclusive.refusal(unit) === undefined)
     throw new Error('the lease of this machine has expired')
   const body = claimPatch(unit, machineName, new Date())
+  // Before the request, because its response may be lost.
+  if (!state.copies.has(uid)) state.claimed.set(uid, unit)
   units.learn(await patchStatus(client, unit.metadata.name, body, signal))
   if (isExclusive(unit) && term !== undefined) recordExclusiveClaim(uid, term, deps)
 }
@@ -109,6 +133,7 @@ async function release(action: Action, deps: ClaimsDeps): Promise<void> {
     units.learn(await patchStatus(client, action.name, releasePatch(unit, machineName, new Date()), signal))
   await copies.forget([action.uid])
   state.copies.delete(action.uid)
+  state.claimed.delete(action.uid)
   state.refusals.delete(action.uid)
 }
 

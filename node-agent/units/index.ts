@@ -82,6 +82,12 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   })
   exclusive.onTerm(wake)
   const claims = createClaims({ client, machineName, units, state, copies, exclusive, wake, signal, log })
+  // A claimed unit cannot move until a pass releases it, so nothing is claimed while passes fail.
+  let isDriverUp = false
+  informer.subscribe((key) => {
+    const unit = informer.get(key)
+    if (unit && isOnline && isDriverUp) claims.claimOnArrival(unit)
+  })
   const statusWriter = createStatusWriter({ ...options, units, state, signal })
   const reconciler: ReconcilerDeps = {
     driver,
@@ -95,7 +101,10 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
     epoch,
     exclusive,
     log,
-    onDriver,
+    onDriver: (problem) => {
+      isDriverUp = problem === undefined
+      onDriver(problem)
+    },
     isOnline: () => isOnline,
     sources: sources.of,
     onRound: statusWriter.update,

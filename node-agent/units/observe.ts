@@ -29,9 +29,11 @@ type Observer = Pick<UnitDriver, 'kind' | 'installed' | 'observe' | 'unsupported
 
 /** Rejects with DriverUnavailableError while the manager is unreachable, without discarding state. */
 export async function observe(driver: Observer, state: AgentState, now: ObserveInput): Promise<Observation> {
+  // A claim that completes while the manager is queried is not in `now.units`, and must not be planned again.
+  const busy = [...state.busy]
   if (state.isStale) await readInstalled(driver, state)
   const desired = now.units.map((unit) => desiredUnit(unit, driver, state, now))
-  await readStates(driver, state, desired)
+  await readStates(driver, state, desired, now.nowMs)
   const gates = await now.exclusive.gates(desired.filter(({ exclusive }) => exclusive).map(({ uid }) => uid))
   state.endStarts(now.nowMs)
   forgetFailedStarts(state)
@@ -40,7 +42,7 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
     epoch: now.epoch,
     online: now.online,
     desired,
-    copies: [...state.copies.values()].map((copy) => ({
+    copies: [...state.copies.values(), ...state.claimed.values()].map((copy) => ({
       uid: uidOf(copy),
       name: copy.metadata.name,
       unitName: unitNameOf(copy),
@@ -50,7 +52,7 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
     observed: state.observed,
     gates,
     hasLease: now.exclusive.term() !== undefined,
-    waiting: new Set([...state.busy, ...unitsInBackoff(desired, state, now.nowMs)]),
+    waiting: new Set([...busy, ...state.busy, ...unitsInBackoff(desired, state, now.nowMs)]),
   }
 }
 
@@ -71,13 +73,21 @@ async function readInstalled(driver: Observer, state: AgentState): Promise<void>
     state.installed.set(name, { filesHash: filesHash(file), contentHash: contentHash(file.content) })
 }
 
-async function readStates(driver: Observer, state: AgentState, desired: readonly DesiredUnit[]): Promise<void> {
+async function readStates(
+  driver: Observer,
+  state: AgentState,
+  desired: readonly DesiredUnit[],
+  nowMs: number,
+): Promise<void> {
+  // Querying a unit that is not installed makes systemd search for it. Only an exclusive claim depends on the result.
   const relevant = new Set([
-    ...desired.map(({ unitName }) => unitName),
+    ...desired.filter(({ exclusive }) => exclusive).map(({ unitName }) => unitName),
     ...state.installed.keys(),
     ...[...state.records.values()].map(({ unitName }) => unitName),
   ])
-  const names = [...relevant].filter((name) => state.isStale || state.dirty.has(name) || !state.observed.has(name))
+  const queued = queuedStarts(desired, state, nowMs)
+  const isDue = (name: string) => (state.observed.has(name) ? state.dirty.has(name) : !queued.has(name))
+  const names = [...relevant].filter((name) => state.isStale || isDue(name))
   state.isStale = false
   state.dirty.clear()
   try {
@@ -92,6 +102,25 @@ async function readStates(driver: Observer, state: AgentState, desired: readonly
     throw error
   }
   for (const name of state.observed.keys()) if (!relevant.has(name)) forget(name, state)
+}
+
+/** The manager's time to start one unit on a busy machine. */
+const START_MS = 15
+/** Below START_VISIBLE_WITHIN_MS, so that a start does not time out before it has been observed. */
+const MAX_QUEUED_MS = 200
+
+/**
+ * The names of just started units that are probably still queued behind other starts. systemd answers queries before
+ * it runs jobs, so querying them would delay the starts, and their status reports would delay the remaining claims.
+ */
+function queuedStarts(desired: readonly DesiredUnit[], { justStarted, busy }: AgentState, nowMs: number): Set<string> {
+  const queuedMs = Math.min(MAX_QUEUED_MS, START_MS * (justStarted.size + busy.size - 1))
+  const isQueued = ({ uid, desiredState, deleting, exclusive }: DesiredUnit) =>
+    desiredState === 'launched' &&
+    !deleting &&
+    !exclusive &&
+    nowMs < (justStarted.get(uid) ?? Number.NEGATIVE_INFINITY) + queuedMs
+  return new Set(desired.filter(isQueued).map(({ unitName }) => unitName))
 }
 
 /** Memoizes `readUnit` by object and by the other inputs in `cacheKey`. */

@@ -62,7 +62,7 @@ export interface Observation {
   /** False while objects come from the disk cache. API-managed units are then not claimed, stopped or released. */
   readonly online: boolean
   readonly desired: readonly DesiredUnit[]
-  /** The units that this machine holds according to its disk cache. */
+  /** The units that this machine holds according to its disk cache and its own claims. */
   readonly copies: readonly UnitId[]
   readonly records: ReadonlyMap<string, UnitRecord>
   /** By unit name. */

@@ -7,7 +7,7 @@
  */
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { Waker } from '../waker.ts'
-import { type AgentState, START_VISIBLE_WITHIN_MS } from './agent-state.ts'
+import type { AgentState } from './agent-state.ts'
 import { type ApplyDeps, apply } from './apply.ts'
 import type { BoundUnits } from './bound-units.ts'
 import type { Claims } from './claims.ts'
@@ -43,6 +43,8 @@ interface PassResult {
 
 const RESYNC_MS = 10_000
 const RETRY_MS = 1_000
+/** While a start is not visible yet: its first query may be deferred, and it may time out. */
+const START_POLL_MS = 50
 /** Changes within this window share one pass. */
 const COALESCE_MS = 3
 
@@ -111,6 +113,6 @@ function scheduleNextPass(done: readonly Action[], { state, nowMs }: ReconcilerD
 
 function nextCheckMs(state: AgentState, nowMs: number): number {
   const due = [...state.refusals.values()].map(({ retryAtMs }) => retryAtMs - nowMs).filter((ms) => ms > 0)
-  const starts = state.justStarted.size > 0 ? [START_VISIBLE_WITHIN_MS] : []
+  const starts = state.justStarted.size > 0 ? [START_POLL_MS] : []
   return Math.max(10, Math.min(RESYNC_MS, ...due, ...starts))
 }
