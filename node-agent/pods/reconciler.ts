@@ -105,20 +105,34 @@ const REJECTIONS = ['OutOfpods', 'SysctlForbidden', 'NodePorts']
 export async function reconcile(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
   const { pods, waker, socketPath, onEngine, onPods } = options
   while (!signal.aborted) {
-    if (!pods.areAny()) {
+    if (pods.areAny()) await whilePodsExist(options, signal)
+    else {
       onEngine?.(idleEngineState(socketPath))
       onPods?.([])
       await waker.wait(RESYNC_MS, signal)
-      continue
     }
+  }
+}
+
+/** The relay keeps running while Docker is unavailable, because the containers may too. */
+async function whilePodsExist(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
+  const { pods, servers, socketPath, log } = options
+  const leaving = new AbortController()
+  const leave = () => leaving.abort()
+  signal.addEventListener('abort', leave, { once: true })
+  const relaying = servers && relayApi({ servers, log }, leaving.signal)
+  while (pods.areAny() && !signal.aborted) {
     try {
       await withEngine(await openEngine(socketPath), options, signal)
     } catch (error) {
-      if (signal.aborted) return
+      if (signal.aborted) break
       reportFailure(error, options)
       await sleep(systemClock, ENGINE_RETRY_MS, signal)
     }
   }
+  signal.removeEventListener('abort', leave)
+  leave()
+  await relaying
 }
 
 function reportFailure(error: unknown, { log, onEngine }: ReconcilerOptions): void {
@@ -145,7 +159,6 @@ async function withEngine(engine: Engine, options: ReconcilerOptions, signal: Ab
     runEvictions({ ...options, ...tools, images, pods: pods.list, observed: () => tools.observed }),
     orderShutdown(options.log, leaving.signal),
   ])
-  const relaying = options.servers && relayApi({ servers: options.servers, log: options.log }, leaving.signal)
   try {
     while (pods.areAny() && !signal.aborted) {
       const begunMs = performance.now()
@@ -164,7 +177,7 @@ async function withEngine(engine: Engine, options: ReconcilerOptions, signal: Ab
     leave()
     tools.probes.keepTo(new Set())
     for (const unsubscribe of unsubscribes) unsubscribe?.()
-    await Promise.all([following, relaying, signal.aborted && stopPodsAtShutdown(pods.list(), tools)])
+    await Promise.all([following, signal.aborted && stopPodsAtShutdown(pods.list(), tools)])
   }
 }
 
@@ -187,10 +200,12 @@ async function round(options: ReconcilerOptions, memories: Map<string, PodWorker
   // Read before listing: pods that arrive during this round must not be mistaken for orphans.
   const [areSynced, copied] = [pods.areTold(), pods.copied()]
   const listed = pods.list()
+  tools.observation.number += 1
+  const listing = tools.records.observe(tools.engine, listed)
+  listing.catch(() => undefined) // thrown below, after the checkpoint
   await pods.keep(listed)
   tools.keepContents(listed)
-  tools.observation.number += 1
-  const observed = observedPods(await tools.records.observe(tools.engine, listed))
+  const observed = observedPods(await listing)
   tools.observed = observed
   options.onEngine?.({ isUsed: true, trouble: undefined })
   options.onPods?.([...observed.values()])

@@ -27,17 +27,21 @@ function isAgentService(): boolean {
   return readText('/proc/self/cgroup').includes(`/system.slice/${AGENT_UNIT}\n`)
 }
 
+/** The unit lasts until the machine shuts down. */
+let isOrdered = false
+
 /**
  * Makes systemd stop the agent before Docker, through a transient unit that is ordered between them. `After=docker.service`
  * in the agent's own unit would also make every boot of the agent, and so its units, wait for Docker. Never rejects.
  */
 export async function orderShutdown(log: Logger, signal: AbortSignal): Promise<void> {
-  if (!isAgentService()) return
+  if (isOrdered || !isAgentService()) return
   const options = { timeoutMs: scaledTimeout(SYSTEMCTL_MS), signal }
   const properties = ['After=docker.service docker.socket containerd.service', `Before=${AGENT_UNIT}`]
   const unit = [`--unit=${ORDER_UNIT}`, '--description=Keeps Docker running until Flotilla has stopped its pods']
   try {
-    if ((await run('systemctl', ['is-active', ORDER_UNIT], options)).code === 0) return
+    isOrdered = (await run('systemctl', ['is-active', ORDER_UNIT], options)).code === 0
+    if (isOrdered) return
     const flags = ['--no-block', '--collect', '--remain-after-exit', ...properties.map((one) => `--property=${one}`)]
     await runOrThrow('systemd-run', [...unit, ...flags, 'true'], options)
   } catch (error) {

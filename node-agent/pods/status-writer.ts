@@ -11,7 +11,7 @@ import { type BoundObjects, isStaticUid, uidOf } from '../bound-objects.ts'
 interface StatusWriterOptions {
   readonly client: Pick<ApiClient, 'patch'>
   readonly pods: BoundObjects<Pod>
-  /** Called after a write, and when a retry is due. */
+  /** Called when a retry is due, or a newer status waited for a write. The informer reports a successful write. */
   readonly wake: () => void
   readonly log: Logger
   readonly signal: AbortSignal
@@ -26,7 +26,8 @@ export interface PodStatusWriter {
 const RETRY_MS = 1_000
 
 export function createPodStatusWriter({ client, pods, wake, log, signal }: StatusWriterOptions): PodStatusWriter {
-  const writing = new Map<string, Promise<void>>()
+  const writing = new Map<string, { readonly status: PodStatus; readonly done: Promise<void> }>()
+  const outdated = new Set<string>()
   const send = async (pod: Readonly<Pod>, status: PodStatus): Promise<void> => {
     const { name, namespace = '', resourceVersion } = pod.metadata
     const body = [
@@ -37,6 +38,7 @@ export function createPodStatusWriter({ client, pods, wake, log, signal }: Statu
       pods.learn(await client.patch(Pod, name, { namespace, type: 'json', subresource: 'status', body, signal }))
     } catch (error) {
       if (signal.aborted) return
+      outdated.add(uidOf(pod))
       // After a conflict the informer delivers the newer object, and the next round reports the remaining changes.
       if (isApiError(error, 404, 409, 422)) return void setTimeout(wake, RETRY_MS).unref()
       // The heartbeat reports rejected credentials.
@@ -48,17 +50,19 @@ export function createPodStatusWriter({ client, pods, wake, log, signal }: Statu
     write: (pod, status) => {
       const uid = uidOf(pod)
       const shown = isStaticUid(uid) ? pods.get(uid) : pod
-      if (shown === undefined || signal.aborted || writing.has(uid)) return false
+      const inFlight = writing.get(uid)
+      if (inFlight && !isSameStored(inFlight.status, status)) outdated.add(uid)
+      if (shown === undefined || signal.aborted || inFlight) return false
       if (isSameStored(shown.status ?? {}, status)) return false
       const done = send(shown, status).finally(() => {
         writing.delete(uid)
-        wake()
+        if (outdated.delete(uid)) wake()
       })
-      writing.set(uid, done)
+      writing.set(uid, { status, done })
       return true
     },
     idle: async () => {
-      await Promise.all(writing.values())
+      await Promise.all([...writing.values()].map(({ done }) => done))
     },
   }
 }

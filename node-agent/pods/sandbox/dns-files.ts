@@ -58,13 +58,19 @@ async function writeOnce(pod: Readonly<Pod>, { id, address }: Sandbox, options: 
   const marker = join(options.dataDir, 'agent', 'pods', uidOf(pod), 'dns-sandbox')
   if ((await readIfPresent(marker)) === id) return
   const sandbox = await options.docker.inspect(id)
-  await writeResolvConf(pod, sandbox, options)
+  await Promise.all([
+    writeResolvConf(pod, sandbox, options),
+    writeHosts(pod, sandbox, address),
+    mkdir(dirname(marker), { recursive: true }),
+  ])
+  await writeFile(marker, id)
+}
+
+async function writeHosts(pod: Readonly<Pod>, sandbox: ContainerInspectInfo, address: Sandbox['address']) {
   if (pod.spec.hostNetwork)
     await overwrite(sandbox, sandbox.HostsPath, hostNetworkHosts(pod, await readIfPresent('/etc/hosts')))
   else if (address) await overwrite(sandbox, sandbox.HostsPath, podHosts(pod, address))
   else throw new Error('cannot write /etc/hosts: the pod sandbox has no IP address')
-  await mkdir(dirname(marker), { recursive: true })
-  await writeFile(marker, id)
 }
 
 async function writeResolvConf(

@@ -9,8 +9,8 @@ const test = suite('pods: status writes')
 const signal = new AbortController().signal
 const pods = { learn: () => undefined, get: () => undefined } as never
 const client = { patch: async (_: unknown, name: string) => ({ metadata: { name } }) } as never
-const writer = () =>
-  createPodStatusWriter({ client, pods, wake: () => undefined, log: pino({ level: 'silent' }), signal })
+const writer = (wake = () => {}) =>
+  createPodStatusWriter({ client, pods, wake, log: pino({ level: 'silent' }), signal })
 
 const condition = { type: 'Ready', status: 'True' }
 const stored = { metadata: { name: 'p', uid: 'u' }, status: { phase: 'Running', conditions: [condition] } }
@@ -23,5 +23,18 @@ test('fields that the server omits cause no write', () => {
 test('a new phase is written', () => {
   assert.ok(writer().write(stored as unknown as Pod, { phase: 'Failed', conditions: [condition] } as never))
 })
+
+for (const [name, phase, expected] of [
+  ['a status that changed during a write requests another round', 'Succeeded', 1],
+  ['a write that is still current requests no round', 'Failed', 0],
+] as const)
+  test(name, async () => {
+    let rounds = 0
+    const { write, idle } = writer(() => rounds++)
+    write(stored as unknown as Pod, { phase: 'Failed' })
+    assert.not(write(stored as unknown as Pod, { phase }))
+    await idle()
+    assert.is(rounds, expected)
+  })
 
 test.run()
