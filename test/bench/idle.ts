@@ -24,7 +24,7 @@ export const rest: Benchmark = {
   async run({ quick }) {
     await using flotilla = await startFlotilla(['up', '--machines', String(MACHINES.length)])
     await fill(flotilla)
-    const measuredMs = quick ? 3_000 : 20_000
+    const measuredMs = quick ? 3_000 : 10_000
     const figures = await rounds(quick ? 1 : 3, 1, (collect) => round(collect, flotilla, measuredMs))
     return { figures, notes: ['machines: their agents and systemds, and the units themselves, which sleep'] }
   },

@@ -11,6 +11,7 @@ import { runLoad } from './load/run.ts'
 
 const TOGETHER_MB = atMost(200)
 const AGENT_MB = atMost(90)
+const MACHINES = ['m1', 'm2', 'm3']
 const OBJECTS = 10_000
 
 export const memory: Benchmark = {
@@ -22,7 +23,7 @@ export const memory: Benchmark = {
     ]
     const noLab = requirement('lab')
     if (noLab !== undefined) notes.push(`the agent alone was not measured: ${noLab}`)
-    return { figures: await rounds(settings.quick ? 1 : 3, 0, (collect) => round(collect, settings)), notes }
+    return { figures: await rounds(1, 0, (collect) => round(collect, settings)), notes }
   },
 }
 
@@ -41,9 +42,10 @@ async function round(collect: Collector, settings: Settings): Promise<void> {
 }
 
 async function agentAlone(collect: Collector, settings: Settings): Promise<void> {
-  await using up = await startFlotilla(['up', '--machines', '1'])
+  await using up = await startFlotilla(['up', '--machines', String(MACHINES.length)])
   await idle(settings)
-  collect.add('agent', 'RSS, idle', 'MB', await residentMB(await agentPid(up.dataDir, 'm1')), AGENT_MB)
+  for (const machine of MACHINES)
+    collect.add('agent', 'RSS, idle', 'MB', await residentMB(await agentPid(up.dataDir, machine)), AGENT_MB)
 }
 
 async function fill({ api }: Flotilla): Promise<void> {

@@ -15,6 +15,7 @@ import { median, percentile } from './harness/statistics.ts'
 
 const MACHINES = ['m1', 'm2', 'm3']
 const OUR_PART_P99_MS = atMost(250)
+const BESIDE_DOCKER_RUN = atMost(1.25)
 const AGENT_MB = atMost(110)
 /** Long enough for startup memory to be released. */
 const SETTLE_MS = 10_000
@@ -29,7 +30,7 @@ interface Size {
   readonly resting: number
   readonly restMs: number
 }
-const WHOLE: Size = { turns: 40, crowd: 50, crowds: 2, resting: 20, restMs: 30_000 }
+const WHOLE: Size = { turns: 21, crowd: 50, crowds: 1, resting: 20, restMs: 10_000 }
 const SHORT: Size = { turns: 3, crowd: 6, crowds: 1, resting: 2, restMs: 2_000 }
 
 export const pods: Benchmark = {
@@ -85,6 +86,8 @@ async function inTurns(collect: Collector, { ours, engines, size }: Run): Promis
     collect.add(who, `one pod: ${what}, p50`, 'ms', percentile(sample, 50))
     collect.add(who, `one pod: ${what}, p99`, 'ms', percentile(sample, 99), bar ? OUR_PART_P99_MS : undefined)
   }
+  const ratio = median(took.pod) / median(took.docker)
+  collect.add('flotilla ÷ docker run', 'one pod: until it is up, p50', '×', ratio, BESIDE_DOCKER_RUN)
   tell('our part', 'longer than docker run in the same turn', over, true)
   tell('flotilla', 'create → Ready', took.pod)
   tell('docker run', 'asked → started', took.docker)

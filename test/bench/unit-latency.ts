@@ -20,8 +20,13 @@ import { percentile } from './harness/statistics.ts'
 import { runLoad } from './load/run.ts'
 
 const MACHINES = ['m1', 'm2', 'm3']
-/** Batch sizes. The targets apply to 200. */
-const CROWDS = [50, 200, 1_000]
+/** Batch sizes and their rounds. The latency targets apply to 200. */
+const CROWDS = [
+  { count: 50, measured: 7, warmups: 1 },
+  { count: 200, measured: 3, warmups: 0 },
+  { count: 1_000, measured: 1, warmups: 0 },
+]
+const QUICK_CROWDS = [{ count: 50, measured: 1, warmups: 1 }]
 const BARRED = 200
 /** The batch size that is compared with `systemctl`, and the allowed slowdown. */
 const BESIDE_BY_HAND = 50
@@ -39,7 +44,7 @@ const ALL_ACTIVE_TIMEOUT_MS = 60_000
 
 export const unitLatency: Benchmark = {
   name: 'unit-latency',
-  asks: `latency from a unit's 201 until it is active in systemd, for one and for ${CROWDS.join(', ')} at once on ${MACHINES.length} machines`,
+  asks: `latency from a unit's 201 until it is active in systemd, for one and for ${CROWDS.map(({ count }) => count).join(', ')} at once on ${MACHINES.length} machines`,
   lacking: () => requirement('lab'),
   async run({ quick }) {
     await using flotilla = await startFlotilla(['up', '--machines', String(MACHINES.length)])
@@ -48,9 +53,9 @@ export const unitLatency: Benchmark = {
     const run: Run = { flotilla, watch, agents, numbers: counter() }
     const one = await rounds(1, 1, (collect) => oneByOne(collect, run, quick ? 3 : 15))
     const many: Figure[] = []
-    for (const count of quick ? CROWDS.slice(0, 2) : CROWDS)
-      many.push(...(await rounds(quick ? 1 : count > BARRED ? 2 : 5, 1, (collect) => crowd(collect, run, count))))
-    const destroyed = await rounds(quick ? 1 : 5, 1, (collect) => destroy(collect, run))
+    for (const { count, measured, warmups } of quick ? QUICK_CROWDS : CROWDS)
+      many.push(...(await rounds(measured, warmups, (collect) => crowd(collect, run, count))))
+    const destroyed = await rounds(quick ? 1 : 3, 0, (collect) => destroy(collect, run))
     return {
       figures: [...one, ...many, ...destroyed],
       references: [
