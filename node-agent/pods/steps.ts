@@ -127,7 +127,7 @@ export function startSteps(
     memory.busy.set(name, work)
     const isCurrent = () => memory.busy.get(name) === work
     void executeStep(step, subject, memory, tools, before?.do === 'stop')
-      .catch((error: unknown) => isCurrent() && recordFailure(error, step, subject, memory, tools))
+      .catch((error: unknown) => (isCurrent() ? handleFailure(error, step, subject, memory, tools) : undefined))
       .finally(() => {
         if (isCurrent()) memory.busy.delete(name)
         memory.shownFrom = tools.observation.number + 1
@@ -334,17 +334,22 @@ export async function stopContainer(
   )
 }
 
-/** Records a failed start for the status and backoff. Other failed steps are retried by a later round. */
-function recordFailure(
+const RETRY_MS = 1_000
+
+/** Records a failed start for the status and backoff. Any other failed step stays in flight until its retry is due. */
+async function handleFailure(
   error: unknown,
   step: Step,
   { pod, uid }: Subject,
   memory: PodWorkerState,
   tools: StepTools,
-): void {
+): Promise<void> {
   if (tools.signal.aborted) return
   tools.log.warn({ err: error, uid, step: step.do }, 'step failed')
-  if (error instanceof EngineUnavailableError || (step.do !== 'start' && step.do !== 'make sandbox')) return
+  if (error instanceof EngineUnavailableError || (step.do !== 'start' && step.do !== 'make sandbox')) {
+    await sleep(systemClock, RETRY_MS, tools.signal)
+    return
+  }
   const name = step.do === 'start' ? step.container.name : ''
   const image = step.do === 'start' ? (step.container.image ?? '') : ''
   const startFailure = toStartFailure(error, image, memory.troubles.get(name), Date.now())
