@@ -8,10 +8,10 @@ import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { Secret } from '../../crds/kubernetes/index.ts'
+import { limiter } from '../../lib/controller/limiter.ts'
 import { replaceSynced, syncDirectory } from '../../lib/os/durable-file.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { type ObjectWatcherOptions, valueAt, watchObjectsByName } from '../object-watcher.ts'
-import { limiter } from './limiter.ts'
 import type { Sources } from './render.ts'
 
 interface SecretsOptions extends Omit<ObjectWatcherOptions<typeof Secret>, 'kind' | 'takeIn'> {
