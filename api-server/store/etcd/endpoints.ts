@@ -56,6 +56,9 @@ export class Endpoints {
   /** Endpoints whose last response had a different cluster ID than the first response. */
   readonly #ofOtherCluster = new Set<Endpoint>()
   readonly #elections: ElectionMonitor
+  readonly #onResponse = new Set<() => void>()
+  /** An endpoint has failed, and none has served a request since. */
+  #isFailing = false
   #at = 0
   #clusterId: string | undefined
   #closed = false
@@ -105,13 +108,30 @@ export class Endpoints {
     if (endpoint !== this.current) return
     const others = [...this.#all.slice(this.#at + 1), ...this.#all.slice(0, this.#at)]
     this.#switchTo(others.find((other) => this.#elections.isResponsive(other)) ?? others[0] ?? endpoint, why)
+    this.#isFailing = true
+  }
+
+  /** During an outage, waits until a request succeeds, for at most `timeoutMs`. */
+  async recovered(timeoutMs: number): Promise<void> {
+    if (!this.#isFailing || this.#closed) return
+    await new Promise<void>((resolve) => {
+      const done = () => {
+        clearTimeout(timer)
+        this.#onResponse.delete(done)
+        resolve()
+      }
+      const timer = setTimeout(done, timeoutMs)
+      this.#onResponse.add(done)
+    })
   }
 
   #switchTo(endpoint: Endpoint, why: string): void {
     const [left, at] = [this.current, this.#all.indexOf(endpoint)]
     if (endpoint === left || at < 0) return
     this.#at = at
-    this.#log?.warn({ left: left.url, now: endpoint.url, why }, 'failing over to the next etcd endpoint')
+    // Without a quorum, calls cycle through the endpoints. Only the first failover is logged.
+    if (!this.#isFailing)
+      this.#log?.warn({ left: left.url, now: endpoint.url, why }, 'failing over to the next etcd endpoint')
     for (const listener of this.#onLeft) listener(left)
   }
 
@@ -128,6 +148,8 @@ export class Endpoints {
     this.#ofOtherCluster.delete(endpoint)
     if (id === this.#clusterId) {
       this.#elections.observe(endpoint, response)
+      this.#isFailing = false
+      for (const listener of this.#onResponse) listener()
       return
     }
     this.#ofOtherCluster.add(endpoint)
@@ -177,6 +199,7 @@ export class Endpoints {
 
   close(): void {
     this.#closed = true
+    for (const listener of this.#onResponse) listener()
     for (const endpoint of this.#all) endpoint.close()
   }
 

@@ -9,7 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js'
 import { UnavailableError } from '../store.ts'
 import type { Endpoint } from './endpoint.ts'
-import type { Endpoints } from './endpoints.ts'
+import { abortable, type Endpoints } from './endpoints.ts'
 import { classifyError, toStoreError } from './errors.ts'
 import type { Layout } from './layout.ts'
 import type { EtcdEvent, WatchResponse } from './messages.ts'
@@ -36,6 +36,8 @@ export interface Position {
 }
 
 const RETRY_MS = 100
+/** Each attempt costs a TLS handshake, so during an outage the watch waits this long for another call to succeed. */
+const OUTAGE_RETRY_MS = 1_000
 
 /** Returns when `signal` aborts. Throws `HistoryCompactedError`, or a permanent etcd error. */
 export async function* watchChangesAfter(
@@ -87,13 +89,15 @@ function checkPrevious(events: readonly EtcdEvent[], seen: bigint): void {
 }
 
 async function failOver(endpoints: Endpoints, endpoint: Endpoint, error: unknown, signal: AbortSignal): Promise<void> {
+  const isMoved = error instanceof EndpointChangedError && endpoints.current !== endpoint
   if (!(error instanceof EndpointChangedError)) {
     const failure = error as ServiceError
     if (failure.code === undefined) throw error
     if (classifyError(failure) === 'refused') throw toStoreError(failure)
     endpoints.leave(endpoint, failure.details)
-  } else if (endpoints.current !== endpoint) return
-  await delay(RETRY_MS, undefined, { signal }).catch(() => undefined)
+  }
+  const pause = isMoved ? undefined : delay(RETRY_MS, undefined, { signal })
+  await abortable(Promise.all([pause, endpoints.recovered(OUTAGE_RETRY_MS)]), signal).catch(() => undefined)
 }
 
 /** The current endpoint changed, or this one did not start the watch in time. */
