@@ -3,7 +3,7 @@
  * Kubernetes' expectations: a controller does not create or delete a second object because its cache lags behind the first.
  */
 import type { ApiObject } from '../crds/kind/kind.ts'
-import { keyOf, versionOf } from '../lib/client/informer.ts'
+import { keyOf, stripManagedFields, versionOf } from '../lib/client/informer.ts'
 import type { Clock } from '../lib/time/clock.ts'
 import { scaledTimeout } from '../lib/time/timeouts.ts'
 
@@ -71,7 +71,8 @@ export function createMutationCache<T extends ApiObject>(
     isBehind: (uid) => index.keys(uid).some((key) => written.has(key)),
     learn: (object) => {
       const key = keyOf(object)
-      written.set(key, { object, untilMs: clock.monotonicMs() + scaledTimeout(ttlMs) })
+      // An update that sent managedFields back would have the server parse and compare them.
+      written.set(key, { object: stripManagedFields(object), untilMs: clock.monotonicMs() + scaledTimeout(ttlMs) })
       index.put(key, get(key))
     },
     markDeleted: (object) => {

@@ -22,12 +22,6 @@ export interface ControllersFlags extends LeaseDurationFlag {
   readonly metricsListen?: string
 }
 
-const CONNECTION = {
-  userAgent: 'flotilla-controllers',
-  maxConnections: CONTROLLER_CONNECTIONS,
-  skipManagedFields: true,
-}
-
 export async function controllers(flags: ControllersFlags): Promise<void> {
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
   const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
@@ -36,7 +30,8 @@ export async function controllers(flags: ControllersFlags): Promise<void> {
   const metrics = flags.metricsListen === undefined ? undefined : await listenForMetrics(flags.metricsListen, log)
   const file = join(flags.dataDir, 'controllers', 'servers.json')
   const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
-  const client = connect({ kubeconfig, servers: servers.list, ...CONNECTION })
+  const connection = { userAgent: 'flotilla-controllers', maxConnections: CONTROLLER_CONNECTIONS }
+  const client = connect({ kubeconfig, servers: servers.list, ...connection })
   // Controllers started by `up` use its PID, so that a restarted process resumes the leader lease immediately.
   const identity = `${hostname()}-${process.connected ? process.ppid : process.pid}`
   exitWithParent()
@@ -77,7 +72,8 @@ export async function startControllers(
 ): Promise<{ close(): Promise<void> }> {
   const config = new KubeConfig()
   config.loadFromString(await server.controllersKubeconfig())
-  const client = connect({ kubeconfig: config, ...CONNECTION })
+  const connection = { userAgent: 'flotilla-controllers', maxConnections: CONTROLLER_CONNECTIONS }
+  const client = connect({ kubeconfig: config, ...connection })
   const stop = new AbortController()
   const identity = `${hostname()}-${process.pid}`
   const running = runControllers({ client, identity, leaseDurationMs, log, signal: stop.signal }).catch(

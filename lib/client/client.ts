@@ -10,7 +10,6 @@ import type { ApiObject, Kind, Metadata, ObjectOf } from '../../crds/kind/kind.t
 import { ServiceAccount } from '../../crds/kubernetes/index.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { type Credentials, type CredentialsSource, createCredentials } from './credentials.ts'
-import { parseSkippingManagedFields } from './managed-fields.ts'
 import { createTransport, type Query, type Transport } from './transport.ts'
 import { type WatchOptions, watchOnce } from './watch.ts'
 
@@ -139,8 +138,6 @@ export type ConnectOptions = CredentialsSource & {
   readonly timeoutMs?: number
   /** After an outage of this length, open watches are reconnected. Default 4 000. */
   readonly silenceMs?: number
-  /** Lets responses lack managedFields, which saves parsing them and sending them back in updates. */
-  readonly skipManagedFields?: boolean
 }
 
 const LIST_TIMEOUT_MS = 30_000
@@ -149,8 +146,7 @@ const PATCH_TYPES = { merge: 'application/merge-patch+json', json: 'application/
 /** Reads the kubeconfig, throwing if it is unreadable. Connects on the first call. */
 export function connect(options: ConnectOptions): ApiClient {
   const credentials = createCredentials(options)
-  const json = options.skipManagedFields ? { parse: parseSkippingManagedFields, stringify: JSON.stringify } : JSON
-  const { request } = createTransport(credentials, options.userAgent ?? 'flotilla', { ...options, json })
+  const { request } = createTransport(credentials, options.userAgent ?? 'flotilla', options)
   return {
     metadata: createMetadataClient(request, credentials),
     get: (kind, name, o) => request('GET', objectPath(kind, name, o), { ...o }),

@@ -13,7 +13,6 @@ import type { Runnable } from '../controller/runnable.ts'
 import { type Clock, sleep, systemClock } from '../time/clock.ts'
 import { isApiError } from './api-error.ts'
 import type { ApiReader, List, ListOptions } from './client.ts'
-import { parseSkippingManagedFields } from './managed-fields.ts'
 import { createObjectIndex, type GroupOf, type ObjectIndex } from './object-index.ts'
 import type { WatchEvent, WatchOptions } from './watch.ts'
 
@@ -93,7 +92,7 @@ function sourceOf<K extends Kind>(options: InformerOptions<K>): Source {
   return {
     name: kind.plural,
     list: async (signal) => (await client.list(kind, { ...selection, signal })) as unknown as List<ApiObject>,
-    watch: (watch) => client.watch(kind, { ...selection, ...watch, parse: parseSkippingManagedFields }),
+    watch: (watch) => client.watch(kind, { ...selection, ...watch }),
   }
 }
 
@@ -284,10 +283,11 @@ export function createObjectCache(log: Logger): ObjectCache {
   }
 }
 
-/** Drops managedFields, which no informer needs and which often make up most of an object. */
-function stripManagedFields(object: ApiObject): ApiObject {
-  if (object.metadata.managedFields) delete object.metadata.managedFields
-  return object
+/** Drops managedFields in place. No controller needs them, and they often make up most of an object. */
+export function stripManagedFields<T extends ApiObject>(object: T): T {
+  // `delete` would turn the metadata into a hash table, which is larger and slower.
+  const { managedFields, ...metadata } = object.metadata
+  return managedFields === undefined ? object : Object.assign(object, { metadata })
 }
 
 function isSame(a: ApiObject | undefined, b: ApiObject): boolean {

@@ -26,8 +26,6 @@ export interface WatchOptions {
   readonly onOpen?: () => void
   /** Fails the watch after this long without an event or bookmark. Default: 25 s or one lease, whichever is longer. */
   readonly silenceMs?: number
-  /** Decodes each event. Defaults to JSON.parse. */
-  readonly parse?: (line: string) => unknown
   readonly signal?: AbortSignal
 }
 
@@ -64,7 +62,7 @@ export async function watchOnce(credentials: Credentials, path: string, options:
       silence.refresh()
       for (const line of lines) {
         if (end.signal.aborted) break
-        if (line !== '') options.onEvent(parseWatchEvent(line, options.parse))
+        if (line !== '') options.onEvent(parseWatchEvent(line))
       }
     }
   } catch (error) {
