@@ -7,6 +7,7 @@ const CHECK_EVERY_MS = 2_000
 /** The share of a core above which throughput matters more than memory. */
 const BUSY_SHARE = 0.3
 const GROWTH_PERCENT = 30
+const BUSY_GROWTH_PERCENT = 60
 
 /**
  * Keeps startup from growing the heap permanently. V8 doubles its young generation whenever enough objects survive and
@@ -30,11 +31,11 @@ export function minimizeHeap(): void {
 
 /**
  * On a host with much memory, V8 lets the old generation reach four times its live size before it collects it, which
- * takes many minutes under light load and looks like a leak. This collects sooner, except while the process is busy.
+ * takes many minutes under light load and looks like a leak. This collects sooner, with more room while the process is busy.
  */
 export function limitHeapGarbage(): void {
   let [isBusy, usage] = [false, process.cpuUsage()]
-  const apply = () => setFlagsFromString(`--heap-growing-percent=${isBusy ? 0 : GROWTH_PERCENT}`)
+  const apply = () => setFlagsFromString(`--heap-growing-percent=${isBusy ? BUSY_GROWTH_PERCENT : GROWTH_PERCENT}`)
   apply()
   setInterval(() => {
     const { user, system } = process.cpuUsage(usage)
