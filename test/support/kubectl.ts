@@ -57,6 +57,13 @@ export async function kubectls(): Promise<readonly Kubectl[]> {
   return [kubectlAt(old, '1.20'), ...(recent === undefined ? [] : [kubectlAt(recent, '1.32')])]
 }
 
+/** The newer kubectl on PATH, for suites that need `kubectl 1.32`. Downloads nothing. */
+export function recentKubectl(): Kubectl {
+  const path = newKubectl()
+  if (path === undefined) throw new Error('no kubectl 1.32 or newer is on PATH')
+  return kubectlAt(path, '1.32')
+}
+
 function kubectlAt(path: string, version: Kubectl['version']): Kubectl {
   const homes = new Map<string, string>()
   const homeFor = (kubeconfig: string): string => {

@@ -63,6 +63,8 @@ function bridgeFilters(): boolean {
 
 const command = (name: string) => () => commandPath(name) !== undefined
 
+/** The test image is built from the host's busybox. */
+const DOCKER = ['dockerd', 'busybox']
 const RAUC = ['rauc', 'grub-editenv', 'grub-script-check', 'mksquashfs']
 const GRUB_IN_QEMU = ['qemu-system-x86_64', 'grub-mkimage', 'sfdisk', 'mke2fs', 'mformat', 'mksquashfs']
 
@@ -84,7 +86,10 @@ const PROBES = {
   },
   mmdebstrap: { holds: command('mmdebstrap'), lacking: 'mmdebstrap is not installed' },
   chromium: { holds: command('chromium'), lacking: 'chromium is not installed' },
-  docker: { holds: command('dockerd'), lacking: 'dockerd is not installed' },
+  docker: {
+    holds: () => DOCKER.every((name) => commandPath(name) !== undefined),
+    lacking: `needs ${DOCKER.join(', ')}`,
+  },
   prometheus: { holds: command('prometheus'), lacking: 'prometheus is not installed' },
   'kube-apiserver': { holds: command('kube-apiserver'), lacking: 'kube-apiserver is not installed' },
   etcd: { holds: command('etcd'), lacking: 'etcd is not installed' },

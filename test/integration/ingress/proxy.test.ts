@@ -319,7 +319,7 @@ test('a proxy is stopped even if its master does not answer at first, as after a
   const [socket, moved] = [`${stage.directory}/master.sock`, `${stage.directory}/moved.sock`]
   await until(() => sendCommand(socket, 'show proc'), { what: 'the master answers' })
   renameSync(socket, moved)
-  const dropping = createTcpServer((connection) => connection.destroy()).listen(socket)
+  const dropping = createTcpServer((connection) => connection.resume().end()).listen(socket)
   const dropped = once(dropping.unref(), 'connection')
   await stage.admin.delete(Ingress, 'brief', IN_DEFAULT)
   await dropped

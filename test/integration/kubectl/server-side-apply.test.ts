@@ -1,4 +1,4 @@
-// ci, deadline: 90 s
+// deadline: 90 s
 /**
  * Server-side apply with a real kubectl: conflicts, forced and shared ownership, and migration from client-side apply.
  */
@@ -8,7 +8,7 @@ import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { formatFieldPath, pathsOf } from '../../../api-server/registry/managed-fields/field-set.ts'
 import type { Entry } from '../../../api-server/registry/managed-fields/ownership.ts'
 import { type BoundKubectl, bindKubectl } from '../../support/expect-kubectl.ts'
-import { type KubectlResult, kubectls } from '../../support/kubectl.ts'
+import { type KubectlResult, recentKubectl } from '../../support/kubectl.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
@@ -26,8 +26,7 @@ test.before(async () => {
     store: 'embedded',
     log: pino({ level: process.env.TEST_LOG ?? 'silent' }),
   })
-  const recent = (await kubectls()).find(({ version }) => version === '1.32')
-  if (recent === undefined) throw new Error('the kubectl that was there is gone')
+  const recent = recentKubectl()
   kubectl = bindKubectl(recent, () => server.kubeconfigPath)
   ends = (input, ...args) => recent.run(args, { kubeconfig: server.kubeconfigPath, input })
 })
