@@ -1,4 +1,3 @@
-// ci
 /** Every endpoint enforces client certificate expiry, including on open streams and resumed TLS sessions. */
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'

@@ -1,4 +1,4 @@
-// ci, deadline: 90 s
+// deadline: 90 s
 /** Encryption of Secrets at rest, end to end: data on disk and in etcd, rotation under load, backups and upgrades. */
 import { copyFileSync, mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,4 +1,3 @@
-// ci
 /** Process driver guarantees beyond the shared suite: killing the agent neither duplicates nor loses a service. */
 
 import { appendFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'

@@ -1,4 +1,3 @@
-// ci
 import { join } from 'node:path'
 import pino from 'pino'
 import type { UnitDriver } from '../../../node-agent/units/driver.ts'

@@ -1,4 +1,4 @@
-// ci, deadline: 60 s
+// deadline: 60 s
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../../crds/group.ts'

@@ -1,4 +1,3 @@
-// ci
 /** Slow clients: every method of holding an idle connection times out. */
 import { connect as connectTcp, type Socket } from 'node:net'
 import { type ConnectionOptions, connect as connectTls } from 'node:tls'

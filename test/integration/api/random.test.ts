@@ -1,4 +1,3 @@
-// ci
 /** Thousands of random requests, with a fixed seed so that failures are reproducible. */
 import * as fc from 'fast-check'
 import { suite } from 'uvu'

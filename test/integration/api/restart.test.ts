@@ -1,4 +1,3 @@
-// ci
 /** Resource versions, watches and every acknowledged write survive a server restart. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -1,4 +1,3 @@
-// ci
 /**
  * Large, deeply nested or pathological requests must not delay other clients for long. Client and server share this
  * process, so the measurement includes the client's work.

@@ -1,4 +1,3 @@
-// ci
 /** A followed log survives kills of the server and the agent. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'

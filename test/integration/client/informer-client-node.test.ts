@@ -1,4 +1,4 @@
-// ci, deadline: 60 s
+// deadline: 60 s
 /**
  * Runs client-node's informer and ours against a server that is stopped, killed and disconnected. Both must report
  * exactly the acknowledged writes. client-node's stops at every error except 410, so the test restarts it as its

@@ -1,4 +1,4 @@
-// ci, deadline: 60 s
+// deadline: 60 s
 /** Informer edge cases: a 410 response, a disconnect for being slow, and a list of 10,000 objects. */
 
 import pino from 'pino'

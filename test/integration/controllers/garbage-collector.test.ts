@@ -1,4 +1,4 @@
-// ci, deadline: 90 s
+// deadline: 90 s
 /** Garbage collection of dependents, budgets and namespaces, with kubectl against a separate server process. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'

@@ -1,4 +1,3 @@
-// ci
 /** Sends the same user and role requests to the API and to the real etcd, in lockstep. */
 import * as assert from 'uvu/assert'
 import { difference } from '../../support/etcd-v2/difference.ts'

@@ -1,4 +1,3 @@
-// ci
 import * as assert from 'uvu/assert'
 import { difference } from '../../support/etcd-v2/difference.ts'
 import { type Pair, PairConnection, startPair } from '../../support/etcd-v2/pair.ts'

@@ -1,4 +1,3 @@
-// ci
 /** Subnets and their keys, through kubectl and etcdctl and across kill -9. */
 import * as assert from 'uvu/assert'
 import { etcdV2Client } from '../../support/etcd-v2/json-client.ts'

@@ -1,4 +1,3 @@
-// ci
 /** Replays the requests of each fleetctl command against a server, the controllers and an agent. */
 import { createHash } from 'node:crypto'
 import * as assert from 'uvu/assert'

@@ -1,4 +1,3 @@
-// ci
 /** History with two API servers on one etcd. */
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-// ci, deadline: 90 s
+// deadline: 90 s
 /** Custom resources with each kubectl version, each in its own API group. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'

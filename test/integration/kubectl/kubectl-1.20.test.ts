@@ -1,4 +1,4 @@
-// ci, deadline: 240 s
+// deadline: 240 s
 /** If a newer kubectl is present, 1.20 runs only the version-specific scenes. test/faults runs the whole script. */
 import { kubectls } from '../../support/kubectl.ts'
 import { runKubectlScript } from './script.ts'

@@ -1,4 +1,3 @@
-// ci
 import { startEtcd } from '../../support/etcd.ts'
 import { lockSuite } from './client-suite.ts'
 

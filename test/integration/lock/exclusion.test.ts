@@ -1,4 +1,3 @@
-// ci
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type EtcdMember, startEtcd } from '../../support/etcd.ts'

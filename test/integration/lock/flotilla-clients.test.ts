@@ -1,4 +1,3 @@
-// ci
 import { startProduct } from '../../support/product.ts'
 import { lockSuite } from './client-suite.ts'
 

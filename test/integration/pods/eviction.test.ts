@@ -1,4 +1,4 @@
-// ci, deadline: 240 s
+// deadline: 240 s
 /** Eviction on a real Docker whose disk is a small tmpfs. The agent checks every 10 s, so this takes about a minute. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'

@@ -1,4 +1,4 @@
-// ci, deadline: 180 s
+// deadline: 180 s
 /** The menu of `flotilla update init` in real GRUB. */
 import * as assert from 'uvu/assert'
 import { environmentBlock, KERNEL_ARGS_FILE, kernelArgsFile } from '../../../bin/cli/update/host/grub-menu.ts'

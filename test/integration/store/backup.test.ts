@@ -1,4 +1,4 @@
-// ci, deadline: 90 s
+// deadline: 90 s
 /** `flotilla backup` and `flotilla restore` as real processes, including kills and errors. */
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { request } from 'node:https'

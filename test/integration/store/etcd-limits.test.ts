@@ -1,4 +1,3 @@
-// ci
 /** Limits, compaction and sharing of a single etcd, over TLS with client certificates. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'

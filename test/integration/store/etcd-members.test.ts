@@ -1,4 +1,3 @@
-// ci
 /** Writes and watches while etcd members are killed, frozen or lose their quorum. */
 import * as assert from 'uvu/assert'
 import { type EtcdOptions, type EtcdStore, openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'

@@ -1,4 +1,3 @@
-// ci
 /** Two API servers, as processes of their own, over one etcd. */
 import * as assert from 'uvu/assert'
 import { ConfigMap } from '../../../crds/index.ts'

@@ -1,4 +1,3 @@
-// ci
 /** The store contract suite, run against a real etcd. */
 import { type EtcdOptions, openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
 import type { Store } from '../../../api-server/store/store.ts'

@@ -1,4 +1,3 @@
-// ci
 /** SIGKILL under load, again and again, on one and the same store. Long form: test/faults/store-kill.test.ts. */
 import { suite } from 'uvu'
 import { fill, reopenMs } from '../../suites/store-kills/many-keys.ts'
