@@ -23,9 +23,11 @@ const require = flotillaCreateRequire(import.meta.url);`
 /** Optional dependencies that are not installed: dbus-next's X11 client, and a native helper of lmdb's encoder. */
 const EXTERNAL = ['x11', 'msgpackr-extract']
 
-const DBUS_EXPORTS = `export { MessageType } from './lib/constants.js'
-export { Message } from './lib/message-type.js'
-export { Variant } from './lib/variant.js'`
+const DBUS_EXPORTS = [
+  `export { MessageType } from './lib/constants.js'`,
+  `export { Message } from './lib/message-type.js'`,
+  `export { Variant } from './lib/variant.js'`,
+].join('\n')
 
 /**
  * Replacements for modules that would load unused code into every daemon. Importing a name that a replaced index omits
