@@ -3,6 +3,7 @@
  * agent restarts. Without a systemd service for that process, the agent serves DNS itself.
  */
 
+import { isDeepStrictEqual } from 'node:util'
 import { run } from '../../lib/os/command.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { lastKnown } from '../last-known.ts'
@@ -24,7 +25,7 @@ export interface DnsManagerOptions extends DnsServerOptions {
 }
 
 export interface DnsManager {
-  /** Resolves once the records are on disk. */
+  /** Resolves once the records are on disk. They are rebuilt only if `objects` or the machines are new. */
   keep(objects: Objects): Promise<void>
   /** Call after the signal has fired. `isForGood` means that the pod network was removed. */
   end(isForGood: boolean): Promise<void>
@@ -38,10 +39,16 @@ export function createDnsManager(options: DnsManagerOptions, signal: AbortSignal
     if (!(options.hasNamesService && (await startService()))) await serveDns(options, signal)
   }
   let resolving: Promise<void> | undefined
+  let written: { readonly objects: Objects; readonly machines: ReadonlyMap<string, string> } | undefined
   return {
     keep: async (objects) => {
       resolving ??= resolve().catch((error: unknown) => log.error({ err: error }, 'failed to start the DNS server'))
-      await kept.keep([...buildDnsRecords({ ...objects, machines: network.machines() })], true)
+      const machines = network.machines()
+      if (written?.objects !== objects || !isDeepStrictEqual(written.machines, machines)) {
+        written = undefined
+        await kept.keep([...buildDnsRecords({ ...objects, machines })], true)
+        written = { objects, machines }
+      }
       await ensureDnsAddress()
       onState?.(await stateFile.read())
     },

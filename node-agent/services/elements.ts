@@ -7,16 +7,15 @@ import type { Frontend } from './frontends.ts'
 /** Memoization only: a group is determined by its frontend and the previous elements. */
 const groupCache = new WeakMap<Frontend, Group>()
 
-/** `before` holds the table's current elements. */
-export function buildElements(fronts: readonly Frontend[], before: Elements): Elements {
+/** `fronts` is keyed by `frontendKey`. `before` holds the table's current elements. */
+export function buildElements(fronts: ReadonlyMap<string, Frontend>, before: Elements): Elements {
   const elements = new Map<string, Group>()
   const self = new Map<string, string>()
-  for (const front of fronts) {
-    const key = `${front.address} . ${front.protocol} . ${front.port}`
+  for (const [key, front] of fronts) {
     const last = before.get(key)
     const known = groupCache.get(front)
     const group = known !== undefined && known === last ? known : groupOf(key, front, last)
-    groupCache.set(front, group)
+    if (group !== known) groupCache.set(front, group)
     elements.set(key, group)
     for (const address of front.containers) self.set(`${SELF} ${address} . ${address}`, '')
   }

@@ -1,8 +1,9 @@
 /** Derives the backends of a Service from its EndpointSlices, as reached from this machine. Pure. */
 
-import type { EndpointSlice } from '../../crds/kubernetes/index.ts'
+import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import { contains, type Ipv4Range, parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import { SERVICE_RANGE } from '../../crds/subnet/service-range.ts'
+import { keyOf } from '../../lib/client/informer.ts'
 import { SERVICE_NAME_LABEL } from '../../lib/fleet/well-known-keys.ts'
 
 export type Protocol = 'tcp' | 'udp'
@@ -32,7 +33,7 @@ export interface LocalUnit extends Port {
 /** The local address that listens on a port: 0.0.0.0 for all, undefined for none. */
 export type ListensAt = (protocol: Protocol, port: number) => string | undefined
 
-/** The machine's network facts. Results are memoized by the identity of this object. */
+/** The machine's network facts. */
 export interface MachineContext {
   readonly machineName: string
   /** The machine's pod range. */
@@ -81,12 +82,30 @@ export function portOf(protocol: string | undefined, port: number | undefined): 
   return protocol === 'UDP' ? { protocol: 'udp', port } : undefined
 }
 
+/** A Service and its EndpointSlices. Either may exist without the other. */
+export interface ServiceState {
+  /** `namespace/name`. */
+  readonly key: string
+  readonly service: Readonly<Service> | undefined
+  readonly slices: readonly Slice[]
+}
+
+export function serviceKeyOf({ metadata: { namespace, labels } }: Slice): string {
+  return `${namespace}/${labels?.[SERVICE_NAME_LABEL]}`
+}
+
+export function statesOf(services: readonly Readonly<Service>[], slices: readonly Slice[]): ServiceState[] {
+  const byKey = new Map(services.map((service) => [keyOf(service), service]))
+  const slicesOf = slicesByService(slices)
+  const keys = new Set([...byKey.keys(), ...slicesOf.keys()])
+  return [...keys].map((key) => ({ key, service: byKey.get(key), slices: slicesOf.get(key) ?? [] }))
+}
+
 /** By `namespace/name` of the Service. */
 export function slicesByService(slices: readonly Slice[]): ReadonlyMap<string, readonly Slice[]> {
   const found = new Map<string, Slice[]>()
   for (const slice of slices) {
-    const { namespace, labels } = slice.metadata
-    const key = `${namespace}/${labels?.[SERVICE_NAME_LABEL]}`
+    const key = serviceKeyOf(slice)
     const others = found.get(key)
     if (others) others.push(slice)
     else found.set(key, [slice])
@@ -159,8 +178,12 @@ export function unitsOf(
 
 export const portKey = ({ protocol, port }: Port): string => `${protocol} ${port}`
 
+export function hasEndpointAt({ endpoints }: Slice, address: string): boolean {
+  return endpoints.some(({ addresses: [first] }) => first === address)
+}
+
 /** The ports that slices list at an address. */
 function portsAt(slices: readonly Slice[], at: string): Port[] {
-  const named = slices.filter(({ endpoints }) => endpoints.some(({ addresses: [first] }) => first === at))
+  const named = slices.filter((slice) => hasEndpointAt(slice, at))
   return named.flatMap(({ ports = [] }) => ports.flatMap(({ protocol, port }) => portOf(protocol, port) ?? []))
 }

@@ -1,7 +1,6 @@
 /** Computes the Service frontends of this machine and their endpoints. Pure. */
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import { contains, parseAddress } from '../../crds/subnet/ipv4-range.ts'
-import { isServerSlice } from '../../crds/subnet/server-slices.ts'
 import { RESERVED, SERVICE_RANGE } from '../../crds/subnet/service-range.ts'
 import {
   ANY_ADDRESS,
@@ -16,7 +15,6 @@ import {
   type Port,
   portKey,
   portOf,
-  slicesByService,
 } from './endpoints.ts'
 
 export interface Frontend extends Port {
@@ -37,77 +35,28 @@ type Slice = Readonly<EndpointSlice>
 type Spec = Readonly<Service['spec']>
 type ServicePort = NonNullable<Spec['ports']>[number]
 
-/** If Services conflict on an address, protocol and port, the oldest wins. */
-export function buildFrontends(
-  services: readonly Readonly<Service>[],
-  slices: readonly Slice[],
-  place: MachineContext,
-  listensAt: ListensAt,
-): readonly Frontend[] {
-  const slicesOf = slicesByService(slices)
-  const ofServers = slices.filter(({ metadata }) => isServerSlice(metadata))
-  const servers = backendsOf(ofServers, 'https', 'tcp', place).map(({ endpoint }) => endpoint)
-  const fronts = new Map<string, Frontend>()
-  const add = (front: Frontend): void => {
-    const endpoint = endpointAt(front.address, front.port)
-    const key = `${front.protocol} ${endpoint}`
-    // A Service must never intercept a machine's traffic to its API servers.
-    if (!fronts.has(key) && !servers.includes(endpoint)) fronts.set(key, front)
-  }
-  for (const front of cachedUnitFrontends(place)) add(front)
-  for (const service of services.toSorted(byAge)) {
-    const own = slicesOf.get(`${service.metadata.namespace}/${service.metadata.name}`) ?? []
-    for (const front of serviceFrontends(service, own, place))
-      if (!capturesPort(front, service.metadata.namespace, place, listensAt)) add(front)
-  }
-  return [...fronts.values()]
+/** The key of the frontend's nftables elements. */
+export function frontendKey({ address, protocol, port }: Frontend): string {
+  return `${address} . ${protocol} . ${port}`
 }
 
-function byAge({ metadata: one }: Readonly<Service>, { metadata: other }: Readonly<Service>): number {
-  const fields = ['creationTimestamp', 'name', 'namespace'] as const
-  const field = fields.find((each) => one[each] !== other[each])
-  return field === undefined || String(one[field]) < String(other[field]) ? -1 : 1
-}
-
-interface CachedFrontends {
-  readonly slices: readonly Slice[]
-  readonly place: MachineContext
-  readonly fronts: readonly Frontend[]
-}
-
-/** Memoization only: most rounds change one Service out of many. */
-const frontendCache = new WeakMap<Readonly<Service>, CachedFrontends>()
-
-function serviceFrontends(
+/** The frontends that the Service wants. Other Services and the machine's processes may take precedence. */
+export function serviceFrontends(
   service: Readonly<Service>,
   slices: readonly Slice[],
   place: MachineContext,
-): readonly Frontend[] {
-  const last = frontendCache.get(service)
-  const isSame = last?.slices.length === slices.length && slices.every((slice, at) => slice === last.slices[at])
-  if (isSame && last.place === place) return last.fronts
+): Frontend[] {
   const { spec } = service
-  const fronts = (spec.ports ?? []).flatMap((each) => {
+  return (spec.ports ?? []).flatMap((each) => {
     const port = portOf(each.protocol, each.port)
     if (port === undefined) return []
     const backends = backendsOf(slices, each.name ?? '', port.protocol, place)
     return [...clusterIpFrontend(spec, port, backends), ...externalFrontends(spec, each, port, backends, place)]
   })
-  frontendCache.set(service, { slices, place, fronts })
-  return fronts
-}
-
-/** Memoized, so that the frontends keep their identity. */
-const own = new WeakMap<MachineContext, readonly Frontend[]>()
-
-function cachedUnitFrontends(place: MachineContext): readonly Frontend[] {
-  const fronts = own.get(place) ?? unitFrontends(place)
-  own.set(place, fronts)
-  return fronts
 }
 
 /** Translates the gateway address to local units. A unit that listens on that address needs no frontend. */
-function unitFrontends({ units, gateway }: MachineContext): Frontend[] {
+export function unitFrontends({ units, gateway }: MachineContext): Frontend[] {
   return units
     .filter(({ port, endpoint }) => endpoint !== endpointAt(gateway, port))
     .map(({ endpoint, ...port }) => ({
@@ -123,7 +72,7 @@ function unitFrontends({ units, gateway }: MachineContext): Frontend[] {
  * A port on which a process of the machine listens stays with that process. The exception is the declared port of a Unit, for
  * a Service that leads to this Unit and is in the Units' namespace.
  */
-function capturesPort(
+export function capturesPort(
   front: Frontend,
   namespace: string | undefined,
   place: MachineContext,

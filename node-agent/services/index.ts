@@ -4,7 +4,6 @@
  */
 import { EventEmitter, once } from 'node:events'
 import { networkInterfaces } from 'node:os'
-import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
@@ -27,8 +26,8 @@ import { createWarnOnce, type WarnOnce } from '../warn-once.ts'
 import { createBridge } from './bridge.ts'
 import { createConnections } from './connections.ts'
 import { buildElements } from './elements.ts'
-import { isLoopback, type ListensAt, type MachineContext, unitsOf } from './endpoints.ts'
-import { buildFrontends } from './frontends.ts'
+import { isLoopback } from './endpoints.ts'
+import { createFrontendIndex, type MachineFacts } from './frontend-index.ts'
 import { followServices, type KnownServices, type Objects } from './known-services.ts'
 import { createListeners } from './listeners.ts'
 
@@ -105,11 +104,9 @@ async function serve(options: RunOptions, waker: Waker, signal: AbortSignal): Pr
   await known.ready
   for (let own = options.network.own(); own && !signal.aborted; own = options.network.own()) {
     let afterMs = failures.nextMs()
-    const naming = names
-      .keep(known.objects())
-      .catch((error: unknown) => warnOnce('failed to update DNS records', error))
+    const naming = names.keep(known.forDns()).catch((error: unknown) => warnOnce('failed to update DNS records', error))
     try {
-      afterMs = await proxier.apply(known.objects(), own)
+      afterMs = await proxier.apply(known, own)
       failures.reset()
     } catch (error) {
       warnOnce('failed to update Service rules', error)
@@ -136,16 +133,15 @@ function createProxier({ client, machineName, network }: ServicesOptions, warnOn
     ),
   )
   let former: Objects['slices'] = []
-  let place: MachineContext | undefined
+  const updateFrontends = createFrontendIndex()
   let [listensAt, checkedAtMs, isAwaited] = [createListeners(), systemClock.monotonicMs(), false]
   /** Resolves with the delay until the next round. */
-  const apply = async (objects: Objects, own: OwnRange): Promise<number> => {
-    const { services, slices } = objects
+  const apply = async (known: KnownServices, own: OwnRange): Promise<number> => {
+    const { slices, unitPorts = [] } = known.objects()
     const nowMs = systemClock.monotonicMs()
     if (isAwaited || nowMs - checkedAtMs > LISTENERS_MS) [listensAt, checkedAtMs] = [createListeners(), nowMs]
-    const next = buildMachineContext(machineName, own, network, objects, listensAt)
-    if (place === undefined || !isDeepStrictEqual(place, next)) place = next
-    const fronts = buildFrontends(services, slices, place, listensAt)
+    const machine = describeMachine(machineName, own, network)
+    const { place, fronts } = updateFrontends(known.takeChanges(), { machine, unitPorts, listensAt })
     let before: Elements = new Map()
     const after = await network.table.keepElements((there) => {
       before = there
@@ -172,13 +168,11 @@ function createProxier({ client, machineName, network }: ServicesOptions, warnOn
   return { apply, idle: connections.idle }
 }
 
-function buildMachineContext(
+function describeMachine(
   machineName: string,
   own: OwnRange,
   network: ServicesOptions['network'],
-  { slices, unitPorts = [] }: Objects,
-  listensAt: ListensAt,
-): MachineContext {
+): MachineFacts['machine'] {
   const range = parseRange(own.range)
   if (range === undefined) throw new Error(`${own.range} is not an address range`)
   const { outside: addresses, all } = localAddresses()
@@ -186,8 +180,7 @@ function buildMachineContext(
     ranges: network.ranges(),
     addresses: new Set([...network.machines().values(), ...all].filter((address) => !addresses.includes(address))),
   }
-  const machine = { machineName, range, gateway: own.gateway, addresses, fleet }
-  return { ...machine, units: unitsOf(slices, unitPorts, machine, listensAt) }
+  return { machineName, range, gateway: own.gateway, addresses, fleet }
 }
 
 /** `outside` holds the addresses of external interfaces. Containers on Docker's bridges can reach those anyway. */

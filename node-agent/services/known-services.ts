@@ -8,7 +8,7 @@ import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { lastKnown } from '../last-known.ts'
-import { type Port, portKey, portOf } from './endpoints.ts'
+import { type Port, portKey, portOf, type ServiceState, serviceKeyOf, statesOf } from './endpoints.ts'
 
 export interface Objects {
   readonly services: readonly Readonly<Service>[]
@@ -21,6 +21,10 @@ export interface KnownServices {
   /** Resolves when the informers have synced, the checkpoint is in use, or `signal` fires. */
   readonly ready: Promise<void>
   objects(): Objects
+  /** The Services that changed, or whose slices did, since the last call. The first call returns all. */
+  takeChanges(): readonly ServiceState[]
+  /** Like `objects`, but keeps its identity until a change affects DNS records. */
+  forDns(): Objects
   /** Writes the checkpoint for a boot without a server. Throttled unless `isLast`. */
   keep(isLast?: boolean): Promise<void>
   /** Deletes the checkpoint when the pod network is removed. */
@@ -49,8 +53,24 @@ export function followServices(options: KnownServicesOptions, signal: AbortSigna
     changes += 1
     if (isSynced) options.onChange()
   }
-  const services = createInformer({ client, kind: Service, onChange, log })
-  const slices = createInformer({ client, kind: EndpointSlice, onChange, log })
+  const services = createInformer({ client, kind: Service, log })
+  const slices = createInformer({ client, kind: EndpointSlice, log })
+  const changed = new Set<string>()
+  let unseenCopy: readonly ServiceState[] = []
+  let forDns: Objects | undefined
+  services.subscribe((key) => {
+    changed.add(key)
+    forDns = undefined
+    onChange()
+  })
+  slices.subscribe((name, previous) => {
+    for (const key of [previous, slices.get(name)].flatMap((slice) => (slice ? serviceKeyOf(slice) : []))) {
+      changed.add(key)
+      // Only the endpoints of headless Services have records.
+      if (services.get(key)?.spec.clusterIP === 'None') forDns = undefined
+    }
+    onChange()
+  })
   const units = followUnitPorts(options, onChange)
   const informers = [services, slices, units.informer]
   const ended = Promise.all(informers.map((informer) => informer.start(signal)))
@@ -61,6 +81,9 @@ export function followServices(options: KnownServicesOptions, signal: AbortSigna
   const start = async (): Promise<void> => {
     const found = await copy.read()
     if (found) copied = found
+    unseenCopy = statesOf(copied.services, copied.slices)
+    // The informers may no longer have them.
+    for (const { key } of unseenCopy) changed.add(key)
     await Promise.race([synced, found ? sleep(systemClock, serverWaitMs, signal) : ended])
   }
   const objects = () =>
@@ -69,6 +92,18 @@ export function followServices(options: KnownServicesOptions, signal: AbortSigna
     ready: start(),
     ended,
     objects,
+    takeChanges: () => {
+      const ofCopy = unseenCopy
+      unseenCopy = []
+      if (!isSynced) return ofCopy
+      const keys = [...changed]
+      changed.clear()
+      return keys.map((key) => ({ key, service: services.get(key), slices: slices.inGroup(serviceKeyOf, key) }))
+    },
+    forDns: () => {
+      if (isSynced) forDns ??= objects()
+      return forDns ?? copied
+    },
     keep: async (isLast) => {
       const now = changes
       if (now !== keptChanges && isSynced && (await copy.keep(objects(), isLast))) keptChanges = now

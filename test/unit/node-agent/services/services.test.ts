@@ -1,4 +1,6 @@
 /** The frontends, nftables elements and stale connections of Services on one machine. */
+import { deepStrictEqual } from 'node:assert'
+import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EndpointSlice, Service } from '../../../../crds/kubernetes/index.ts'
@@ -7,8 +9,9 @@ import { diffElements, type Elements, formatChanges, readListing } from '../../.
 import { TABLE } from '../../../../node-agent/network/rules.ts'
 import { changedEndpoints, parseConntrack, staleFlows } from '../../../../node-agent/services/connections.ts'
 import { buildElements } from '../../../../node-agent/services/elements.ts'
-import { type ListensAt, unitsOf } from '../../../../node-agent/services/endpoints.ts'
-import { buildFrontends, type Frontend } from '../../../../node-agent/services/frontends.ts'
+import { type ListensAt, type ServiceState, statesOf } from '../../../../node-agent/services/endpoints.ts'
+import { createFrontendIndex } from '../../../../node-agent/services/frontend-index.ts'
+import { type Frontend, frontendKey } from '../../../../node-agent/services/frontends.ts'
 
 const test = suite('Services on a machine')
 
@@ -30,6 +33,7 @@ const MACHINE = {
 }
 const DECLARED = [7001, 7003].map((port) => ({ protocol: 'tcp' as const, port }))
 const listensAt: ListensAt = (protocol, port) => LISTENS[`${protocol} ${port}`]
+const FACTS = { machine: MACHINE, unitPorts: DECLARED, listensAt }
 const [NEAR, FAR] = ['10.244.1.2', '10.244.2.2']
 
 function service(name: string, spec: Spec, at = 1): Service {
@@ -58,9 +62,8 @@ function shown(services: readonly Service[], slices: readonly EndpointSlice[]): 
     const others = inside ? ` | ${inside.join(' ')}` : ''
     return `${at} ${isMasqueraded ? '~>' : '->'} ${endpoints.join(' ')}${others}`.replaceAll(' . ', ':')
   }
-  const place = { ...MACHINE, units: unitsOf(slices, DECLARED, MACHINE, listensAt) }
-  const fronts = buildFrontends(services, slices, place, listensAt)
-  return fronts.map(text)
+  const { fronts } = createFrontendIndex()(statesOf(services, slices), FACTS)
+  return [...fronts.values()].map(text)
 }
 
 const CLUSTER = '10.96.1.1'
@@ -244,7 +247,7 @@ const front = (endpoints: readonly string[], more: Partial<Frontend> = {}): Fron
 })
 const NONE: Elements = new Map()
 const elements = (endpoints: readonly string[], before = NONE, more: Partial<Frontend> = {}) =>
-  buildElements([front(endpoints, more)], before)
+  buildElements(new Map([front(endpoints, more)].map((each) => [frontendKey(each), each])), before)
 const flat = (all: Elements) => [...all.values()].flatMap((group) => [...group])
 
 test('removing an endpoint moves only the last one', () => {
@@ -310,6 +313,59 @@ test('UDP flows without a current endpoint are stale', () => {
   assert.equal(left([NEAR, FAR], [FAR]), [`${NEAR} . 53`])
   assert.equal(left([NEAR], []), [`${NEAR} . 53`])
   assert.equal(left([NEAR, FAR], [NEAR, FAR]), [])
+})
+
+test("an endpoint change reads no other Service and keeps that one's frontends", () => {
+  let reads = 0
+  const counted = <T extends object>(object: T): T =>
+    new Proxy(object, {
+      get: (target, field) => {
+        reads++
+        return Reflect.get(target, field)
+      },
+    })
+  const web = service('web', { clusterIP: CLUSTER, ports })
+  const other = counted(service('other', { clusterIP: '10.96.1.2', ports }))
+  const update = createFrontendIndex()
+  const before = new Map(update(statesOf([web, other], [counted(slice('other', [FAR]))]), FACTS).fronts)
+  reads = 0
+  const { fronts } = update(statesOf([web], [slice('web', [NEAR])]), FACTS)
+  assert.is(reads, 0)
+  assert.equal(
+    [...fronts].flatMap(([key, each]) => (each === before.get(key) ? [] : each.endpoints)),
+    [`${NEAR} . 8080`],
+  )
+})
+
+test('updated frontends equal those that are computed from scratch', () => {
+  const step = fc.record({
+    name: fc.constantFrom('a', 'b', 'c', 'kubernetes'),
+    age: fc.option(fc.integer({ min: 1, max: 3 })),
+    clusterIP: fc.constantFrom(CLUSTER, '10.96.1.2'),
+    port: fc.constantFrom(80, 7001),
+    externalIPs: fc.subarray(['192.0.2.1', '198.51.100.1']),
+    endpoints: fc.subarray([NEAR, FAR, MACHINE.gateway, '198.51.100.1']),
+    listener: fc.constantFrom(listensAt, () => '0.0.0.0'),
+  })
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 12 }), (steps) => {
+      const update = createFrontendIndex()
+      const states = new Map<string, ServiceState>()
+      for (const { name, age, port, endpoints, listener, ...spec } of steps) {
+        const state = {
+          key: `default/${name}`,
+          service:
+            age === null
+              ? undefined
+              : service(name, { ...spec, ports: [{ name: 'https', port, protocol: 'TCP' }] }, age),
+          slices: endpoints.length === 0 ? [] : [slice(name, endpoints, { name: 'https', port })],
+        }
+        states.set(state.key, state)
+        const facts = { ...FACTS, listensAt: listener }
+        deepStrictEqual(update([state], facts), createFrontendIndex()([...states.values()], facts))
+      }
+    }),
+  )
 })
 
 test.run()
