@@ -55,20 +55,26 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
   let last: PolicySnapshot | undefined
   let kept: PolicySnapshot | undefined
   let [isSynced, isUrgent] = [false, false]
+  let listed: PolicySnapshot['policies'] | undefined
+  /** Keeps its identity until a policy changes, so that it is indexed only once. */
+  const list = (): PolicySnapshot['policies'] => {
+    listed ??= policies.list()
+    return listed
+  }
   const policies = createInformer({
     client,
     kind: NetworkPolicy,
     log,
     onChange: () => {
       isUrgent = true
+      listed = undefined
       workloads.invalidate()
       onChange()
     },
   })
   const workloads = createWorkloadCache(options)
   const ended = policies.start(signal).then(workloads.stop)
-  const caughtUp = async () =>
-    isSynced && policies.list().length > 0 && !signal.aborted ? workloads.sync(policies.list) : undefined
+  const caughtUp = async () => (isSynced && list().length > 0 && !signal.aborted ? workloads.sync(list) : undefined)
   const synced = policies.ready.then(() => {
     isSynced = true
     return caughtUp()
@@ -81,10 +87,10 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
     ready: start(),
     ended,
     caughtUp,
-    policies: () => (isSynced ? policies.list() : undefined),
+    policies: () => (isSynced ? list() : undefined),
     scene: () => {
       if (!isSynced || signal.aborted) return last
-      const all = policies.list()
+      const all = list()
       if (all.length > 0) last = workloads.snapshot(all) ?? last
       else {
         void workloads.stop()

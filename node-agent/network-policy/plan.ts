@@ -8,6 +8,7 @@ import { selects } from '../../crds/kind/label-selector.ts'
 import type { NetworkPolicy } from '../../crds/kubernetes/index.ts'
 import { addressText, parseEnclosingRange, sizeOf } from '../../crds/subnet/ipv4-range.ts'
 import { digestOf, type Elements, type Group } from '../network/listing.ts'
+import { type Labeled, policiesSelecting } from './policy-index.ts'
 import { mergeSpans, type Span, subtractSpans } from './spans.ts'
 import type { Labels, Workload } from './workloads.ts'
 
@@ -64,11 +65,6 @@ export function plan(snapshot: PolicySnapshot): Rules | undefined {
   return draft.rules.chains.size === 0 ? undefined : draft.rules
 }
 
-interface Labeled {
-  readonly namespace?: string | undefined
-  readonly labels?: Labels | undefined
-}
-
 /** A peer of a rule, with the namespace of its policy. */
 export type PeerSelector = Peer & { readonly namespace: string }
 
@@ -95,15 +91,6 @@ export function isPeer(
 }
 
 const isNamed = ({ port }: Port) => typeof port === 'string'
-
-export function policiesSelecting(
-  policies: PolicySnapshot['policies'],
-  { namespace, labels }: Labeled,
-): PolicySnapshot['policies'] {
-  return policies.filter(
-    ({ metadata, spec }) => metadata.namespace === namespace && selects(spec?.podSelector ?? {}, labels ?? {}),
-  )
-}
 
 function typesOf({ policyTypes, egress = [] }: Partial<Spec> = {}): string[] {
   return (policyTypes ?? ['Ingress', ...(egress.length > 0 ? ['Egress'] : [])]).map((type) => type.toLowerCase())

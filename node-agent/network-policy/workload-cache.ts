@@ -9,6 +9,7 @@ import type { Subnet } from '../../crds/subnet/subnet.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { changesOf, createInformer, type Informer } from '../../lib/client/informer.ts'
+import { candidatesOf } from '../../lib/client/label-index.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { isPeer, type PeerSelector, type PolicySnapshot, peerSelectorsOf } from './plan.ts'
@@ -153,27 +154,12 @@ function watchFleet({ client, log }: WorkloadCacheOptions, currentFilter: () => 
   changesOf(namespaces, ({ metadata }) => metadata.labels ?? {}).subscribe(onChange)
   return Object.assign(runInformers([pods, units, namespaces], onChange), {
     namespaceLabels: () => labelsOf(namespaces.list()),
-    select: ({ peers }: PeerFilter): Workload[] => [
-      ...candidatesOf(pods, peers).flatMap((pod) => asPeer(pod, podWorkload) ?? []),
-      ...candidatesOf(units, peers).flatMap((unit) => asPeer(unit, unitWorkload) ?? []),
-    ],
+    select: ({ peers }: PeerFilter): Workload[] => {
+      const selectors = peers.map(({ podSelector }) => podSelector)
+      return [
+        ...candidatesOf(pods, selectors).flatMap((pod) => asPeer(pod, podWorkload) ?? []),
+        ...candidatesOf(units, selectors).flatMap((unit) => asPeer(unit, unitWorkload) ?? []),
+      ]
+    },
   })
-}
-
-function labelPairs({ metadata }: Readonly<Pod | Unit>): string[] {
-  return Object.entries(metadata.labels ?? {}).map((label) => label.join('='))
-}
-
-/** Returns a superset of the peers: for each selector, the objects that have its rarest label. */
-function candidatesOf<T extends Pod | Unit>(source: Informer<T>, peers: readonly PeerSelector[]): Readonly<T>[] {
-  const groups = source.groups(labelPairs)
-  const keys = new Set<string>()
-  for (const { podSelector } of peers) {
-    const [rarest] = Object.entries(podSelector?.matchLabels ?? {})
-      .map((label) => groups.get(label.join('=')) ?? new Set<string>())
-      .toSorted((one, other) => one.size - other.size)
-    if (rarest === undefined) return source.list()
-    for (const key of rarest) keys.add(key)
-  }
-  return [...keys].flatMap((key) => source.get(key) ?? [])
 }
