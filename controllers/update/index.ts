@@ -10,7 +10,7 @@ import { SERVERS_SELECTOR } from '../../crds/subnet/server-slices.ts'
 import { rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
-import { createInformer, type Informer, touching } from '../../lib/client/informer.ts'
+import { changesOf, createInformer, type Informer, touching } from '../../lib/client/informer.ts'
 import { addressesOf } from '../../lib/client/known-servers.ts'
 import {
   createController,
@@ -25,6 +25,7 @@ import { machineOfPod } from '../pod-state.ts'
 import { createChannelPoller } from './channels.ts'
 import { shiftTimes, watchClock } from './clock-step.ts'
 import { type Change, isTouched } from './machine-change.ts'
+import { planInputsOf } from './machine-inputs.ts'
 import type { UpdateOptions } from './options.ts'
 import { type Judged, plan, type Report } from './plan.ts'
 
@@ -45,6 +46,8 @@ export function createUpdates(options: UpdateOptions): Runnable {
   const followClock = createClockStepHandler(options, policies, clock)
   const listPods = (machine: string) => [machine, ''].flatMap((name) => pods?.inGroup(machineOfPod, name) ?? [])
   let restUntilMs = 0
+  /** The last plan had writes. Any change to a machine can make one conflict, and must then cause a new plan. */
+  let isWriting = false
   const reconcile: Reconcile = async (_, { signal, log }) => {
     const begunMs = clock.monotonicMs()
     if (begunMs < restUntilMs) return { requeueAfterMs: restUntilMs - begunMs }
@@ -53,6 +56,7 @@ export function createUpdates(options: UpdateOptions): Runnable {
     const servers = new Set(addressesOf(slices.list()).map(({ host }) => host))
     const observed = { policies: policies.list(), machines: machines.list(), servers, now }
     const { reports, changes, againAt } = plan({ ...observed, listPods })
+    isWriting = reports.length + changes.length > 0
     restUntilMs = clock.monotonicMs() + PAUSE_FACTOR * (clock.monotonicMs() - begunMs)
     await forEachConcurrently(reports, WRITES_AT_ONCE, async (report) => {
       const { metadata, status } = report.policy
@@ -73,7 +77,12 @@ export function createUpdates(options: UpdateOptions): Runnable {
       .list()
       .some(({ status }) => status?.grants?.some(({ machine }) => machine && (nodeName || machine) === machine))
   const ofPods = pods ? [touching(pods, mayBeAwaited)] : []
-  const sources = [policies, slices, { subscribe: machines.subscribe, matters }, ...ofPods]
+  const inputs = changesOf(machines, (machine) => planInputsOf(machine, policies.list()))
+  const ofMachines = [
+    { subscribe: inputs.subscribe, matters },
+    { subscribe: machines.subscribe, matters: () => isWriting },
+  ]
+  const sources = [policies, slices, ...ofMachines, ...ofPods]
   const trigger = createTrigger('update trigger', sources, () => controller.enqueue(ROUND))
   // The group starts its members in order, so no API server is missed because the informer has not synced.
   return group('update', [policies, slices, controller, trigger, createChannelPoller(options, policies)])
