@@ -1,9 +1,10 @@
 /** Deletes Events after an hour, or after a week if they record user actions. */
-import { setTimeout as delay } from 'node:timers/promises'
+
 import type { Logger } from 'pino'
 import { USER_ACTION_SOURCE } from '../../crds/group.ts'
 import { Event } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
+import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -14,12 +15,32 @@ const WEEK_MS = 7 * 24 * HOUR_MS
 const MAX_USER_EVENTS = 10_000
 const EXPIRE_EVERY_MS = 2_000
 
-export async function runEventExpiry(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
+export async function runEventExpiry(
+  registry: Registry,
+  log: Logger,
+  signal: AbortSignal,
+  clock: Clock = systemClock,
+): Promise<void> {
+  const { feed } = registry
+  let checkedRevision = -1n
+  let dueMs: number | undefined
+  /** While no Event changes, none is visited until the first one expires. */
+  const isDue = (nowMs: number): boolean => {
+    if (feed.cache(Event).since(checkedRevision)?.length !== 0) return true
+    dueMs ??= firstExpiryMs(registry, nowMs)
+    return nowMs >= dueMs
+  }
   while (!signal.aborted) {
-    await expireEvents(registry, new Date()).catch((error: unknown) =>
-      log.warn({ err: error }, 'failed to delete expired Events, will retry'),
-    )
-    await delay(EXPIRE_EVERY_MS, undefined, { signal }).catch(() => undefined)
+    const needsPass = isDue(clock.now().getTime())
+    checkedRevision = feed.revision
+    if (needsPass) {
+      dueMs = undefined
+      await expireEvents(registry, clock.now()).catch((error: unknown) => {
+        dueMs = 0
+        log.warn({ err: error }, 'failed to delete expired Events, will retry')
+      })
+    }
+    await sleep(clock, EXPIRE_EVERY_MS, signal)
   }
 }
 
@@ -47,6 +68,15 @@ function getRetention(entry: Entry, nowMs: number): Seen {
   return known
 }
 
+const expiryMs = ({ atMs, isDeed }: Seen) => atMs + (isDeed ? WEEK_MS : HOUR_MS)
+
+function firstExpiryMs({ feed }: Registry, nowMs: number): number {
+  let firstMs = Number.POSITIVE_INFINITY
+  for (const entry of feed.cache(Event).entries.from(''))
+    firstMs = Math.min(firstMs, expiryMs(getRetention(entry, nowMs)))
+  return firstMs
+}
+
 /** The resourceVersion precondition keeps an Event that recurred in the meantime. */
 export async function expireEvents(registry: Registry, now: Date, maxUserEvents = MAX_USER_EVENTS): Promise<number> {
   let expired = 0
@@ -63,9 +93,9 @@ function findExpired(registry: Registry, nowMs: number, maxUserEvents: number): 
   const over: Entry[] = []
   const userEvents: Entry[] = []
   for (const entry of registry.feed.cache(Event).entries.from('')) {
-    const { atMs, isDeed } = getRetention(entry, nowMs)
-    if (nowMs - atMs >= (isDeed ? WEEK_MS : HOUR_MS)) over.push(entry)
-    else if (isDeed) userEvents.push(entry)
+    const retention = getRetention(entry, nowMs)
+    if (nowMs >= expiryMs(retention)) over.push(entry)
+    else if (retention.isDeed) userEvents.push(entry)
   }
   if (userEvents.length <= maxUserEvents) return over
   const oldestFirst = userEvents.toSorted((a, b) => getRetention(a, nowMs).atMs - getRetention(b, nowMs).atMs)
