@@ -1,4 +1,5 @@
 /** Follows controller references between units, pods and the built-in workloads. */
+
 import {
   CronJob,
   DaemonSet,
@@ -10,6 +11,7 @@ import {
   Unit,
 } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
+import { controllerOf } from '../../crds/kind/owners.ts'
 import type { Subject, View } from './view.ts'
 
 export const WORKLOADS: readonly Kind[] = [
@@ -38,7 +40,7 @@ export function topOwnerOf(object: Subject, view: View): Subject {
 }
 
 function ownerOf({ metadata }: Subject, view: View): Subject | undefined {
-  const reference = metadata.ownerReferences?.find(({ controller }) => controller)
+  const reference = controllerOf(metadata)
   const kind = OWNERS.find((each) => each.kind === reference?.kind && each.apiVersion === reference.apiVersion)
   if (reference === undefined || kind === undefined) return undefined
   const owner = view.get(kind, kind.scope === 'Namespaced' ? metadata.namespace : undefined, reference.name)

@@ -1,8 +1,10 @@
 /** The workload kinds of apps/v1, and ReplicationController. */
+
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.ts'
 import { CountOrPercent, LabelSelector, StringMap } from '../kind/metadata.ts'
+import { controllerOf } from '../kind/owners.ts'
 import {
   PodTemplate,
   PodTemplateSpec,
@@ -331,7 +333,7 @@ export const ControllerRevision = defineBuiltIn({
       jsonPath: '.metadata.ownerReferences',
       description: 'Owner of the revision.',
       cell: ({ metadata }) => {
-        const owner = metadata.ownerReferences?.find(({ controller }) => controller)
+        const owner = controllerOf(metadata)
         return owner ? `${owner.kind.toLowerCase()}.${owner.apiVersion.split('/')[0]}/${owner.name}` : '<none>'
       },
     },

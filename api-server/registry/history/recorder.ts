@@ -2,8 +2,10 @@
  * Records object history as part of each write. A create only stamps the object. An edit or a deletion also moves the
  * replaced revision into the object's log, in the same transaction. All other writes keep the stamp as it is.
  */
+
 import { Namespace } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
 import { hasSameContent } from '../../../lib/history/content.ts'
 import {
   InvalidTransactionError,
@@ -22,7 +24,7 @@ import { type Subresource, timestamp } from '../prepare.ts'
 import type { Origin } from '../writes.ts'
 import { HISTORY_LIMITS, planArchive, type Replaced } from './archive.ts'
 import { logKey, MAX_OVERHEAD_BYTES, type Stamp, type StoredRevision } from './records.ts'
-import { controllerOf, whyUntracked } from './tracking.ts'
+import { whyUntracked } from './tracking.ts'
 
 /** What a write adds to the history. */
 export interface Recording {
@@ -164,7 +166,7 @@ export class HistoryRecorder {
   /** A ServiceAccount is an ordinary user, such as a deployment pipeline, unless it writes an operator's own object. */
   #isAutomatic({ author }: Origin, object: ApiObject): boolean {
     if (author === undefined || this.isComponent(author.user)) return true
-    return author.user.startsWith('system:serviceaccount:') && controllerOf(object) !== undefined
+    return author.user.startsWith('system:serviceaccount:') && controllerOf(object.metadata) !== undefined
   }
 }
 

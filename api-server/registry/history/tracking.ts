@@ -2,6 +2,7 @@
 
 import { isCredentialSecret } from '../../../crds/access/credential-secret.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 
 const UNTRACKED_RESOURCES: ReadonlySet<string> = new Set([
@@ -20,8 +21,6 @@ const GENERATED_RESOURCES: ReadonlySet<string> = new Set([
   'units.flotilla.dev',
 ])
 
-export const controllerOf = ({ metadata }: ApiObject) => metadata.ownerReferences?.find(({ controller }) => controller)
-
 /** Why the object has no history, or undefined if it has one. Without `object`, checks only the kind. */
 export function whyUntracked(kind: Kind, object: ApiObject | undefined): string | undefined {
   const resource = qualifiedResource(kind.view?.of ?? kind)
@@ -30,7 +29,7 @@ export function whyUntracked(kind: Kind, object: ApiObject | undefined): string 
   if (resource === 'secrets') return whySecretUntracked(object)
   if (!GENERATED_RESOURCES.has(resource)) return undefined
   if (isMirror(object)) return 'it is defined by a file on its machine'
-  const owner = controllerOf(object)
+  const owner = controllerOf(object.metadata)
   return owner && `it is generated from ${owner.kind} ${owner.name}; use the history of that object`
 }
 

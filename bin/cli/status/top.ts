@@ -1,6 +1,8 @@
 /** `flotilla top`: current CPU and memory usage. */
+
 import { isTerminal } from '../../../controllers/pod-state.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -13,7 +15,7 @@ import type { Session } from '../client/session.ts'
 import { runLiveView } from '../terminal/live-view.ts'
 import { type Row, tablePrinter } from '../terminal/table.ts'
 import { asUnit, holderOf } from '../units/units.ts'
-import { controllerOf, hasPods, listIntermediateOwners, readMembers } from '../workloads/members.ts'
+import { hasPods, listIntermediateOwners, readMembers } from '../workloads/members.ts'
 
 interface TopOptions {
   readonly sortBy: string

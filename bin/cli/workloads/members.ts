@@ -1,5 +1,7 @@
 /** Finds the pods and units that run on behalf of an object. */
-import type { ApiObject, Metadata } from '../../../crds/kind/kind.ts'
+
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
 import { selectorText } from '../../../crds/kubernetes/shared/columns.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { UNITS_NAMESPACE } from '../../../lib/fleet/disruption.ts'
@@ -28,10 +30,6 @@ const MAX_CACHED_OWNERS = 10_000
 
 export function hasPods(type: ResourceType): boolean {
   return WORKLOAD_TYPES.some((workload) => isSameType(workload, type))
-}
-
-export function controllerOf({ ownerReferences }: Metadata) {
-  return ownerReferences?.find(({ controller }) => controller)
 }
 
 /** Rejects if the object does not exist, or if its kind runs nothing. */

@@ -1,7 +1,9 @@
 /** `flotilla restart`: restarts units in place, and replaces pods without exceeding what their workload allows. */
+
 import { isActive, isReady } from '../../../controllers/pod-state.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
@@ -12,7 +14,7 @@ import { DAEMON_SETS, DEPLOYMENTS, objectPath, PODS, REPLICA_SETS, STATEFUL_SETS
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { restart as restartUnits } from '../units/unit-actions.ts'
-import { controllerOf, readMembers } from './members.ts'
+import { readMembers } from './members.ts'
 import { deadlineAfter, printFailure, waitUntilHealthy } from './wait.ts'
 
 interface RestartOptions {

@@ -2,6 +2,7 @@
  * Counts group members per machine and topology domain for spread and maxPerMachine. Only groups that use these rules
  * are counted.
  */
+import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { parseUnitName } from '../../../crds/unit/unit-name.ts'
 import type { Host, Index, IndexContext, IndexFactory, PlacementRequest } from './rule.ts'
@@ -12,7 +13,7 @@ import type { Host, Index, IndexContext, IndexFactory, PlacementRequest } from '
  */
 export function groupOf(metadata: Readonly<Unit['metadata']>, alias: string, countBy: string | undefined): string {
   if (countBy !== undefined) return labelGroup(countBy, metadata.labels ?? {}) ?? `${ALONE}${metadata.name}`
-  const owner = metadata.ownerReferences?.find(({ controller }) => controller)
+  const owner = controllerOf(metadata)
   if (owner) return `owner ${owner.uid}`
   const { prefix, instance, type } = parseUnitName(alias)
   return instance === undefined ? `${ALONE}${metadata.name}` : `instances ${prefix}@.${type}`

@@ -1,4 +1,5 @@
 /** Removes the tracking finalizer from pods whose Job has been deleted or has released them. */
+import { controllerOf } from '../../../crds/kind/owners.ts'
 import { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
@@ -14,7 +15,7 @@ interface OrphanCleanerOptions extends WorkloadOptions {
   readonly pods: Pick<Informer<Pod>, 'get' | 'list' | 'inGroup' | 'subscribe'>
 }
 
-const ownerOf = ({ metadata }: Readonly<Pod>) => metadata.ownerReferences?.find(({ controller }) => controller)
+const ownerOf = ({ metadata }: Readonly<Pod>) => controllerOf(metadata)
 
 function trackingJobKey(pod: Readonly<Pod>): string | undefined {
   return isTracked(pod) ? `${pod.metadata.namespace}/${ownerOf(pod)?.name}` : undefined
