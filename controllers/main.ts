@@ -144,7 +144,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     ...createNetworkControllers(shared, workloads),
     ...createWorkloadControllers(shared, workloads),
     createGarbageCollector({ ...shared, informers: busiestInformers(shared, workloads) }),
-    createDrain(all),
+    createDrain({ ...all, withCluster: scheduler.withCluster }),
     createDisruption(all),
     createPersistentVolumes(all),
     createUpdates(all),

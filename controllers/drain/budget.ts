@@ -8,9 +8,8 @@ import type { PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
-import { parentUid } from '../../crds/unit/unit-set.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { type BudgetContext, covers, memberName, observeBudget, recordDisruptions } from '../../lib/fleet/disruption.ts'
+import { type BudgetContext, memberName, observeBudget, recordDisruptions } from '../../lib/fleet/disruption.ts'
 import { isUnitHealthy } from '../../lib/fleet/unit-state.ts'
 
 export interface Budget {
@@ -34,18 +33,21 @@ interface Disruptions {
   readonly claimed: () => PodDisruptionBudget[]
 }
 
-export function createBudget(
-  around: BudgetContext,
-  budgets: readonly Readonly<PodDisruptionBudget>[],
-  now: Date,
-): Budget {
-  let ofSets: AllowancesOf | undefined
-  let disruptions: Disruptions | undefined
+/** Finds the limits that apply to a unit. */
+export interface BudgetLookups {
+  /** Undefined if the unit is not an instance of a set. */
+  setOf(unit: Readonly<Unit>): { readonly parent: Readonly<Unit>; children(): readonly Readonly<Unit>[] } | undefined
+  /** The budgets that select the unit. */
+  budgetsOf(unit: Readonly<Unit>): readonly Readonly<PodDisruptionBudget>[]
+  /** Holds at least the budget's members. */
+  contextOf(budget: Readonly<PodDisruptionBudget>): BudgetContext
+}
+
+export function createBudget(lookups: BudgetLookups, now: Date): Budget {
+  const ofSets = allowancesOfSets(lookups)
+  const disruptions = disruptionsOf(lookups, now)
   return {
     claim: (party) => {
-      // Computed lazily, because most reconciles reserve nothing.
-      ofSets ??= allowancesOfSets(around.units)
-      disruptions ??= disruptionsOf(budgets, around, now)
       const needs = new Map<Allowance, Readonly<Unit>[]>()
       // Moving an unhealthy unit uses no budget.
       for (const unit of party.filter(isUnitHealthy))
@@ -60,35 +62,21 @@ export function createBudget(
       return undefined
     },
     get claimed() {
-      return disruptions?.claimed() ?? []
+      return disruptions.claimed()
     },
   }
 }
 
-function allowancesOfSets(units: readonly Readonly<Unit>[]): AllowancesOf {
-  const byUid = new Map(units.map((unit) => [unit.metadata.uid, unit]))
-  const children = childrenByUid(units)
+function allowancesOfSets({ setOf }: BudgetLookups): AllowancesOf {
   const known = new Map<string, Allowance>()
   return (unit) => {
-    const uid = parentUid(unit)
-    const parent = uid === undefined ? undefined : byUid.get(uid)
-    if (uid === undefined || parent === undefined) return []
-    const allowance = known.get(uid) ?? allowanceOfSet(parent, children.get(uid) ?? [])
-    known.set(uid, allowance)
+    const set = setOf(unit)
+    if (set === undefined) return []
+    const { name } = set.parent.metadata
+    const allowance = known.get(name) ?? allowanceOfSet(set.parent, set.children())
+    known.set(name, allowance)
     return [allowance]
   }
-}
-
-function childrenByUid(units: readonly Readonly<Unit>[]): ReadonlyMap<string, readonly Readonly<Unit>[]> {
-  const children = new Map<string, Readonly<Unit>[]>()
-  for (const unit of units) {
-    const uid = parentUid(unit)
-    if (uid === undefined) continue
-    const siblings = children.get(uid)
-    if (siblings) siblings.push(unit)
-    else children.set(uid, [unit])
-  }
-  return children
 }
 
 function allowanceOfSet(parent: Readonly<Unit>, children: readonly Readonly<Unit>[]): Allowance {
@@ -113,28 +101,27 @@ function isRolling({ metadata, status }: Readonly<Unit>): boolean {
   return isBehind && findCondition(status?.conditions, PROGRESSING)?.reason === 'RollingOut'
 }
 
-function disruptionsOf(
-  budgets: readonly Readonly<PodDisruptionBudget>[],
-  around: BudgetContext,
-  now: Date,
-): Disruptions {
-  const all = budgets.map((each) => {
+function disruptionsOf({ budgetsOf, contextOf }: BudgetLookups, now: Date): Disruptions {
+  const evaluate = (each: Readonly<PodDisruptionBudget>) => {
     const budget = each as unknown as ApiObject
-    const observed = observeBudget(budget, around, now)
+    const observed = observeBudget(budget, contextOf(each), now)
     const { desiredHealthy, currentHealthy, disruptionsAllowed } = observed
     const label = `the disruption budget ${budget.metadata.name} needs ${desiredHealthy} and has ${currentHealthy}`
     const allowance: Allowance = { label, left: disruptionsAllowed, taken: [] }
     return { budget, observed, allowance }
-  })
+  }
+  const known = new Map<string, ReturnType<typeof evaluate>>()
   return {
     of: (unit) =>
-      all.flatMap(({ budget, observed, allowance }) => {
+      budgetsOf(unit).flatMap((budget) => {
+        const found = known.get(budget.metadata.name) ?? evaluate(budget)
+        known.set(budget.metadata.name, found)
         // Already reserved by a reconcile that was interrupted.
-        const isTaken = memberName(unit) in (observed.disruptedPods ?? {})
-        return covers(budget, unit) && !isTaken ? allowance : []
+        const isTaken = memberName(unit) in (found.observed.disruptedPods ?? {})
+        return isTaken ? [] : found.allowance
       }),
     claimed: () =>
-      all.flatMap(({ budget, observed, allowance: { taken } }) =>
+      [...known.values()].flatMap(({ budget, observed, allowance: { taken } }) =>
         taken.length > 0
           ? (recordDisruptions(budget, observed, taken.map(memberName), now) as unknown as PodDisruptionBudget)
           : [],

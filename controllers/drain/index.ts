@@ -6,15 +6,16 @@
  * conditional on the version that it was decided on.
  */
 import type { Logger } from 'pino'
+import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
-import { DRAINED, drainTaint, EVICT_FROM, MOVED_FROM, withoutDrain } from '../../crds/machine/drain.ts'
+import { DRAINED, EVICT_FROM, MOVED_FROM, withoutDrain } from '../../crds/machine/drain.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
+import { parentUid } from '../../crds/unit/unit-set.ts'
 import { type ApiError, isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
-import { createInformer, type Informer, touching, versionOf } from '../../lib/client/informer.ts'
-import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
+import { createInformer, touching } from '../../lib/client/informer.ts'
+import { setCondition } from '../../lib/controller/conditions.ts'
 import {
   createController,
   createTrigger,
@@ -24,17 +25,21 @@ import {
 } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
+import { covers, UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
-import { type Action, plan } from './plan.ts'
+import type { Scheduler } from '../scheduler/index.ts'
+import { fitsElsewhere } from '../scheduler/simulate.ts'
+import { concernsMachine, createDrainObserver, type Indexed, isMarked, machinesOfUnit } from './observe.ts'
+import { type Action, isEvicted, type Observed, plan } from './plan.ts'
 import { podName } from './pods.ts'
 
 export interface DrainOptions extends BudgetSources {
   readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'patch' | 'post' | 'update'>
-  readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
-  readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'subscribe'>
-  readonly pods: Pick<Informer<Pod>, 'get' | 'list' | 'subscribe'>
+  readonly machines: Indexed<Machine>
+  readonly units: Indexed<Unit>
+  readonly pods: Indexed<Pod>
+  readonly withCluster: Scheduler['withCluster']
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
@@ -50,26 +55,29 @@ const PAUSE_FACTOR = 4
 export function createDrain(options: DrainOptions): Runnable {
   const { client, machines, units, pods, log, clock = systemClock } = options
   const budgets = createInformer({ client, kind: PodDisruptionBudget, namespace: 'default', log })
-  const newest = createUnitOverlay(units)
+  const find = createOwnerLookup(UNITS_NAMESPACE, options)
+  const observer = createDrainObserver({ machines, units, pods, budgets, find })
   const refused = new Map<string, string>()
-  let interest = NO_INTEREST
+  let interest = interestOf({ machines: [], units: [] })
   let restUntilMs = 0
   const reconcile: Reconcile = async (_, context) => {
     const begunMs = clock.monotonicMs()
     if (begunMs < restUntilMs) return { requeueAfterMs: restUntilMs - begunMs }
-    const all = machines.list()
-    const seen = newest.list()
-    interest = interestOf(all, seen)
-    if (interest === NO_INTEREST) {
+    const observed = observer.observe()
+    interest = interestOf(observed)
+    if (observed.machines.length + observed.units.length === 0) {
       refused.clear()
       return DONE
     }
-    const find = createOwnerLookup(UNITS_NAMESPACE, options)
-    const observed = { machines: all, units: seen, pods: pods.list(), budgets: budgets.list(), refused, find }
-    const actions = plan({ ...observed, now: clock.now() })
+    const hasPlace = (party: readonly Readonly<Unit>[]): boolean => {
+      const fits = options.withCluster((cluster) => fitsElsewhere(party, cluster))
+      interest.isShortOfRoom ||= !fits
+      return fits
+    }
+    const actions = plan({ ...observed, hasPlace, refused, now: clock.now() })
     restUntilMs = clock.monotonicMs() + Math.max(PAUSE_MS, PAUSE_FACTOR * (clock.monotonicMs() - begunMs))
     const carryOut = async (action: Action): Promise<boolean> => {
-      const isDone = await apply({ ...options, clock, learn: newest.learn, refused }, action, context.signal)
+      const isDone = await apply({ ...options, clock, learn: observer.learn, refused }, action, context.signal)
       if (isDone) context.log.info({ ...toLogFields(action), reason: action.reason }, 'action applied')
       return isDone
     }
@@ -85,13 +93,14 @@ export function createDrain(options: DrainOptions): Runnable {
   }
   const controller = createController({ name: 'drain', reconcile, log, clock, backoff: RETRY })
   const sources = [
-    {
-      subscribe: machines.subscribe,
-      matters: (name: string) => interest.isMoving || existsAnd(machines.get(name), concernsMachine),
-    },
+    touching(
+      machines,
+      (machine) => interest.isShortOfRoom || concernsMachine(machine) || interest.machines.has(machine.metadata.name),
+    ),
     touching(units, (unit) => matters(unit, interest)),
     touching(pods, ({ spec }) => interest.machines.has(spec.nodeName ?? '')),
-    { subscribe: budgets.subscribe, matters: () => interest !== NO_INTEREST },
+    // A change to any member of a budget changes its status.
+    touching(budgets, (budget) => interest.members.some((member) => covers(budget as unknown as ApiObject, member))),
   ]
   const trigger = createTrigger('drain trigger', sources, () => controller.enqueue(ROUND))
   // The group starts its members in order, so no budget is missed because its informer has not synced.
@@ -102,42 +111,30 @@ export function createDrain(options: DrainOptions): Runnable {
 const EVICT_AGAIN_MS = 5_000
 const RETRY = { firstMs: 50, maxMs: 1_000 }
 
-function existsAnd<T>(object: T | undefined, concerns: (object: T) => boolean): boolean {
-  return object !== undefined && concerns(object)
-}
-
-function concernsMachine(machine: Readonly<Machine>): boolean {
-  return drainTaint(machine) !== undefined || findCondition(machine.status?.conditions, DRAINED) !== undefined
-}
-
-function isMarked({ metadata: { annotations } }: Readonly<Unit>): boolean {
-  return annotations !== undefined && (EVICT_FROM in annotations || MOVED_FROM in annotations)
-}
-
-/** Determines which changes trigger a reconcile. */
+/** What the last plan depended on, which determines the changes that trigger a reconcile. */
 interface Interest {
-  /** Machines with the drain taint or the Drained condition. */
   readonly machines: ReadonlySet<string>
-  /** A move is pending or in progress, so any unit may affect it. Otherwise only the units on `machines` matter. */
-  readonly isMoving: boolean
+  /** The UIDs of the sets that have an instance among the observed units. */
+  readonly sets: ReadonlySet<string | undefined>
+  /** The observed units and pods, whose budgets matter. */
+  readonly members: readonly Pick<ApiObject, 'metadata'>[]
+  /** A unit fits on no other machine, which a change to any unit or machine may remedy. */
+  isShortOfRoom: boolean
 }
 
-const NO_INTEREST: Interest = { machines: new Set(), isMoving: false }
-
-function interestOf(machines: readonly Readonly<Machine>[], units: readonly Readonly<Unit>[]): Interest {
-  const names = new Set(machines.filter(concernsMachine).map(({ metadata }) => metadata.name))
-  const isLeft = (unit: Readonly<Unit>) =>
-    isOnOne(unit, names) && unit.spec.failover !== 'none' && !isBoundByOwner(unit)
-  const isMoving = units.some((unit) => isMarked(unit) || (names.size > 0 && isLeft(unit)))
-  return names.size > 0 || isMoving ? { machines: names, isMoving } : NO_INTEREST
+function interestOf({ machines, units, pods = [] }: Pick<Observed, 'machines' | 'units' | 'pods'>): Interest {
+  const evictedFrom = units.filter(isEvicted).flatMap(machinesOfUnit)
+  return {
+    machines: new Set([...machines.map(({ metadata }) => metadata.name), ...evictedFrom]),
+    sets: new Set(units.flatMap((unit) => parentUid(unit) ?? [])),
+    members: [...units, ...pods],
+    isShortOfRoom: false,
+  }
 }
 
-function isOnOne({ spec, status }: Readonly<Unit>, machines: ReadonlySet<string>): boolean {
-  return machines.has(spec.machineName ?? '') || machines.has(status?.machineName ?? '')
-}
-
-function matters(unit: Readonly<Unit>, { isMoving, machines }: Interest): boolean {
-  return isMoving || isMarked(unit) || isOnOne(unit, machines)
+function matters(unit: Readonly<Unit>, { machines, sets, isShortOfRoom }: Interest): boolean {
+  const isInSet = sets.has(unit.metadata.uid) || sets.has(parentUid(unit))
+  return isShortOfRoom || isMarked(unit) || isInSet || machinesOfUnit(unit).some((name) => machines.has(name))
 }
 
 function toLogFields(action: Action): object {
@@ -265,32 +262,4 @@ async function report(
     : before.filter(({ type }) => type !== DRAINED)
   const body = { metadata: { resourceVersion }, status: { conditions } }
   await client.patch(Machine, name, { type: 'merge', subresource: 'status', body, signal })
-}
-
-/**
- * The informer's units, overlaid with this controller's writes until their watch events arrive. Otherwise the next
- * reconcile would undercount the moving units and evict too many.
- */
-interface UnitOverlay {
-  list(): readonly Readonly<Unit>[]
-  learn(unit: Readonly<Unit>): void
-}
-
-function createUnitOverlay(units: Pick<Informer<Unit>, 'get' | 'list'>): UnitOverlay {
-  const learned = new Map<string, Readonly<Unit>>()
-  const forgetShown = (): void => {
-    for (const [name, unit] of learned) {
-      const seen = units.get(name)
-      // The informer had the unit before the write, so a missing one has been deleted.
-      if (seen === undefined || versionOf(seen) >= versionOf(unit)) learned.delete(name)
-    }
-  }
-  return {
-    list: () => {
-      forgetShown()
-      const all = units.list()
-      return learned.size === 0 ? all : all.map((unit) => learned.get(unit.metadata.name) ?? unit)
-    },
-    learn: (unit) => void learned.set(unit.metadata.name, unit),
-  }
 }

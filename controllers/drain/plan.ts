@@ -4,7 +4,6 @@
  * elsewhere or reported unschedulable. Pure and stateless.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import {
   DRAINED,
@@ -21,23 +20,21 @@ import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { findCondition, type NewCondition } from '../../lib/controller/conditions.ts'
-import { type BudgetContext, UNITS_NAMESPACE } from '../../lib/fleet/disruption.ts'
 import { isMoveOver, isMovingFrom, unschedulableReason } from '../../lib/fleet/unit-state.ts'
-import { asUnits } from '../scheduler/pods.ts'
-import { createFitCheck } from '../scheduler/simulate.ts'
-import { type Budget, createBudget } from './budget.ts'
+import { type Budget, type BudgetLookups, createBudget } from './budget.ts'
 import { type PodsOn, podsOn } from './pods.ts'
 
 export interface Observed {
+  /** At least those with a drain taint, a Drained condition or an evicted unit. */
   readonly machines: readonly Readonly<Machine>[]
+  /** At least those on these machines, and those with an annotation of this controller. */
   readonly units: readonly Readonly<Unit>[]
   readonly pods?: readonly Readonly<Pod>[]
   /** Why each pod's eviction was refused, by `podName`. */
   readonly refused?: ReadonlyMap<string, string>
-  /** The budgets of namespace default. */
-  readonly budgets: readonly Readonly<PodDisruptionBudget>[]
-  /** Looks up the owners of pods in that namespace. */
-  readonly find?: BudgetContext['find']
+  readonly lookups: BudgetLookups
+  /** Whether the units fit together on another machine. */
+  readonly hasPlace: (party: readonly Readonly<Unit>[]) => boolean
   readonly now: Date
 }
 
@@ -75,14 +72,7 @@ export type Action =
 /** Returns the moves, sorted by machine, followed by the status updates. */
 export function plan(observed: Observed): Action[] {
   const byMachine = new Map(observed.machines.map((machine) => [machine.metadata.name, machine]))
-  // Pods use capacity too.
-  const all = [...observed.units, ...asUnits(observed.pods ?? [])]
-  const { find = () => undefined, budgets, now } = observed
-  const pods = (observed.pods ?? []).filter(({ metadata }) => metadata.namespace === UNITS_NAMESPACE)
-  const limits = {
-    budget: createBudget({ find, units: observed.units, pods: pods as unknown as ApiObject[] }, budgets, now),
-    hasPlace: createFitCheck({ ...observed, units: all }),
-  }
+  const limits = { budget: createBudget(observed.lookups, observed.now), hasPlace: observed.hasPlace }
   const leaves = machinesToLeave(observed).map((name) => planMachineDrain(name, byMachine.get(name), observed, limits))
   const drains = new Map(leaves.map(({ drain }) => [drain.name, drain]))
   return [
@@ -113,13 +103,12 @@ function machinesToLeave({ machines, units }: Observed): string[] {
 }
 
 /** Whether the unit was evicted individually, as kubectl drain does. */
-function isEvicted({ metadata, spec }: Readonly<Unit>): boolean {
+export function isEvicted({ metadata, spec }: Readonly<Unit>): boolean {
   return Boolean(spec.machineName) && metadata.annotations?.[EVICT_FROM] === spec.machineName
 }
 
-interface Limits {
+interface Limits extends Pick<Observed, 'hasPlace'> {
   readonly budget: Budget
-  readonly hasPlace: (party: readonly Readonly<Unit>[]) => boolean
 }
 
 interface Held {

@@ -2,7 +2,9 @@
  * Runs the scheduler's rules on a snapshot for other components: why a unit is pending, where a Global unit belongs,
  * and whether a drained unit fits elsewhere. Pure.
  */
+
 import { isDeepStrictEqual } from 'node:util'
+import { controllerOf } from '../../crds/kind/owners.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner, isParent, parentUid } from '../../crds/unit/unit-set.ts'
@@ -25,7 +27,7 @@ interface Observed {
 }
 
 /** Units that are being deleted still occupy their machines. */
-function buildCluster({ machines, units, now }: Observed): ClusterCache {
+export function buildCluster({ machines, units, now }: Observed): ClusterCache {
   const cluster = createCluster({ isSnapshot: true })
   cluster.setTime(now.getTime(), now.getTime())
   for (const machine of machines) cluster.setMachine(machine)
@@ -125,14 +127,16 @@ const ADMISSION_FILTERS = FILTERS.filter(({ distributes }) => !distributes)
 const EXECUTION_FILTERS = FILTERS.filter(({ keeps }) => keeps)
 const ABOUT_OTHERS = ADMISSION_FILTERS.filter(({ fixed }) => !fixed)
 const MUTUAL = FILTERS.filter(({ isMutual }) => isMutual)
-const FIXED = new Set(FILTERS.filter(({ fixed }) => fixed).map(({ name }) => name))
+const MACHINE_FILTERS = FILTERS.filter(({ fixed }) => fixed)
+const FIXED = new Set(MACHINE_FILTERS.map(({ name }) => name))
 
 /** Returns the machines that a Global unit belongs on. Each machine is evaluated independently. */
 export function machinesForGlobal(question: GlobalPlacementInput): GlobalPlacement {
   const { parent, machines, units, present, now } = question
-  const request = getPlacementRequest(parent)
   const { uid } = parent.metadata
-  const others = units.filter((unit) => unit.spec.machineName && parentUid(unit) !== uid && matters(unit, request))
+  // Most units have no inter-unit constraints. Skipping them keeps the simulated cluster small.
+  const matters = hasUnitConstraints(parent) ? () => true : restrictsOtherUnits
+  const others = units.filter((unit) => unit.spec.machineName && parentUid(unit) !== uid && matters(unit))
   const incoming = createRuleCheck({ machines, units: others, now }, parent, ADMISSION_FILTERS)
   // The scheduler evicts a conflicting ordinary unit. Of two Global units, the name that sorts first stays, as in
   // fleet.
@@ -158,8 +162,6 @@ function changingInstances(
   others: readonly Readonly<Unit>[],
 ): (machine: string) => string | undefined {
   const instances = units.filter((unit) => parentUid(unit) === parent.metadata.uid)
-  const isOutdated = ({ spec }: Readonly<Unit>): boolean =>
-    spec.content !== parent.spec.content || !isDeepStrictEqual(spec.placement, parent.spec.placement)
   const isOlder = ({ metadata }: Readonly<Unit>): boolean =>
     (metadata.creationTimestamp ?? '') <= (parent.metadata.creationTimestamp ?? '')
   const refuser = (
@@ -174,8 +176,30 @@ function changingInstances(
   const inactive = instances.filter((unit) => !isWanted(unit))
   const older = others.filter((unit) => !isBoundByOwner(unit) && isOlder(unit))
   const starting = refuser(inactive, others, ABOUT_OTHERS)
-  const updating = refuser(instances.filter(isOutdated), older, EXECUTION_FILTERS)
+  const updating = refuser(
+    instances.filter((unit) => isOutdated(unit, parent)),
+    older,
+    EXECUTION_FILTERS,
+  )
   return (machine) => starting(machine) ?? updating(machine)
+}
+
+function isOutdated({ spec }: Readonly<Unit>, parent: Readonly<Unit>): boolean {
+  return spec.content !== parent.spec.content || !isDeepStrictEqual(spec.placement, parent.spec.placement)
+}
+
+/**
+ * Returns the machines on which ordinary units and pods affect `machinesForGlobal`: those that could get an instance,
+ * and those whose instance is about to change. `units` are the parent's instances.
+ */
+export function contestedMachines({ parent, machines, units, present, now }: GlobalPlacementInput): string[] {
+  const absent = machines.filter(({ metadata }) => !present.has(metadata.name))
+  const rejects = createRuleCheck({ machines: absent, units: [], now }, parent, MACHINE_FILTERS)
+  const changing = units.filter((unit) => !isWanted(unit) || isOutdated(unit, parent))
+  return [
+    ...absent.map(({ metadata }) => metadata.name).filter((name) => rejects(name) === undefined),
+    ...changing.flatMap(({ spec }) => spec.machineName || []),
+  ]
 }
 
 /** Like `machinesForGlobal`, for a cluster without the unit's own instances. Units that it would evict are ignored. */
@@ -200,9 +224,10 @@ export function findDaemonMachines(unit: Readonly<Unit>, machines: readonly Read
 
 const LASTING = FILTERS.filter((rule) => rule.fixed && rule !== ready)
 
-/** Most units have no inter-unit constraints. Skipping them avoids building the whole cluster for each Global unit. */
-function matters(unit: Readonly<Unit>, request: PlacementRequest): boolean {
-  return ABOUT_OTHERS.some((rule) => rule.of(request) !== undefined) || restrictsOtherUnits(unit)
+/** Whether the unit's own constraints refer to the other units on a machine, as resource requests do. */
+export function hasUnitConstraints(unit: Readonly<Unit>): boolean {
+  const request = getPlacementRequest(unit)
+  return ABOUT_OTHERS.some((rule) => rule.of(request) !== undefined)
 }
 
 /** Whether the unit restricts the placement of other units, including Global ones. */
@@ -212,7 +237,7 @@ export function restrictsOtherUnits(unit: Readonly<Unit>): boolean {
 }
 
 function isLesserGlobal(unit: Readonly<Unit>, parent: Readonly<Unit>): boolean {
-  const owner = unit.metadata.ownerReferences?.find(({ controller }) => controller)?.name
+  const owner = controllerOf(unit.metadata)?.name
   return isBoundByOwner(unit) && owner !== undefined && owner < parent.metadata.name
 }
 
@@ -232,19 +257,12 @@ function createRuleCheck(
   }
 }
 
-/** Returns a function that checks whether a group of units fits together on another machine. */
-export function createFitCheck(observed: Observed): (units: readonly Readonly<Unit>[]) => boolean {
-  let cluster: ClusterCache | undefined
-  return (units) => {
-    // Built lazily, because most drain reconciles do not need it.
-    cluster ??= buildCluster(observed)
-    return hasPlace(units.map(getPlacementRequest), cluster)
-  }
-}
-
 const NOWHERE: ReadonlyMap<string, Host> = new Map()
 
-function hasPlace(requests: readonly PlacementRequest[], cluster: ClusterCache): boolean {
+/** Whether a group of units fits together on another machine. Leaves all units where they were. */
+export function fitsElsewhere(units: readonly Readonly<Unit>[], cluster: ClusterCache): boolean {
+  const requests = units.flatMap(({ metadata }) => cluster.askNamed(metadata.name) ?? [])
+  if (requests.length < units.length) return false
   const homes = requests.map((request) => ({ ask: request, home: cluster.hostOf(request) }))
   for (const request of requests) cluster.remove(request)
   const [request] = requests

@@ -28,17 +28,16 @@ import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
 import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../mutation-cache.ts'
-import { machineOfPod } from '../pod-state.ts'
-import { asUnits } from '../scheduler/pods.ts'
-import { type GlobalPlacement, machinesForGlobal, restrictsOtherUnits } from '../scheduler/simulate.ts'
+import { machinesForGlobal, restrictsOtherUnits } from '../scheduler/simulate.ts'
 import { createHealthTracker, type HealthTracker } from './health-tracker.ts'
+import { machineOfUnit, placedOn, placeGlobal, placeOfPod } from './neighbors.ts'
 import { type Action, type Observed, plan, type Report, untilSteadyMs } from './plan.ts'
 
 export interface UnitSetOptions extends Omit<ApplyDeps, 'clock' | 'learn'> {
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'inGroup' | 'subscribe'>
   /** Pods use machine capacity too. */
-  readonly pods: Pick<Informer<Pod>, 'list' | 'inGroup' | 'subscribe'>
+  readonly pods: Pick<Informer<Pod>, 'get' | 'inGroup' | 'subscribe'>
   readonly log: Logger
   readonly clock?: Clock
 }
@@ -114,16 +113,10 @@ function observe(
   }
   const isReachable = (machine: string): boolean => isMachineReady(machines.get(machine))
   const present = new Set(children.flatMap(({ spec }) => spec.machineName || []))
-  const answer: GlobalPlacement =
+  const answer =
     isParent(parent) && isGlobal(parent.spec)
-      ? machinesForGlobal({
-          parent,
-          machines: machines.list(),
-          units: [...units.list(), ...asUnits(pods.list())],
-          present,
-          now,
-        })
-      : { machines: [], dependsOnUnits: false }
+      ? placeGlobal({ units, pods }, { parent, machines: machines.list(), present, now })
+      : { machines: [], blocked: [] }
   const healthyForMs = steady.look(parent.metadata.name, children)
   const observed: Observed = {
     parent,
@@ -133,7 +126,7 @@ function observe(
     isTaken,
     wellForMs: healthyForMs,
   }
-  return { observed, reasons: { forNames, forUnits: answer.dependsOnUnits } }
+  return { observed, reasons: { forNames, onMachines: new Set(answer.blocked) } }
 }
 
 function isMachineReady(machine: Readonly<Machine> | undefined): boolean {
@@ -142,7 +135,6 @@ function isMachineReady(machine: Readonly<Machine> | undefined): boolean {
 
 const GLOBAL = 'global'
 const globalGroup = (unit: Readonly<Unit>) => (isParent(unit) && isGlobal(unit.spec) ? GLOBAL : undefined)
-const boundMachine = ({ spec }: Readonly<Unit>) => spec.machineName
 
 /** Returns the Global units that a machine's change affects. Only that machine is evaluated. */
 function affectedGlobals(
@@ -153,7 +145,7 @@ function affectedGlobals(
   const parents = units.inGroup(globalGroup, GLOBAL)
   if (parents.length === 0 || !before || !after || isMachineReady(before) !== isMachineReady(after)) return parents
   const { name } = after.metadata
-  const local = [...units.inGroup(boundMachine, name), ...asUnits(pods.inGroup(machineOfPod, name))]
+  const local = placedOn({ units, pods }, name)
   const now = clock.now()
   return parents.filter((parent) => {
     const present = new Set(local.some((unit) => parentUid(unit) === parent.metadata.uid) ? [name] : [])
@@ -172,28 +164,30 @@ function toLogFields(action: Action): object {
 interface Reasons {
   /** Instance names that other units occupy. */
   readonly forNames: ReadonlySet<string>
-  /** The result depends on the placement of other units. */
-  readonly forUnits: boolean
+  /** Machines whose other units may keep an instance away. */
+  readonly onMachines: ReadonlySet<string>
 }
 
 /** Tracks the parents that are blocked by units other than their own instances. */
 interface Waiting {
   set(parent: string, reasons: Reasons): void
   forget(parent: string): void
-  /** Returns the parents to reconcile when this unit changes. */
-  whom(name: string): string[]
+  /** Returns the parents to reconcile when this unit or pod changes. `machines`: where it was and is. */
+  whom(name: string, machines: readonly (string | undefined)[]): string[]
 }
 
 function createWaiting(): Waiting {
   const known = new Map<string, Reasons>()
   return {
     set: (parent, reasons) => {
-      if (reasons.forNames.size > 0 || reasons.forUnits) known.set(parent, reasons)
+      if (reasons.forNames.size > 0 || reasons.onMachines.size > 0) known.set(parent, reasons)
       else known.delete(parent)
     },
     forget: (parent) => known.delete(parent),
-    whom: (name) =>
-      [...known].flatMap(([parent, { forNames, forUnits }]) => (forUnits || forNames.has(name) ? parent : [])),
+    whom: (name, machines) =>
+      [...known].flatMap(([parent, { forNames, onMachines }]) =>
+        forNames.has(name) || machines.some((machine) => onMachines.has(machine ?? '')) ? parent : [],
+      ),
   }
 }
 
@@ -211,19 +205,21 @@ function follow(
   }
   const onMachine = (name: string, previous?: Readonly<Machine>): void =>
     enqueueAll(affectedGlobals(options, previous, machines.get(name)))
-  const onUnit = (name: string): void => {
+  const onUnit = (name: string, previous?: Readonly<Unit>): void => {
     newest.changed(name)
     const unit = units.get(name)
     // An instance that was orphaned or adopted leaves a gap in its previous set.
     const [before, now] = [owners.get(name), unit && ownerName(unit)]
     if (now === undefined) owners.delete(name)
     else owners.set(name, now)
-    for (const parent of [name, before, now, ...waiting.whom(name)])
+    const places = [previous, unit].map((each) => each && machineOfUnit(each))
+    for (const parent of [name, before, now, ...waiting.whom(name, places)])
       if (parent !== undefined) controller.enqueue(parent)
     if (unit && isBoundByOwner(unit) && restrictsOtherUnits(unit)) enqueueAll(units.inGroup(globalGroup, GLOBAL))
   }
-  const onPod = (key: string): void => {
-    for (const parent of waiting.whom(key)) controller.enqueue(parent)
+  const onPod = (key: string, previous?: Readonly<Pod>): void => {
+    const places = [previous, pods.get(key)].map((each) => each && placeOfPod(each))
+    for (const parent of waiting.whom(key, places)) controller.enqueue(parent)
   }
   return {
     name: 'unit-set trigger',

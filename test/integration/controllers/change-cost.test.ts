@@ -20,8 +20,10 @@ import {
   Service,
   StatefulSet,
 } from '../../../crds/kubernetes/index.ts'
+import { DRAIN_TAINT, DRAINED } from '../../../crds/machine/drain.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { setControllerObserver } from '../../../lib/controller/controller.ts'
 import {
@@ -150,6 +152,7 @@ test.before(async () => {
   await createFullApp(admin, 'web', 2, on('near'))
   await create(DaemonSet, 'daemon', workload('daemon', { nodeSelector: { role: 'edge' } }))
   await create(Unit, 'global.service', { content: `${CONTENT}[X-Fleet]\nGlobal=true\nMachineMetadata=role=edge\n` })
+  await admin.create(UpdatePolicy, { metadata: { name: 'all' }, spec: { spreadKey: 'zone' } })
   await Promise.all([hasHealthy('unrelated', 2), hasHealthy('web', 2)])
   await until(() => reconciles.has('garbage-collector kinds'), {
     what: 'the garbage collector has started',
@@ -199,27 +202,36 @@ test('a pod that nothing selects reconciles no budget and no workload', async ()
   )
 })
 
-test('a machine label that nothing selects reconciles no workload, volume or Subnet', async () => {
+test('a machine label that nothing selects reconciles no workload, volume, Subnet or update', async () => {
   const relabel = (rack: string) => readsFor(() => patch(Machine, 'near', { metadata: { labels: { rack } } }))
   // An index is built on its first use.
   await relabel('1')
   assert.equal(await relabel('2'), [])
-  const idle = ['daemon-set', 'unit-set', 'claims', 'volumes', 'subnet', 'load-balancer']
+  const idle = ['daemon-set', 'unit-set', 'claims', 'volumes', 'subnet', 'load-balancer', 'update']
   assert.equal(
     idle.filter((name) => reconciles.has(name)),
     [],
   )
 })
 
+test('a machine label that an UpdatePolicy uses reconciles the updates', async () => {
+  await readsFor(() => patch(Machine, 'near', { metadata: { labels: { zone: 'a' } } }))
+  assert.ok(reconciles.has('update'))
+})
+
 test('a machine label that is selected adds and removes the pod of a DaemonSet and the instance of a Global unit', async () => {
   const count = async () =>
     podsOf('daemon').length + (await admin.list(Unit, { fieldSelector: 'spec.machineName=near' })).items.length
-  await patch(Machine, 'near', { metadata: { labels: { role: 'edge' } } })
-  await until(async () => (await count()) === 2, { what: 'both are added', ...PATIENT })
-  await settle()
-  await patch(Machine, 'near', { metadata: { labels: { role: null } } })
-  await until(async () => (await count()) === 0, { what: 'both are removed', ...PATIENT })
-  await settle()
+  const toggle = async (): Promise<void> => {
+    await patch(Machine, 'near', { metadata: { labels: { role: 'edge' } } })
+    await until(async () => (await count()) === 2, { what: 'both are added', ...PATIENT })
+    await settle()
+    await patch(Machine, 'near', { metadata: { labels: { role: null } } })
+    await until(async () => (await count()) === 0, { what: 'both are removed', ...PATIENT })
+  }
+  // An index is built on its first use.
+  await readsFor(toggle)
+  assert.equal(await readsFor(toggle), [])
 })
 
 test('creating and deleting an application with a volume, and a Job, reads no other application', async () => {
@@ -246,6 +258,51 @@ test('the garbage collector does not look up an owner whose deletion it has obse
     await until(() => podsOf('collected').length === 0, { what: 'the pod is deleted', ...PATIENT })
   })
   assert.equal(lookups, [])
+})
+
+test('a drain that a budget blocks reads no other application, and continues when the budget allows it', async () => {
+  const labels = { app: 'held' }
+  const drainMessage = async () =>
+    (await admin.get(Machine, 'near')).status?.conditions?.find(({ type }) => type === DRAINED)?.message
+  const setDrain = (taints: object[] | null) =>
+    patch(Machine, 'near', { spec: { unschedulable: taints !== null, taints } })
+  await patch(PodDisruptionBudget, 'web', { spec: { maxUnavailable: 0 } })
+  await create(PodDisruptionBudget, 'held', { selector: { matchLabels: labels }, minAvailable: 1 })
+  await admin.create(Unit, {
+    metadata: { name: 'held.service', labels },
+    spec: { content: CONTENT, machineName: 'near' },
+  })
+  const active = {
+    type: 'Active',
+    status: 'True',
+    reason: 'Running',
+    message: '',
+    lastTransitionTime: '2020-01-01T00:00:00Z',
+  }
+  await patch(Unit, 'held.service', { status: { machineName: 'near', observedGeneration: 1, conditions: [active] } })
+  await hasHealthy('held', 1)
+  const drain = async (): Promise<void> => {
+    await setDrain([{ key: DRAIN_TAINT, effect: 'NoSchedule' }])
+    await until(async () => (await drainMessage())?.includes('budget held needs 1'), {
+      what: 'it is blocked',
+      ...PATIENT,
+    })
+  }
+  const cancel = async (): Promise<void> => {
+    await setDrain(null)
+    await until(async () => (await drainMessage()) === undefined, { what: 'the drain has ended', ...PATIENT })
+  }
+  // An index is built on its first use.
+  await readsFor(() => drain().then(cancel))
+  assert.equal(await readsFor(drain), [])
+  await patch(PodDisruptionBudget, 'held', { spec: { minAvailable: 0 } })
+  await until(async () => (await admin.get(Unit, 'held.service')).spec.machineName !== 'near', {
+    what: 'the unit leaves',
+    ...PATIENT,
+  })
+  await cancel()
+  await admin.delete(Unit, 'held.service')
+  await patch(PodDisruptionBudget, 'web', { spec: { maxUnavailable: 1 } })
 })
 
 test.run()

@@ -1,11 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Action, type Observed, plan } from '../../../../controllers/drain/plan.ts'
+import type { Action } from '../../../../controllers/drain/plan.ts'
 import type { Pod, PodDisruptionBudget } from '../../../../crds/kubernetes/index.ts'
 import { EVICT_FROM, MOVED_FROM } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
+import { type Fleet, planFleet } from './plan-fleet.ts'
 
 const test = suite('drain plan')
 const now = new Date(0)
@@ -89,7 +90,7 @@ interface Row {
   readonly machines?: readonly Machine[]
   readonly units: readonly Unit[]
   readonly pods?: readonly Pod[]
-  readonly budgets?: Observed['budgets']
+  readonly budgets?: Fleet['budgets']
   readonly refused?: ReadonlyMap<string, string>
   /** The expected actions, with the condition last. */
   readonly expect: readonly (string | RegExp)[]
@@ -341,7 +342,7 @@ const rows: readonly Row[] = [
 
 for (const { title, expect, ...given } of rows)
   test(title, () => {
-    const actions = plan({ machines: [drained(), machine('m2')], budgets: [], ...given, now }).map(brief)
+    const actions = planFleet({ machines: [drained(), machine('m2')], budgets: [], ...given, now }).map(brief)
     assert.is(actions.length, expect.length, actions.join('\n'))
     for (const [at, each] of expect.entries())
       if (typeof each === 'string') assert.is(actions[at], each)
@@ -350,11 +351,11 @@ for (const { title, expect, ...given } of rows)
 
 test('an unchanged condition is not written again', () => {
   const units = [runs('a.service', 'm2')]
-  const [report] = plan({ machines: [drained()], units, budgets: [], now })
+  const [report] = planFleet({ machines: [drained()], units, budgets: [], now })
   assert.ok(report?.do === 'report' && report.condition)
   const said = drained()
   const conditions = [{ ...report.condition, lastTransitionTime: '2026-01-01T00:00:00Z' }]
-  assert.equal(plan({ machines: [{ ...said, status: { conditions } }], units, budgets: [], now }), [])
+  assert.equal(planFleet({ machines: [{ ...said, status: { conditions } }], units, budgets: [], now }), [])
 })
 
 test.run()

@@ -5,7 +5,7 @@
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Action, plan } from '../../../../controllers/drain/plan.ts'
+import type { Action } from '../../../../controllers/drain/plan.ts'
 import type { Condition } from '../../../../crds/kind/metadata.ts'
 import { MOVED_FROM } from '../../../../crds/machine/drain.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
@@ -13,6 +13,7 @@ import { parentUid } from '../../../../crds/unit/unit-set.ts'
 import { isMovingFrom, isUnitHealthy } from '../../../../lib/fleet/unit-state.ts'
 import { machine, unit } from '../../../support/objects.ts'
 import { type Random, seeded } from '../../../support/random.ts'
+import { planFleet } from './plan-fleet.ts'
 
 const test = suite('random drains')
 const HISTORIES = 150
@@ -62,7 +63,7 @@ function begin(random: Random): World {
 function planned({ units, parallel }: World): Action[] {
   const taints = [{ key: 'flotilla.dev/drain', effect: 'NoSchedule' as const, value: `${parallel}` }]
   const drained = machine('m1', { spec: { unschedulable: true, taints } })
-  return plan({
+  return planFleet({
     machines: [drained, ...TARGETS.map((name) => machine(name))],
     units: [...units.values()],
     budgets: [],

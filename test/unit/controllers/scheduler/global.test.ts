@@ -1,12 +1,16 @@
+import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { machinesForGlobal } from '../../../../controllers/scheduler/simulate.ts'
+import { placeGlobal } from '../../../../controllers/unit-set/neighbors.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
+import { createObjectCache } from '../../../../lib/client/informer.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
+const log = pino({ level: 'silent' })
 const test = suite('placement of Global units')
 const content = (xFleet = '') => `[Service]\nExecStart=/bin/true\n[X-Fleet]\nGlobal=true\n${xFleet}\n`
 const parent = (name: string, xFleet?: string, spec: Partial<Unit['spec']> = {}) =>
@@ -225,14 +229,12 @@ const rows: readonly Row[] = [
 for (const { title, expect, dependsOnUnits = false, ...given } of rows)
   test(title, () => {
     const { parent: of = parent('g'), machines = [machine('m1')], units = [], present = [] } = given
-    const answer = machinesForGlobal({
-      parent: of,
-      machines,
-      units: [...units, of],
-      present: new Set(present),
-      now: new Date(),
-    })
-    assert.equal(answer, { machines: expect, dependsOnUnits })
+    const question = { parent: of, machines, present: new Set(present), now: new Date() }
+    assert.equal(machinesForGlobal({ ...question, units: [...units, of] }), { machines: expect, dependsOnUnits })
+    const sources = { units: createObjectCache(log), pods: createObjectCache(log) }
+    sources.units.replace([...units, of])
+    const indexed = placeGlobal(sources as unknown as Parameters<typeof placeGlobal>[0], question)
+    assert.equal(indexed.machines, expect, 'with only the units that the indexes find')
   })
 
 test.run()

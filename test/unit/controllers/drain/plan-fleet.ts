@@ -1,0 +1,31 @@
+/** Plans the drains of a whole fleet, through the same lookups as the controller. */
+import pino from 'pino'
+import { createDrainObserver, type DrainSources } from '../../../../controllers/drain/observe.ts'
+import { type Action, type Observed, plan } from '../../../../controllers/drain/plan.ts'
+import type { ClusterCache } from '../../../../controllers/scheduler/cache/cluster.ts'
+import { asUnits } from '../../../../controllers/scheduler/pods.ts'
+import { buildCluster, fitsElsewhere } from '../../../../controllers/scheduler/simulate.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import type { PodDisruptionBudget } from '../../../../crds/kubernetes/index.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { createObjectCache } from '../../../../lib/client/informer.ts'
+
+export interface Fleet extends Pick<Observed, 'machines' | 'units' | 'pods' | 'refused' | 'now'> {
+  readonly budgets: readonly PodDisruptionBudget[]
+  readonly find?: DrainSources['find']
+}
+
+const log = pino({ level: 'silent' })
+const KINDS = ['machines', 'units', 'pods', 'budgets'] as const
+
+export function planFleet(fleet: Fleet): Action[] {
+  const caches = Object.fromEntries(KINDS.map((kind) => [kind, createObjectCache(log)]))
+  const { observe } = createDrainObserver({ find: fleet.find ?? (() => undefined), ...caches } as DrainSources)
+  for (const kind of KINDS) caches[kind]?.replace((fleet[kind] ?? []) as unknown as ApiObject[])
+  let cluster: ClusterCache | undefined
+  const hasPlace = (units: readonly Readonly<Unit>[]): boolean => {
+    cluster ??= buildCluster({ ...fleet, units: [...fleet.units, ...asUnits(fleet.pods ?? [])] })
+    return fitsElsewhere(units, cluster)
+  }
+  return plan({ ...fleet, ...observe(), hasPlace })
+}
