@@ -8,10 +8,14 @@ import { uidOf } from '../bound-objects.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
 import { type Engine, type EngineContainer, isRefusal, LABEL } from './engine.ts'
 import { mergeHistory } from './history.ts'
-import { hasExited } from './observed-pod.ts'
+import { createLostContainerKiller } from './lost-containers.ts'
+import { hasExited, isExitUnknown } from './observed-pod.ts'
 
 export interface Records {
-  /** Docker's containers and the removed ones. New exits are on disk when this resolves, unless the disk fails. */
+  /**
+   * Docker's containers and the removed ones, which have no processes left. New exits are on disk when this resolves,
+   * unless the disk fails.
+   */
   observe(engine: Pick<Engine, 'containers'>, pods: readonly Readonly<Pod>[]): Promise<EngineContainer[]>
   /**
    * Records the start of `run`, then calls `start`. `isRepeat` means that an earlier request may have taken effect.
@@ -38,6 +42,7 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
   const store = await openStore(openObjectCache<RecordFile>(dataDir, KIND), log)
   /** By container id: the number of the first listing that began after the start request ended. */
   const settledFrom = new Map<string, number>()
+  const killLost = createLostContainerKiller(log)
   let listings = 0
   return {
     async observe(engine, pods) {
@@ -56,6 +61,7 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
         return merged.containers
       })
       await Promise.all(exits)
+      await killLost(findLost(all))
       return all
     },
     async start(run, mustPersist, start) {
@@ -79,6 +85,13 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
     },
     forget: store.forget,
   }
+}
+
+/** The containers that left Docker's list before their exit was observed, and their sandboxes if those left too. */
+function findLost(all: readonly EngineContainer[]): string[] {
+  const listed = new Set(all.flatMap(({ id, isRemoved }) => (isRemoved ? [] : id)))
+  const lost = all.filter((one) => one.isRemoved && isExitUnknown(one))
+  return lost.flatMap(({ id, labels }) => [id, labels[LABEL.sandbox] || id]).filter((id) => !listed.has(id))
 }
 
 function byPod(containers: readonly EngineContainer[]): Map<string, EngineContainer[]> {
