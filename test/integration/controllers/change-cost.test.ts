@@ -58,12 +58,16 @@ function recordReads<T>(kind: Kind, object: T): T {
   const fields = object as ApiObject
   const { name = '' } = fields.metadata
   if (!name.includes('unrelated')) return object
-  for (const [field, value] of Object.entries(fields)) {
+  for (const [field, initial] of Object.entries(fields)) {
+    let value: unknown = initial
+    const set = (next: unknown) => {
+      value = next
+    }
     const get = () => {
       reads.add(`${kind.kind} ${name}`)
       return value
     }
-    Object.defineProperty(object, field, { get, enumerable: true })
+    Object.defineProperty(object, field, { get, set, enumerable: true })
   }
   return object
 }
