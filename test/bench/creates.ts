@@ -1,13 +1,19 @@
-/** Measures durable creates through the API, compared with kube-apiserver and with etcd writes of the same size. */
+/** Measures durable creates through the API, compared with kube-apiserver. */
 import { readCpuSeconds } from './flotilla/proc.ts'
 import { createIdle } from './flotilla/units.ts'
 import { atLeast, atMost, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
-import { AUTHENTICATION_NOTE, METHODS, withLessFavorable, withMethod } from './load/authentication.ts'
-import { type Bars, burst, type Contender, takeTurns } from './load/compare.ts'
+import {
+  AUTHENTICATION_NOTE,
+  METHODS,
+  type Method,
+  methodsInRound,
+  withLessFavorable,
+  withMethod,
+} from './load/authentication.ts'
+import { type Bars, burst, takeTurns } from './load/compare.ts'
 import { createConfigMap } from './load/config-maps.ts'
 import { type Api, startApis } from './peers/apis.ts'
-import { putV3, startEtcd } from './peers/etcd.ts'
 import { withoutKubeApiserver } from './peers/kube-apiserver.ts'
 
 const OBJECT_BYTES = 1024
@@ -21,7 +27,8 @@ const BARS: Readonly<Record<number, Bars>> = {
 /** Requests that warm up the JIT and the pools before measuring. */
 const WARM_UP = 5_000
 /** Requests over which CPU time per create is averaged. */
-const COUNTED = 10_000
+const COUNTED = 3_000
+const TIMES = { warmupMs: 300, durationMs: 1_700 }
 /** Keeps the object names of different loads apart. */
 const NUMBERS_PER_LOAD = 1_000_000
 
@@ -29,12 +36,11 @@ export const creates: Benchmark = {
   name: 'creates',
   asks: `throughput of durable creates of ${OBJECT_BYTES}-byte objects`,
   async run(settings) {
-    const figures = await rounds(settings.quick ? 1 : 3, 0, (collect) => round(collect, settings))
+    const figures = await rounds(settings.quick ? 1 : 3, 0, (collect, round) => measure(collect, round, settings))
     return {
       figures: withLessFavorable(figures),
       notes: [
         AUTHENTICATION_NOTE,
-        'etcd: no TLS, no schema, no watch cache, the same bytes',
         'CPU time: of the server and its store, 32 connections, client certificate',
         ...withoutKubeApiserver(),
       ],
@@ -43,27 +49,26 @@ export const creates: Benchmark = {
 }
 
 /** Every round starts with empty servers, so that rounds are comparable. */
-async function round(collect: Collector, settings: Settings): Promise<void> {
+async function measure(collect: Collector, round: number, settings: Settings): Promise<void> {
   await using apis = await startApis()
-  await using etcd = await startEtcd()
-  const bare: Contender = { who: 'etcd v3', target: etcd.target, request: putV3(etcd.target, OBJECT_BYTES) }
+  const contendersOf = (method: Method) =>
+    apis.all.map(({ who, targets: { [method]: target } }) => ({
+      who,
+      target,
+      request: createConfigMap(target, OBJECT_BYTES),
+    }))
   let firstNumber = 0
   for (const method of METHODS) {
-    const contenders = apis.all
-      .map(({ who, targets: { [method]: target } }) => ({
-        who,
-        target,
-        request: createConfigMap(target, OBJECT_BYTES),
-      }))
-      .concat(method === 'certificate' ? bare : [])
     firstNumber += NUMBERS_PER_LOAD
-    for (const contender of contenders) await burst(contender, settings.quick ? WARM_UP / 10 : WARM_UP, firstNumber)
-    for (const [connections, bars] of Object.entries(BARS)) {
-      firstNumber += NUMBERS_PER_LOAD
-      const load = { what: withMethod('creates', method), connections: Number(connections), firstNumber }
-      await takeTurns(collect, contenders, { ...load, bars: { 'kube-apiserver': bars } }, settings)
-    }
+    const requests = WARM_UP / METHODS.length / (settings.quick ? 10 : 1)
+    for (const contender of contendersOf(method)) await burst(contender, requests, firstNumber)
   }
+  for (const [connections, bars] of Object.entries(BARS))
+    for (const method of methodsInRound(round)) {
+      firstNumber += NUMBERS_PER_LOAD
+      const load = { what: withMethod('creates', method), connections: Number(connections), firstNumber, times: TIMES }
+      await takeTurns(collect, contendersOf(method), { ...load, bars: { 'kube-apiserver': bars } }, settings)
+    }
   for (const api of apis.all)
     await costOfOne(collect, api, 'ConfigMap', createConfigMap(api.target, OBJECT_BYTES), settings)
   const [ours] = apis.all

@@ -5,6 +5,9 @@ import { median } from '../harness/statistics.ts'
 export const METHODS = ['certificate', 'token'] as const
 export type Method = (typeof METHODS)[number]
 
+/** Alternates the order, so that neither method always meets the warmer or the fuller server. */
+export const methodsInRound = (round: number) => (round % 2 === 0 ? METHODS : METHODS.toReversed())
+
 export const AUTHENTICATION_NOTE =
   'ConfigMaps over TLS. Tokens: a ServiceAccount with cluster-admin for Flotilla, a static system:masters token for kube-apiserver'
 

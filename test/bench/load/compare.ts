@@ -25,6 +25,8 @@ export interface Load {
   readonly connections: number
   readonly firstNumber: number
   readonly ring?: number
+  /** Overrides the times of a full run. */
+  readonly times?: typeof LONG
   /** Targets by peer name. */
   readonly bars?: Readonly<Record<string, Bars>>
 }
@@ -41,7 +43,7 @@ export async function takeTurns(
   for (const contender of contenders) {
     const { who } = contender
     say(`${what}: ${who}, ${at}`)
-    const result = await bear(contender, load, quick ? SHORT : LONG)
+    const result = await bear(contender, load, quick ? SHORT : (load.times ?? LONG))
     ours ??= result
     collect.add(who, `${what}, ${at}`, '/s', rateOf(result))
     collect.add(who, `${what}, ${at}: p99`, 'ms', result.latencyMs.p99)

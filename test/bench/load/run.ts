@@ -1,8 +1,8 @@
 /** Starts the client process and hands it a job. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { buildTestProgram } from '../../support/built-program.ts'
 import { within } from '../../support/within.ts'
 import type {
   Agents,
@@ -19,7 +19,7 @@ import type {
   WatchResult,
 } from './job.ts'
 
-const CLIENT = join(import.meta.dirname, 'client.ts')
+const CLIENT = 'test/bench/load/client.ts'
 /** Timeout in addition to the job's own duration. */
 const LIMIT_MS = 120_000
 
@@ -28,7 +28,7 @@ export function runLoad(job: ClosedLoop | Paced): Promise<LoadResult>
 export function runLoad(job: Wake): Promise<WakeResult>
 /** Runs one job to its end. Rejects when the client fails, or takes two minutes longer than it should. */
 export async function runLoad(job: Exclude<Job, Watch | Agents>): Promise<LoadResult | WakeResult> {
-  const client = start(job)
+  const client = await start(job)
   client.child.stdin.end()
   return (await client.nextLine()) as LoadResult | WakeResult
 }
@@ -40,7 +40,7 @@ export interface RunningWatch extends AsyncDisposable {
 
 /** Resolves once every watcher's watch has begun. */
 export async function runWatch(job: Watch): Promise<RunningWatch> {
-  const client = start(job)
+  const client = await start(job)
   await client.nextLine()
   return {
     finish() {
@@ -61,7 +61,7 @@ export interface RunningAgents extends AsyncDisposable {
 
 /** Resolves once all of them are registered and follow their units. */
 export async function runAgents(job: Agents): Promise<RunningAgents> {
-  const client = start(job)
+  const client = await start(job)
   await client.nextLine()
   return {
     result() {
@@ -82,9 +82,9 @@ interface Client {
   nextLine(): Promise<unknown>
 }
 
-function start(job: Job): Client {
+async function start(job: Job): Promise<Client> {
   const limitMs = LIMIT_MS + ('durationMs' in job ? job.durationMs : 0)
-  const child = spawn(process.execPath, ['--import', 'tsx', CLIENT], { stdio: 'pipe' })
+  const child = spawn(process.execPath, [await buildTestProgram(CLIENT)], { stdio: 'pipe' })
   child.stderr.pipe(process.stderr)
   child.stdin.on('error', () => undefined) // the client reports its failure on stderr
   child.stdin.write(`${JSON.stringify(job)}\n`)

@@ -109,12 +109,6 @@ export function getV2(target: Target): string {
   return requestText({ method: 'GET', path: `/v2/keys/bench/${NUMBER}`, host: hostOf(target) })
 }
 
-/** One of the keys that `putV3` has written. */
-export function getV3(target: Target): string {
-  const body = JSON.stringify({ key: `YmVuY2gv${NUMBER}` })
-  return requestText({ method: 'POST', path: '/v3/kv/range', host: hostOf(target), body })
-}
-
 /** Reads all keys written by the puts above, or the first `limit`, in one request. */
 export function rangeV3(target: Target, limit = 0): string {
   const base64 = (text: string) => Buffer.from(text).toString('base64')
