@@ -5,7 +5,7 @@
  */
 import { createHash, createPublicKey, type JsonWebKey, type KeyObject, randomUUID } from 'node:crypto'
 import { InvalidTokenError } from './bearer.ts'
-import { AUTHENTICATED_GROUP, type Credential } from './identity.ts'
+import { AUTHENTICATED_GROUP, type Credential, type Identity } from './identity.ts'
 import { serviceAccountGroups } from './rbac/policy.ts'
 import { TokenCache } from './token-cache.ts'
 
@@ -197,7 +197,7 @@ export function authenticateServiceAccount(
   nowMs: number,
   audiences: readonly string[] = [API_AUDIENCE],
 ): Credential & { readonly audiences: readonly string[] } {
-  const { aud, jti, 'kubernetes.io': holder } = claims
+  const { aud, 'kubernetes.io': holder } = claims
   const granted = new Set(aud)
   const shared = audiences.filter((one) => granted.has(one))
   if (shared.length === 0) throw refuse(`the token is for ${aud.join(', ')}, not for ${audiences.join(', ')}`)
@@ -215,6 +215,15 @@ export function authenticateServiceAccount(
     pod ? endMsWith('Pod', pod) : Number.POSITIVE_INFINITY,
     secret ? endMsWith('Secret', secret) : Number.POSITIVE_INFINITY,
   )
+  const identity = identities.get(claims) ?? identityOf(claims)
+  identities.set(claims, identity)
+  return { identity, audiences: shared, endMs }
+}
+
+/** The authorizer caches by identity, so all requests with one token share it. */
+const identities = new WeakMap<TokenClaims, Identity>()
+
+function identityOf({ jti, 'kubernetes.io': { namespace, serviceaccount, pod } }: TokenClaims): Identity {
   const extra = {
     'authentication.kubernetes.io/credential-id': [`JTI=${jti}`],
     ...(pod && {
@@ -223,6 +232,5 @@ export function authenticateServiceAccount(
     }),
   }
   const groups = [...serviceAccountGroups(namespace), AUTHENTICATED_GROUP]
-  const identity = { user: userOf(namespace, serviceaccount.name), groups, uid: serviceaccount.uid, extra }
-  return { identity, audiences: shared, endMs }
+  return { user: userOf(namespace, serviceaccount.name), groups, uid: serviceaccount.uid, extra }
 }

@@ -3,11 +3,13 @@
  * stored client. A certificate is reissued if it is corrupt, about to expire, signed by another CA or missing a name.
  * Only the process that holds the data directory writes here.
  */
+
 import { type KeyObject, X509Certificate } from 'node:crypto'
 import { mkdir } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { sameJson } from '../../lib/encoding/same-json.ts'
 import { sweepTemporaries } from '../../lib/os/durable-file.ts'
 import {
   type CertificateTemplate,
@@ -227,10 +229,9 @@ async function repeat(renew: () => Promise<unknown>, everyMs: number, log: Logge
 
 /** Returns the same result until the keys change, so that callers can detect a change by identity. */
 function memoized<T>(compute: (keys: readonly string[]) => T): (keys: readonly string[]) => T {
-  let last: { readonly of: string; readonly made: T } | undefined
+  let last: { readonly of: readonly string[]; readonly made: T } | undefined
   return (keys) => {
-    const of = keys.join('')
-    if (last?.of !== of) last = { of, made: compute(keys) }
+    if (last === undefined || !sameJson(last.of, keys)) last = { of: keys, made: compute(keys) }
     return last.made
   }
 }

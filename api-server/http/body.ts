@@ -17,6 +17,7 @@ export const ACCEPTED = ['application/json', 'application/yaml', PROTOBUF]
 
 /** Strips the parameters of a content type. A missing type means JSON; kubectl scale sends none. */
 export function mediaTypeOf(contentType: string | undefined): string {
+  if (contentType === 'application/json') return contentType
   const type = (contentType ?? '').split(';')[0]?.trim().toLowerCase() ?? ''
   return type === '' || type === '*/*' ? 'application/json' : type
 }
@@ -35,7 +36,7 @@ export function readBody(
   let bytes = 0
   const finish = (error: StatusError | null) => {
     request.off('data', onData).off('end', onEnd).off('error', onError)
-    done(error, error ? undefined : Buffer.concat(chunks, bytes))
+    done(error, error ? undefined : chunks.length === 1 ? chunks[0] : Buffer.concat(chunks, bytes))
   }
   const onData = (chunk: Buffer) => {
     chunks.push(chunk)

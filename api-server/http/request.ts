@@ -47,10 +47,17 @@ export function parseResourcePath(path: string, kinds: Pick<ServedKinds, 'find'>
   const scoped =
     rest[0] === 'namespaces' && rest.length > 2 && kinds.find(group, version, rest[2] ?? '')?.scope === 'Namespaced'
   const namespace = scoped ? rest[1] : undefined
-  const [plural = '', name, ...sub] = scoped ? rest.slice(2) : rest
+  const at = scoped ? 2 : 0
+  const [plural, name] = [rest[at] ?? '', rest[at + 1]]
   const kind = kinds.find(group, version, plural)
-  if (kind === undefined || [namespace, name].includes('') || !fits(kind, namespace, name)) return undefined
-  return { kind, namespace, name, subresource: sub.length > 0 ? sub.join('/') : undefined, watchPath }
+  if (kind === undefined || namespace === '' || name === '' || !fits(kind, namespace, name)) return undefined
+  return {
+    kind,
+    namespace,
+    name,
+    subresource: rest.length > at + 2 ? rest.slice(at + 2).join('/') : undefined,
+    watchPath,
+  }
 }
 
 /** A namespaced object requires a namespace; a collection can span all namespaces. */
@@ -162,12 +169,13 @@ export class RequestRecord {
   }
 }
 
-const VERSION = '"resourceVersion":"'
+const VERSION = Buffer.from('"resourceVersion":"')
+const QUOTE = 0x22
 
 /** Extracts the resourceVersion without parsing. It is near the start of the encoded object; see entry.ts. */
 export function versionIn(bytes: Buffer): string | undefined {
   const at = bytes.indexOf(VERSION)
   if (at < 0) return undefined
   const from = at + VERSION.length
-  return bytes.toString('latin1', from, bytes.indexOf('"', from))
+  return bytes.toString('latin1', from, bytes.indexOf(QUOTE, from))
 }

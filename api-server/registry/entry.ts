@@ -9,7 +9,7 @@
  * it serves an object, so clients never see the stamp.
  */
 
-import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
 import { parseJson, toJson } from '../../lib/encoding/json.ts'
 import { compileJsonPath } from './json-path.ts'
 import { type FieldSelector, type LabelSelector, matchesLabels, selectablePaths } from './selectors.ts'
@@ -210,6 +210,10 @@ function header(apiVersion: string, kind: string): string {
 }
 
 const METADATA = '"metadata":{'
+const METADATA_BYTES = Buffer.from(METADATA)
+
+const asBuffer = (bytes: Uint8Array): Buffer =>
+  Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
 interface Encoding {
   /** Bytes to store: no resourceVersion, metadata first. */
@@ -242,10 +246,11 @@ export function storedVersion(stored: Uint8Array): string | undefined {
 
 /** The length varies, because a custom resource may be stored in a different version than it is served in. */
 function headLength(stored: Uint8Array): number {
-  return Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength).indexOf(METADATA) + METADATA.length
+  return asBuffer(stored).indexOf(METADATA_BYTES) + METADATA.length
 }
 
 const STAMP = '"history":'
+const STAMP_BYTES = Buffer.from(STAMP)
 const CLOSING_BRACE = 0x7d
 
 /** Inserts a stamp into the result of `encode`. */
@@ -256,9 +261,11 @@ export function withStamp(stored: Buffer, stamp: string | undefined): Buffer {
 }
 
 export function stampIn(stored: Uint8Array): string | undefined {
-  const bytes = Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength)
-  const end = bytes.indexOf(METADATA) - 1
-  return bytes[end - 1] === CLOSING_BRACE ? bytes.toString('utf8', bytes.indexOf(STAMP) + STAMP.length, end) : undefined
+  const bytes = asBuffer(stored)
+  const end = bytes.indexOf(METADATA_BYTES) - 1
+  return bytes[end - 1] === CLOSING_BRACE
+    ? bytes.toString('utf8', bytes.indexOf(STAMP_BYTES) + STAMP.length, end)
+    : undefined
 }
 
 /** The bytes from which the entry's cache can rebuild it, without the stamp. */
@@ -267,11 +274,16 @@ export function storedForm(kind: Kind, { bytes, storedAs = kind.apiVersion }: En
   return Buffer.concat([Buffer.from(header(storedAs, kind.kind)), bytes.subarray(afterVersion)])
 }
 
+/** Uses loops, because rest and spread syntax would take longer than the serialization. */
 function encodeRest(object: ApiObject): string {
-  const { apiVersion: _apiVersion, kind: _kind, metadata, ...rest } = object
-  const { resourceVersion: _version, managedFields, name, ...meta } = metadata
-  const fields = toJson(rest)
-  return `${JSON.stringify({ managedFields, name, ...meta }).slice(1)}${fields === '{}' ? '' : `,${fields.slice(1, -1)}`}}`
+  const { metadata } = object
+  const ordered: Record<string, unknown> = { managedFields: metadata.managedFields, name: metadata.name }
+  for (const field in metadata) if (field !== 'resourceVersion') ordered[field] = metadata[field as keyof Metadata]
+  let text = JSON.stringify(ordered).slice(1)
+  for (const field in object)
+    if (field !== 'apiVersion' && field !== 'kind' && field !== 'metadata' && object[field] !== undefined)
+      text += `,${JSON.stringify(field)}:${toJson(object[field])}`
+  return `${text}}`
 }
 
 const VERSION = Buffer.from('"resourceVersion":"')

@@ -2,7 +2,6 @@
  * Sets the server-managed fields of an incoming object (identity, timestamps, generation) and preserves the fields that
  * a write may not change. Times and UIDs are arguments.
  */
-import { isDeepStrictEqual } from 'node:util'
 import { schemaOf } from '../../crds/kind/json-schema.ts'
 import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
 import { ObjectMeta } from '../../crds/kind/metadata.ts'
@@ -10,6 +9,7 @@ import { findUndecodable } from '../../crds/kubernetes/rules/decodable.ts'
 import { dropNulls } from '../../crds/kubernetes/shared/built-in.ts'
 import { keepStoredZeros, toDecodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'
 import { Machine } from '../../crds/machine/machine.ts'
+import { sameJson } from '../../lib/encoding/same-json.ts'
 import { badRequest, type Cause, conflict, DecodeError, invalid } from './errors.ts'
 import { generateObjectName } from './names.ts'
 
@@ -40,13 +40,16 @@ export function alignWithPath(
     throw new DecodeError(
       `the object provided is unrecognized (must be of type ${kind.kind}): json: the body must be an object`,
     )
-  const { apiVersion = kind.apiVersion, kind: type = kind.kind, ...rest } = input as Partial<ApiObject>
+  const { apiVersion = kind.apiVersion, kind: type = kind.kind, metadata } = input as Partial<ApiObject>
   if (type !== kind.kind || apiVersion !== kind.apiVersion)
     throw new DecodeError(
       `the API version in the data (${String(apiVersion)}, Kind=${String(type)}) does not match the expected API version (${kind.apiVersion}, Kind=${kind.kind})`,
     )
-  const metadata = alignMetadata(rest.metadata, namespace, name)
-  return { apiVersion, kind: type, ...rest, metadata }
+  const object = { apiVersion, kind: type, ...(input as object) } as ApiObject
+  object.apiVersion = apiVersion
+  object.kind = type
+  object.metadata = alignMetadata(metadata, namespace, name)
+  return object
 }
 
 const IDENTITY_FIELDS = ['name', 'generateName', 'namespace', 'uid', 'resourceVersion'] as const
@@ -116,9 +119,10 @@ export function prepareUpdate(kind: Kind, current: ApiObject, next: ApiObject, s
   normalize(kind, next)
   requireDecodable(kind, next, current)
   if (subresource === 'status') {
-    const { status: _status, ...rest } = current
-    const object = { ...rest, metadata: metadataAfterStatusWrite(kind, current.metadata, next.metadata) } as ApiObject
-    return next.status === undefined ? object : { ...object, status: next.status }
+    const metadata = metadataAfterStatusWrite(kind, current.metadata, next.metadata)
+    const object: ApiObject = { ...current, metadata, status: next.status }
+    if (next.status === undefined) delete object.status
+    return object
   }
   if (kind.builtIn) keepStoredZeros(next, current)
   const { metadata } = next
@@ -153,7 +157,7 @@ function metadataAfterStatusWrite(kind: Kind, current: Metadata, sent: Metadata)
   const metadata = { ...current }
   for (const field of statusMetadataFields(kind)) {
     const value = sent[field]
-    if (value !== undefined && !isDeepStrictEqual(value, {})) metadata[field] = value
+    if (value !== undefined && !sameJson(value, {})) metadata[field] = value
     else if (metadata[field] !== undefined) delete metadata[field]
   }
   return metadata
@@ -166,17 +170,21 @@ function metadataAfterStatusWrite(kind: Kind, current: Metadata, sent: Metadata)
 export function updateGeneration(kind: Kind, current: ApiObject, next: ApiObject): void {
   const { generation } = current.metadata
   if (generation === undefined) return
-  const desired = ({ metadata: _metadata, status, ...rest }: ApiObject) => (kind.status ? rest : { ...rest, status })
-  const isSame = isDeepStrictEqual(desired(current), desired(next))
+  const isSame = isSameExcept(current, next, kind.status ? ['metadata', 'status'] : ['metadata'])
   next.metadata.generation = isSame ? generation : generation + 1
 }
 
 export function isNoOp(current: ApiObject, next: ApiObject): boolean {
-  const withoutVersion = ({ metadata: { resourceVersion: _version, ...metadata }, ...rest }: ApiObject) => ({
-    ...rest,
-    metadata,
-  })
-  return isDeepStrictEqual(withoutVersion(current), withoutVersion(next))
+  return isSameExcept(current.metadata, next.metadata, ['resourceVersion']) && isSameExcept(current, next, ['metadata'])
+}
+
+function isSameExcept(one: object, other: object, ignored: readonly string[]): boolean {
+  const own = (object: object, field: string): unknown =>
+    Object.hasOwn(object, field) ? Reflect.get(object, field) : undefined
+  for (const field in one) if (!ignored.includes(field) && !sameJson(own(one, field), own(other, field))) return false
+  for (const field in other)
+    if (!ignored.includes(field) && !Object.hasOwn(one, field) && own(other, field) !== undefined) return false
+  return true
 }
 
 /** Drops null and empty fields, selfLink and managedFields. */
@@ -201,10 +209,9 @@ const SERVER_FIELDS = [
 ] as const
 
 function preserveServerFields(metadata: Metadata, current: Metadata): void {
-  for (const field of SERVER_FIELDS) {
-    delete metadata[field]
-    if (current[field] !== undefined) Object.assign(metadata, { [field]: current[field] })
-  }
+  for (const field of SERVER_FIELDS)
+    if (current[field] === undefined) delete metadata[field]
+    else (metadata as Record<typeof field, unknown>)[field] = current[field]
 }
 
 function checkFinalizers(kind: Kind, current: ApiObject, next: ApiObject): void {

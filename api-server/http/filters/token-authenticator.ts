@@ -72,9 +72,9 @@ export function createTokenAuthenticator(
       : then(accounts.read(token, Date.now()), ofAccount)
   return {
     prepare: (request) => {
-      const token = bearerToken(request.headers.authorization)
-      if (token === undefined || !isJwt(token)) return undefined
-      const owner = read(token)
+      const bearer = bearerOf(request)
+      if (!bearer?.isJwt) return undefined
+      const owner = read(bearer.token)
       if (!(owner instanceof Promise)) {
         prepared.set(request, owner)
         return undefined
@@ -82,7 +82,7 @@ export function createTokenAuthenticator(
       return owner.catch(expectTokenError).then((outcome) => void prepared.set(request, outcome))
     },
     ownerIn: (request) => {
-      const token = bearerToken(request.headers.authorization)
+      const token = bearerOf(request)?.token
       if (token === undefined) return undefined
       const owner = prepared.get(request)
       try {
@@ -100,6 +100,26 @@ export function createTokenAuthenticator(
       }
     },
   }
+}
+
+interface Bearer {
+  readonly header: string
+  readonly token: string
+  readonly isJwt: boolean
+}
+
+/** A connection repeats its header, and a JWT is long. Only the parsing is cached; every request is authenticated. */
+const lastBearer = new WeakMap<object, Bearer>()
+
+function bearerOf({ headers: { authorization: header }, socket }: IncomingMessage): Bearer | undefined {
+  if (header === undefined) return undefined
+  const last = lastBearer.get(socket)
+  if (last?.header === header) return last
+  const token = bearerToken(header)
+  if (token === undefined) return undefined
+  const bearer = { header, token, isJwt: isJwt(token) }
+  lastBearer.set(socket, bearer)
+  return bearer
 }
 
 /** Like `Promise.then`, but synchronous for a plain value. */

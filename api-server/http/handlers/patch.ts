@@ -18,11 +18,11 @@ import { fromScale, replicaFields, toScale } from '../../registry/scale.ts'
 import type { WriteOptions, WriteResult } from '../../registry/writes.ts'
 import { type Body, mediaTypeOf } from '../body.ts'
 import { type Call, objectRefOf } from '../call.ts'
-import { applierOf, isForced, ownershipOf, parseWrite } from '../parameters.ts'
-import { bodyOf, partWriter, requesterOf, sendWritten, subresourceOf } from './write.ts'
+import { applierOf, isForced, parseWrite } from '../parameters.ts'
+import { bodyOf, partWriter, requesterOf, sendWritten, subresourceOf, writeOptionsOf } from './write.ts'
 
 export async function patch(call: Call): Promise<void> {
-  const { registry, target, query, guard } = call
+  const { registry, target } = call
   const { kind, namespace, name } = target
   const mediaType = mediaTypeOf(call.request.headers['content-type'])
   const writesPart = partWriter(target)
@@ -33,7 +33,7 @@ export async function patch(call: Call): Promise<void> {
     const { code, written } = await applyPatch(call, body)
     return await sendWritten(call, code, written)
   }
-  const { value, duplicates } = body
+  const { value } = body
   const apply = patchOf(kind, mediaType, value)
   const change = (current: ApiObject): ApiObject => {
     if (target.subresource === 'scale') {
@@ -47,14 +47,7 @@ export async function patch(call: Call): Promise<void> {
     if (next.metadata.resourceVersion === given && !namesVersion(value)) delete next.metadata.resourceVersion
     return writesPart?.(current, next) ?? next
   }
-  const options = {
-    by: target.subresource,
-    ...requesterOf(call),
-    strayFields: duplicates,
-    guard,
-    ownership: ownershipOf(call, 'PatchOptions'),
-    ...parseWrite(query, 'PatchOptions'),
-  }
+  const options = writeOptionsOf(call, body, 'PatchOptions')
   const written = await registry.update(objectRefOf(call), change, subresourceOf(target), options).catch((error) => {
     throw error instanceof DecodeError ? error.asPatched(value) : error
   })

@@ -2,6 +2,7 @@
 
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kubernetes/shared/built-in.ts'
+import { cloneJson } from '../../../lib/encoding/clone-json.ts'
 import { CONTROLLERS_USER } from '../../auth/identity.ts'
 import { deleteWithTombstone } from '../../pki/rejected-machines.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
@@ -46,25 +47,44 @@ export function requesterOf(call: Call): Pick<WriteOptions, 'author' | 'client' 
   }
 }
 
+/** Lists the fields one by one: V8 is ten times slower at adding properties to a spread, and at reading the result. */
+export function writeOptionsOf(
+  call: Call,
+  { duplicates }: Body,
+  type: Parameters<typeof ownershipOf>[1],
+): WriteOptions {
+  const { author, client, isFromTemplate = false, annotate } = requesterOf(call)
+  const ownership = ownershipOf(call, type)
+  const { dryRun, fieldValidation } = parseWrite(call.query, type)
+  const by = type === 'CreateOptions' ? undefined : call.target.subresource
+  const { guard } = call
+  return {
+    by,
+    author,
+    client,
+    isFromTemplate,
+    annotate,
+    strayFields: duplicates,
+    guard,
+    ownership,
+    dryRun,
+    fieldValidation,
+  }
+}
+
 export async function create(call: Call): Promise<void> {
   const { kind, namespace } = call.target
   if (kind.scope === 'Namespaced' && namespace === undefined) throw methodNotAllowed()
   await createFrom(call, await bodyOf(call))
 }
 
-async function createFrom(call: Call, { value, duplicates }: Body): Promise<void> {
-  const { registry, target, query, guard } = call
+async function createFrom(call: Call, body: Body): Promise<void> {
+  const { registry, target } = call
   const { kind, namespace, name } = target
-  const object = alignWithPath(kind, value, namespace, name)
+  const object = alignWithPath(kind, body.value, namespace, name)
   if (namespace !== undefined)
     requireNamespace(registry, kind, namespace, object.metadata.name ?? object.metadata.generateName ?? '')
-  const written = await registry.create(kind, namespace, object, {
-    ...requesterOf(call),
-    strayFields: duplicates,
-    guard,
-    ownership: ownershipOf(call, 'CreateOptions'),
-    ...parseWrite(query, 'CreateOptions'),
-  })
+  const written = await registry.create(kind, namespace, object, writeOptionsOf(call, body, 'CreateOptions'))
   await sendWritten(call, 201, written)
 }
 
@@ -93,27 +113,21 @@ async function isCreatedByPut(call: Call, { value }: Body): Promise<boolean> {
 }
 
 export async function update(call: Call): Promise<void> {
-  const { registry, target, query, guard } = call
+  const { registry, target } = call
   const { kind, namespace, name } = target
   const body = await bodyOf(call)
   if (await isCreatedByPut(call, body))
     return await createFrom({ ...call, guard: call.access.authorize(call.request.raw, 'create', target) }, body)
-  const { value, duplicates } = body
+  const { value } = body
   const change = (current: ApiObject): ApiObject => {
     if (target.subresource === 'scale') return fromScale(kind, current, value)
-    const next = alignWithPath(kind, structuredClone(value), namespace, name)
+    const next = alignWithPath(kind, cloneJson(value), namespace, name)
     if (!kind.unconditionalUpdate && target.subresource === undefined && !next.metadata.resourceVersion)
       throw needsVersion(kind, name)
     return partWriter(target)?.(current, next) ?? next
   }
-  const written = await registry.update(objectRefOf(call), change, subresourceOf(target), {
-    by: target.subresource,
-    ...requesterOf(call),
-    strayFields: duplicates,
-    guard,
-    ownership: ownershipOf(call, 'UpdateOptions'),
-    ...parseWrite(query, 'UpdateOptions'),
-  })
+  const options = writeOptionsOf(call, body, 'UpdateOptions')
+  const written = await registry.update(objectRefOf(call), change, subresourceOf(target), options)
   await sendWritten(call, 200, written)
 }
 
@@ -155,8 +169,8 @@ export async function remove(call: Call): Promise<void> {
   const entry = registry.get(place)
   rejectProtectedNamespace(target.kind, place.name)
   const { bytes, gone, warnings } = await deleteWithTombstone(registry, place, {
-    ...options,
     guard,
+    ...options,
     ...requesterOf(call),
   })
   recordWrite(call, { bytes, name: place.name })
@@ -169,7 +183,7 @@ export async function remove(call: Call): Promise<void> {
     sendBytes(call.reply, 200, renderResponse(call, bytes))
     return
   }
-  const { uid } = (JSON.parse(bytes.toString()) as ApiObject).metadata
+  const { uid } = objectOf({ bytes }).metadata
   const details = {
     name: place.name,
     ...(target.kind.group !== '' && { group: target.kind.group }),

@@ -10,7 +10,7 @@ import type { Backends } from '../../backends/index.ts'
 import type { DiagnosisService } from '../../diagnosis/index.ts'
 import type { UserEventRecorder } from '../../people/index.ts'
 import type { Registry } from '../../registry/registry.ts'
-import { readBody } from '../body.ts'
+import { PROTOBUF, readBody } from '../body.ts'
 import { DEFAULT_LIMITS } from '../body-limits.ts'
 import type { ResourceDeps } from '../call.ts'
 import { createAccess } from '../filters/access.ts'
@@ -98,7 +98,9 @@ export function createApp(options: AppOptions): FastifyInstance {
   closeOnCertificateExpiry(app.server as Server)
   // Handlers decode bodies, because decoding depends on the kind. The parser only collects the bytes.
   app.removeAllContentTypeParsers()
-  app.addContentTypeParser('*', ({ limits = DEFAULT_LIMITS }, body, done) => readBody(body, limits.bytes, done))
+  // fastify caches the lookup only for types that are registered by name.
+  for (const type of ['application/json', 'application/merge-patch+json', PROTOBUF, '*'])
+    app.addContentTypeParser(type, ({ limits = DEFAULT_LIMITS }, body, done) => readBody(body, limits.bytes, done))
   addHooks(app, { registry, access, priority: services.priority, inFlight, endings: recorder, findRelay })
   app.setNotFoundHandler(handleNotFound)
   app.setErrorHandler((error, { record }, reply) => {

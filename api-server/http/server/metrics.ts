@@ -2,7 +2,6 @@
 import { Registry as MetricsRegistry } from 'prom-client'
 import {
   addCollected,
-  addCounter,
   addHistogram,
   CONTROLLER_METRICS,
   defineMetric,
@@ -92,12 +91,21 @@ export interface Metrics {
 /** Clients choose the subresource in the URL, so the number of series needs a bound. */
 const MAX_REQUEST_SERIES = 5_000
 
+interface RequestSeries {
+  readonly labels: ReturnType<typeof requestLabels>
+  readonly code: number
+  count: number
+}
+
 export function createMetrics(): Metrics {
   const metrics = MetricsRegistry.merge([getProcessRegistry()])
-  const requests = addCounter(metrics, SERVER_METRICS.requests)
+  // Counted here, because prom-client validates and joins all labels on every increment.
+  const series = new Map<string, RequestSeries>()
+  addCollected(metrics, SERVER_METRICS.requests, () =>
+    [...series.values()].map(({ labels, code, count }) => [{ ...labels, code: String(code) }, count] as const),
+  )
   const latency = addHistogram(metrics, SERVER_METRICS.latency)
   const transactions = addHistogram(metrics, SERVER_METRICS.transactions)
-  const series = new Set<string>()
   const streams: WatchStreams[] = []
   let refreshProblems: (() => Promise<void>) | undefined
   addCollected(metrics, SERVER_METRICS.watches, () => streams.reduce((sum, { size }) => sum + size, 0))
@@ -106,9 +114,10 @@ export function createMetrics(): Metrics {
     requestEnded: (record, code) => {
       const labels = requestLabels(record)
       const key = `${code} ${labels.verb} ${labels.scope} ${record.target?.kind.key} ${labels.subresource}`
-      if (series.size < MAX_REQUEST_SERIES) series.add(key)
-      else if (!series.has(key)) return
-      requests.inc({ ...labels, code })
+      const known = series.get(key)
+      if (known) known.count++
+      else if (series.size < MAX_REQUEST_SERIES) series.set(key, { labels, code, count: 1 })
+      else return
       if (!record.isLongRunning) latency.observe(labels, (performance.now() - record.startedMs) / 1_000)
     },
     transactionEnded: (seconds) => transactions.observe(seconds),

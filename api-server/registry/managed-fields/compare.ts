@@ -17,6 +17,7 @@ import {
   elementType,
   type FieldMark,
   type FieldType,
+  fieldElement,
   type GranularList,
   isMap,
   LEAF,
@@ -84,6 +85,7 @@ function compareLeaves({ path, changed, removed }: Walk, before: unknown, after:
   else if (!sameJson(before, after)) insert(changed, path)
 }
 
+const MAX_SHORTCUT_DEPTH = 4
 const EMPTY_MAP: Readonly<Record<string, unknown>> = {}
 
 function compareMaps(walk: Walk, type: MapType, before: unknown, after: unknown): void {
@@ -94,9 +96,11 @@ function compareMaps(walk: Walk, type: MapType, before: unknown, after: unknown)
 
 function compareField(walk: Walk, type: MapType, key: string, before: unknown, after: unknown): void {
   if (before === after) return
+  // Most of an object is unchanged, and this test is far cheaper than the walk. At every depth it would be quadratic.
+  if (walk.path.length < MAX_SHORTCUT_DEPTH && sameJson(before, after)) return
   const field = type.fields.get(key)
   if (field?.mark === 'ignored') return
-  compareAt(walk, `f:${key}`, field?.type ?? type.elements ?? LEAF, before, after, field?.mark)
+  compareAt(walk, fieldElement(key, field), field?.type ?? type.elements ?? LEAF, before, after, field?.mark)
 }
 
 function compareLists(walk: Walk, type: GranularList, before: unknown, after: unknown): void {
@@ -143,15 +147,15 @@ function formOf(value: unknown): 'list' | 'map' | 'scalar' {
   return typeof value === 'object' ? 'map' : 'scalar'
 }
 
-/** All fields of an object, as on create. */
+/** All fields of an object, as on create, in the order in which they are stored. */
 export function allFields(type: MapType, object: unknown): FieldSet {
   const fields: Record<string, FieldSet> = {}
   if (!isMap(object)) return fields
-  for (const key in object) {
+  for (const key of Object.keys(object).sort()) {
     const field = type.fields.get(key)
     if (object[key] === undefined || field?.mark === 'ignored') continue
     const node = fieldsAt(field?.type ?? type.elements ?? LEAF, object[key], field?.mark)
-    if (node !== undefined) fields[`f:${key}`] = node
+    if (node !== undefined) fields[fieldElement(key, field)] = node
   }
   return fields
 }
@@ -165,7 +169,7 @@ function fieldsAt(type: FieldType, value: unknown, mark?: FieldMark): FieldSet |
 
 function allElements(type: GranularList, list: unknown): FieldSet {
   const elements: Record<string, FieldSet> = {}
-  for (const [element, items] of elementsOf(type, list).byElement)
+  for (const [element, items] of [...elementsOf(type, list).byElement].sort(([a], [b]) => (a < b ? -1 : 1)))
     elements[element] = (items.length === 1 ? fieldsAt(elementType(type), items[0]) : undefined) ?? EMPTY
   return elements
 }

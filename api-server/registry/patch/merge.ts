@@ -1,9 +1,10 @@
 import { isRecord } from '../../../crds/kubernetes/shared/built-in.ts'
+import { cloneJson } from '../../../lib/encoding/clone-json.ts'
 import { badRequest, type StatusError } from '../errors.ts'
 
 /** JSON merge patch (RFC 7386). Does not modify its arguments; the result shares unchanged parts with `target`. */
 export function mergePatch(target: unknown, patch: unknown): unknown {
-  if (!isRecord(patch)) return Array.isArray(patch) ? structuredClone(patch) : patch
+  if (!isRecord(patch)) return Array.isArray(patch) ? cloneJson(patch) : patch
   const result: Record<string, unknown> = isRecord(target) ? { ...target } : {}
   for (const [key, value] of Object.entries(patch)) {
     if (value === null) delete result[key]

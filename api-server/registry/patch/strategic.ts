@@ -7,6 +7,7 @@ import { fieldSchemas, type JsonSchema, structuralSchema } from '../../../crds/k
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { ObjectMeta } from '../../../crds/kind/metadata.ts'
 import { isRecord } from '../../../crds/kubernetes/shared/built-in.ts'
+import { cloneJson } from '../../../lib/encoding/clone-json.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { badRequest } from '../errors.ts'
 import { define, patchDecodeError } from './merge.ts'
@@ -51,7 +52,7 @@ function mergeField(current: unknown, value: unknown, type: MergeType): unknown 
   if (isRecord(value)) return mergeObjects(isRecord(current) ? current : {}, value, type)
   if (!Array.isArray(value)) return value
   const { mergeKey, elements = UNTYPED } = type
-  if (mergeKey === undefined) return structuredClone(value)
+  if (mergeKey === undefined) return cloneJson(value)
   const list = Array.isArray(current) ? current : []
   return mergeKey === '' ? [...new Set([...list, ...value])] : mergeList(list, value, mergeKey, elements)
 }

@@ -20,7 +20,20 @@ export function defineBuiltIn<const Shape extends z.ZodRawShape>(options: BuiltI
  * Removes null fields, which mean absent in Go types and in non-nullable custom resource fields. Templates emit them
  * for empty values. In a map or list of strings, null becomes the empty string. Nullable raw JSON is left as it is.
  */
-export function dropNulls(value: unknown, schema: JsonSchema = {}): void {
+export function dropNulls(value: unknown, schema?: JsonSchema): void {
+  if (containsNull(value)) dropNullsIn(value, schema)
+}
+
+/** Several times faster than the walk along the schema, which most objects do not need. */
+function containsNull(value: unknown): boolean {
+  if (typeof value !== 'object') return false
+  if (value === null) return true
+  if (Array.isArray(value)) return value.some(containsNull)
+  for (const key in value) if (containsNull((value as Record<string, unknown>)[key])) return true
+  return false
+}
+
+function dropNullsIn(value: unknown, schema: JsonSchema = {}): void {
   if (schema.nullable && schema['x-kubernetes-preserve-unknown-fields']) return
   if (Array.isArray(value)) for (const [at, element] of value.entries()) settle(value, at, element, schema.items)
   else if (isRecord(value)) {
@@ -29,13 +42,13 @@ export function dropNulls(value: unknown, schema: JsonSchema = {}): void {
       const inner = value[field]
       if (!Object.hasOwn(properties, field)) settle(value, field, inner, typeof free === 'object' ? free : undefined)
       else if (inner === null) delete value[field]
-      else dropNulls(inner, properties[field])
+      else dropNullsIn(inner, properties[field])
     }
   }
 }
 
 function settle(owner: object, key: string | number, inner: unknown, schema: JsonSchema | undefined): void {
-  if (inner !== null) dropNulls(inner, schema)
+  if (inner !== null) dropNullsIn(inner, schema)
   else if (schema?.type === 'string') Object.assign(owner, { [key]: '' })
   else if (!Array.isArray(owner)) Reflect.deleteProperty(owner, key)
 }

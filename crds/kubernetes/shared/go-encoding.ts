@@ -10,11 +10,11 @@ import { canonicalQuantity } from '../../kind/quantity.ts'
 import { isRecord } from './built-in.ts'
 
 interface Shape {
-  readonly fields?: readonly Field[]
+  readonly fields?: Fields | undefined
   /** The shape of list elements or map values. */
-  readonly elements?: Shape
+  readonly elements?: Shape | undefined
   readonly zero?: unknown
-  readonly isQuantity?: boolean
+  readonly isQuantity?: boolean | undefined
 }
 
 interface Field extends Shape {
@@ -24,7 +24,12 @@ interface Field extends Shape {
   readonly hasDefault: boolean
 }
 
-const compiled = new WeakMap<Kind, readonly Field[]>()
+interface Fields {
+  readonly byName: ReadonlyMap<string, Field>
+  readonly required: readonly Field[]
+}
+
+const compiled = new WeakMap<Kind, Fields>()
 
 /** The decoded form, which still distinguishes empty from absent lists and maps. Copy-on-write. */
 export function toDecodedForm(kind: Kind, object: ApiObject): ApiObject {
@@ -36,7 +41,7 @@ export function toEncodedForm(kind: Kind, object: ApiObject): ApiObject {
   return structForm(object, fieldsOfKind(kind), true) as ApiObject
 }
 
-function fieldsOfKind(kind: Kind): readonly Field[] {
+function fieldsOfKind(kind: Kind): Fields {
   let fields = compiled.get(kind)
   if (fields === undefined) {
     const { apiVersion: _version, kind: _kind, metadata: _metadata, ...shape } = kind.schema.shape
@@ -46,14 +51,16 @@ function fieldsOfKind(kind: Kind): readonly Field[] {
   return fields
 }
 
-function fieldsOf(shape: z.ZodRawShape): readonly Field[] {
-  return Object.entries(shape).map(([name, field]) => fieldOf(field as z.ZodType, name))
+function fieldsOf(shape: z.ZodRawShape): Fields {
+  const all = Object.entries(shape).map(([name, field]) => fieldOf(field as z.ZodType, name))
+  return { byName: new Map(all.map((field) => [field.name, field])), required: all.filter((field) => field.isRequired) }
 }
 
 function fieldOf(schema: z.ZodType, name = ''): Field {
   const { type, innerType } = schema.def as { type: string; innerType?: z.ZodType }
-  if (innerType === undefined) return { name, ...shapeOf(schema), isRequired: true, hasDefault: false }
-  return { ...fieldOf(innerType, name), isRequired: false, hasDefault: type === 'default' }
+  const { fields, elements, zero, isQuantity } = innerType ? fieldOf(innerType, name) : shapeOf(schema)
+  // Every field has all properties, so that V8 optimizes the walk for a single layout.
+  return { name, fields, elements, zero, isQuantity, isRequired: !innerType, hasDefault: type === 'default' }
 }
 
 function shapeOf(schema: z.ZodType): Shape {
@@ -81,6 +88,7 @@ function shapeOf(schema: z.ZodType): Shape {
 
 function formOf(value: unknown, shape: Shape, isWritten: boolean): unknown {
   if (shape.isQuantity) return canonicalQuantity(value)
+  if (typeof value !== 'object') return value
   if (Array.isArray(value)) return shape.elements ? listForm(value, shape.elements, isWritten) : value
   if (!isRecord(value)) return value
   if (shape.fields) return structForm(value, shape.fields, isWritten)
@@ -103,28 +111,32 @@ function mapForm(map: Record<string, unknown>, elements: Shape, isWritten: boole
   return result
 }
 
-function structForm(
-  struct: Record<string, unknown>,
-  fields: readonly Field[],
-  isWritten: boolean,
-): Record<string, unknown> {
+/** Visits the fields that are present, which are far fewer than those of the schema. */
+function structForm(struct: Record<string, unknown>, fields: Fields, isWritten: boolean): Record<string, unknown> {
   let result = struct
-  for (const field of fields) {
-    const { name } = field
+  for (const name in struct) {
+    const field = fields.byName.get(name)
     const before = struct[name]
-    const formed = before === undefined ? missing(field) : formOf(before, field, isWritten)
+    if (field === undefined || before === undefined) continue
+    const formed = formOf(before, field, isWritten)
     const after = isOmitted(formed, field, isWritten) ? undefined : formed
     if (after === before) continue
     if (result === struct) result = { ...struct }
     if (after === undefined) delete result[name]
     else result[name] = after
   }
-  return result
+  return withRequired(result, fields)
 }
 
-function missing({ isRequired, zero, fields }: Field): unknown {
-  if (!isRequired) return undefined
-  return fields ? structForm({}, fields, false) : structuredClone(zero)
+/** Gives the missing required fields their zero value. */
+function withRequired(struct: Record<string, unknown>, { required }: Fields): Record<string, unknown> {
+  let result = struct
+  for (const { name, zero, fields } of required) {
+    if (struct[name] !== undefined || zero === undefined) continue
+    if (result === struct) result = { ...struct }
+    result[name] = fields ? withRequired({}, fields) : structuredClone(zero)
+  }
+  return result
 }
 
 /** Optional fields for which Go distinguishes empty from absent. */
