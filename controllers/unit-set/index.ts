@@ -203,8 +203,14 @@ function follow(
   const enqueueAll = (parents: readonly Readonly<Unit>[]): void => {
     for (const { metadata } of parents) controller.enqueue(metadata.name)
   }
-  const onMachine = (name: string, previous?: Readonly<Machine>): void =>
-    enqueueAll(affectedGlobals(options, previous, machines.get(name)))
+  const onMachine = (name: string, previous?: Readonly<Machine>): void => {
+    const machine = machines.get(name)
+    enqueueAll(affectedGlobals(options, previous, machine))
+    if (isMachineReady(previous) === isMachineReady(machine)) return
+    // A rollout skips the instances on a machine that is not ready.
+    for (const parent of units.inGroup(machineOfUnit, name).flatMap((unit) => ownerName(unit) ?? []))
+      controller.enqueue(parent)
+  }
   const onUnit = (name: string, previous?: Readonly<Unit>): void => {
     newest.changed(name)
     const unit = units.get(name)

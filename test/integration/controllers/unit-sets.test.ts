@@ -156,6 +156,30 @@ test('a rollout stops at a failed instance and resumes with new content', async 
   assert.match(await kubectl('get', 'units', '--no-headers'), /^api@\.service .* 3\/3 /m)
 })
 
+test('a rollout skips the instances of a machine that is not ready, and resumes when it is', async () => {
+  const setReady = (status: string) => {
+    const lastTransitionTime = new Date().toISOString()
+    const body = {
+      status: { conditions: [{ type: 'Ready', status, reason: 'Test', message: '', lastTransitionTime }] },
+    }
+    return admin.patch(Machine, 'far', { type: 'merge', subresource: 'status', body })
+  }
+  await registerSimulatedMachine(admin, 'far', { site: 'far' })
+  await apply('far@.service', { content: content('a', 'MachineMetadata=site=far'), replicas: 1, failover: 'none' })
+  await progressing('far@.service', 'Complete')
+  await setReady('False')
+  await apply('far@.service', { content: content('b', 'MachineMetadata=site=far') })
+  assert.equal(counts(await progressing('far@.service', 'RollingOut')), [1, 1, 1, 1, 0])
+  // Outlasts the requeues that follow a write, so that only the machine's change can resume the rollout.
+  await apply('near@.service', { content: content('a'), replicas: 3 })
+  await progressing('near@.service', 'Complete')
+  await apply('near@.service', { content: content('b') })
+  await progressing('near@.service', 'Complete')
+  await setReady('True')
+  assert.equal(counts(await progressing('far@.service', 'Complete')), [1, 1, 1, 1, 1])
+  await admin.delete(Machine, 'far')
+})
+
 test('an edited instance is reverted, and an unrelated unit with an instance name is left alone', async () => {
   await apply('job@1.service', { content: content('mine') })
   await apply('job@.service', { content: content('a'), replicas: 2 })
