@@ -347,7 +347,7 @@ test('updated frontends equal those that are computed from scratch', () => {
     endpoints: fc.subarray([NEAR, FAR, MACHINE.gateway, '198.51.100.1']),
     listener: fc.constantFrom(listensAt, () => '0.0.0.0'),
   })
-  fc.assert(
+  void fc.assert(
     fc.property(fc.array(step, { maxLength: 12 }), (steps) => {
       const update = createFrontendIndex()
       const states = new Map<string, ServiceState>()
