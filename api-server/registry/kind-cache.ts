@@ -163,7 +163,11 @@ export class KindCache {
  * Projects the underlying kind's bytes into a view, once per change. managedFields appear only on the underlying kind.
  */
 export function projectBytes(view: View, bytes: Buffer): Buffer {
-  return Buffer.from(toJson(view.project(parseJson(textWithoutManagedFields(bytes)) as ApiObject)))
+  const text = toJson(view.project(parseJson(textWithoutManagedFields(bytes)) as ApiObject))
+  // `Buffer.from` would return a slice of Node's pool, and each cached object would keep 8 KiB of it alive.
+  const projected = Buffer.allocUnsafeSlow(Buffer.byteLength(text))
+  projected.write(text)
+  return projected
 }
 
 const LEAF_SIZE = 128

@@ -37,6 +37,13 @@ test('a machine is read as a node, under its own version', () =>
     )
   }))
 
+test('a cached object keeps no more memory alive than its own bytes', () =>
+  withRegistry(async ({ registry }) => {
+    await make(registry, 'm1')
+    for (const { bytes } of [registry.get(node('m1')), registry.get(machine('m1'))])
+      assert.is(bytes.buffer.byteLength, bytes.length)
+  }))
+
 test('updating a node updates its machine and returns the node', () =>
   withRegistry(async ({ registry }) => {
     await make(registry, 'm1')
