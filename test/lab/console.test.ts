@@ -7,10 +7,12 @@ import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { findViolations, openBrowser, type Visit, visit } from '../support/browser.ts'
+import { moveToOwnNetwork } from '../support/lab/own-namespaces.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
+moveToOwnNetwork()
 const test = suiteOf('console tasks', { needs: ['lab', 'chromium'] })
 let product: Product
 let browser: Browser

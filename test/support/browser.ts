@@ -18,6 +18,7 @@ const STEP_TIMEOUT_MS = 10_000 * TIMEOUT_FACTOR
 /** The browser runs as root in a container without user namespaces. */
 const ARGS = ['--no-sandbox', '--disable-dev-shm-usage', '--disable-background-networking']
 
+/** Call `moveToOwnNetwork` first: Chromium cancels its requests whenever another test changes the host's addresses. */
 export async function openBrowser(): Promise<Browser> {
   return await chromium.launch({ executablePath: commandPath('chromium') ?? 'chromium', args: ARGS })
 }
@@ -37,8 +38,15 @@ export async function visit(browser: Browser, link: string, { width = 1280, heig
     if (/^(?:https?|wss?):$/.test(protocol) && hostname !== new URL(link).hostname)
       complaints.push(`asks ${request.url()}`)
   })
+  const failures: string[] = []
+  page.on('requestfailed', (request) => failures.push(`${request.url()}: ${request.failure()?.errorText}`))
   await page.goto(link)
-  await page.getByRole('heading', { level: 1 }).waitFor()
+  await page
+    .getByRole('heading', { level: 1 })
+    .waitFor()
+    .catch((cause: unknown) => {
+      throw new Error(`the console did not load: ${[...failures, ...complaints].join('; ')}`, { cause })
+    })
   return { page, complaints, [Symbol.asyncDispose]: () => context.close() }
 }
 

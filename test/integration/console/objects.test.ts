@@ -9,11 +9,13 @@ import { type Api, openApi, readKubeconfigs } from '../../../bin/cli/client/api.
 import { type Console, startConsole } from '../../../bin/console/server/loopback.ts'
 import { diagnosis } from '../../../bin/daemons/diagnosis.ts'
 import { findViolations, openBrowser, type Visit, visit } from '../../support/browser.ts'
+import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUNDLE } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
+moveToOwnNetwork()
 const test = suiteOf("the console's object pages", { needs: ['chromium'] })
 let server: ApiServer
 let api: Api

@@ -13,10 +13,12 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { openBrowser, type Visit, visit } from '../../support/browser.ts'
+import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUNDLE } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
+moveToOwnNetwork()
 const test = suiteOf("the console's page", { needs: ['chromium'] })
 const dataDir = tempDir()
 const SCRIPT = '<img src=x onerror="document.title = 1">\u001b]0;owned\u0007\u202egnp.exe'
