@@ -58,7 +58,7 @@ function faultsOf(etcd: EtcdNetwork, servers: Product[], args: readonly string[]
     ),
     pause: leader(
       'etcd leader paused',
-      (member) => resolved(member.freeze),
+      (member) => member.freeze(),
       (member) => resolved(member.thaw),
     ),
     part: leader('etcd leader cut off from its peers', etcd.partFromPeers, etcd.heal),

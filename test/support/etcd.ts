@@ -2,6 +2,7 @@
 
 import { join } from 'node:path'
 import { freePorts } from './free-ports.ts'
+import { freeze } from './freeze.ts'
 import { type RunningProcess, runProcess, startProcess } from './process.ts'
 import { commandPath } from './requirements.ts'
 import { tempDir } from './temp-dir.ts'
@@ -37,7 +38,7 @@ export interface EtcdMember extends AsyncDisposable {
   /** Restarts the member on its existing data and waits until it serves. */
   restart(): Promise<void>
   /** SIGSTOP and SIGCONT. */
-  freeze(): void
+  freeze(): Promise<void>
   thaw(): void
   /** Runs `etcdctl` and returns its stdout, or rejects with its stderr. */
   ctl(...args: string[]): Promise<string>
@@ -103,7 +104,7 @@ async function startMember(plan: MemberPlan): Promise<EtcdMember> {
       running = await startProcess(argv)
       await until(healthy, { timeoutMs: START_TIMEOUT_MS, what: `etcd ${name} healthy again` })
     },
-    freeze: () => signal('SIGSTOP'),
+    freeze: () => freeze(running.pid),
     thaw: () => signal('SIGCONT'),
     ctl,
     async [Symbol.asyncDispose]() {

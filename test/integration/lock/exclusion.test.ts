@@ -29,7 +29,7 @@ test('six contenders never overlap, even if etcd freezes for longer than the TTL
   await until(() => runsOf(file).length === 1, { what: 'the first run' })
   const others = await Promise.all(Array.from({ length: 5 }, () => contend('six', file, 5)))
   await Promise.all(others.map((other) => other.waitForLine(/waiting for \/six: held by/)))
-  etcd.freeze()
+  await etcd.freeze()
   assert.is((await holder.exited).code, 74, holder.lines.join('\n'))
   etcd.thaw()
   const exits = await Promise.all(others.map(({ exited }) => exited))

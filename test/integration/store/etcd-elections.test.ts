@@ -22,7 +22,7 @@ test('calls that hang on a frozen leader, or on its follower, are repeated after
     const followers = members.filter((member) => member !== leader).map(({ url }) => url)
     await using direct = await openEtcdStore({ endpoints: [leader.url, ...followers], timeouts: NEVER })
     await using forwarded = await openEtcdStore({ endpoints: [...followers, leader.url], timeouts: NEVER })
-    leader.freeze()
+    await leader.freeze()
     const calls = Promise.all([direct.txn(create('/a')), forwarded.txn(create('/b')), direct.get('/c')])
     const [first, second] = await within(20_000, calls, 'the calls')
     assert.equal([first.ok, second.ok], [true, true])

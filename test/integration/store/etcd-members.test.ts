@@ -119,7 +119,7 @@ test('calls and watches fail over when one of three members is killed and anothe
       const killed = load.acknowledged.size
       await until(() => load.acknowledged.size >= killed + 50, { what: 'writes without the first', timeoutMs: 15_000 })
       await first.restart()
-      second.freeze()
+      await second.freeze()
       const frozen = load.acknowledged.size
       await until(() => load.acknowledged.size >= frozen + 50, { what: 'writes past the frozen', timeoutMs: 15_000 })
       second.thaw()
@@ -169,7 +169,7 @@ test('an unguarded write is not retried, and reports an unknown outcome', async 
     async (store) => {
       await write(store, put('/a', '1'))
       const compare = [{ key: '/c', modified: 0n }]
-      etcd.freeze()
+      await etcd.freeze()
       const refusals = await Promise.all([
         failure(store.txn({ compare: [], operations: [put('/a', '2')] })),
         // A guarded write is retried until its deadline; its outcome is then unknown too.
