@@ -1,4 +1,4 @@
-// deadline: 90 s
+// extended, deadline: 90 s
 /** High availability with three servers: agents and controllers fail over when the server in their kubeconfig is killed. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-// deadline: 90 s
+// extended, deadline: 90 s
 /** Garbage collection of dependents, budgets and namespaces, with kubectl against a separate server process. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'

@@ -1,4 +1,4 @@
-// deadline: 90 s
+// extended, deadline: 90 s
 /** Managed etcd from one to three servers: bootstrap, join, failure and removal under eight concurrent writers. */
 import * as assert from 'uvu/assert'
 import { EndpointSlice } from '../../../crds/index.ts'
