@@ -1,4 +1,4 @@
-// extended, deadline: 240 s
+// deadline: 240 s
 /** The NetworkReady condition on two machines with real firewall rules: what the probe detects, and on which machine. */
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
