@@ -1,6 +1,6 @@
 /**
- * Leader election on a Lease object. A candidate judges the holder by its own monotonic clock since it last saw the lease
- * change, never by the timestamps in it, so the clocks of two hosts need not agree.
+ * Leader election on a Lease object. A candidate judges the holder by how long it has seen the lease unchanged, never by
+ * the timestamps in it, so the clocks of two hosts need not agree.
  *
  * The leader may write until `renewDeadlineMs` after it *sent* its last successful renewal, which is before any candidate
  * can take over. Past that it is paused: its controllers keep their state, and their requests wait (`leader-gate.ts`).
@@ -163,8 +163,8 @@ interface LeaseState {
   readonly settings: LeaseSettings
   held: Lease | undefined
   sentAtMs: number
-  /** The version a candidate saw last, and since when. */
-  seen: { readonly version: string | undefined; readonly atMs: number } | undefined
+  /** The version that a candidate read last, and the sum of its pauses between consecutive reads of that version. */
+  seen: { readonly version: string | undefined; readonly forMs: number } | undefined
 }
 
 function createLeaderLease(settings: LeaseSettings): LeaderLease {
@@ -186,6 +186,7 @@ async function acquire(state: LeaseState, signal: AbortSignal): Promise<boolean>
     await write(state, current, signal, timing.callTimeoutMs)
     return true
   } catch (error) {
+    state.seen = undefined
     if (!signal.aborted) log.debug({ lease: name, err: error }, 'could not take the leader lease')
     return false
   }
@@ -248,13 +249,18 @@ async function write(
   state.sentAtMs = startedMs
 }
 
-/** True if the lease was released, is ours, or was observed unchanged for its whole duration. */
+/**
+ * True if the lease was released, is ours, or was observed unchanged for its whole duration. The time spent waiting for
+ * the API does not count: the leader could not renew then either, and a takeover would add load to a slow control plane.
+ */
 function isFree(state: LeaseState, { spec, metadata }: Lease): boolean {
-  const { clock, identity } = state.settings
-  const nowMs = clock.monotonicMs()
-  if (state.seen?.version !== metadata.resourceVersion) state.seen = { version: metadata.resourceVersion, atMs: nowMs }
+  const { timing, identity } = state.settings
+  const { seen } = state
+  const version = metadata.resourceVersion
+  const forMs = seen !== undefined && seen.version === version ? seen.forMs + timing.retryEveryMs : 0
+  state.seen = { version, forMs }
   if (!spec?.holderIdentity || spec.holderIdentity === identity) return true
-  return nowMs - (state.seen?.atMs ?? nowMs) > (spec.leaseDurationSeconds ?? 0) * 1_000
+  return forMs >= (spec.leaseDurationSeconds ?? 0) * 1_000
 }
 
 function claim(current: Lease | undefined, { identity, timing, clock }: LeaseSettings): Lease['spec'] {

@@ -6,7 +6,7 @@ import type { Lease } from '../../../../crds/kubernetes/index.ts'
 import { ApiError } from '../../../../lib/client/api-error.ts'
 import { createElection, type LeaderOptions, leaderTiming } from '../../../../lib/controller/leader.ts'
 import { createLeaderGate } from '../../../../lib/controller/leader-gate.ts'
-import { aborted } from '../../../../lib/time/clock.ts'
+import { aborted, sleep } from '../../../../lib/time/clock.ts'
 import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
 
 const test = suite('leader election')
@@ -26,8 +26,9 @@ function createWorld(machineLeaseMs?: number) {
     return stored
   }
   const contend = (identity: string) => {
-    const state = { link: 'up' as Link, terms: 0 }
+    const state = { link: 'up' as Link, latencyMs: 0, terms: 0 }
     const overLink = async (request: () => Lease | undefined): Promise<Lease> => {
+      if (state.latencyMs > 0) await sleep(clock, state.latencyMs, stop.signal)
       const response = state.link === 'down' ? undefined : request()
       if (state.link !== 'up') throw new Error('no response')
       return response ?? Promise.reject(new ApiError(404, {}))
@@ -82,6 +83,34 @@ test('a leader that was replaced while paused never sends the writes that it hel
   await world.clock.advance(10_000)
   assert.match(await held, /no longer the leader/)
   assert.equal([first.isLeader(), second.isLeader()], [false, true])
+})
+
+test('after an outage of the API, the leader has a whole lease duration to renew', async () => {
+  await using world = createWorld()
+  const first = world.contend('a')
+  await world.clock.advance(0)
+  const second = world.contend('b')
+  await world.clock.advance(1_500)
+  first.link = second.link = 'down'
+  await world.clock.advance(20_000)
+  second.link = 'up'
+  await world.clock.advance(2_500)
+  first.link = 'up'
+  await world.clock.advance(10_000)
+  assert.equal([first.isLeader(), first.terms, second.terms], [true, 1, 0])
+})
+
+test('a slow API postpones a takeover, but does not prevent it', async () => {
+  await using world = createWorld()
+  const first = world.contend('a')
+  await world.clock.advance(0)
+  const second = world.contend('b')
+  first.link = 'down'
+  second.latencyMs = 900
+  await world.clock.advance(8_000)
+  assert.is(second.terms, 0)
+  await world.clock.advance(4_000)
+  assert.is(second.terms, 1)
 })
 
 test('with a 60 s machine lease, a leader keeps working through 10 s without a renewal', async () => {
