@@ -25,10 +25,11 @@ function createWorld(machineLeaseMs?: number) {
     stored = { ...lease, metadata: { ...lease.metadata, resourceVersion: String(Number(version ?? 0) + 1) } }
     return stored
   }
+  const simulateLatency = async (ms: number) => ms > 0 && sleep(clock, ms, stop.signal)
   const contend = (identity: string) => {
     const state = { link: 'up' as Link, latencyMs: 0, terms: 0 }
     const overLink = async (request: () => Lease | undefined): Promise<Lease> => {
-      if (state.latencyMs > 0) await sleep(clock, state.latencyMs, stop.signal)
+      await simulateLatency(state.latencyMs)
       const response = state.link === 'down' ? undefined : request()
       if (state.link !== 'up') throw new Error('no response')
       return response ?? Promise.reject(new ApiError(404, {}))
