@@ -4,7 +4,7 @@ import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import { DRAINED, drainTaint, EVICT_FROM, MOVED_FROM } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { parentUid } from '../../crds/unit/unit-set.ts'
+import { parentName, parentUid } from '../../crds/unit/unit-set.ts'
 import { type Informer, versionOf } from '../../lib/client/informer.ts'
 import { candidatesOf } from '../../lib/client/label-index.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
@@ -89,7 +89,7 @@ function createBudgetLookups(
   return {
     setOf: (unit) => {
       const uid = parentUid(unit)
-      const parent = units.get(unit.metadata.ownerReferences?.find((owner) => owner.uid === uid)?.name ?? '')
+      const parent = units.get(parentName(unit) ?? '')
       if (uid === undefined || parent?.metadata.uid !== uid) return undefined
       return { parent, children: () => units.inGroup(parentUid, uid).map(newest) }
     },

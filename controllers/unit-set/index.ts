@@ -11,7 +11,7 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
-import { isBoundByOwner, isGlobal, isParent, parentUid } from '../../crds/unit/unit-set.ts'
+import { isBoundByOwner, isGlobal, isParent, parentName, parentUid } from '../../crds/unit/unit-set.ts'
 import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
@@ -208,14 +208,14 @@ function follow(
     enqueueAll(affectedGlobals(options, previous, machine))
     if (isMachineReady(previous) === isMachineReady(machine)) return
     // A rollout skips the instances on a machine that is not ready.
-    for (const parent of units.inGroup(machineOfUnit, name).flatMap((unit) => ownerName(unit) ?? []))
+    for (const parent of units.inGroup(machineOfUnit, name).flatMap((unit) => parentName(unit) ?? []))
       controller.enqueue(parent)
   }
   const onUnit = (name: string, previous?: Readonly<Unit>): void => {
     newest.changed(name)
     const unit = units.get(name)
     // An instance that was orphaned or adopted leaves a gap in its previous set.
-    const [before, now] = [owners.get(name), unit && ownerName(unit)]
+    const [before, now] = [owners.get(name), unit && parentName(unit)]
     if (now === undefined) owners.delete(name)
     else owners.set(name, now)
     const places = [previous, unit].map((each) => each && machineOfUnit(each))
@@ -237,11 +237,6 @@ function follow(
       for (const unsubscribe of unsubscribes) unsubscribe()
     },
   }
-}
-
-function ownerName(unit: Readonly<Unit>): string | undefined {
-  const uid = parentUid(unit)
-  return unit.metadata.ownerReferences?.find((reference) => reference.uid === uid)?.name
 }
 
 export interface ApplyDeps {

@@ -31,10 +31,18 @@ export function isGlobal(spec: SpecLike): boolean {
   return known
 }
 
-export function parentUid({ metadata }: Pick<UnitLike, 'metadata'>): string | undefined {
+export function parentUid(unit: Pick<UnitLike, 'metadata'>): string | undefined {
+  return findParent(unit)?.uid
+}
+
+export function parentName(unit: Pick<UnitLike, 'metadata'>): string | undefined {
+  return findParent(unit)?.name
+}
+
+function findParent({ metadata }: Pick<UnitLike, 'metadata'>) {
   return metadata.ownerReferences?.find(
     ({ controller, kind, apiVersion }) => controller && kind === 'Unit' && apiVersion.startsWith('flotilla.dev/'),
-  )?.uid
+  )
 }
 
 /**
