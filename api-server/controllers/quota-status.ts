@@ -2,7 +2,6 @@
  * Keeps `status.hard` and `status.used` of ResourceQuotas current, including those of inactive ones. Admission does not
  * depend on them. Every server runs this loop, because only the watch cache holds the objects of every kind.
  */
-import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { ApiObject } from '../../crds/kind/kind.ts'
@@ -10,15 +9,15 @@ import { ResourceQuota } from '../../crds/kubernetes/quota.ts'
 import { recordAt } from '../../crds/kubernetes/shared/built-in.ts'
 import { createQueue } from '../../lib/controller/queue.ts'
 import { formatAmount } from '../admission/quota/amounts.ts'
-import { parseQuota, quotaNamespace, totalUsage } from '../admission/quota/usage.ts'
+import { findNextRelease, parseQuota, quotaNamespace, totalUsage } from '../admission/quota/usage.ts'
 import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 
 /** Batches the changes of a busy namespace. */
 const DEBOUNCE_MS = 200
-/** A terminating pod is released without a write when its grace period ends. */
-const RESYNC_MS = 30_000
+/** Keeps the delay for a long grace period within the range of a timer. */
+const MAX_DELAY_MS = 3_600_000
 
 export async function runQuotaStatus(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
   const { feed } = registry
@@ -30,17 +29,14 @@ export async function runQuotaStatus(registry: Registry, log: Logger, signal: Ab
     const namespace = quotaNamespace(kind, key.slice(0, key.indexOf('/'))) ?? '-'
     if (quotasIn(namespace).length > 0) queue.add(namespace, { afterMs: DEBOUNCE_MS })
   }
-  const resync = async () => {
-    while (!signal.aborted) {
-      for (const { namespace = '' } of entries.from('')) queue.add(namespace)
-      await delay(RESYNC_MS, undefined, { signal }).catch(() => undefined)
-    }
-  }
-  const resyncing = resync()
+  for (const { namespace = '' } of entries.from('')) queue.add(namespace)
   for (let namespace = await queue.take(signal); namespace !== undefined; namespace = await queue.take(signal)) {
     try {
-      for (const entry of quotasIn(namespace)) await updateStatus(registry, objectOf(entry))
+      const [quotas, nowMs] = [quotasIn(namespace), Date.now()]
+      for (const entry of quotas) await updateStatus(registry, objectOf(entry))
       queue.forget(namespace)
+      const releaseMs = quotas.length > 0 ? findNextRelease(feed, namespace, nowMs) : undefined
+      if (releaseMs !== undefined) queue.add(namespace, { afterMs: Math.min(releaseMs - nowMs + 1, MAX_DELAY_MS) })
     } catch (error) {
       log.warn({ err: error, namespace }, 'failed to update the status of a ResourceQuota, will retry')
       queue.retry(namespace)
@@ -49,7 +45,6 @@ export async function runQuotaStatus(registry: Registry, log: Logger, signal: Ab
   }
   feed.onChange = undefined
   queue.clear()
-  await resyncing
 }
 
 async function updateStatus(registry: Registry, stored: ApiObject): Promise<void> {

@@ -35,7 +35,7 @@ export class Feed {
   readonly #store: Store
   readonly log: Logger
   readonly kinds: ServedKinds
-  /** Called with `<namespace or ->/<name>` after an object of any kind has changed. Must not throw. */
+  /** Called with `<namespace or ->/<name>` after an object of any kind has changed or was reloaded. Must not throw. */
   onChange: ((key: string, kind: Kind) => void) | undefined
   readonly #caches = new Map<string, KindCache>()
   /** By storage prefix, which a kind shares with its other versions and its views. */
@@ -121,6 +121,7 @@ export class Feed {
       }
       this.#replaceCaches(added, new Set(custom.map(({ key }) => key)))
       this.kinds.replaceCustom(custom)
+      this.#reportAll(added.map(({ cache }) => cache))
     } finally {
       for (const loading of added) this.#loading.delete(loading)
     }
@@ -138,6 +139,10 @@ export class Feed {
         this.#remove(cache)
         cache.watchers.end()
       }
+  }
+
+  #reportAll(caches: Iterable<KindCache>): void {
+    for (const { entries, kind } of caches) for (const { key } of entries.from('')) this.onChange?.(key, kind)
   }
 
   /** Loads everything; afterwards `run` keeps it current. */
@@ -210,6 +215,7 @@ export class Feed {
     for (const loading of this.#loading) loading.invalidate()
     for (const [cache, loading] of loaded) cache.renew(loading.finish(), at)
     this.#advance(at)
+    this.#reportAll(this.#caches.values())
     this.log.warn({ missedAfter, revision: at }, 'reloaded the watch cache after a compaction')
   }
 

@@ -177,6 +177,14 @@ export function totalUsage(
   return totals
 }
 
+/** When the namespace's usage next falls without a write, because a terminating pod's grace period ends. */
+export function findNextRelease(feed: Feed, namespace: string, nowMs: number): number | undefined {
+  let nextMs: number | undefined
+  for (const { releasedAtMs } of usagesIn(feed, namespace, Pod.plural))
+    if (releasedAtMs !== undefined && releasedAtMs >= nowMs) nextMs = Math.min(releasedAtMs, nextMs ?? releasedAtMs)
+  return nextMs
+}
+
 function* usagesIn(feed: Feed, namespace: string, resource: string): Generator<Usage> {
   const kind = feed.kinds.all.find((one) => qualifiedResource(one) === resource)
   const own = kind?.scope === 'Cluster' ? undefined : namespace

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { until } from '../../support/until.ts'
+import { cronTab, customKinds } from '../api/custom-kinds.ts'
 import { type Api, type Json, MERGE, NAMESPACES, startApi } from '../api/raw.ts'
 import { podBody } from './support.ts'
 
@@ -48,6 +49,28 @@ test('pods are charged until they finish, and a dry run is checked but not charg
   await untilUsed(at, { cpu: '300m', 'limits.memory': '256Mi', pods: '1' })
   await patch(`${at}/resourcequotas/q`, { spec: { hard: { pods: '0' } } })
   assert.is((await patch(`${at}/pods/b`, { metadata: { labels: { a: 'b' } } })).code, 200, 'over quota, but updatable')
+})
+
+test('a terminating pod is released when its grace period ends, without another write', async () => {
+  const at = await namespaceWith('grace', 'resourcequotas', { hard: { pods: '5', 'count/pods': '5' } })
+  for (const name of ['soon', 'later']) await post(`${at}/pods`, podBody(name, { nodeName: 'lost' }))
+  await untilUsed(at, { pods: '2', 'count/pods': '2' })
+  await api.ask('DELETE', `${at}/pods/later?gracePeriodSeconds=3600`)
+  await api.ask('DELETE', `${at}/pods/soon?gracePeriodSeconds=2`)
+  await untilUsed(at, { pods: '1', 'count/pods': '2' })
+})
+
+test('a custom resource counts even if another server stored it before this one served its kind', async () => {
+  const [group, count] = ['quota.example', 'count/crontabs.quota.example']
+  const at = await namespaceWith('custom', 'resourcequotas', { hard: { [count]: '5' } })
+  const value = Buffer.from(JSON.stringify(cronTab(group, 'a', {}, { namespace: 'custom' })))
+  const key = `/r/${group}/crontabs/custom/a`
+  await api.server.registry.store.txn({ compare: [], operations: [{ do: 'put', key, value }] })
+  await untilUsed(at, { [count]: '0' })
+  // Namespaces are processed in order, so this outlasts the pass that the status write triggered.
+  await untilUsed(await namespaceWith('later', 'resourcequotas', { hard: { pods: '1' } }), { pods: '0' })
+  await customKinds(() => api).define(group)
+  await untilUsed(at, { [count]: '1' })
 })
 
 test('scopes select pods, also when an update moves a pod into one', async () => {
