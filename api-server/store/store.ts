@@ -60,6 +60,7 @@ export interface Event {
   readonly type: 'put' | 'delete'
   /** For a delete: the key, an empty value, and the deleting revision in `modified`. */
   readonly kv: KeyValue
+  /** The replaced version. A watch without `until` may omit it. */
   readonly previous: KeyValue | undefined
 }
 

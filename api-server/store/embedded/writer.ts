@@ -2,7 +2,7 @@
  * Applies batches of transactions. Compares are evaluated in order, against the store and the earlier transactions of
  * the batch. The batch goes to the WAL in one atomic write and is published once it is durable.
  */
-import { type KeyValue, type Revision, SlowWatcherError, type Transaction, type TransactionResult } from '../store.ts'
+import type { KeyValue, Revision, Transaction, TransactionResult } from '../store.ts'
 import { type Change, changesOf, comparesHold } from '../transaction.ts'
 import type { Publication, WatchHub } from '../watch-hub.ts'
 import type { Checkpoint } from './checkpoint.ts'
@@ -68,28 +68,18 @@ export class Writer {
     })
     for (const change of staged) batch.overlay.set(change.key, change)
     batch.transactions.push(staged)
-    batch.published.push(changes.map((change) => this.#publicationOf(change, modified)))
-  }
-
-  #publicationOf({ type, key, value, created, before }: Change<Pointer>, modified: Revision): Publication {
-    return {
-      key,
-      event: () => ({
-        type,
-        kv: { key, value, created, modified },
-        previous: before && this.#deps.reader.load(key, before),
-      }),
-    }
+    batch.published.push(changes.map((change) => toPublication(change, modified)))
   }
 
   async #write(batch: Batch): Promise<void> {
-    const { reader, pending, checkpoint } = this.#deps
+    const { reader, pending, checkpoint, hub } = this.#deps
     const { revision, transactions, published } = batch
     const place = await this.#append(reader.revision + 1n, batch)
     pending.add(transactions, place)
     reader.revision = revision
     checkpoint.schedule()
-    this.#publish(published)
+    for (const changes of published) hub.publish(changes)
+    hub.deliver()
   }
 
   async #append(first: Revision, { transactions, isAlone }: Batch): Promise<LogExtent> {
@@ -105,18 +95,6 @@ export class Writer {
     }
   }
 
-  /** The batch is committed, so a failure here must not be reported to the writers. */
-  #publish(published: readonly Publication[][]): void {
-    const { hub } = this.#deps
-    try {
-      for (const changes of published) hub.publish(changes)
-      hub.deliver()
-    } catch {
-      // Previous versions are unreadable while lmdb is being reopened, so watchers must resume.
-      hub.close(new SlowWatcherError())
-    }
-  }
-
   #pointer({ overlay }: Batch, key: string): Pointer | undefined {
     const change = overlay.get(key)
     if (change === undefined) return this.#deps.reader.pointer(key)
@@ -128,4 +106,9 @@ export class Writer {
     if (change === undefined) return this.#deps.reader.current(key)
     return change.type === 'put' ? keyValueOf(key, change.pointer, change.record) : undefined
   }
+}
+
+/** Omits the previous value: reading it would map nearly the whole history into the server's memory. */
+function toPublication({ type, key, value, created }: Change<Pointer>, modified: Revision): Publication {
+  return { key, event: () => ({ type, kv: { key, value, created, modified }, previous: undefined }) }
 }
