@@ -2,13 +2,13 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Author } from '../../crds/kind/kind.ts'
 import type { AccountTokens } from '../auth/account-tokens.ts'
-import { type Format, JSON_FORMAT } from '../registry/changes.ts'
+import { type Format, JSON_FORMAT, omitManagedFields } from '../registry/changes.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import { PARTIAL_FORMAT, tableFormat } from '../registry/table.ts'
 import type { Access, Guard } from './filters/access.ts'
 import type { PredictEffects } from './handlers/dry-run-effects.ts'
 import type { WatchStreams } from './handlers/watches.ts'
-import { negotiate, parseInclude } from './reply.ts'
+import { dropsManagedFields, negotiate, parseInclude } from './reply.ts'
 import type { ResourceRequest } from './request.ts'
 import type { ResourceMetrics } from './routes/resource-metrics.ts'
 
@@ -49,7 +49,8 @@ export function formatFor(
 ): Format {
   const form = negotiate(accept)
   if (form === 'table') return tableFormat(kind, parseInclude(query.get('includeObject')))
-  return form === 'partial' ? PARTIAL_FORMAT : JSON_FORMAT
+  const format = form === 'partial' ? PARTIAL_FORMAT : JSON_FORMAT
+  return dropsManagedFields(accept) ? omitManagedFields(format) : format
 }
 
 export function* map<T, U>(items: Iterable<T>, transform: (item: T) => U): Generator<U> {

@@ -221,12 +221,15 @@ export function wantsYaml(accept: string | undefined): boolean {
   return accept !== undefined && /yaml/i.test(accept) && choose(accept)?.type === YAML_TYPE
 }
 
-interface Chosen {
-  readonly type: string
+export function dropsManagedFields(accept: string | undefined): boolean {
+  return accept?.includes('drop=') ? choose(accept)?.parameters.includes('drop=metadata.managedfields') === true : false
+}
+
+interface Chosen extends MediaRange {
   readonly form: Form
 }
 
-const DEFAULT_FORMAT: Chosen = { type: 'application/json', form: 'object' }
+const DEFAULT_FORMAT: Chosen = { type: 'application/json', parameters: [], form: 'object' }
 const SERVED = ['application/json', YAML_TYPE, '*/*', 'application/*']
 
 /** Selects the client's most preferred supported media range. A request for protobuf gets JSON. */
@@ -235,9 +238,9 @@ function choose(accept: string | undefined): Chosen | undefined {
   for (const { type, parameters } of mediaRanges(accept)) {
     if (!SERVED.includes(type)) continue
     const as = parameters.find((parameter) => parameter.startsWith('as='))?.slice(3)
-    if (as === undefined) return { type, form: 'object' }
+    if (as === undefined) return { type, parameters, form: 'object' }
     const form = AS.get(as)
-    if (form && !parameters.includes('v=v1beta1')) return { type, form }
+    if (form && !parameters.includes('v=v1beta1')) return { type, parameters, form }
   }
   return accept.includes('protobuf') ? DEFAULT_FORMAT : undefined
 }

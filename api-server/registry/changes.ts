@@ -1,7 +1,7 @@
 /** Object changes and their watchers. Each watch event is rendered once per format and shared by all watchers. */
 
 import type { Kind } from '../../crds/kind/kind.ts'
-import type { Entry, Rendered } from './entry.ts'
+import { type Entry, type Rendered, withoutManagedFields } from './entry.ts'
 import { type FieldSelector, selectablePaths } from './selectors.ts'
 
 export type ChangeType = 'ADDED' | 'MODIFIED' | 'DELETED'
@@ -15,6 +15,13 @@ export interface Format {
 }
 
 export const JSON_FORMAT: Format = { name: 'json', render: (entry) => entry.bytes }
+
+export function omitManagedFields({ name, render }: Format): Format {
+  return {
+    name: `${name} without managedFields`,
+    render: ({ version, bytes }) => render({ version, bytes: withoutManagedFields(bytes) }),
+  }
+}
 
 const TAIL = Buffer.from('}\n')
 

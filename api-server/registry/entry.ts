@@ -294,9 +294,10 @@ const END = Buffer.from('}],"name":')
 
 /** The byte range of managedFields in a rendered object, including the key and the trailing comma. */
 function managedFieldsRange(bytes: Buffer): readonly [from: number, to: number] | undefined {
-  const version = bytes.indexOf(VERSION)
-  const from = bytes.indexOf(QUOTE, version + VERSION.length) + 2
-  if (version < 0 || bytes.toString('latin1', from, from + MANAGED.length) !== MANAGED) return undefined
+  const first = headLength(bytes)
+  // The result of a dry run may have no resourceVersion.
+  const from = bytes[first + 1] === VERSION[1] ? bytes.indexOf(QUOTE, first + VERSION.length) + 2 : first
+  if (bytes.toString('latin1', from, from + MANAGED.length) !== MANAGED) return undefined
   const end = bytes.indexOf(END, from)
   return end < 0 ? undefined : [from, end + 3]
 }
@@ -305,6 +306,11 @@ function managedFieldsRange(bytes: Buffer): readonly [from: number, to: number] 
 export function textWithoutManagedFields(bytes: Buffer): string {
   const part = managedFieldsRange(bytes)
   return part === undefined ? bytes.toString() : bytes.toString('utf8', 0, part[0]) + bytes.toString('utf8', part[1])
+}
+
+export function withoutManagedFields(bytes: Buffer): Buffer {
+  const part = managedFieldsRange(bytes)
+  return part === undefined ? bytes : Buffer.concat([bytes.subarray(0, part[0]), bytes.subarray(part[1])])
 }
 
 /** The managedFields of a rendered object; undefined where it has none. */

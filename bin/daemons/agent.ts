@@ -57,7 +57,7 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const { driver, reason } = await openUnitDriver({ kind: flags.driver, dataDir, log })
   log.info({ name, driver: driver.kind, reason }, 'agent starts')
   const fleetSocket = flags.fleetSocket ?? (driver.kind === 'system' ? '/run/fleet.sock' : undefined)
-  const client = connect({ kubeconfig, servers: servers.list, userAgent: 'flotilla-agent' })
+  const client = connect({ kubeconfig, servers: servers.list, userAgent: 'flotilla-agent', dropsManagedFields: true })
   const renewal = createRenewal({ client, name, kubeconfig, path: flags.kubeconfig, tls, log })
   try {
     await runAgent({

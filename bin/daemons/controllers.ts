@@ -22,6 +22,12 @@ export interface ControllersFlags extends LeaseDurationFlag {
   readonly metricsListen?: string
 }
 
+const CONNECTION = {
+  userAgent: 'flotilla-controllers',
+  maxConnections: CONTROLLER_CONNECTIONS,
+  dropsManagedFields: true,
+}
+
 export async function controllers(flags: ControllersFlags): Promise<void> {
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
   const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
@@ -30,8 +36,7 @@ export async function controllers(flags: ControllersFlags): Promise<void> {
   const metrics = flags.metricsListen === undefined ? undefined : await listenForMetrics(flags.metricsListen, log)
   const file = join(flags.dataDir, 'controllers', 'servers.json')
   const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
-  const connection = { userAgent: 'flotilla-controllers', maxConnections: CONTROLLER_CONNECTIONS }
-  const client = connect({ kubeconfig, servers: servers.list, ...connection })
+  const client = connect({ kubeconfig, servers: servers.list, ...CONNECTION })
   // Controllers started by `up` use its PID, so that a restarted process resumes the leader lease immediately.
   const identity = `${hostname()}-${process.connected ? process.ppid : process.pid}`
   exitWithParent()
@@ -72,8 +77,7 @@ export async function startControllers(
 ): Promise<{ close(): Promise<void> }> {
   const config = new KubeConfig()
   config.loadFromString(await server.controllersKubeconfig())
-  const connection = { userAgent: 'flotilla-controllers', maxConnections: CONTROLLER_CONNECTIONS }
-  const client = connect({ kubeconfig: config, ...connection })
+  const client = connect({ kubeconfig: config, ...CONNECTION })
   const stop = new AbortController()
   const identity = `${hostname()}-${process.pid}`
   const running = runControllers({ client, identity, leaseDurationMs, log, signal: stop.signal }).catch(

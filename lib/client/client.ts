@@ -138,6 +138,8 @@ export type ConnectOptions = CredentialsSource & {
   readonly timeoutMs?: number
   /** After an outage of this length, open watches are reconnected. Default 4 000. */
   readonly silenceMs?: number
+  /** Requests objects without their managedFields, which are often half of the bytes. Older servers ignore this. */
+  readonly dropsManagedFields?: boolean
 }
 
 const LIST_TIMEOUT_MS = 30_000
@@ -146,13 +148,14 @@ const PATCH_TYPES = { merge: 'application/merge-patch+json', json: 'application/
 /** Reads the kubeconfig, throwing if it is unreadable. Connects on the first call. */
 export function connect(options: ConnectOptions): ApiClient {
   const credentials = createCredentials(options)
-  const { request } = createTransport(credentials, options.userAgent ?? 'flotilla', options)
+  const accept = `application/json${options.dropsManagedFields ? ';drop=metadata.managedFields' : ''}`
+  const { request } = createTransport(credentials, options.userAgent ?? 'flotilla', { ...options, accept })
   return {
-    metadata: createMetadataClient(request, credentials),
+    metadata: createMetadataClient(request, credentials, accept),
     get: (kind, name, o) => request('GET', objectPath(kind, name, o), { ...o }),
     list: (kind, o) =>
       request('GET', collectionPath(kind, o), { timeoutMs: scaledTimeout(LIST_TIMEOUT_MS), ...o, query: selectors(o) }),
-    watch: (kind, o) => watchOnce(credentials, collectionPath(kind, o), { ...o, query: selectors(o) }),
+    watch: (kind, o) => watchOnce(credentials, collectionPath(kind, o), { ...o, accept, query: selectors(o) }),
     create: (kind, object, o) =>
       request('POST', collectionPath(kind, { ...object.metadata, ...o }), {
         ...o,
@@ -204,30 +207,30 @@ const TOKEN_REQUEST = { apiVersion: 'authentication.k8s.io/v1', kind: 'TokenRequ
 
 const PAGE = 500
 const PARTIAL = 'g=meta.k8s.io;v=v1,application/json'
-const ONE = { accept: `application/json;as=PartialObjectMetadata;${PARTIAL}` } as const
-const MANY = { accept: `application/json;as=PartialObjectMetadataList;${PARTIAL}` } as const
 
-function createMetadataClient(request: Transport['request'], credentials: Credentials): MetadataClient {
+function createMetadataClient(request: Transport['request'], credentials: Credentials, type: string): MetadataClient {
+  const one = { accept: `${type};as=PartialObjectMetadata;${PARTIAL}` }
+  const many = { accept: `${type};as=PartialObjectMetadataList;${PARTIAL}` }
   return {
     resources: async (options) => {
       const fetchDiscovery = (path: string) => request('GET', path, { ...options, accept: DISCOVERY_TYPES })
       return (await Promise.all([fetchDiscovery('/api'), fetchDiscovery('/apis')])).flatMap(resourcesIn)
     },
-    get: (resource, name, o) => request('GET', objectPath(resource, name, o), { ...o, ...ONE }),
-    list: (resource, o) => listAll(request, resource, o),
+    get: (resource, name, o) => request('GET', objectPath(resource, name, o), { ...o, ...one }),
+    list: (resource, o) => listAll(request, resource, { ...o, ...many }),
     watch: (resource, { fieldSelector, ...o }) =>
-      watchOnce(credentials, collectionPath(resource), { ...o, ...ONE, query: { fieldSelector } }),
+      watchOnce(credentials, collectionPath(resource), { ...o, ...one, query: { fieldSelector } }),
     patch: (resource, name, { metadata, ...o }) =>
       request('PATCH', objectPath(resource, name, o), {
         ...o,
-        ...ONE,
+        ...one,
         contentType: 'application/merge-patch+json',
         body: { metadata },
       }),
     delete: async (resource, name, { uid, resourceVersion, propagationPolicy, ...o }) => {
       const preconditions = { uid, resourceVersion }
       const body = { apiVersion: 'v1', kind: 'DeleteOptions', preconditions, propagationPolicy }
-      await request('DELETE', objectPath(resource, name, o), { ...o, ...ONE, body, ignoreBody: true })
+      await request('DELETE', objectPath(resource, name, o), { ...o, ...one, body, ignoreBody: true })
     },
   }
 }
@@ -235,14 +238,14 @@ function createMetadataClient(request: Transport['request'], credentials: Creden
 async function listAll(
   request: Transport['request'],
   resource: Resource,
-  { keep, fieldSelector, namespace, signal }: ListOptions & { readonly keep: Keep },
+  { keep, accept, fieldSelector, namespace, signal }: ListOptions & { readonly keep: Keep; readonly accept: string },
 ): Promise<List<ApiObject>> {
   const items: ApiObject[] = []
   const query: Query = { fieldSelector, limit: String(PAGE) }
   const path = collectionPath(resource, namespace === undefined ? {} : { namespace })
   for (let next: string | undefined; ; ) {
     const page = await request<List<ApiObject>>('GET', path, {
-      ...MANY,
+      accept,
       timeoutMs: scaledTimeout(LIST_TIMEOUT_MS),
       query: { ...query, continue: next },
       ...(signal && { signal }),

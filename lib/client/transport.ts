@@ -12,7 +12,7 @@ export interface RequestOptions {
   readonly query?: Query
   readonly body?: unknown
   readonly contentType?: string
-  /** Defaults to application/json. */
+  /** Defaults to that of the transport. */
   readonly accept?: string
   /** Skips parsing a successful response. */
   readonly ignoreBody?: boolean
@@ -47,6 +47,8 @@ interface TransportOptions {
   readonly silenceMs?: number | undefined
   readonly timeoutMs?: number | undefined
   readonly json?: JsonCodec
+  /** Defaults to application/json. */
+  readonly accept?: string
 }
 
 const LEASE_API = '/apis/coordination.k8s.io/'
@@ -61,14 +63,15 @@ const SILENCE_MS = 4_000
 export function createTransport(
   credentials: Credentials,
   userAgent: string,
-  { silenceMs = scaledTimeout(SILENCE_MS), timeoutMs = scaledTimeout(TIMEOUT_MS), json = JSON }: TransportOptions = {},
+  settings: TransportOptions = {},
 ): Transport {
+  const { silenceMs = scaledTimeout(SILENCE_MS), timeoutMs = scaledTimeout(TIMEOUT_MS), json = JSON } = settings
   const silence = createOutageDetector(silenceMs, credentials.reconnect)
   const urlOf = (path: string, { query }: RequestOptions) => `${credentials.server}${path}${queryString(query)}`
   const describe = (
     { headers }: Access,
     method: Dispatcher.HttpMethod,
-    { body, accept = 'application/json', contentType = 'application/json' }: RequestOptions,
+    { body, accept = settings.accept ?? 'application/json', contentType = 'application/json' }: RequestOptions,
   ) => ({
     method,
     headers: {

@@ -4,7 +4,7 @@ import type { Rendered } from '../../registry/entry.ts'
 import { internal, notFound, StatusError } from '../../registry/errors.ts'
 import { type ListOptions, list as listEntries, waitForRevision } from '../../registry/list.ts'
 import { toScale } from '../../registry/scale.ts'
-import { PARTIAL_FORMAT, PARTIAL_KIND, tableHead, tableWriter } from '../../registry/table.ts'
+import { PARTIAL_KIND, tableHead, tableWriter } from '../../registry/table.ts'
 import { watch as watchEntries } from '../../registry/watch.ts'
 import { type Call, formatFor, formatOf, map, objectRefOf } from '../call.ts'
 import { parseListOptions, parseVersion, parseWatch } from '../parameters.ts'
@@ -42,7 +42,7 @@ export async function get(call: Call): Promise<void> {
 /** Metadata is the same in all versions, so a metadata-only read does not call a conversion webhook. */
 function getStored(call: Call): Rendered | Promise<Rendered> {
   const entry = call.registry.get(objectRefOf(call))
-  const needsConversion = entry.storedAs !== undefined && formatOf(call) !== PARTIAL_FORMAT
+  const needsConversion = entry.storedAs !== undefined && negotiate(call.request.headers.accept) !== 'partial'
   return needsConversion ? call.registry.conversion.entry(call.target.kind, entry) : entry
 }
 
@@ -88,7 +88,7 @@ export async function list(call: Call): Promise<void> {
       kind.mirror === undefined || form === 'partial' || continueToken ? undefined : await listMirrors(call)
     if (mirrors && mirrors.warnings.length > 0)
       reply.raw.setHeader('warning', warningHeaders(mirrors.warnings).warning ?? [])
-    const pieces = map(entries, (entry) => (form === 'partial' ? PARTIAL_FORMAT.render(entry) : entry.bytes))
+    const pieces = map(entries, formatOf(call).render)
     await sendList(reply, head, mirrors ? [...pieces, ...mirrors.objects] : pieces, ']}\n')
   }
 }
@@ -116,14 +116,15 @@ export async function watchInto(
   const format = formatFor(call, accept)
   let sentVersion: (() => bigint) | undefined
   const version = () => sentVersion?.() ?? registry.feed.revision
-  const kind = format === PARTIAL_FORMAT ? PARTIAL_KIND : target.kind
+  const isMetadataOnly = negotiate(accept) === 'partial'
+  const kind = isMetadataOnly ? PARTIAL_KIND : target.kind
   await ensureFresh(call)
   const stream = streams.open(await open(), { ...parameters, kind, version })
   const after = parameters.after === 'now' ? version() : parameters.after
   try {
     const ended = () => stream.end()
     const failed = (error: unknown) => stream.end(errorLine(error instanceof StatusError ? error : internal()))
-    const options = { ...parameters.filter, after, format, isMetadataOnly: format === PARTIAL_FORMAT, ended, failed }
+    const options = { ...parameters.filter, after, format, isMetadataOnly, ended, failed }
     const subscription = await watchEntries(registry, target.kind, options, (line) => stream.send(line))
     sentVersion = subscription.sentVersion
     streams.whenClosed(stream, subscription.cancel)

@@ -21,7 +21,7 @@ import type { WriteOptions, WriteResult } from '../../registry/writes.ts'
 import { ACCEPTED, type Body, decodeBody, mediaTypeOf } from '../body.ts'
 import { authorOf, type Call, formatOf, map, objectRefOf } from '../call.ts'
 import { managerOfUserAgent, ownershipOf, parseDeleteOptions, parseListOptions, parseWrite } from '../parameters.ts'
-import { sendBytes, sendList, sendStatus, warningHeaders } from '../reply.ts'
+import { dropsManagedFields, sendBytes, sendList, sendStatus, warningHeaders } from '../reply.ts'
 import { type ResourceRequest, versionIn } from '../request.ts'
 import { evictMirror } from './mirrors.ts'
 
@@ -267,10 +267,11 @@ function renderResponse(call: Call, bytes: Buffer): Buffer | string {
   const { kind, subresource } = call.target
   if (subresource === 'scale') return toScale(kind, bytes)
   if (!wantsOtherForm(call.request.headers.accept)) return bytes
-  const { resourceVersion = '0' } = (JSON.parse(bytes.toString()) as ApiObject).metadata
+  // The result of a dry run may have no version, so a match in its other fields would be mistaken for one.
+  const resourceVersion = (isDryRun(call) ? objectOf({ bytes }).metadata.resourceVersion : versionIn(bytes)) ?? '0'
   return formatOf(call).render({ version: BigInt(resourceVersion), bytes })
 }
 
 function wantsOtherForm(accept: string | undefined): boolean {
-  return accept?.includes('as=') ?? false
+  return accept !== undefined && (accept.includes('as=') || dropsManagedFields(accept))
 }

@@ -214,6 +214,24 @@ test('metadata-only lists have their own kind', async ({ api }) => {
   assert.equal([body.items[0].kind, body.items[0].spec], ['PartialObjectMetadata', undefined])
 })
 
+test('a client can have managedFields omitted from reads and from the results of writes', async ({ api }) => {
+  const headers = { accept: 'application/json;drop=metadata.managedFields' }
+  const path = `${UNITS}/a.service`
+  const patch = { headers, type: 'application/merge-patch+json', body: { metadata: { labels: { lean: 'yes' } } } }
+  const written = (await api.ask('PATCH', path, patch)).body
+  const whole = (await api.ask('GET', path)).body
+  const { managedFields, ...metadata } = whole.metadata
+  assert.ok(managedFields.length > 0)
+  const listed = (await api.ask('GET', `${UNITS}?labelSelector=lean`, { headers })).body.items
+  const watched = (await api.ask('GET', `${UNITS}?labelSelector=lean&watch=true&timeoutSeconds=1`, { headers })).text
+  const results = [written, (await api.ask('GET', path, { headers })).body, ...listed, JSON.parse(watched).object]
+  assert.equal(results, Array(4).fill({ ...whole, metadata }))
+  const partial = { accept: `${headers.accept};as=PartialObjectMetadata;g=meta.k8s.io;v=v1` }
+  assert.equal((await api.ask('GET', path, { headers: partial })).body.metadata, metadata)
+  const dryRun = { headers, body: { metadata: { name: 'dry.service' }, spec: whole.spec } }
+  assert.is((await api.ask('POST', `${UNITS}?dryRun=All`, dryRun)).body.metadata.managedFields, undefined)
+})
+
 test('a client that accepts protobuf gets JSON', async ({ api }) => {
   const headers = { accept: 'application/vnd.kubernetes.protobuf,application/json' }
   const { code, headers: sent } = await api.ask('GET', EVENTS, { headers })
