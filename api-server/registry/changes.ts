@@ -45,7 +45,7 @@ export class Change {
 
   /** Memory that this change keeps alive beyond the cache's current state. */
   get sizeBytes(): number {
-    return (this.entry?.bytes.length ?? 0) + (this.previous?.bytes.length ?? 0) + 256
+    return storedSize(this.entry) + storedSize(this.previous) + 256
   }
 
   /** The event for a watcher with `filter`, or undefined if the change does not match. */
@@ -72,6 +72,10 @@ export class Change {
     this.#lines.set(key, line)
     return line
   }
+}
+
+function storedSize(entry: Entry | undefined): number {
+  return (entry?.source ?? entry)?.bytes.length ?? 0
 }
 
 /** The object of a DELETED event: its last state, with the resourceVersion of the deletion. */

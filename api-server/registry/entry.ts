@@ -37,6 +37,8 @@ export interface Entry extends Rendered, Selectable {
   readonly storedAs?: string | undefined
   /** The JSON that describes the object's current revision; see history/records.ts. */
   readonly stamp?: string | undefined
+  /** For a view: the entry that it is projected from. */
+  readonly source?: Entry
 }
 
 interface Selectable {

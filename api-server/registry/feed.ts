@@ -51,7 +51,8 @@ export class Feed {
     this.#store = store
     this.log = log
     this.kinds = new ServedKinds(kinds)
-    for (const kind of kinds) this.#install(new KindCache(kind))
+    for (const kind of kinds) if (!kind.view) this.#install(new KindCache(kind))
+    for (const kind of kinds) if (kind.view) this.#install(new KindCache(kind, this.#caches.get(kind.view.of.key)))
   }
 
   #install(cache: KindCache): void {

@@ -3,7 +3,7 @@
  * Everything here is synchronous; the feed applies changes in revision order.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { ApiObject, Kind, Structure, View } from '../../crds/kind/kind.ts'
+import type { ApiObject, Kind, Structure } from '../../crds/kind/kind.ts'
 import { parseJson, toJson } from '../../lib/encoding/json.ts'
 import { Change, WatcherIndex } from './changes.ts'
 import {
@@ -16,6 +16,7 @@ import {
   textWithoutManagedFields,
 } from './entry.ts'
 import { selectablePaths } from './selectors.ts'
+import { projectBytes, ViewEntry } from './view-entry.ts'
 
 const MAX_RING_BYTES = 16 * 1024 * 1024
 const MAX_RING_CHANGES = 10_000
@@ -26,15 +27,21 @@ export class KindCache {
   #watchers: WatcherIndex
   readonly encoding
   readonly #makeEntry
+  readonly #project: ((source: Entry) => Entry) | undefined
+  readonly #underlying: KindCache | undefined
   #ring: Change[] = []
   #ringBytes = 0
   /** Every change after this version is in the ring. */
   #ringStart = 0n
 
-  constructor(kind: Kind) {
+  /** A view shares the entries of `underlying`, the cache of its stored kind, if that is updated first. */
+  constructor(kind: Kind, underlying?: KindCache) {
+    const { view } = kind
     this.kind = kind
-    this.encoding = createEncoding(kind.view?.of ?? kind)
+    this.encoding = createEncoding(view?.of ?? kind)
     this.#makeEntry = createEntryFactory(kind)
+    this.#project = view && (({ key, bytes, version }) => this.#makeEntry(key, projectBytes(view, bytes), version))
+    this.#underlying = underlying
     this.#watchers = new WatcherIndex(kind)
   }
 
@@ -85,13 +92,19 @@ export class KindCache {
   }
 
   entry(key: string, stored: Uint8Array, version: bigint): Entry {
+    const shared = this.#underlying?.entries.get(key)
+    const entry = shared?.version === version ? shared : this.#storedEntry(key, stored, version)
+    return this.#project ? new ViewEntry(entry, this.#project) : entry
+  }
+
+  #storedEntry(key: string, stored: Uint8Array, version: bigint): Entry {
     const bytes = this.encoding.render(stored, version)
-    const { view, structure, needsWebhook } = this.kind
+    const { structure, needsWebhook } = this.kind
     const storedAs = needsWebhook ? storedVersion(stored) : undefined
     const stamp = stampIn(stored)
     if (storedAs !== undefined && storedAs !== this.kind.apiVersion)
       return this.#makeEntry(key, bytes, version, storedAs, stamp)
-    const served = view ? projectBytes(view, bytes) : structure ? this.#asStructured(structure, bytes, version) : bytes
+    const served = structure ? this.#asStructured(structure, bytes, version) : bytes
     return this.#makeEntry(key, served, version, undefined, stamp)
   }
 
@@ -157,17 +170,6 @@ export class KindCache {
     for (const change of dropped) this.#ringBytes -= change.sizeBytes
     this.#ringStart = dropped.at(-1)?.version ?? this.#ringStart
   }
-}
-
-/**
- * Projects the underlying kind's bytes into a view, once per change. managedFields appear only on the underlying kind.
- */
-export function projectBytes(view: View, bytes: Buffer): Buffer {
-  const text = toJson(view.project(parseJson(textWithoutManagedFields(bytes)) as ApiObject))
-  // `Buffer.from` would return a slice of Node's pool, and each cached object would keep 8 KiB of it alive.
-  const projected = Buffer.allocUnsafeSlow(Buffer.byteLength(text))
-  projected.write(text)
-  return projected
 }
 
 const LEAF_SIZE = 128

@@ -3,10 +3,10 @@ import { randomUUID } from 'node:crypto'
 import type { ApiObject, Kind, View } from '../../crds/kind/kind.ts'
 import type { Entry, ObjectLocation } from './entry.ts'
 import { conflict, methodNotAllowed, StatusError } from './errors.ts'
-import { projectBytes } from './kind-cache.ts'
 import { takeManagedFields } from './managed-fields/ownership.ts'
 import { prepareCreate, prepareUpdate, type Subresource } from './prepare.ts'
 import { type Admitted, admit } from './validate.ts'
+import { projectBytes } from './view-entry.ts'
 import type { DeleteOptions, WriteOptions, WriteResult } from './writes.ts'
 
 /** The registry's methods that a view writes through. */

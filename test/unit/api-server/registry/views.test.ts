@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { JSON_FORMAT } from '../../../../api-server/registry/changes.ts'
 import { objectOf } from '../../../../api-server/registry/entry.ts'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
+import { KindCache } from '../../../../api-server/registry/kind-cache.ts'
 import { list } from '../../../../api-server/registry/list.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { watch } from '../../../../api-server/registry/watch.ts'
@@ -43,6 +44,20 @@ test('a cached object keeps no more memory alive than its own bytes', () =>
     for (const { bytes } of [registry.get(node('m1')), registry.get(machine('m1'))])
       assert.is(bytes.buffer.byteLength, bytes.length)
   }))
+
+test('a view shares the stored object, and projects it once, when it is first read', () => {
+  let projections = 0
+  const project = (object: ApiObject) => ({ ...object, projection: ++projections })
+  const machines = new KindCache(MACHINE)
+  const nodes = new KindCache({ ...NODE, view: { ...NODE.view, project } } as Kind, machines)
+  const stored = machines.encoding.encode({ apiVersion: 'flotilla.dev/v1', kind: 'Machine', metadata: { name: 'm1' } })
+  for (const version of [1n, 2n]) for (const cache of [machines, nodes]) cache.put('-/m1', stored, version)
+  const entry = nodes.entries.get('-/m1')
+  assert.ok(entry)
+  assert.is(entry.source, machines.entries.get('-/m1'))
+  assert.is(projections, 0)
+  assert.equal([objectOf(entry).projection, objectOf(entry).projection], [1, 1])
+})
 
 test('updating a node updates its machine and returns the node', () =>
   withRegistry(async ({ registry }) => {
