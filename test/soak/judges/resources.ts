@@ -3,6 +3,11 @@ import { type Evidence, type Finding, groupBy, type Resource, requireSome, type 
 
 /** The growth from one quarter of a series to the next that counts as noise. */
 const TOLERANCE: Readonly<Record<Resource, number>> = { MiB: 5, 'file descriptors': 8, mounts: 4, 'firewall rules': 4 }
+/**
+ * A larger process may grow by this share of its size instead. A server gains about 1 MiB of live memory per minute
+ * without any leak: the run's Events outlive it, and V8 is still optimizing code.
+ */
+const MEMORY_SHARE = 0.05
 /** A shorter series includes more of the warm-up, when code is compiled and heaps are sized, so it has more tolerance. */
 const SETTLED_S = 900
 const MIN_SAMPLES = 12
@@ -21,7 +26,8 @@ function findRise(series: readonly Sample[]): string[] {
   const quarter = (n: number) => median(series.slice((series.length * (n - 1)) >> 2, (series.length * n) >> 2))
   const [second, third, fourth] = [quarter(2), quarter(3), quarter(4)]
   const spanS = last.atS - first.atS
-  const tolerance = TOLERANCE[first.resource] * Math.max(1, SETTLED_S / spanS) ** 1.5
+  const noise = Math.max(TOLERANCE[first.resource], first.resource === 'MiB' ? second * MEMORY_SHARE : 0)
+  const tolerance = noise * Math.max(1, SETTLED_S / spanS) ** 1.5
   if (third - second <= tolerance || fourth - third <= tolerance) return []
   return [`${first.owner} keeps growing: ${second}, ${third}, ${fourth} ${first.resource} within ${spanS.toFixed(0)} s`]
 }
