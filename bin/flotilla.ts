@@ -6,13 +6,21 @@ import { createProgram } from './program.ts'
 
 const MACHINE_DAEMONS = ['agent', 'names']
 const DAEMON_COMMANDS = ['up', 'server', 'controllers', ...MACHINE_DAEMONS]
+const EXIT_GRACE_MS = 5_000
+
+let isDaemon = false
 
 createProgram()
   .hook('preAction', (_program, action) => {
-    if (!DAEMON_COMMANDS.includes(action.name())) return
+    isDaemon = DAEMON_COMMANDS.includes(action.name())
+    if (!isDaemon) return
     if (MACHINE_DAEMONS.includes(action.name())) minimizeHeap()
     else limitStartupHeap()
     limitHeapGarbage()
   })
   .parseAsync()
-  .catch(failWith)
+  .catch((error: unknown) => {
+    failWith(error)
+    // An open socket or a child process must not keep a failed daemon alive, because systemd would not restart it.
+    if (isDaemon) setTimeout(() => process.exit(), EXIT_GRACE_MS).unref()
+  })

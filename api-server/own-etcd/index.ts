@@ -191,7 +191,10 @@ async function bootstrapMember(place: MemberContext, signal: AbortSignal): Promi
   const child = await launchEtcd(place, member, certificates, signal)
   child.hasServed()
   const done: MemberFile = { ...member, phase: 'member' }
-  await writeMemberFile(dataDir, done)
+  await writeMemberFile(dataDir, done).catch(async (error: unknown) => {
+    await child.stop()
+    throw error
+  })
   return { child, member: done, pki, certificates }
 }
 

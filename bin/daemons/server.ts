@@ -63,20 +63,19 @@ async function serve(flags: ServerFlags): Promise<void> {
       ...(advertise !== undefined && { advertise }),
       log,
     })
-    // Least-privilege credentials for the controllers on this host.
-    const kubeconfig = await running.controllersKubeconfig()
-    await writeDurable(join(flags.dataDir, 'controllers.kubeconfig'), kubeconfig, 0o600).catch(async (error) => {
+    try {
+      // Least-privilege credentials for the controllers on this host.
+      await writeDurable(join(flags.dataDir, 'controllers.kubeconfig'), await running.controllersKubeconfig(), 0o600)
+      for (const sentence of running.notices) console.log(sentence)
+      if (backups) console.log(describeBackups(backups, flags.dataDir))
+      console.log(`ready: kubeconfig ${running.kubeconfigPath}`)
+      const closeConsole = await openSharedConsole(flags, running, log, console.log)
+      const failure = await Promise.race([stopped(signal), running.failed])
+      await closeConsole()
+      if (failure) throw failure
+    } finally {
       await running.close()
-      throw error
-    })
-    for (const sentence of running.notices) console.log(sentence)
-    if (backups) console.log(describeBackups(backups, flags.dataDir))
-    console.log(`ready: kubeconfig ${running.kubeconfigPath}`)
-    const closeConsole = await openSharedConsole(flags, running, log, console.log)
-    const failure = await Promise.race([stopped(signal), running.failed])
-    await closeConsole()
-    await running.close()
-    if (failure) throw failure
+    }
   } finally {
     await own?.stop()
   }
