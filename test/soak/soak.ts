@@ -11,6 +11,7 @@ import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { Operation } from '../support/linearizability/history.ts'
 import { startRecording } from '../support/linearizability/recorder.ts'
+import type { Target } from '../support/linearizability/target.ts'
 import { seeded } from '../support/random.ts'
 import { fetchPages, LEDGER_NAMESPACE, readLedgers, swapV2Keys, writeLedger } from './clients.ts'
 import type { Acknowledgment, Evidence, Recovery, Sample } from './evidence.ts'
@@ -84,12 +85,15 @@ export class Soak {
     const after = hasConverged ? await this.#removeWorkloads(before) : []
     say('reading the ledgers')
     const acknowledged = this.#allAcknowledged()
-    const ledgers = await Promise.all(targets.map((target) => persist(() => readLedgers(target), signal)))
+    // A server that is still down has already failed the convergence check, whose report must not be lost.
+    const read = (target: Target) =>
+      hasConverged ? persist(() => readLedgers(target), signal) : readLedgers(target).catch(() => undefined)
+    const ledgers = await Promise.all(targets.map(read))
     return {
       runs: this.#runs(),
       faults: injector.injected,
       acknowledged,
-      stored: Object.fromEntries(SERVERS.map((name, at) => [name, ledgers[at] ?? []])),
+      stored: Object.fromEntries(SERVERS.flatMap((name, at) => (ledgers[at] ? [[name, ledgers[at]]] : []))),
       histories: { Kubernetes: recording.operations, 'etcd v2': this.#v2History },
       jobs: this.#operator.claims,
       recoveries: this.#recoveries,
