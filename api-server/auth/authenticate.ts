@@ -7,6 +7,7 @@
 import type { PeerCertificate, TLSSocket } from 'node:tls'
 import { isPeerCertificateExpired } from '../../lib/http/serve.ts'
 import { keyHash } from '../../lib/pki/certificates.ts'
+import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, claimsToBeMachine, type Identity, machineOf } from './identity.ts'
 
 export interface AuthenticationDeps {
@@ -41,7 +42,7 @@ export function revokeConnection(socket: TLSSocket): void {
 }
 
 function parsePeerCertificate(socket: TLSSocket): Credential | 'refused' {
-  const certificate = socket.getPeerX509Certificate()
+  const certificate = readPeerCertificate(socket)
   // Checked before `authorized`, which Node.js also sets on a resumed TLS 1.3 session without a certificate.
   if (!certificate) return { identity: ANONYMOUS }
   if (!socket.authorized) return 'refused'

@@ -6,6 +6,7 @@ import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
 import { parseToken } from '../../crds/access/bootstrap-token.ts'
 import { parseUserToken } from '../../crds/access/user-token.ts'
+import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
 import { bearerToken } from './bearer.ts'
 
 const MAX_LENGTH = 200
@@ -17,7 +18,7 @@ export function readClaimedIdentity({
   socket,
   headers,
 }: Pick<IncomingMessage, 'socket' | 'headers'>): ClaimedIdentity | undefined {
-  const certificate = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined
+  const certificate = socket instanceof TLSSocket ? readPeerCertificate(socket) : undefined
   if (certificate) {
     const { subject, issuer, validTo } = certificate
     return texts({ certificate: subject, issuer, ends: validTo })

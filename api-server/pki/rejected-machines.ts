@@ -12,6 +12,7 @@ import { CERTIFICATE_EXPIRED, JOIN_AGAIN, MACHINE_DELETED } from '../../crds/mac
 import { findCondition, hasSameCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { isPeerCertificateExpired } from '../../lib/http/serve.ts'
 import { keyHash } from '../../lib/pki/certificates.ts'
+import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
 import { MACHINES_GROUP, machineOf } from '../auth/identity.ts'
 import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus, StatusError, unauthorized } from '../registry/errors.ts'
@@ -87,7 +88,7 @@ const claims = new WeakMap<TLSSocket, Claim | undefined>()
 
 function readClaim(socket: TLSSocket): Claim | undefined {
   if (claims.has(socket)) return claims.get(socket)
-  const certificate = socket.getPeerX509Certificate()
+  const certificate = readPeerCertificate(socket)
   const user = certificate?.toLegacyObject().subject?.CN
   const name = typeof user === 'string' ? machineOf({ user, groups: [MACHINES_GROUP] }) : undefined
   const claim = certificate && name ? { name, keyHash: keyHash(certificate.publicKey) } : undefined
@@ -108,7 +109,7 @@ export function machineRejection(registry: Registry, socket: TLSSocket): StatusE
     return new StatusError(401, 'Unauthorized', DELETED_MESSAGE, { causes: [cause] })
   }
   if (!isPeerCertificateExpired(socket)) return undefined
-  const expiredOn = socket.getPeerX509Certificate()?.validTo
+  const expiredOn = readPeerCertificate(socket)?.validTo
   const message = `the certificate of machine ${claim.name} expired on ${expiredOn}`
   // The agent's next request retries a failed write.
   if (withExpiry(machine, message) !== machine)

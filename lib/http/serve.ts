@@ -4,6 +4,7 @@ import { createServer, type RequestListener, type Server, type ServerOptions, ty
 import { isIP } from 'node:net'
 import { hostname } from 'node:os'
 import type { TLSSocket, Server as TlsServer } from 'node:tls'
+import { readPeerCertificate } from '../pki/peer-certificate.ts'
 import { atTime } from '../time/clock.ts'
 
 /**
@@ -132,7 +133,7 @@ const endsMs = new WeakMap<TLSSocket, number>()
 function certificateExpiryMs(socket: TLSSocket): number {
   let endMs = endsMs.get(socket)
   if (endMs === undefined) {
-    const certificate = socket.getPeerX509Certificate()
+    const certificate = readPeerCertificate(socket)
     endMs = certificate ? Date.parse(certificate.validTo) : Number.POSITIVE_INFINITY
     endsMs.set(socket, endMs)
   }

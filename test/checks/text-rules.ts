@@ -21,6 +21,11 @@ const RULES: readonly TextRule[] = [
     forbidden: /\bawait\s+(?:sleep|delay|pause|setTimeout)\s*\(/,
     why: 'tests wait on conditions (test/support/until.ts), they do not sleep',
   },
+  {
+    applies: (path) => isScript(path) && !path.startsWith('test/'),
+    forbidden: /\bgetPeerX509Certificate\b/,
+    why: 'it leaks native memory for each connection; use readPeerCertificate',
+  },
   { applies: isTest, forbidden: /\b\w+\.only\(/, why: 'the other tests of the file would not run' },
   {
     applies: (path) => isScript(path) && !path.startsWith('test/'),

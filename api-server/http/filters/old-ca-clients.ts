@@ -5,6 +5,7 @@
 import { type KeyObject, X509Certificate } from 'node:crypto'
 import type { Server, TLSSocket } from 'node:tls'
 import { splitPemCertificates } from '../../../lib/pki/certificates.ts'
+import { readPeerCertificate } from '../../../lib/pki/peer-certificate.ts'
 import { revokeConnection } from '../../auth/authenticate.ts'
 
 export interface OldCaClients {
@@ -25,7 +26,7 @@ export function trackOldCaClients(): OldCaClients {
   let last = ''
   let keys: readonly KeyObject[] = []
   const signerOf = (socket: TLSSocket): number | undefined => {
-    const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined
+    const certificate = socket.authorized ? readPeerCertificate(socket) : undefined
     return certificate && keys.findIndex((key) => certificate.verify(key))
   }
   return {

@@ -10,6 +10,7 @@ import { connect, createServer, type TLSSocket } from 'node:tls'
 import * as z from 'zod'
 import { isEqualConstantTime } from '../../../crds/access/bootstrap-token.ts'
 import { keyHash, publicKeyOf, signLeaf, validity } from '../../../lib/pki/certificates.ts'
+import { readPeerCertificate } from '../../../lib/pki/peer-certificate.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { type Address, type BootstrapUrl, deriveKey, parseAddress } from './url.ts'
@@ -108,7 +109,7 @@ async function respond(socket: TLSSocket, identity: Identity, handle: Handler): 
 }
 
 function peerIdOf(socket: TLSSocket): string {
-  const certificate = socket.getPeerX509Certificate()
+  const certificate = readPeerCertificate(socket)
   if (certificate === undefined) throw new Error('it presented no certificate')
   return keyHash(certificate.publicKey)
 }
