@@ -19,7 +19,7 @@ import type { Registry } from './registry.ts'
 /** Created at startup; cannot be deleted. */
 export const SYSTEM_NAMESPACES = ['default', 'kube-system', 'kube-public', NODE_LEASES, MACHINE_LEASES]
 
-const namespaceLocation = (name: string) => ({ kind: Namespace as Kind, namespace: undefined, name })
+export const namespaceLocation = (name: string) => ({ kind: Namespace as Kind, namespace: undefined, name })
 
 export async function ensureNamespaces(registry: Registry): Promise<void> {
   for (const name of SYSTEM_NAMESPACES) {

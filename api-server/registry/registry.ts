@@ -202,7 +202,8 @@ export class Registry {
     const isSame = recordOwnership(options.ownership, write, isNoOp(current, object))
     const allocated = await allocate(this, place, isSame ? withManagedFieldsFrom(entry, object) : object, current)
     // Rewriting an unchanged object is how clients migrate it to a new storage version.
-    if (isSame && allocated.isWhole && isInStorageVersion(kind, cached)) return { bytes: entry.bytes, name, warnings }
+    if (isSame && allocated.isWhole && isInStorageVersion(kind, cached))
+      return this.#confirmNoOp(place, cached, { bytes: entry.bytes, name, warnings })
     options.guard?.(current, object)
     const stored = this.#encode(kind, allocated.object)
     if (isReadyForRemoval(object)) {
@@ -274,8 +275,15 @@ export class Registry {
       ? createEncoding({ ...kind, apiVersion, storedAs: apiVersion })
       : this.feed.cache(kind).encoding
     const stored = encode(withManagedFieldsFrom(entry, marked ?? objectOf(entry)))
-    const version = dryRun || !marked ? entry.version : await this.#committer(place, stored, entry.version, recording)()
+    if (!marked) return this.#confirmNoOp(place, entry, { warnings: [], name, bytes: render(stored, entry.version) })
+    const version = dryRun ? entry.version : await this.#committer(place, stored, entry.version, recording)()
     return version === null ? undefined : { warnings: [], name, bytes: render(stored, version) }
+  }
+
+  /** A write that changes nothing commits no compare, so this returns undefined if the cached object was stale. */
+  async #confirmNoOp(place: ObjectLocation, { version }: Entry, result: WriteResult): Promise<WriteResult | undefined> {
+    await this.fresh.ensure()
+    return this.find(place)?.version === version ? result : undefined
   }
 
   /** Removes the key. Returns false if the object was modified concurrently. */

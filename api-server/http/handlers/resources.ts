@@ -1,10 +1,12 @@
 /** The routes of all resources, including `metrics.k8s.io`. Handlers are generic, so a new kind needs no new route. */
+
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { HISTORY } from '../../../crds/machine/resource-metrics.ts'
 import { REVISIONS, UNDO } from '../../../lib/history/api.ts'
 import { admitConnect } from '../../admission/unstored-requests.ts'
 import type { UserEventRecorder } from '../../people/index.ts'
 import { definitionTerminating, methodNotAllowed } from '../../registry/errors.ts'
+import { namespaceLocation } from '../../registry/namespaces.ts'
 import { limitsFor } from '../body-limits.ts'
 import { authorOf, type Call, type ResourceDeps } from '../call.ts'
 import { warningHeaders } from '../reply.ts'
@@ -112,6 +114,7 @@ async function forwardToAgent(
   reply: FastifyReply,
 ): Promise<void> {
   const author = authorOf({ request })
+  if (isUncached(resources, target)) await resources.registry.fresh.ensure()
   await admitConnect(resources.registry, target, query, author)
   await proxy.forward(target, query, request.method, author?.user ?? '', reply)
   if (author && target.subresource === 'action' && reply.raw.statusCode === 200)
@@ -129,8 +132,18 @@ async function serveResource(
   const handle = SUBRESOURCE_HANDLERS.get(subresource) ?? HANDLERS[verb]
   const { registry, access, accountTokens, streams, load, foretell } = deps
   const { target, query, guard } = plan
+  if (!READS.has(verb) && isUncached(deps, target)) await registry.fresh.ensure()
   // Listed explicitly: spreading both objects takes V8 longer than reading the body.
   await handle({ registry, access, accountTokens, streams, load, foretell, target, query, guard, request, reply })
+}
+
+/** These refresh the cache themselves, unless the client accepts a stale result. */
+const READS: ReadonlySet<Verb> = new Set(['get', 'list', 'watch'])
+
+/** Another server may just have created the object or its namespace, so only a refreshed cache justifies a 404. */
+function isUncached({ registry }: ResourceDeps, { kind, namespace, name }: ResourceRequest): boolean {
+  if (name !== undefined) return registry.find({ kind, namespace, name }) === undefined
+  return namespace !== undefined && registry.find(namespaceLocation(namespace)) === undefined
 }
 
 function serves({ kind, name, subresource }: ResourceRequest): boolean {

@@ -1,0 +1,42 @@
+import * as assert from 'uvu/assert'
+import { startEtcd } from '../../support/etcd.ts'
+import { openFaultyNetwork } from '../../support/faulty-network.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { MERGE, NAMESPACES, startApi } from '../api/raw.ts'
+
+const test = suiteOf('a server that is cut off from etcd', { needs: ['etcd'] })
+const MAPS = `${NAMESPACES}/default/configmaps`
+
+test('it neither rejects nor acknowledges a write on the basis of its stale cache', async () => {
+  await using etcd = await startEtcd()
+  await using network = await openFaultyNetwork(Number(new URL(etcd.url).port))
+  const connection = (url: string) => ({ endpoints: [url], timeouts: { attemptMs: 2_000, callMs: 5_000 } })
+  const start = (url: string) => startApi({ store: 'etcd', etcd: connection(url), dataDir: tempDir() })
+  await using current = await start(etcd.url)
+  await current.ask('POST', MAPS, { body: { metadata: { name: 'changed' }, data: { value: 'old' } } })
+  await current.ask('POST', MAPS, { body: { metadata: { name: 'recreated', finalizers: ['example.com/hold'] } } })
+  await current.ask('DELETE', `${MAPS}/recreated`)
+  await using stale = await start(`http://127.0.0.1:${network.port}`)
+  network.swallow()
+  const set = (value: string) => ({ type: MERGE, body: { data: { value } } })
+  await current.ask('PATCH', `${MAPS}/changed`, set('new'))
+  await current.ask('PATCH', `${MAPS}/recreated`, { type: MERGE, body: { metadata: { finalizers: null } } })
+  for (const name of ['recreated', 'added']) await current.ask('POST', MAPS, { body: { metadata: { name } } })
+  await current.ask('POST', NAMESPACES, { body: { metadata: { name: 'added' } } })
+  await current.ask('POST', '/apis/flotilla.dev/v1/machines', { body: { metadata: { name: 'added' } } })
+  const answers = await Promise.all([
+    stale.ask('DELETE', `${MAPS}/added`),
+    stale.ask('PATCH', '/api/v1/nodes/added', { type: MERGE, body: { spec: { unschedulable: true } } }),
+    stale.ask('POST', `${NAMESPACES}/added/configmaps`, { body: { metadata: { name: 'a' } } }),
+    stale.ask('PATCH', `${MAPS}/changed`, set('old')),
+    stale.ask('DELETE', `${MAPS}/recreated`),
+  ])
+  await network.shut()
+  assert.equal(
+    answers.map(({ code }) => code),
+    [503, 503, 503, 503, 503],
+  )
+})
+
+test.run()
