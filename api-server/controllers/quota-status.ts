@@ -9,7 +9,7 @@ import { ResourceQuota } from '../../crds/kubernetes/quota.ts'
 import { recordAt } from '../../crds/kubernetes/shared/built-in.ts'
 import { createQueue } from '../../lib/controller/queue.ts'
 import { formatAmount } from '../admission/quota/amounts.ts'
-import { findNextRelease, parseQuota, quotaNamespace, totalUsage } from '../admission/quota/usage.ts'
+import { findNextRelease, parseQuota, quotaNamespace, resourceOf, totalUsage } from '../admission/quota/usage.ts'
 import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -32,10 +32,10 @@ export async function runQuotaStatus(registry: Registry, log: Logger, signal: Ab
   for (const { namespace = '' } of entries.from('')) queue.add(namespace)
   for (let namespace = await queue.take(signal); namespace !== undefined; namespace = await queue.take(signal)) {
     try {
-      const [quotas, nowMs] = [quotasIn(namespace), Date.now()]
-      for (const entry of quotas) await updateStatus(registry, objectOf(entry))
+      const [quotas, nowMs] = [quotasIn(namespace).map(objectOf), Date.now()]
+      for (const quota of quotas) await updateStatus(registry, quota)
       queue.forget(namespace)
-      const releaseMs = quotas.length > 0 ? findNextRelease(feed, namespace, nowMs) : undefined
+      const releaseMs = quotas.some(countsPods) ? findNextRelease(feed, namespace, nowMs) : undefined
       if (releaseMs !== undefined) queue.add(namespace, { afterMs: Math.min(releaseMs - nowMs + 1, MAX_DELAY_MS) })
     } catch (error) {
       log.warn({ err: error, namespace }, 'failed to update the status of a ResourceQuota, will retry')
@@ -45,6 +45,10 @@ export async function runQuotaStatus(registry: Registry, log: Logger, signal: Ab
   }
   feed.onChange = undefined
   queue.clear()
+}
+
+function countsPods(quota: ApiObject): boolean {
+  return [...parseQuota(quota).hard.keys()].some((name) => resourceOf(name) === 'pods')
 }
 
 async function updateStatus(registry: Registry, stored: ApiObject): Promise<void> {
