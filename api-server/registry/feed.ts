@@ -365,15 +365,20 @@ export class CacheSync {
     this.#passed = revision
   }
 
-  /** Retries `attempt` once if it failed with 404 or 409 because the cache was stale. */
-  async retryIfBehind<T>(attempt: () => Promise<T>): Promise<T> {
-    const before = this.#feed.revision
+  /**
+   * Retries a write once if a stale cache may have caused its rejection. A 404 or 409 may depend on any object. Other
+   * rejections are retried only if the written object has changed, so that a webhook is not asked the same question twice.
+   */
+  async retryIfBehind<T>(attempt: () => Promise<T>, cachedVersion: () => Revision | undefined): Promise<T> {
+    const [revision, version] = [this.#feed.revision, cachedVersion()]
     try {
       return await attempt()
     } catch (error) {
-      if (!(error instanceof StatusError) || ![404, 409].includes(error.status.code)) throw error
+      if (!(error instanceof StatusError) || error.status.code >= 500) throw error
+      const dependsOnOthers = [404, 409].includes(error.status.code)
+      if (!dependsOnOthers && version === undefined) throw error
       await this.ensure()
-      if (this.#feed.revision === before) throw error
+      if (dependsOnOthers ? this.#feed.revision === revision : cachedVersion() === version) throw error
       return attempt()
     }
   }

@@ -162,14 +162,15 @@ export class Registry {
    * write that waits for a webhook bypasses the queue, where it would delay the others, such as a machine's heartbeat.
    */
   #serialize(
-    { kind, namespace, name }: ObjectLocation,
+    place: ObjectLocation,
     plugins: readonly AdmissionPlugin[],
     attempt: () => Promise<WriteResult | undefined>,
   ): Promise<WriteResult> {
+    const { kind, namespace, name } = place
     const isRemote = plugins.some((plugin) => plugin.isRemote)
     const run = async () => {
       for (let left = isRemote ? MAX_UNQUEUED_ATTEMPTS : MAX_ATTEMPTS; left > 0; left--) {
-        const written = await this.fresh.retryIfBehind(attempt)
+        const written = await this.fresh.retryIfBehind(attempt, () => this.find(place)?.version)
         if (written !== undefined) return written
       }
       throw conflict(kind, name)

@@ -3,7 +3,7 @@ import { startEtcd } from '../../support/etcd.ts'
 import { openFaultyNetwork } from '../../support/faulty-network.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { MERGE, NAMESPACES, startApi } from '../api/raw.ts'
+import { JSON_PATCH, MERGE, NAMESPACES, startApi } from '../api/raw.ts'
 
 const test = suiteOf('a server that is cut off from etcd', { needs: ['etcd'] })
 const MAPS = `${NAMESPACES}/default/configmaps`
@@ -14,13 +14,14 @@ test('it neither rejects nor acknowledges a write on the basis of its stale cach
   const connection = (url: string) => ({ endpoints: [url], timeouts: { attemptMs: 2_000, callMs: 5_000 } })
   const start = (url: string) => startApi({ store: 'etcd', etcd: connection(url), dataDir: tempDir() })
   await using current = await start(etcd.url)
-  await current.ask('POST', MAPS, { body: { metadata: { name: 'changed' }, data: { value: 'old' } } })
+  for (const name of ['changed', 'tested'])
+    await current.ask('POST', MAPS, { body: { metadata: { name }, data: { value: 'old' } } })
   await current.ask('POST', MAPS, { body: { metadata: { name: 'recreated', finalizers: ['example.com/hold'] } } })
   await current.ask('DELETE', `${MAPS}/recreated`)
   await using stale = await start(`http://127.0.0.1:${network.port}`)
   network.swallow()
   const set = (value: string) => ({ type: MERGE, body: { data: { value } } })
-  await current.ask('PATCH', `${MAPS}/changed`, set('new'))
+  for (const name of ['changed', 'tested']) await current.ask('PATCH', `${MAPS}/${name}`, set('new'))
   await current.ask('PATCH', `${MAPS}/recreated`, { type: MERGE, body: { metadata: { finalizers: null } } })
   for (const name of ['recreated', 'added']) await current.ask('POST', MAPS, { body: { metadata: { name } } })
   await current.ask('POST', NAMESPACES, { body: { metadata: { name: 'added' } } })
@@ -31,11 +32,15 @@ test('it neither rejects nor acknowledges a write on the basis of its stale cach
     stale.ask('POST', `${NAMESPACES}/added/configmaps`, { body: { metadata: { name: 'a' } } }),
     stale.ask('PATCH', `${MAPS}/changed`, set('old')),
     stale.ask('DELETE', `${MAPS}/recreated`),
+    stale.ask('PATCH', `${MAPS}/tested`, {
+      type: JSON_PATCH,
+      body: [{ op: 'test', path: '/data/value', value: 'new' }],
+    }),
   ])
   await network.shut()
   assert.equal(
     answers.map(({ code }) => code),
-    [503, 503, 503, 503, 503],
+    [503, 503, 503, 503, 503, 503],
   )
 })
 
