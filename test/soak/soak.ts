@@ -169,8 +169,9 @@ export class Soak {
     const repeat = async (everyMs: number, action: () => Promise<unknown>) => {
       while (!isOver()) await Promise.all([action(), delay(everyMs, undefined, { signal })])
     }
+    const leaders = new Set<number>()
     const sample = async () =>
-      this.#samples.push(...(await sampleProcesses(this.#fleet)), ...(await sampleMachines(this.#fleet)))
+      this.#samples.push(...(await sampleProcesses(this.#fleet, leaders)), ...(await sampleMachines(this.#fleet)))
     return [
       ...targets.map((target, at) => writeLedger(SERVERS[at] ?? '', target, this.#acknowledged, isOver)),
       ...Array.from({ length: CLIENTS_PER_API }, (_, id) =>

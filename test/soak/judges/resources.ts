@@ -18,7 +18,7 @@ function median(samples: readonly Sample[]): number {
 
 /**
  * A series is rising if its median grows from the second quarter to the third, and again to the fourth. The first
- * quarter is warm-up, and a single step, as when controllers become the leader, is not a leak.
+ * quarter is warm-up, and a single step, as when clients move to a server, is not a leak.
  */
 function findRise(series: readonly Sample[]): string[] {
   const [first, last] = [series[0], series.at(-1)]
