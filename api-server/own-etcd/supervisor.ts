@@ -295,6 +295,9 @@ export interface EtcdCommand {
 /** Fits the stored form of the largest API object (3 MiB). etcd warns about higher values. */
 const MAX_REQUEST_BYTES = 10 * 1024 ** 2
 
+/** etcd keeps its raft log in memory until the next snapshot. Before 3.6, the default is 100,000 entries. */
+export const SNAPSHOT_COUNT = 10_000
+
 /** The initial cluster. etcd uses it only while its data directory is empty. */
 export type Bootstrap =
   | { readonly state: 'new' | 'existing'; readonly peers: readonly { readonly name: string; readonly url: string }[] }
@@ -334,6 +337,7 @@ export function etcdArguments(command: EtcdCommand): string[] {
     // Keeps a rejoining member from deposing a healthy leader.
     'pre-vote': 'true',
     'max-request-bytes': String(MAX_REQUEST_BYTES),
+    'snapshot-count': String(SNAPSHOT_COUNT),
     'quota-backend-bytes': quotaBytes === undefined ? undefined : String(quotaBytes),
     logger: 'zap',
     'log-outputs': 'stderr',

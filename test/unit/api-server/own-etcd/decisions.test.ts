@@ -158,6 +158,10 @@ test('etcd opens no plaintext port and requires more than a certificate from the
   assert.not.ok(words.some((word) => word.startsWith('--quota-backend-bytes')))
 })
 
+test('etcd truncates its raft log every 10,000 entries, whatever its version', () => {
+  assert.ok(etcdArguments({ ...COMMAND, bootstrap: { state: 'new', peers: [] } }).includes('--snapshot-count=10000'))
+})
+
 const SAYS = (version: string) => `etcd Version: ${version}\nGit SHA: 1a2b\nGo Version: go1.19.8\n`
 const VERSIONS: readonly (readonly [said: string, wantsDiscovery: boolean, fault: RegExp | undefined])[] = [
   [SAYS('3.4.23'), true, undefined],
