@@ -1,5 +1,5 @@
 /** Keeps the heap of a long-running process close to its live size. V8 rereads these flags, unlike the size limits. */
-import { setFlagsFromString } from 'node:v8'
+import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 
 /** Time allowed for loading modules, filling caches and opening watches. */
 const STARTUP_MS = 5_000
@@ -8,6 +8,8 @@ const CHECK_EVERY_MS = 2_000
 const BUSY_SHARE = 0.3
 const GROWTH_PERCENT = 30
 const BUSY_GROWTH_PERCENT = 60
+/** The most garbage that the higher percentage may allow. A large heap has enough room with the lower one. */
+const BUSY_GROWTH_BYTES = 48 * 1024 ** 2
 
 /**
  * Keeps startup from growing the heap permanently. V8 doubles its young generation whenever enough objects survive and
@@ -29,19 +31,26 @@ export function minimizeHeap(): void {
     setFlagsFromString(flag)
 }
 
+/** How far the old generation may grow before the next collection. */
+export function heapGrowthPercent(coreShare: number, heapBytes: number): number {
+  if (coreShare <= BUSY_SHARE) return GROWTH_PERCENT
+  const percent = Math.round((100 * BUSY_GROWTH_BYTES) / heapBytes)
+  return Math.max(GROWTH_PERCENT, Math.min(BUSY_GROWTH_PERCENT, percent))
+}
+
 /**
  * On a host with much memory, V8 lets the old generation reach four times its live size before it collects it, which
  * takes many minutes under light load and looks like a leak. This collects sooner, with more room while the process is busy.
  */
 export function limitHeapGarbage(): void {
-  let [isBusy, usage] = [false, process.cpuUsage()]
-  const apply = () => setFlagsFromString(`--heap-growing-percent=${isBusy ? BUSY_GROWTH_PERCENT : GROWTH_PERCENT}`)
+  let [percent, usage] = [GROWTH_PERCENT, process.cpuUsage()]
+  const apply = () => setFlagsFromString(`--heap-growing-percent=${percent}`)
   apply()
   setInterval(() => {
     const { user, system } = process.cpuUsage(usage)
-    const wasBusy = isBusy
+    const previous = percent
     usage = process.cpuUsage()
-    isBusy = (user + system) / 1_000 > BUSY_SHARE * CHECK_EVERY_MS
-    if (isBusy !== wasBusy) apply()
+    percent = heapGrowthPercent((user + system) / 1_000 / CHECK_EVERY_MS, getHeapStatistics().used_heap_size)
+    if (percent !== previous) apply()
   }, CHECK_EVERY_MS).unref()
 }

@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { heapGrowthPercent } from '../../../../bin/daemons/heap.ts'
 import { buildTestProgram } from '../../../support/built-program.ts'
 import { runProcess } from '../../../support/process.ts'
 import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
@@ -13,6 +14,12 @@ test('garbage is collected long before it reaches four times the live size', asy
   const flags = ['--expose-gc', '--single-threaded-gc', '--max-semi-space-size=2']
   const { stdout, stderr } = await runProcess([process.execPath, ...flags, program], { timeoutMs: WORK_LIMIT_MS })
   assert.ok(Number.parseFloat(stdout) < 2.5, stdout + stderr)
+})
+
+test('only a busy process with a small heap gets more room', () => {
+  const busy = (mebibytes: number) => heapGrowthPercent(0.9, mebibytes * 2 ** 20)
+  assert.equal([40, 100, 400].map(busy), [60, 48, 30])
+  assert.is(heapGrowthPercent(0.1, 40 * 2 ** 20), 30)
 })
 
 test.run()
