@@ -1,6 +1,7 @@
 /** Starts a whole control plane: Flotilla's on either store, or that of Kubernetes. Each part is a process of its own. */
 import { writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { SNAPSHOT_COUNT } from '../../../api-server/own-etcd/supervisor.ts'
 import { ServiceAccount } from '../../../crds/kubernetes/index.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { NODE_LEASE_SECONDS, type NodeOptions } from '../../support/fakes/simulated-nodes.ts'
@@ -36,6 +37,9 @@ type AddPart = (name: string, pid: number, stop?: () => PromiseLike<unknown>, li
 /** A warning or error in the format of pino or klog. */
 const WARNING = /"level":(?:[456]0|"(?:warn|error|fatal)")|^[EF]\d{4} /
 const SHOWN_WARNINGS = 3
+
+/** As Flotilla and kubeadm start their etcd. */
+const ETCD_FLAGS = [`--snapshot-count=${SNAPSHOT_COUNT}`]
 
 const STOP = { timeoutMs: 60_000 }
 /** A saturated server is slow, which must not fail the run. */
@@ -95,7 +99,7 @@ async function startPart(add: AddPart, name: string, command: readonly string[])
 }
 
 async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Target> {
-  const etcd = store === 'etcd' ? await startEtcd() : undefined
+  const etcd = store === 'etcd' ? await startEtcd(ETCD_FLAGS) : undefined
   if (etcd) add('etcd', etcd.pid, etcd[Symbol.asyncDispose])
   const lease = `--lease-duration=${NODE_LEASE_SECONDS}s`
   const endpoints = etcd ? [`--etcd-endpoints=http://127.0.0.1:${etcd.target.port}`] : []
@@ -108,7 +112,7 @@ async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Targ
 
 /** The controllers and the scheduler use the administrator's certificate, which exempts them from all server-side limits. */
 async function startKubernetes(add: AddPart): Promise<Target> {
-  const server = await startKubeApiserver()
+  const server = await startKubeApiserver(ETCD_FLAGS)
   if (server === undefined) throw new Error('KUBE_APISERVER is not set')
   const [serverPid = 0, etcdPid = 0] = server.pids
   add('etcd', etcdPid)

@@ -25,12 +25,12 @@ export interface Etcd extends AsyncDisposable {
 }
 
 /** Starts one member in a new directory with the v2 API enabled. Rejects with instructions if etcd is unavailable. */
-export async function startEtcd(): Promise<Etcd> {
+export async function startEtcd(flags: readonly string[] = []): Promise<Etcd> {
   const dataDir = tempDir()
   const [client, peer] = [await freePort(), await freePort()]
   const [clientUrl, peerUrl] = [`http://127.0.0.1:${client}`, `http://127.0.0.1:${peer}`]
   const running = await startProcess([
-    ...[await etcdPath(), '--data-dir', dataDir, '--enable-v2', '--log-level', 'error'],
+    ...[await etcdPath(), '--data-dir', dataDir, '--enable-v2', '--log-level', 'error', ...flags],
     ...['--listen-client-urls', clientUrl, '--advertise-client-urls', clientUrl],
     ...[
       '--listen-peer-urls',

@@ -41,10 +41,10 @@ const READY_TIMEOUT_MS = 60_000
 const DAYS = 1
 
 /** Returns undefined if KUBE_APISERVER is unset. */
-export async function startKubeApiserver(): Promise<KubeApiserver | undefined> {
+export async function startKubeApiserver(etcdFlags?: readonly string[]): Promise<KubeApiserver | undefined> {
   const program = process.env.KUBE_APISERVER
   if (!program) return undefined
-  const etcd = await startEtcd()
+  const etcd = await startEtcd(etcdFlags)
   const [port = 0] = await freePorts(1)
   const { files, tls, token } = await credentials()
   const running = await startProcess([program, ...optionsOf(port, etcd.target.port, files)])
