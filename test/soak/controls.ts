@@ -15,6 +15,8 @@ export interface Patch {
 interface Control {
   readonly what: string
   readonly patch?: Patch
+  /** For a check with several parts: each of these texts must occur in its problems. */
+  readonly reports?: readonly string[]
 }
 
 const LEAK = `
@@ -22,7 +24,7 @@ const LEAK = `
   const leaked = []
   const script = 'mount -t tmpfs leak $(mktemp -d); nft "add table leak; add chain leak leak; add rule leak leak accept"'
   setInterval(() => {
-    leaked.push(Buffer.alloc(2 ** 21, 1), openSync('/dev/null', 'r'), openSync('/dev/null', 'r'))
+    leaked.push(Buffer.alloc(2 ** 22, 1), ...Array.from({ length: 4 }, () => openSync('/dev/null', 'r')))
     execFile('sh', ['-c', script], () => {})
   }, 1_000).unref()`
 
@@ -64,6 +66,7 @@ export const CONTROLS: Readonly<Record<Check, Control>> = {
   convergence: { what: 'systemd does not restart a killed agent' },
   resources: {
     what: 'agents leak memory, file descriptors, mounts and firewall rules',
+    reports: ['MiB', 'file descriptors', 'mounts', 'firewall rules'],
     patch: {
       file: 'bin/daemons/agent.ts',
       after: 'export async function agent(flags: AgentFlags): Promise<void> {',

@@ -97,16 +97,18 @@ async function collect({ seed, minutes, lease, without }: Flags, directory: stri
   }
 }
 
-/** Prints each check, and returns those that failed. */
-function judge(evidence: Evidence): Check[] {
+/** Prints each check, and returns the problems of those that failed. */
+function judge(evidence: Evidence): Map<Check, string> {
   console.log(`\n${evidence.faults.length} faults injected`)
-  return CHECKS.filter((check) => {
+  const failed = new Map<Check, string>()
+  for (const check of CHECKS) {
     const { summary, problems } = JUDGES[check](evidence)
     console.log(`${problems.length === 0 ? 'ok  ' : 'FAIL'} ${check}: ${summary}`)
     for (const problem of problems.slice(0, SHOWN_PROBLEMS)) console.log(`       ${problem}`)
     if (problems.length > SHOWN_PROBLEMS) console.log(`       and ${problems.length - SHOWN_PROBLEMS} more`)
-    return problems.length > 0
-  })
+    if (problems.length > 0) failed.set(check, problems.join('\n'))
+  }
+  return failed
 }
 
 /** Resolves with whether the run passed. */
@@ -114,8 +116,12 @@ async function soakIn(directory: string, flags: Flags): Promise<boolean> {
   const evidence = await collect(flags, directory)
   writeFileSync(join(directory, 'evidence.json'), JSON.stringify(evidence))
   const failed = judge(evidence)
-  if (flags.without.length === 0) return failed.length === 0
-  const missed = flags.without.filter((check) => !failed.includes(check))
+  if (flags.without.length === 0) return failed.size === 0
+  const missed = flags.without.flatMap((check) => {
+    const problems = failed.get(check)
+    if (problems === undefined) return [check]
+    return (CONTROLS[check].reports ?? []).flatMap((text) => (problems.includes(text) ? [] : `${check} (${text})`))
+  })
   console.log(missed.length === 0 ? 'each check failed without its protection' : `not detected: ${missed.join(', ')}`)
   return missed.length === 0
 }

@@ -8,6 +8,8 @@ const TOLERANCE: Readonly<Record<Resource, number>> = { MiB: 5, 'file descriptor
  * without any leak: the run's Events outlive it, and V8 is still optimizing code.
  */
 const MEMORY_SHARE = 0.05
+/** Without a limit, a fast leak would raise its own tolerance. */
+const MAX_MEMORY_TOLERANCE = 10
 /** A shorter series includes more of the warm-up, when code is compiled and heaps are sized, so it has more tolerance. */
 const SETTLED_S = 900
 const MIN_SAMPLES = 12
@@ -26,7 +28,8 @@ function findRise(series: readonly Sample[]): string[] {
   const quarter = (n: number) => median(series.slice((series.length * (n - 1)) >> 2, (series.length * n) >> 2))
   const [second, third, fourth] = [quarter(2), quarter(3), quarter(4)]
   const spanS = last.atS - first.atS
-  const noise = Math.max(TOLERANCE[first.resource], first.resource === 'MiB' ? second * MEMORY_SHARE : 0)
+  const share = first.resource === 'MiB' ? Math.min(second * MEMORY_SHARE, MAX_MEMORY_TOLERANCE) : 0
+  const noise = Math.max(TOLERANCE[first.resource], share)
   const tolerance = noise * Math.max(1, SETTLED_S / spanS) ** 1.5
   if (third - second <= tolerance || fourth - third <= tolerance) return []
   return [`${first.owner} keeps growing: ${second}, ${third}, ${fourth} ${first.resource} within ${spanS.toFixed(0)} s`]

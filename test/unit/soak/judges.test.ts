@@ -134,6 +134,7 @@ test('steady growth fails, while warm-up, a step and garbage collection pass', (
   })
   fails(judgeResources(over((minute) => 105 + 2 * minute)), 'server keeps growing')
   fails(judgeResources(over((minute) => 180 + 3 * minute)), 'server keeps growing')
+  fails(judgeResources(over((minute) => 900 + 3 * minute)), 'server keeps growing')
   passes(judgeResources(over((minute) => 180 + 2 * minute)))
   passes(judgeResources(over((minute) => 105 + 20 * Math.min(minute, 4))))
   passes(judgeResources(over((minute) => (minute < 9 ? 105 : 150))))
