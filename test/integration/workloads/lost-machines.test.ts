@@ -3,13 +3,14 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 
 const test = suite('pods of lost machines')
 const LEASE_MS = 4_000
 
-const fleet = useFleet(test, { machines: { m1: {}, m2: {} }, leaseMs: LEASE_MS })
+const fleet = useFleet(test, { machines: { m1: { preferred: 'true' }, m2: {} }, leaseMs: LEASE_MS })
 
 const containers = [{ name: 'web', image: 'web:1' }] as Pod['spec']['containers']
 
@@ -25,7 +26,9 @@ const runningOn = async (app: string): Promise<string> =>
     .join(' ')
 
 test('pods are replaced elsewhere, and removed when their machine returns', async () => {
-  const template = { metadata: { labels: { app: 'web' } }, spec: { containers } }
+  const preference = { matchExpressions: [{ key: 'preferred', operator: 'Exists' }] }
+  const affinity = { nodeAffinity: { preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 1, preference }] } }
+  const template = { metadata: { labels: { app: 'web' } }, spec: { containers, affinity } }
   const spec = { replicas: 2, selector: { matchLabels: { app: 'web' } }, template } as ReplicaSet['spec']
   await fleet.admin.create(ReplicaSet, { metadata: { name: 'web' }, spec }, NAMESPACE)
   await fleet.admin.create(
@@ -33,7 +36,7 @@ test('pods are replaced elsewhere, and removed when their machine returns', asyn
     { metadata: { name: 'bare' }, spec: { containers, nodeName: 'm1' } as Pod['spec'] },
     NAMESPACE,
   )
-  await until(async () => (await runningOn('web')) === 'm1 m2', { what: 'one on each' })
+  await until(async () => (await runningOn('web')) === 'm1 m1', { what: 'both pods run on m1' })
   await until(async () => (await fleet.admin.get(Pod, 'bare', NAMESPACE)).status?.phase === 'Running', {
     what: 'bare runs',
   })
@@ -41,7 +44,7 @@ test('pods are replaced elsewhere, and removed when their machine returns', asyn
   fleet.heartbeats.hear('m2')
   await until(async () => (await runningOn('web')) === 'm2 m2', { what: 'both on the other', timeoutMs: 30_000 })
   const left = (await podsOf('web')).filter(({ spec }) => spec.nodeName === 'm1')
-  assert.is(left.length, 1, 'its object stays')
+  assert.is(left.length, 2, 'their objects stay')
   const bare = await until(
     async () => {
       const pod = await fleet.admin.get(Pod, 'bare', NAMESPACE)
@@ -52,13 +55,16 @@ test('pods are replaced elsewhere, and removed when their machine returns', asyn
   assert.not(bare.metadata.deletionTimestamp)
   assert.is(bare.status?.conditions?.find(({ type }) => type === 'Ready')?.status, 'False')
   fleet.played.silence()
-  await until(async () => (await podsOf('web')).length === 2, { what: 'the replaced one is gone' })
+  await until(async () => (await podsOf('web')).length === 2, { what: 'the replaced pods are gone' })
 })
 
 test('pods are removed when their Machine is deleted', async () => {
-  await fleet.admin.delete(Machine, 'm1')
+  await registerSimulatedMachine(fleet.admin, 'm3', {}, LEASE_MS)
+  const spec = { containers, nodeName: 'm3' } as Pod['spec']
+  await fleet.admin.create(Pod, { metadata: { name: 'orphan' }, spec }, NAMESPACE)
+  await fleet.admin.delete(Machine, 'm3')
   const names = async () => (await fleet.admin.list(Pod, NAMESPACE)).items.map(({ metadata }) => metadata.name)
-  await until(async () => !(await names()).includes('bare'), { what: 'bare is gone', timeoutMs: 30_000 })
+  await until(async () => !(await names()).includes('orphan'), { what: 'the pod is gone', timeoutMs: 30_000 })
 })
 
 test.run()
