@@ -39,7 +39,9 @@ function runAsService({ kind, command, stdin }: CommandOptions): RunningCommand 
   const options = ['--quiet', '--pipe', '--wait', '--collect', `--unit=${unit}`, `--setenv=HOME=${homedir()}`]
   // An interactive shell ignores SIGTERM but exits on SIGHUP.
   const stopping = ['--property=TimeoutStopSec=2s', '--property=SendSIGHUP=yes']
-  const child = start('systemd-run', [...scope, ...options, ...stopping, '--', ...command], stdin)
+  // systemd expands variables in the arguments, but not in the program's path.
+  const literal = command.map((word, at) => (at === 0 ? word : word.replaceAll('$', () => '$$')))
+  const child = start('systemd-run', [...scope, ...options, ...stopping, '--', ...literal], stdin)
   const kill = once(() => {
     execFile('systemctl', [...scope, '--no-block', 'stop', unit], { timeout: SYSTEMCTL_DEADLINE_MS }, () => {
       child.kill('SIGTERM')

@@ -56,6 +56,11 @@ step('exec runs a command on a machine and ends with its exit code', async () =>
   assert.equal([ended.code, ended.stdout, ended.stderr], [7, 'out\n', 'err\n'])
 })
 
+step('exec passes its arguments unchanged', async () => {
+  const words = ['$HOME', `a\${HOME}b`, '$$', '$', '%n', '%%']
+  assert.is(await run('exec', 'm2', '--', 'echo', ...words), words.join(' '))
+})
+
 step('journal -f shows past output and follows new output', async () => {
   await using journal = await startFlotilla(['journal', 'web.service', '-f'], product.kubeconfig)
   await journal.waitForLine(/listening on port 8080/)
