@@ -7,7 +7,7 @@ import { run } from '../../lib/os/command.ts'
 import type { Repository } from '../../lib/restic/repository.ts'
 import { lowPriority, ResticError, type ResticOptions, restic } from '../../lib/restic/run.ts'
 import { DUMP_FILE, FIRST_PASS, type SnapshotTags, tagOptions } from '../../lib/restic/snapshots.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
+import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { pauseProbes } from '../pods/probes/pauses.ts'
 import { freeze, isFrozen } from './freezer.ts'
 import type { Host, Target } from './target.ts'
@@ -38,7 +38,10 @@ export async function takeBackup(job: Job): Promise<BackupStatus> {
   const { dump, freeze: shouldFreeze = true } = job.policy
   if (!dump) return shouldFreeze ? await backUpFrozen(job) : await runPass(job, 'Live', 'copying')
   const feed: ResticOptions['feed'] = (input, signal) =>
-    withDeadline(signal, dump.timeoutSeconds * 1_000, (stop) => job.target.dump(dump, input, stop))
+    withDeadline(signal, dump.timeoutSeconds * 1_000, (stop) => job.target.dump(dump, input, stop)).catch((error) => {
+      if (!(error instanceof DeadlineError)) throw error
+      throw new Error(`the dump command did not finish within ${dump.timeoutSeconds} s; raise dump.timeoutSeconds`)
+    })
   return await runPass(job, 'Dump', 'running the dump command', { feed })
 }
 

@@ -49,6 +49,8 @@ export interface Target {
 const CGROUPS = '/sys/fs/cgroup'
 const DOCKER_TIMEOUT_MS = 20_000
 const MAX_ERROR_CHARS = 500
+/** systemd reports success for a service that one of these signals has killed, which would save a truncated dump. */
+const FAIL_ON_SIGNAL = ['sh', '-c', 'trap "exit 143" HUP INT TERM; "$@"; exit', 'dump']
 
 export function findTarget(backup: Readonly<VolumeBackup>, host: Host, signal: AbortSignal): Promise<Target> {
   return (backup.spec.source.kind === 'Unit' ? unitTarget : claimTarget)(backup, host, signal)
@@ -116,9 +118,7 @@ async function unitTarget({ spec }: VolumeBackup, host: Host, signal: AbortSigna
       }
     },
     dump: async ({ command }, output, stop) => {
-      // systemd would expand variables.
-      const escaped = command.map((word) => word.replaceAll('$', () => '$$'))
-      const { child, kill } = runCommand({ kind: 'system', command: escaped, stdin: false })
+      const { child, kill } = runCommand({ kind: 'system', command: [...FAIL_ON_SIGNAL, ...command], stdin: false })
       const { stderr, check } = collectErrors()
       stop.addEventListener('abort', kill, { once: true })
       child.stdout?.pipe(output, { end: false })

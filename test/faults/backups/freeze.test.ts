@@ -99,7 +99,7 @@ test.after(async () => {
 })
 
 test('the files of a Unit and of a pod are from one instant, and the liveness probe does not fail', async () => {
-  // Lies between the two files and takes restic a while.
+  // restic reads this large file between the other two.
   await on('for d in /var/lib/counter/ /var/lib/flotilla/agent/volumes/pvc-*/; do head -c 40M /dev/urandom >$d/m; done')
   for (const source of [UNIT, 'pvc/data', 'pvc/data']) await assertConsistent(source)
   const [container] = (await product.admin.get(Pod, 'counter', IN_DEFAULT)).status?.containerStatuses ?? []
@@ -123,6 +123,11 @@ test('a dump saves the output of its command, and nothing if the command fails',
     assert.is((await cli(`volume restic dump ${snapshotID} /dump --no-lock`)).stdout, '$whole\n')
     await setPolicy({ dump: { command: ['sh', '-c', 'echo half; echo broken >&2; exit 3'] } })
     assert.match((await cli(`volume backup ${source}`)).stderr, 'exited with code 3: broken')
+    await setPolicy({ dump: { command: ['sh', '-c', 'echo half; kill $$'] } })
+    assert.match((await cli(`volume backup ${source}`)).stderr, 'exited with code 143')
+    await setPolicy({ dump: { command: ['sh', '-c', 'echo half; exec sleep 600'], timeoutSeconds: 1 } })
+    assert.match((await cli(`volume backup ${source}`)).stderr, 'did not finish within 1 s')
+    await setPolicy({ dump: null })
   }
   const { stdout } = await cli('volume restic snapshots --json --no-lock --tag flotilla.method=Dump')
   assert.is(JSON.parse(stdout).length, 2)
