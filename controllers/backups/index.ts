@@ -139,7 +139,11 @@ function locate(subject: Subject, { volumes, machines, pods, backups }: Context)
 }
 
 function historyOf({ metadata }: Subject, backups: Context['backups']): Backup[] {
-  return backupsOf(backups.inGroup(bySource, sourceKey(sourceFor(metadata))), sourceFor(metadata))
+  const source = sourceFor(metadata)
+  // An interrupted import never finishes, and must not block the schedule.
+  return backupsOf(backups.inGroup(bySource, sourceKey(source)), source).filter(
+    (one) => isFinished(one) || byActivity(one),
+  )
 }
 
 /** The next status of an unfinished backup. Adds the machine to `busy` if it assigns one. */

@@ -59,10 +59,12 @@ export function dueAtMs({ spec }: Readonly<BackupPolicy>, backups: readonly Read
   const [last] = backups
   if (spec.suspend || !backups.every(isFinished)) return Number.POSITIVE_INFINITY
   if (last === undefined) return 0
-  const scheduledMs = nextRunMs(spec.schedule, backupTimeMs(last), spec.timeZone)
+  // If the machine's clock is behind, its time would make the same run due again. The start has the controller's time.
+  const lastMs = Math.max(backupTimeMs(last), Date.parse(last.status?.startTime ?? '') || 0)
+  const scheduledMs = nextRunMs(spec.schedule, lastMs, spec.timeZone)
   const failures = [...backups, undefined].findIndex((backup) => backup?.status?.phase !== 'Failed')
   if (failures === 0) return scheduledMs
-  return Math.min(scheduledMs, backupTimeMs(last) + 60_000 * 4 ** (Math.min(failures, MAX_FAILED_KEPT) - 1))
+  return Math.min(scheduledMs, lastMs + 60_000 * 4 ** (Math.min(failures, MAX_FAILED_KEPT) - 1))
 }
 
 const DAY_MS = 86_400_000

@@ -3,6 +3,7 @@ import { FLOTILLA } from '../group.ts'
 import { defineKind, type Metadata, type ObjectOf } from '../kind/kind.ts'
 import { selects } from '../kind/label-selector.ts'
 import { LabelSelector } from '../kind/metadata.ts'
+import { controllerOf } from '../kind/owners.ts'
 import { isTimeZone } from '../kubernetes/cron-schedule.ts'
 import { checkSchedule } from './backup-repository.ts'
 
@@ -81,11 +82,16 @@ export const BackupPolicy = defineKind({
 })
 export type BackupPolicy = ObjectOf<typeof BackupPolicy>
 
-/** The policy of a claim, or of a Unit, which has no namespace: the first by name that selects it, `default` last. */
+/**
+ * The policy of a claim, or of a Unit, which has no namespace: the first by name that selects it, `default` last. An
+ * ephemeral claim has none, because its backups would accumulate under ever new names.
+ */
 export function policyFor(
   policies: readonly Readonly<BackupPolicy>[],
-  { namespace, labels }: Readonly<Metadata>,
+  metadata: Readonly<Metadata>,
 ): Readonly<BackupPolicy> | undefined {
+  const { namespace, labels } = metadata
+  if (controllerOf(metadata)?.kind === 'Pod') return undefined
   const rank = ({ metadata: { name } }: BackupPolicy) => (name === DEFAULT_POLICY ? '~' : name)
   return policies
     .filter(({ spec }) => {

@@ -30,7 +30,16 @@ export function stateDirectories(unit: Readonly<Unit>): string[] {
     // A suffix after a colon names a symbolic link to the directory.
     const paths = words.map((word) => word.replace(/["']/g, '').split(':')[0] ?? '')
     const expanded = paths.map((path) => path.replace(/%(.)/g, (whole, letter: string) => specifiers[letter] ?? whole))
-    return [...new Set(expanded)].filter((path) => path && !path.startsWith('/') && !path.split('/').includes('..'))
+    const valid = expanded
+      .filter((path) => !path.startsWith('/') && !path.split('/').includes('..'))
+      .map((path) =>
+        path
+          .split('/')
+          .filter((segment) => segment && segment !== '.')
+          .join('/'),
+      )
+    // A nested directory is backed up and restored with its parent.
+    return [...new Set(valid)].filter((path) => path && !valid.some((parent) => path.startsWith(`${parent}/`)))
   } catch (error) {
     if (error instanceof UnitFileError) return []
     throw error

@@ -15,6 +15,7 @@ import {
 } from '../../../crds/backup/volume-backup.ts'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
 import { age } from '../../../crds/kind/age.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
 import type { Assessment, Notice, Problem } from '../../../lib/diagnosis/report.ts'
@@ -89,7 +90,7 @@ export async function checkBackups(view: View): Promise<{ problems: Problem[]; n
   else if (repository) problems.push(...checkRepository(repository))
   const claims = view
     .list<PersistentVolumeClaim>(PersistentVolumeClaim)
-    .filter(({ status }) => status?.phase === 'Bound')
+    .filter(({ metadata, status }) => status?.phase === 'Bound' && controllerOf(metadata)?.kind !== 'Pod')
   const units = (await view.listGroup<Unit>(Unit, byState, 'stateful')).filter(({ status }) => status?.machineName)
   for (const subject of [...claims, ...units]) {
     const result = await checkSubject(subject, view)

@@ -24,6 +24,11 @@ test('the first backup is due at once, later ones on schedule, and retries with 
   assert.is(dueAtMs(policy('p', { suspend: true }), []), Number.POSITIVE_INFINITY)
 })
 
+test("a run is not due again because the machine's clock is behind", () => {
+  const status = { phase: 'Completed', startTime: '2026-03-02T06:00:00.020Z', snapshotTime: '2026-03-02T05:59:57Z' }
+  assert.is(dueAtMs(policy('p', {}), [{ metadata: {}, status } as VolumeBackup]), at('02T12:00'))
+})
+
 test('retention keeps the last backup of each period, and everything without a rule', () => {
   const snapshots = ['09T12:00', '09T06:00', '08T18:00', '08T06:00', '02T06:00', '01T06:00'].map((time) => ({
     time,
@@ -44,6 +49,7 @@ test('a specific policy takes precedence over the default one', () => {
   const chosen = (metadata: object) =>
     policyFor(policies, { name: 'x', labels: { app: 'db' }, ...metadata })?.metadata.name
   assert.equal([{ namespace: 'shop' }, { namespace: 'other' }, {}].map(chosen), ['shop', 'default', 'default'])
+  assert.is(chosen({ namespace: 'shop', ownerReferences: [{ kind: 'Pod', controller: true }] }), undefined)
 })
 
 test('state directories follow drop-ins, specifiers and quotes, and stay below /var/lib', () => {
@@ -53,6 +59,11 @@ test('state directories follow drop-ins, specifiers and quotes, and stay below /
   ]
   const unit = { metadata: { name: 'db@1.service' }, spec: { content, dropIns } } as Unit
   assert.equal(stateDirectories(unit), ['db/1', 'a b', 'c'])
+})
+
+test('a state directory inside another one is not listed separately', () => {
+  const content = '[Service]\nStateDirectory=app/cache app/ ./app apple/x .\n'
+  assert.equal(stateDirectories({ metadata: { name: 'a.service' }, spec: { content } } as Unit), ['app', 'apple/x'])
 })
 
 test('a repository URL is remote and has no password', () => {
