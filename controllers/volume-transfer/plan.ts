@@ -43,7 +43,7 @@ const patch = (kind: Kind, object: ApiObject, change: Patch): Step => ({ do: 'pa
 const hold = (volume: Volume, uid: string | undefined | null) =>
   patch(PersistentVolume, volume, { metadata: { annotations: { [HELD_BY]: uid } } })
 const report = (status: TransferStatus): Step => ({ do: 'report', status })
-export const fail = (message: string): Step => report({ phase: 'Failed', message })
+const fail = (message: string): Step => report({ phase: 'Failed', message })
 const phaseAgeMs = ({ transfer, now }: Observed) => now.getTime() - Date.parse(transfer.status?.phaseTime ?? '')
 
 /** Returns undefined while the transfer waits for a change or a deadline. */

@@ -43,6 +43,7 @@ export interface ListOptions {
 const POLL_MS = 250
 /** How long the controllers may take to import the backups of a new namespace, or to accept a backup. */
 const CONTROLLER_WAIT_MS = 45_000
+const DATA_IS_GONE = ['Deleted', 'MachineRemoved', 'DirectoryMissing']
 
 export function parseSource(word: string, namespace: string): BackupSource {
   const reference = word.includes('/') ? parseReference(word, namespace) : undefined
@@ -50,7 +51,7 @@ export function parseSource(word: string, namespace: string): BackupSource {
   throw new Error(`"${word}" is not a volume; use pvc/NAME or unit/NAME, as "flotilla volume list" prints them`)
 }
 
-async function list<T>({ api, signal }: Session, type: ResourceType, namespace?: string): Promise<T[]> {
+export async function list<T>({ api, signal }: Session, type: ResourceType, namespace?: string): Promise<T[]> {
   return (await listObjects(api, type, { namespace, signal })).items as T[]
 }
 
@@ -60,7 +61,7 @@ export async function findBackup(session: Session, source: BackupSource, at?: Da
   const namespace = await readObject(api, NAMESPACES, source.namespace, { signal }).catch(ignoreApiError(403, 404))
   const ageMs = Math.max(0, Date.now() - Date.parse(namespace?.metadata.creationTimestamp ?? ''))
   const untilMs = performance.now() + CONTROLLER_WAIT_MS - ageMs
-  for (;;) {
+  for (let attempt = 0; ; attempt++) {
     const backups = completedBackups(await list(session, VOLUME_BACKUPS, source.namespace), source)
     const found = backups.find((backup) => at === undefined || backupTimeMs(backup) <= at.getTime())
     if (found) return found
@@ -69,6 +70,7 @@ export async function findBackup(session: Session, source: BackupSource, at?: Da
       ? ` that old; the oldest is from ${oldest}`
       : '; "flotilla volume list" shows those that have one'
     if (!(performance.now() < untilMs)) throw new Error(`${sourceKey(source)} has no backup${hint}`)
+    if (attempt === 0) session.out.note('the namespace is new; waiting for its backups to be read from the repository')
     await delay(POLL_MS, undefined, { signal })
   }
 }
@@ -150,7 +152,7 @@ async function describeVolumes(session: Session, wanted: string | undefined) {
     const last = completed[0]?.status
     const hasFailed = backupsOf(backups, source).find(isFinished)?.status?.phase === 'Failed'
     const facts = {
-      status: hasFailed && status !== 'Deleted' ? 'BackupFailed' : status,
+      status: hasFailed && !DATA_IS_GONE.includes(status ?? '') ? 'BackupFailed' : status,
       machine,
       size: size ?? last?.totalBytes,
     }

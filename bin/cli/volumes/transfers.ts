@@ -11,19 +11,18 @@ import {
   NAMESPACES,
   objectPath,
   PODS,
-  type ResourceType,
   TRANSFERS,
   VOLUMES,
 } from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { listObjects, readObject, readObjectIfExists } from '../client/objects.ts'
+import { readObject, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
-import { findBackup, parseSource } from './backups.ts'
+import { findBackup, list, parseSource } from './backups.ts'
 
 interface Options {
   readonly namespace?: string
@@ -41,10 +40,6 @@ const STEPS: Readonly<Record<string, string>> = {
   Stopping: 'stopping the pods that use it',
   Finishing: 'completing the copy',
   Switching: 'switching to the new copy',
-}
-
-async function list<T>({ api, signal }: Session, type: ResourceType, namespace?: string): Promise<readonly T[]> {
-  return (await listObjects(api, type, { namespace, signal })).items as unknown as readonly T[]
 }
 
 function parseClaim({ api }: Session, word: string, { namespace = api.namespace }: Options): BackupSource {
@@ -130,7 +125,8 @@ export async function restore(session: Session, word: string, options: Options):
   const backup = await findBackup(session, source, at)
   const target = { ...source, name: options.as ?? source.name }
   const subject = source.kind === 'Unit' ? { unitName: target.name } : { claimName: target.name }
-  await out.line(`${sourceKey(target)}: restoring the backup of ${backup.status?.snapshotTime}`)
+  const { snapshotTime, machineName } = backup.status ?? {}
+  await out.line(printable(`${sourceKey(target)}: restoring the backup of ${snapshotTime}, taken on ${machineName}`))
   const transfer = await start(session, target, {
     ...subject,
     backupName: backup.metadata.name,
