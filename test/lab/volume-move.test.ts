@@ -8,7 +8,7 @@ import { flotilla } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('moving volumes', { needs: ['lab', 'nftables', 'docker', 'kubectl', 'rsync'] })
+const test = suiteOf('moving volumes', { needs: ['lab', 'nftables', 'docker', 'kubectl', 'rsync', 'attr'] })
 const IN_DEFAULT = { namespace: 'default' }
 const STAGING = '/var/lib/flotilla/agent/volumes/.transfers'
 let fleet: LabFleet
@@ -25,8 +25,8 @@ const otherThan = (machine: string) => (machine === 'm1' ? 'm2' : 'm1')
 
 const FILL = `set -e; mkdir -p sub/empty; head -c 3M /dev/urandom >sub/random; ln sub/random link; truncate -s 50M sparse
 echo x >"$(printf 'new\\nline')"; ln -s /etc/passwd outside; ln -s /etc directory; mkfifo fifo
-chown 70:71 . sub/random; chmod 2750 .; chmod 4755 sub/random`
-const DESCRIBE = `find . ! -name stopped -printf '%p %y %U:%G %m %n %l\\n' | sort; md5sum sub/random sparse`
+setfattr -n user.note -v kept . sub/random; chown 70:71 . sub/random; chmod 2750 .; chmod 4755 sub/random`
+const DESCRIBE = `find . ! -name stopped -printf '%p %y %U:%G %m %n %l\\n' | sort; md5sum sub/random sparse; getfattr -d . sub/random`
 /** Changes a file on shutdown without changing its size or time, which only a checksum detects. */
 const ON_STOP = `trap 'cd /files; touch -r stopped /tmp-time; echo 1 >stopped; touch -r /tmp-time stopped; exit' TERM`
 

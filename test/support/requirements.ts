@@ -105,6 +105,7 @@ const PROBES = {
   'kube-apiserver': { holds: command('kube-apiserver'), lacking: 'kube-apiserver is not installed' },
   etcd: { holds: command('etcd'), lacking: 'etcd is not installed' },
   rsync: { holds: command('rsync'), lacking: 'rsync is not installed' },
+  attr: { holds: command('setfattr'), lacking: 'setfattr (package attr) is not installed' },
   helm: { holds: command('helm'), lacking: 'helm is not installed' },
   traefik: { holds: command('traefik'), lacking: 'traefik is not installed' },
   haproxy: { holds: command('haproxy'), lacking: 'haproxy is not installed' },

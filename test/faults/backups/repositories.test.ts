@@ -1,5 +1,6 @@
 // deadline: 400 s
 /** The restic on the PATH against S3, SFTP and REST servers that work and fail. Run it with each supported version. */
+import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -17,7 +18,7 @@ import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { smallTmpfs } from '../../support/small-disk.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
-const test = suiteOf('backup repositories', { needs: ['root', 'restic', 'rclone', 'seaweedfs', 'sshd'] })
+const test = suiteOf('backup repositories', { needs: ['root', 'restic', 'rclone', 'seaweedfs', 'sshd', 'attr'] })
 const { signal } = new AbortController()
 const source = sourceFor({ namespace: 'shop', name: 'data' })
 
@@ -57,8 +58,13 @@ async function assertFails(reason: string, repository: Repository, work: (reposi
   )) as ResticError
   console.log(`${reason}: ${error?.message}`)
   assert.is(error?.reason, reason, error?.message)
-  for (const [name, value] of Object.entries(repository.credentials))
-    if (!name.endsWith('USERNAME')) assert.not.ok(error.message.includes(value ?? ''), name)
+  assertNoCredential(error.message, repository)
+}
+
+function assertNoCredential(text: string, { credentials }: Repository): void {
+  for (const [name, value = ''] of Object.entries(credentials))
+    if (!name.endsWith('USERNAME'))
+      assert.not.ok(text.includes(value) || text.includes(encodeURIComponent(value)), name)
 }
 
 const open = (repository: Repository) => restic(repository, ['cat', 'config'], { signal })
@@ -67,9 +73,14 @@ async function assertRoundTrip(repository: Repository): Promise<void> {
   await assertFails('Missing', repository, open)
   await restic(repository, ['init'], { signal })
   const directory = volumeWith(1_000)
+  const sh = (script: string, cwd = directory) => execFileSync('bash', ['-ec', script], { cwd, encoding: 'utf8' })
+  sh('ln new* hard; ln -s /etc outside; setfattr -n user.note -v kept . hard; chown -h 70:71 . *; chmod 2750 .')
+  const describe = `find . -printf '%p %y %U:%G %m %n %l\\n' | sort; md5sum new*; getfattr -d . hard`
   const { snapshotID = '' } = await backUp(repository, directory)
   const [entry] = await restoreSnapshot(repository, { snapshotID, source, staging: tempDir(), signal })
-  assert.equal(readFileSync(join(entry?.restored ?? '', 'new\nline')), readFileSync(join(directory, 'new\nline')))
+  assert.is(sh(describe, entry?.restored ?? '/nonexistent'), sh(describe))
+  const onOpen = async (pid: number) => assertNoCredential(readFileSync(`/proc/${pid}/cmdline`, 'utf8'), repository)
+  await restic(repository, ['backup', directory], { signal, onOpen })
   await restic(repository, ['check', '--read-data-subset=5%'], { signal })
   await assertFails(
     'WrongKey',

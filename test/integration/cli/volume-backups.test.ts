@@ -36,6 +36,7 @@ let fleet: TestFleet
 let storage: Storage
 let directory: string
 let key: string
+let repositoryDirectory: string
 
 const flotilla = (line: string, env = {}) => runCommand(line.split(' '), { kubeconfig: fleet.kubeconfig, env })
 const completed = async () => completedBackups((await fleet.client.list(VolumeBackup, SHOP)).items, SOURCE)
@@ -44,7 +45,8 @@ const describeTree = (top: string) => sh(`find . -printf '%p %y %m %U %n %l\\n' 
 const failureOf = (work: Promise<unknown>) => work.then(() => 'no error', String)
 
 test.before(async () => {
-  ;[fleet, storage, directory] = [await startFleet(), await startRestServer(), tempDir()]
+  ;[fleet, directory, repositoryDirectory] = [await startFleet(), tempDir(), tempDir()]
+  storage = await startRestServer('127.0.0.1', repositoryDirectory)
   await Promise.all([fleet.startControllers(), fleet.startMachine('m1')])
   sh(`echo one >file; ln file hard; ln -s /etc outside; mkfifo pipe; echo >$'new\\nline'; chmod 2750 .`, directory)
   const common = { storageClassName: '', accessModes: ['ReadWriteOnce' as const] }
@@ -157,6 +159,31 @@ step('the server is restored from the repository with the key, and with no other
   const { code, stderr } = await restore(key)
   assert.is(code, 0, stderr)
   assert.is(readFileSync(join(dataDir, 'pki/backup.key'), 'utf8').trim(), key)
+})
+
+step('the repository is verified when its schedule is due, and status reports damaged data', async () => {
+  let minute = 0
+  const verify = async () => {
+    const lastAttemptTime = new Date(0).toISOString()
+    const body = { status: { verification: { lastAttemptTime } } }
+    await fleet.client.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body })
+    // A changed spec makes the controller check the schedule at once.
+    const spec = { verifySchedule: `${minute++} 3 1 1 *`, verifyDataPercent: 100 }
+    await fleet.client.patch(BackupRepository, 'default', { type: 'merge', body: { spec } })
+    const result = async () => {
+      const { verification } = (await fleet.client.get(BackupRepository, 'default')).status ?? {}
+      return verification?.lastAttemptTime !== lastAttemptTime && verification
+    }
+    return until(result, { what: 'the verification', ...SLOW })
+  }
+  assert.is((await verify()).error, undefined)
+  sh(
+    'for pack in $(find fleet/data -type f); do printf damaged | dd of=$pack conv=notrunc status=none; done',
+    repositoryDirectory,
+  )
+  await until(async () => (await verify()).error, { what: 'a failed verification', ...SLOW })
+  const isReported = async () => (await flotilla('status')).stdout.includes('has failed its verification')
+  await until(isReported, { what: 'the problem in status', ...SLOW })
 })
 
 test.run()
