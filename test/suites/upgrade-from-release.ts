@@ -1,6 +1,5 @@
-// deadline: 600 s
-/** Upgrades two hosts from release 0.1.0, built from this repository's history, while units and pods run on them. */
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+/** Upgrades two hosts from an earlier release, built from this repository's history, while units and pods run on them. */
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type Lab, type Machine, openLab } from '../../bin/up/lab/index.ts'
@@ -9,9 +8,15 @@ import { commandPath, suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('upgrade from 0.1.0', { needs: ['lab', 'nftables', 'docker', 'kubectl'] })
+export interface Release {
+  readonly version: string
+  readonly commit: string
+  /** The release enforced neither Pod Security labels nor a list of announced names, so its pods may violate them. */
+  readonly lacksNamespacePolicies?: boolean
+}
+
 const ROOT = resolve(import.meta.dirname, '../..')
-const RELEASE = '3c6c0764'
+const { version: VERSION } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
 const TIMEOUT_MS = 120_000
 const silent = () => undefined
 
@@ -39,8 +44,14 @@ spec:
   template:${POD.replace('NAME', name).replace('DATA', data)}`
 
 const CLAIM = '{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}'
+const POD_SECURITY = 'pod-security.kubernetes.io/enforce'
+function namespaceFor({ lacksNamespacePolicies }: Release): string {
+  const policies = lacksNamespacePolicies
+    ? { labels: { [POD_SECURITY]: 'restricted' } }
+    : { labels: { [POD_SECURITY]: 'baseline' }, annotations: { 'flotilla.dev/announce-names': 'web' } }
+  return JSON.stringify({ apiVersion: 'v1', kind: 'Namespace', metadata: { name: 'shop', ...policies } })
+}
 const MANIFESTS = [
-  '{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {pod-security.kubernetes.io/enforce: restricted}}}',
   '{apiVersion: v1, kind: ConfigMap, metadata: {name: settings, namespace: shop}, data: {mode: fast}}',
   '{apiVersion: v1, kind: Service, metadata: {name: web, namespace: shop}, spec: {selector: {app: web}, ports: [{port: 80}]}}',
   '{apiVersion: flotilla.dev/v1, kind: Unit, metadata: {name: idle.service}, spec: {content: "[Service]\\nExecStart=/bin/sleep infinity\\n[X-Fleet]\\nGlobal=true\\n"}}',
@@ -69,9 +80,9 @@ async function here(script: string, cwd: string, env: Record<string, string> = {
   assert.is(code, 0, stderr)
 }
 
-async function buildArchives(shared: string): Promise<void> {
+async function buildArchives(shared: string, commit: string): Promise<void> {
   const old = tempDir()
-  await here(`git archive ${RELEASE} | tar -x -C ${old}`, ROOT)
+  await here(`git archive ${commit} | tar -x -C ${old}`, ROOT)
   symlinkSync(join(ROOT, 'node_modules'), join(old, 'node_modules'))
   for (const [name, tree] of Object.entries({ old, new: ROOT })) {
     mkdirSync(join(shared, name))
@@ -87,7 +98,8 @@ const unpack = (release: string) =>
 async function running(): Promise<string[]> {
   const processes = `systemctl show -P MainPID idle.service
 docker inspect -f '{{.Name}} {{.State.Pid}} {{.State.StartedAt}}' $(docker ps -aq) | sort`
-  const pods = 'NAME:.metadata.name,UID:.metadata.uid,RESTARTS:.status.containerStatuses[0].restartCount'
+  const pods =
+    'NAME:.metadata.name,UID:.metadata.uid,IP:.status.podIP,RESTARTS:.status.containerStatuses[0].restartCount'
   const objects = `kubectl -n shop get pods -o 'custom-columns=${pods}'; kubectl -n shop get rs,controllerrevisions -o name`
   return Promise.all([...hosts.map((host) => on(host, processes)), on(server, objects)])
 }
@@ -97,11 +109,11 @@ const rolledOut = () =>
 const eventually = (what: string, script: string) =>
   until(async () => (await on(server, script)) || 'ok', { what, timeoutMs: TIMEOUT_MS })
 
-async function installRelease(): Promise<void> {
+async function installRelease(release: Release): Promise<void> {
   const shared = tempDir()
-  await buildArchives(shared)
+  await buildArchives(shared, release.commit)
   await here(`cp ${commandPath('busybox')} .`, shared)
-  writeFileSync(join(shared, 'objects.yaml'), `---\n${MANIFESTS}`)
+  writeFileSync(join(shared, 'objects.yaml'), `---\n${namespaceFor(release)}\n---\n${MANIFESTS}`)
   lab = await openLab({ dataDir: tempDir(), log: { debug: silent, info: silent, warn: silent } })
   const files = [{ path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="1m"\n' }]
   const options = { binds: [{ source: shared, target: '/opt/shared' }], files }
@@ -118,14 +130,12 @@ async function installRelease(): Promise<void> {
   await eventually('a daemon on each host', '[ "$(kubectl -n shop get pods | grep -c "1/1 *Running")" = 5 ]')
 }
 
-test.after(() => lab?.close({ removeData: true }))
-
-test('an upgrade restarts no container or unit, rolls out no workload, and everything keeps working', async () => {
-  await installRelease()
+async function upgrade(release: Release): Promise<void> {
+  await installRelease(release)
   const before = await running()
   for (const host of hosts)
     await on(host, `${unpack('new')}\nsystemctl try-restart flotilla-{server,controllers,agent,names}.service || true`)
-  await eventually('upgraded agents', '[ "$(kubectl get nodes | grep -c " Ready .*0\\.2\\.")" = 2 ]')
+  await eventually('upgraded agents', `[ "$(kubectl get nodes | grep ' Ready ' | grep -cF ${VERSION})" = 2 ]`)
   // Once new pods have run on both hosts, the controllers and agents have reconciled the old ones.
   for (const { name } of hosts) {
     const overrides = `--overrides '{"spec":{"nodeName":"${name}"}}'`
@@ -138,13 +148,19 @@ test('an upgrade restarts no container or unit, rolls out no workload, and every
     what: 'the same processes',
   }).catch(async () => assert.equal(await running(), before))
   assert.is(await on(server, 'kubectl -n shop exec db-0 -- wget -qO- web/log'), 'init')
-  assert.match(await on(server, 'flotilla status'), 'namespace/shop')
+  if (release.lacksNamespacePolicies) assert.match(await on(server, 'flotilla status'), 'namespace/shop')
   assert.match(await on(server, '/opt/shared/busybox wget -qO- http://127.0.0.1:4001/v2/keys/services/web'), 'db-0')
 
-  // The Pod Security label only warns, and the request that 0.1.0 stored in the template does not block a lower limit.
+  // After 0.1.0, the Pod Security label only warns, and the request stored in the template does not block a lower limit.
   await on(server, "sed 's/64Mi/32Mi/' /opt/shared/objects.yaml | kubectl apply -f -")
   await rolledOut()
   assert.is(await on(server, 'kubectl -n shop exec db-0 -c main -- cat /data/log'), 'init\ninit')
-})
+}
 
-test.run()
+export function upgradeFromRelease(release: Release): void {
+  const test = suiteOf(`upgrade from ${release.version}`, { needs: ['lab', 'nftables', 'docker', 'kubectl'] })
+  test.after(() => lab?.close({ removeData: true }))
+  test('an upgrade restarts no container or unit, rolls out no workload, and everything keeps working', () =>
+    upgrade(release))
+  test.run()
+}
