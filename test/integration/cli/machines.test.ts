@@ -205,6 +205,14 @@ test('restart, kill, stop and start act on the unit, and cat prints its file', a
   assert.is((await flotilla('delete unit hands.service')).code, 0)
 })
 
+test('stop succeeds on a unit that has failed', async () => {
+  await apply('gone.service', 'exit 3')
+  const { status } = await becomes('gone.service', 'Failed')
+  const { code, stdout } = await flotilla('stop gone')
+  assert.equal([code, stdout], [0, `gone.service is loaded on ${status?.machineName}\n`])
+  assert.is((await flotilla('delete unit gone.service')).code, 0)
+})
+
 test('exec passes output, errors, input and the exit code', async () => {
   const { code, stdout, stderr } = await runCommand(
     ['exec', '-i', 'm1', '--', 'sh', '-c', 'cat; echo oops >&2; exit 7'],
