@@ -4,6 +4,7 @@ import { mkdtempSync, realpathSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Command, InvalidArgumentError } from 'commander'
 import { configureTimeouts } from '../../lib/time/timeouts.ts'
+import { closingLine } from '../runner/report.ts'
 import { commandPath, type Requirement, requirement } from '../support/requirements.ts'
 import { removeTree, TEMP_ROOT } from '../support/temp-dir.ts'
 import { copyProduct } from './build.ts'
@@ -141,7 +142,7 @@ async function main(flags: Flags): Promise<number> {
   )
   if (hasPassed && !flags.keep) removeTree(directory)
   else console.log(`kept ${directory}: each host's logs and records are in lab/machines/HOST/etc/soak`)
-  console.log(hasPassed ? 'passed' : 'failed')
+  console.log(closingLine({ passed: hasPassed ? 1 : 0, failed: hasPassed ? 0 : 1, skipped: 0 }))
   return hasPassed ? 0 : 1
 }
 

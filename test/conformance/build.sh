@@ -1,0 +1,51 @@
+#!/usr/bin/env bash
+# build.sh DIRECTORY REGISTRY: builds Kubernetes' e2e.test, agnhost and nonewprivs from Debian 12's source package, and
+# unpacks the matching kubectl, all into DIRECTORY/bin. Continues after an interruption. Requires apt and micromamba.
+set -euo pipefail
+mkdir -p "$1/bin"
+WORK=$(realpath "$1") REGISTRY=$2 HERE=$(dirname "$(realpath "$0")")
+SOURCE=$WORK/gopath/src/k8s.io/kubernetes
+
+download_source() {
+  mkdir -p "$WORK/apt/lists/partial" "$WORK/apt/cache" && cd "$WORK/apt"
+  apt-get indextargets --no-release-info --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' |
+    awk '$2 == "bookworm" && $3 == "main" && !n++ { print "deb-src", $0; print "deb", $0 }' >sources.list
+  [ -s sources.list ] || { echo 'apt has no source for "bookworm main"' >&2; exit 2; }
+  local apt=(apt-get -qq -o "Dir::Etc::SourceList=$PWD/sources.list" -o Dir::Etc::SourceParts=- -o "Dir::State::Lists=$PWD/lists" -o "Dir::Cache=$PWD/cache")
+  "${apt[@]}" update
+  "${apt[@]}" source --download-only kubernetes
+  "${apt[@]}" download kubernetes-client
+  dpkg-deb -x kubernetes-client_*.deb client && cp client/usr/bin/kubectl "$WORK/bin/"
+  rm -rf "$SOURCE" && mkdir -p "$SOURCE" && tar xf kubernetes_*.orig.tar.gz -C "$SOURCE" --strip-components=1
+}
+
+adapt() {
+  cd "$SOURCE"
+  # Since 1.24 no ServiceAccount gets a Secret; the setup of every test would wait for one.
+  sed -i 's/return len(t.Secrets) > 0, nil/return t != nil, nil/' test/e2e/framework/util.go
+  # No test may name a host outside the fleet.
+  sed -i -E "s#\"(foo:non-existent|webserver:404)\"#\"$REGISTRY/\1\"#; s#\"[^\"]*/(gb-redisslave:nonexistent)\"#\"$REGISTRY/\1\"#" test/e2e/apps/{daemon_set,deployment}.go
+  sed -i -E 's/"(foo|bar)\.example\.com/"\1.invalid.svc.cluster.local/; s/"1\.1\.1\.1"/"127.1.1.1"/' test/e2e/network/dns.go test/e2e/framework/service/jig.go
+  # The rest halves the build and avoids generated files. It changes no check.
+  sed -i 's/kubelet\.MaxContainerBackOff/(300 * time.Second)/g' test/e2e/common/pods.go
+  sed -i 's/genericregistry\.OptimisticLockErrorMsg/"the object has been modified"/' test/e2e/kubectl/kubectl.go
+  sed -i -E 's/images\.ErrImagePull\.Error\(\)/"ErrImagePull"/; s/images\.ErrImagePullBackOff\.Error\(\)/"ImagePullBackOff"/' test/e2e/common/runtime.go
+  sed -i -E '\#e2e/(autoscaling|cloud|lifecycle|lifecycle/bootstrap|storage/external|ui|windows|generated)"#d; /BindataFileSource/,/^\t\}\)/d; /viperizeFlags/,/^\t\}/d' test/e2e/e2e_test.go
+  sed -i -E '/auditproxy|openidmetadata/d' test/images/agnhost/agnhost.go
+  rm test/e2e/viperconfig*.go
+  go run "$HERE/trim.go" test/e2e{,/apimachinery,/apps,/auth,/instrumentation,/network,/node,/scheduling,/storage,/storage/utils,/storage/testsuites,/common,/kubectl,/framework/volume} \
+    test/utils/crd vendor/k8s.io/apiextensions-apiserver/test/integration{,/fixtures}
+  touch .adapted
+}
+
+# The source's JSON library depends on the map layout of Go 1.17 and older.
+[ -x "$WORK/go/bin/go" ] || micromamba create -q -y -p "$WORK/go" -c conda-forge go-nocgo=1.16.10
+export GOROOT=$WORK/go/go GOPATH=$WORK/gopath GOCACHE=$WORK/gocache PATH=$WORK/go/bin:$PATH
+export GO111MODULE=off CGO_ENABLED=0 GOFLAGS='' GOGC=400
+[ -e "$SOURCE/.adapted" ] || { download_source; adapt; }
+cd "$SOURCE"
+flags=(-tags providerless '-gcflags=k8s.io/...=-N -l -dwarf=false' '-ldflags=-s -w')
+go test -c -vet=off "${flags[@]}" -o "$WORK/bin/e2e.test" ./test/e2e
+go build "${flags[@]}" -o "$WORK/bin/" ./test/images/agnhost ./test/images/nonewprivs
+# Written last, so that it marks a complete build.
+sed -n "s#.*yaml:\"\(.*\)\".*#\1: $REGISTRY#p" test/utils/image/manifest.go >"$WORK/repos.yaml"
