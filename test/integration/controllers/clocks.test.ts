@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/index.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import { flotilla, type Product, startFlotilla, startProduct } from '../../support/product.ts'
 import { faketimeLibrary, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -41,12 +42,13 @@ const certificatesOf = ({ dataDir }: Product) =>
 
 for (const offset of ['-730d', '+730d'])
   test(`a server started with a clock offset of ${offset} keeps working after the clock is corrected`, async () => {
-    const first = await startProduct(['server'])
+    // Another process could be given an ephemeral port between the two starts.
+    const listen = `127.0.0.1:${(await freePorts(1))[0]}`
+    const first = await startProduct(['server', '--listen', listen])
     const startAgent = await joinMachine(first)
     const before = certificatesOf(first)
     await first.stop()
     const clock = fakeClock(offset)
-    const listen = new URL(first.endpoints.api ?? '').host
     const server = await startProduct(['server', '--listen', listen], { dataDir: first.dataDir, env: clock.env })
     try {
       if (offset.startsWith('-')) assert.equal(certificatesOf(server), before)

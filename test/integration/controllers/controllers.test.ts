@@ -16,13 +16,13 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('controllers: placement and loss of machines')
 const LEASE_MS = 1_200
-const RENEW_MS = LEASE_MS / 4
 const CONTENT = '[Service]\nExecStart=/bin/sleep infinity\n'
 
 let server: ApiServer
@@ -55,32 +55,12 @@ async function clear(kind: typeof Unit | typeof Machine | typeof Lease, namespac
   await Promise.all(items.map(({ metadata }) => admin.delete(kind, metadata.name, place)))
 }
 
-/** A machine that is ready and renews its lease. `die` returns the send time of its last successful renewal. */
-async function bringUp(name: string): Promise<{ die(): number }> {
-  await admin.create(Machine, { metadata: { name } })
-  const now = new Date().toISOString()
-  const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: 'ready', lastTransitionTime: now }
-  const body = { status: { conditions: [ready] } }
-  await admin.patch(Machine, name, { type: 'merge', subresource: 'status', body })
-  const spec = { holderIdentity: name }
-  let renewedMs = performance.now()
-  await admin.create(Lease, { metadata: { name, namespace: MACHINE_LEASES }, spec })
-  const renew = async () => {
-    const renewTime = new Date().toISOString().replace('Z', '000Z')
-    const sentMs = performance.now()
-    try {
-      await admin.patch(Lease, name, { type: 'merge', namespace: MACHINE_LEASES, body: { spec: { renewTime } } })
-      renewedMs = sentMs
-    } catch {
-      // The test is over and has removed it.
-    }
-  }
-  const timer = setInterval(() => void renew(), RENEW_MS)
-  const die = () => {
-    clearInterval(timer)
-    return renewedMs
-  }
-  return { die }
+const bringUp = (name: string) => registerSimulatedMachine(admin, name, {})
+
+/** Renews a lease for the last time, for LEASE_MS. Until then it is long, so that a stall cannot make it expire. */
+async function stopRenewing(name: string): Promise<void> {
+  const body = { spec: { leaseDurationSeconds: null } }
+  await admin.patch(Lease, name, { type: 'merge', namespace: MACHINE_LEASES, body })
 }
 
 async function withControllers(
@@ -105,7 +85,7 @@ const placed = (name: string) => until(() => machineOf(name), { what: `${name} p
 
 test('units are spread over the machines, and an inactive unit is unbound', () =>
   withControllers(async () => {
-    const machines = await Promise.all(['m1', 'm2', 'm3'].map(bringUp))
+    await Promise.all(['m1', 'm2', 'm3'].map(bringUp))
     await Promise.all(Array.from({ length: 30 }, (_, i) => create(`u${i}.service`)))
     const units = await until(
       async () => {
@@ -121,12 +101,11 @@ test('units are spread over the machines, and an inactive unit is unbound', () =
     assert.equal(loads, { m1: 10, m2: 10, m3: 10 })
     await admin.patch(Unit, 'u7.service', { type: 'merge', body: { spec: { desiredState: 'inactive' } } })
     await until(async () => !(await machineOf('u7.service')), { what: 'the inactive unit unbound' })
-    for (const { die } of machines) die()
   }))
 
 test('an unschedulable unit reports a reason per machine, and is scheduled when one is uncordoned', () =>
   withControllers(async () => {
-    const { die } = await bringUp('m1')
+    await bringUp('m1')
     await admin.patch(Machine, 'm1', { type: 'merge', body: { spec: { unschedulable: true } } })
     await create('a.service')
     const condition = await until(
@@ -144,23 +123,21 @@ test('an unschedulable unit reports a reason per machine, and is scheduled when 
     await until(isTold, { what: 'the Event' })
     await admin.patch(Machine, 'm1', { type: 'merge', body: { spec: { unschedulable: null } } })
     await placed('a.service')
-    die()
   }))
 
 test('a unit with MachineOf is scheduled as soon as its target is', () =>
   withControllers(async () => {
-    const machines = await Promise.all(['m1', 'm2'].map(bringUp))
+    await Promise.all(['m1', 'm2'].map(bringUp))
     await create('a.timer', { placement: { machineOf: ['b.service'] } })
     const isWaiting = async () => findCondition((await admin.get(Unit, 'a.timer')).status?.conditions, 'Scheduled')
     await until(isWaiting, { what: 'the timer waits' })
     await create('b.service')
     assert.is(await placed('a.timer'), await placed('b.service'))
-    for (const { die } of machines) die()
   }))
 
 test('a machine with an expired lease becomes Unknown and its units move, including fenced exclusive ones', () =>
   withControllers(async () => {
-    const m1 = await bringUp('m1')
+    await bringUp('m1')
     await create('a.service')
     await create('x.service', { failover: 'exclusive' })
     await create('y.service', { failover: 'exclusive' })
@@ -170,8 +147,9 @@ test('a machine with an expired lease becomes Unknown and its units move, includ
     const hold = (name: string, more: object = {}) =>
       admin.patch(Unit, name, { type: 'merge', subresource: 'status', body: { status: { ...status, ...more } } })
     await Promise.all([hold('a.service'), hold('x.service'), hold('y.service', { fencingToken: '7' })])
-    const m2 = await bringUp('m2')
-    const renewedMs = m1.die()
+    await bringUp('m2')
+    const renewedMs = performance.now()
+    await stopRenewing('m1')
     await until(async () => (await machineOf('a.service')) === 'm2', {
       what: 'the unit moved',
       timeoutMs: 4 * LEASE_MS,
@@ -186,12 +164,11 @@ test('a machine with an expired lease becomes Unknown and its units move, includ
     await until(async () => (await machineOf('y.service')) === 'm2', { what: 'the fenced exclusive unit moved' })
     assert.is((await admin.get(Unit, 'y.service')).status?.fencingToken, undefined)
     assert.equal([await machineOf('x.service'), await machineOf('n.service')], ['m1', 'm1'])
-    m2.die()
   }))
 
 test('a deleted exclusive unit remains until it is released, unless it was never held', () =>
   withControllers(async () => {
-    const m1 = await bringUp('m1')
+    await bringUp('m1')
     await create('x.service', { failover: 'exclusive', machineName: 'm1' })
     const finalizers = async () => (await admin.get(Unit, 'x.service')).metadata.finalizers
     await until(async () => (await finalizers())?.includes('flotilla.dev/stopped'), { what: 'bound by hand, and kept' })
@@ -210,15 +187,16 @@ test('a deleted exclusive unit remains until it is released, unless it was never
     assert.equal((await admin.get(Unit, 'z.service')).metadata.finalizers, ['flotilla.dev/stopped'])
     await admin.delete(Unit, 'z.service')
     await until(gone('z.service'), { what: 'gone, never held' })
-    m1.die()
   }))
 
 test('no unit moves when all machines stop renewing at once', () =>
   withControllers(async () => {
-    const machines = await Promise.all(['m1', 'm2'].map(bringUp))
+    await Promise.all(['m1', 'm2'].map(bringUp))
     await create('a.service')
     const before = await placed('a.service')
-    for (const { die } of machines) die()
+    // The unit's machine is the last, so that no other is alive when its lease expires.
+    await stopRenewing(before === 'm1' ? 'm2' : 'm1')
+    await stopRenewing(before)
     const isMarked = async (name: string) =>
       findCondition((await admin.get(Machine, name)).status?.conditions, 'Ready')?.status === 'Unknown'
     await until(async () => (await isMarked('m1')) && (await isMarked('m2')), { what: 'both marked' })
@@ -227,18 +205,16 @@ test('no unit moves when all machines stop renewing at once', () =>
 
 test('the units of a deleted machine are rescheduled', () =>
   withControllers(async () => {
-    const m1 = await bringUp('m1')
+    await bringUp('m1')
     await create('a.service')
     await placed('a.service')
-    const m2 = await bringUp('m2')
-    m1.die()
+    await bringUp('m2')
     await admin.delete(Machine, 'm1')
     await until(async () => (await machineOf('a.service')) === 'm2', { what: 'the unit moved' })
-    m2.die()
   }))
 
 test('the standby takes over after a clean stop', async () => {
-  const { die } = await bringUp('m1')
+  await bringUp('m1')
   await withControllers(async (standby) => {
     await withControllers(async (leader) => {
       await until(() => leader.isLeader() || standby.isLeader(), { what: 'a leader' })
@@ -247,7 +223,6 @@ test('the standby takes over after a clean stop', async () => {
     await create('after.service')
     await placed('after.service')
   }, 'first')
-  die()
 })
 
 test('a leader that loses its lease steps down and campaigns again without exiting', () =>

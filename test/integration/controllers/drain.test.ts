@@ -117,17 +117,18 @@ test('two instances of a set are never down at once', async () => {
 
 test('a timeout reports what blocks the drain, and Ctrl-C explains how to cancel it', async () => {
   await startOnM1({ 'held@.service': { replicas: 1, maxUnavailable: 0 } })
+  const running = startCommand(['drain', 'm1'], fleet)
+  await running.see(/^waiting: /m)
+  const { code, stderr } = await running.interrupt()
+  assert.is(code, 130)
+  assert.match(stderr, /the drain of m1 continues; to cancel it: flotilla uncordon m1/)
+  // The drain is blocked by now, so the timeout cannot precede the controller's report.
   const late = await flotilla('drain', 'm1', '--timeout', '1s')
   assert.is(late.code, 1)
   assert.match(
     late.stderr,
     /^error: m1 is not drained after 1s: 1 unit to go; waiting: held@1\.service \(held@\.service allows 0 unavailable and has 0\)$/m,
   )
-  const running = startCommand(['drain', 'm1'], fleet)
-  await running.see(/^waiting: /m)
-  const { code, stderr } = await running.interrupt()
-  assert.is(code, 130)
-  assert.match(stderr, /the drain of m1 continues; to cancel it: flotilla uncordon m1/)
 })
 
 test('a unit that fits no other machine moves last and reports why it is pending', async () => {
@@ -182,6 +183,7 @@ if (newest.version !== '1.20') {
       held.map(({ metadata }) => metadata.name),
       ['db.service'],
     )
+    await until(async () => (await units()).every(isWell), { what: 'all active elsewhere' })
     assert.is(await placeOf('web.service'), await placeOf('log.service'))
     await kubectl('uncordon', 'm1')
     assert.is((await fleet.client.get(Machine, 'm1')).spec?.unschedulable ?? false, false)

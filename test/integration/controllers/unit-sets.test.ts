@@ -199,6 +199,10 @@ test('a Global unit runs on every matching machine, including new ones, and leav
   await instances('log.service', ['log.m1.service', 'log.m2.service', 'log.m3.service'])
   const { spec } = await admin.get(Unit, 'log.m3.service')
   assert.equal([spec.unitName, spec.machineName, spec.failover], ['log.service', 'm3', 'none'])
+  // A new machine does not change the generation, so the status for two machines also looks current.
+  await until(async () => (await admin.get(Unit, 'log.service')).status?.desiredReplicas === 3, {
+    what: 'a new status',
+  })
   assert.equal(counts(await progressing('log.service', 'Complete')), [3, 3, 3, 3, 3])
   await kubectl('label', 'machine', 'm1', 'disk-')
   await instances('log.service', ['log.m2.service', 'log.m3.service'])

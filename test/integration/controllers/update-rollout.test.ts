@@ -178,8 +178,12 @@ test('maxUnavailable is respected whichever controller is the leader', async () 
     controllers.push(startController())
   }
   await until(async () => (await statusNow())?.phase === 'Complete', { what: 'all machines', timeoutMs: 10_000 })
-  const { resourceVersion = '' } = (await admin.get(UpdatePolicy, 'base')).metadata
-  const isWhole = () => seen.some((one) => one.kind === 'UpdatePolicy' && revisionOf(one) >= BigInt(resourceVersion))
+  // Each kind has its own watch, and either may lag.
+  const last = [await admin.get(UpdatePolicy, 'base'), ...(await admin.list(Machine)).items]
+  const isWhole = () => {
+    const versions = new Set(seen.map(({ object }) => object.metadata.resourceVersion))
+    return last.every(({ metadata }) => versions.has(metadata.resourceVersion))
+  }
   await until(isWhole, { what: 'the whole history' })
   const most = checkHistory(seen)
   assert.ok(most > 1, `${most} at once`)
