@@ -64,7 +64,7 @@ test('a unit that crashes after starting is reverted with its configuration, and
 
 test('an atomic apply fails if a service that was running exits, even with status 0', async () => {
   await apply(0, '--wait --min-ready 0', unit('exits', SLEEP))
-  const { stderr } = await apply(1, '--wait --min-ready 1s', unit('exits', 'true'))
+  const { stderr } = await apply(1, '--wait', unit('exits', 'true'))
   assert.match(stderr, 'unit/exits.service ran before, but has now exited')
 })
 

@@ -25,6 +25,8 @@ import { startFleet, type TestFleet } from './fleet.ts'
 
 const test = suite('the health checks of apply --atomic')
 const ATOMIC = '--atomic --min-ready 0 --timeout 30s'
+/** For an apply that must time out, but only after the controllers have reacted to it, even if the host stalls. */
+const TIMES_OUT = '--atomic --timeout 10s'
 let fleet: TestFleet
 let pods: SimulatedPods
 const { apply, startApply, flotilla, read } = commandsFor(() => fleet)
@@ -45,7 +47,7 @@ test('a Service that loses its endpoints is reverted, whether it or its backend 
   await apply(0, ATOMIC, workload('Deployment', 'web', { template }), front('front'))
   await apply(1, '--atomic --timeout 2s', front('fornt'))
   assert.equal((await read('service/web')).spec.selector, { tier: 'front' })
-  const { stderr } = await apply(1, '--atomic --timeout 5s', workload('Deployment', 'web'))
+  const { stderr } = await apply(1, TIMES_OUT, workload('Deployment', 'web'))
   assert.match(stderr, /service\/default\/web .*healthy before the apply[\s\S]*deployment\/default\/web restored/)
   assert.is((await flotilla('status --check service/web')).code, 0)
 })
@@ -56,7 +58,7 @@ test('a DaemonSet that loses all its pods is reverted', async () => {
   try {
     const edge = (role: string) => workload('DaemonSet', 'edge', {}, { nodeSelector: { role } })
     await apply(0, ATOMIC, edge('edge'))
-    const { stderr } = await apply(1, '--atomic --timeout 2s', edge('egde'))
+    const { stderr } = await apply(1, TIMES_OUT, edge('egde'))
     assert.match(stderr, /has lost all its pods[\s\S]*daemonset\/default\/edge restored[\s\S]*healthy again/)
   } finally {
     await flotilla('delete daemonset/edge machine/edge')

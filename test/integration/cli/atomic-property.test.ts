@@ -108,7 +108,9 @@ for (let seed = 0; seed < SEEDS; seed++) {
     if (existing.length > 0) await apply(0, `--wait --min-ready 0 ${mode}`, ...existing)
     const before = await Promise.all(manifests.map(stateOf))
     const timeout = failure === 'broken Service' ? '1s' : '60s'
-    const command = startApply(`--atomic --min-ready 0 --timeout ${timeout} ${mode}`, manifests)
+    // A unit is reported as running until its exit is seen, and the failure ends the wait at once.
+    const minReady = failure === 'failed unit' ? '60s' : '0'
+    const command = startApply(`--atomic --min-ready ${minReady} --timeout ${timeout} ${mode}`, manifests)
     if (failure === 'interruption') {
       const count = 1 + random.below(manifests.length)
       await until(() => command.lines().length >= count, { what: `${count} writes` })

@@ -183,10 +183,14 @@ test('journal -f follows a unit that moves and exits when it is deleted', async 
 })
 
 test('restart, kill, stop and start act on the unit, and cat prints its file', async () => {
-  await apply('hands.service', 'trap "echo got it" USR1; while :; do sleep 0.05; done')
+  await apply('hands.service', 'trap "echo got it" USR1; echo trap set; while :; do sleep 0.05; done')
   const { status } = await becomes('hands.service', 'Running')
   const pid = status?.systemd?.mainPID
+  // A shell is running before it has set its trap, and until then the signal terminates it.
+  const traps = async () => (await flotilla('journal hands -o cat')).stdout.match(/^trap set$/gm)?.length
+  await until(async () => (await traps()) === 1, { what: 'the trap' })
   const restarted = await flotilla('restart hands')
+  await until(async () => (await traps()) === 2, { what: 'the trap of the new process' })
   assert.match(restarted.stdout, new RegExp(`^hands\\.service restarted on m\\d: active .*, process ${pid} -> \\d+\n$`))
   assert.match(
     (await flotilla('reload hands')).stderr,

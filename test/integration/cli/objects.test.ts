@@ -115,7 +115,7 @@ test('watch prints a line per change, with the event type on request', async () 
     kubeconfig: fleet.kubeconfig,
   })
   await flotilla('apply -f -', { stdin: manifest('web.service') })
-  await rows.see(/web\.service/)
+  await Promise.all([rows, events].map((each) => each.see(/web\.service/)))
   await fleet.client.patch(Unit, 'web.service', { type: 'merge', body: { spec: { desiredState: 'inactive' } } })
   await rows.see(/web\.service +inactive/)
   await flotilla('delete unit web.service')

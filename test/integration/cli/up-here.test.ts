@@ -1,11 +1,11 @@
 // deadline: 90 s
 /** `up` on a host without systemd: the quickstart's services run as child processes, as root and as an unprivileged user. */
 import { readdirSync, readFileSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import {
   createRootSandbox,
   createUnprivilegedSandbox,
@@ -15,18 +15,10 @@ import {
 import { type Finished, runProcess } from '../../support/process.ts'
 import { flotilla, type Product, QUICKSTART, startProduct } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { until } from '../../support/until.ts'
+import { until, untilMatches } from '../../support/until.ts'
 
 const RUNNING = ['web.service', 'worker@1.service', 'worker@2.service']
 const REFUSED = ['greeter.socket', 'tick.timer']
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1')
-  await new Promise((resolve) => server.once('listening', resolve))
-  const address = server.address()
-  await new Promise((resolve) => server.close(resolve))
-  return typeof address === 'object' && address !== null ? address.port : 0
-}
 
 /** The unmodified quickstart, except for a free port. */
 function quickstart(port: number): string {
@@ -65,10 +57,11 @@ interface Stage {
 async function setStage(uid: number, costume: HostSandbox, args: readonly string[]): Promise<Stage> {
   let product = await startProduct(['up', ...args], costume)
   const argv = [...costume.before, ...costume.program, 'down', '--data-dir', costume.dataDir]
+  const [port = 0] = await freePorts(1)
   return {
     uid,
     args,
-    port: await freePort(),
+    port,
     get product() {
       return product
     },
@@ -116,7 +109,7 @@ scenario("the quickstart's services run", async ({ product, port, uid }) => {
   assert.is(code, 0, stderr)
   for (const pid of await pids(product)) assert.is(uidOf(pid), uid)
   await units(product, ['once.service'], 'Completed')
-  const answer = await fetch(`http://127.0.0.1:${port}/`)
+  const answer = await until(() => fetch(`http://127.0.0.1:${port}/`), { what: 'web.service to listen' })
   assert.match(await answer.text(), /hello from the fleet/)
 })
 
@@ -132,8 +125,8 @@ scenario(
 )
 
 scenario("journal shows a service's output, and exec runs as the agent's user", async ({ product, uid }) => {
-  const { stdout } = await flotilla(['journal', 'worker@2.service'], product)
-  assert.match(stdout, /worker 2 is working/)
+  const journal = async () => (await flotilla(['journal', 'worker@2.service'], product)).stdout
+  await untilMatches(journal, /worker 2 is working/, {})
   const run = await flotilla(['exec', 'unit/web.service', '--', 'id', '-u'], product)
   assert.is(run.stdout.trim(), String(uid))
 })
