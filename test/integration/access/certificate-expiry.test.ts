@@ -17,7 +17,8 @@ import { within } from '../../support/within.ts'
 
 const test = suite('client certificate expiry')
 const log = pino({ level: 'silent' })
-const LIFE_SECONDS = 3
+/** A stream must be opened within this time, even if the host stalls. */
+const LIFE_SECONDS = 10
 const stopping = new AbortController()
 let server: ApiServer
 let driver: FakeUnitDriver
@@ -65,20 +66,22 @@ async function shortLived(): Promise<Agent> {
   return new Agent({ cert, key, ca: server.pki.caCertificate })
 }
 
-for (const [endpoint, port, stream, refusal] of ENDPOINTS)
-  test(`${endpoint}: expiry closes an open stream and prevents session resumption`, async () => {
+test('on every endpoint, expiry closes an open stream and prevents session resumption', async () => {
+  const checks = ENDPOINTS.map(async ([endpoint, port, stream, refusal]) => {
     const agent = await shortLived()
     const { answer } = await get(agent, port(), stream)
-    assert.is(answer.statusCode, 200)
+    assert.is(answer.statusCode, 200, endpoint)
     await within(
       (LIFE_SECONDS + 5) * 1_000,
       text(answer).catch(() => undefined),
-      'the end of the stream',
+      `${endpoint}: the end of the stream`,
     )
     const after = await get(agent, port(), stream)
-    assert.ok(after.resumed, 'the session is resumed, so that TLS does not look at the certificate again')
-    assert.is(after.answer.statusCode, refusal)
+    assert.ok(after.resumed, `${endpoint}: the session is resumed, so that TLS does not check the certificate again`)
+    assert.is(after.answer.statusCode, refusal, endpoint)
     agent.destroy()
   })
+  await Promise.all(checks)
+})
 
 test.run()

@@ -16,7 +16,7 @@ import { type Finished, type RunningProcess, runProcess } from '../../support/pr
 import { BUNDLE, flotilla, type Product, startFlotilla, startProduct } from '../../support/product.ts'
 import { fetchServedCertificate } from '../../support/served-certificate.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { until } from '../../support/until.ts'
+import { until, untilMatches } from '../../support/until.ts'
 
 const BRIEF_SECONDS = 15
 const LONG_AGO = '2026-01-01T00:00:00Z'
@@ -102,10 +102,8 @@ test('a machine reports that the server cannot reach its agent until it can', as
   const configDir = tempDir()
   assert.is((await joinAs('far', await line(), configDir)).code, 0)
   await using _agent = await startAgent(configDir, tempDir())
-  assert.match(
-    await until(() => said('True'), { what: 'Reachable to be True' }),
-    /^the server reaches 127\.0\.0\.1:\d+$/,
-  )
+  // The condition is also True while the server uses a tunnel instead of the old address.
+  await untilMatches(async () => (await said('True')) ?? '', /^the server reaches 127\.0\.0\.1:\d+$/, {})
 })
 
 test('a single URL is enough to join, and joining again changes nothing', async () => {

@@ -71,24 +71,35 @@ test('an idle keep-alive connection is closed', async ({ api }) => {
 })
 
 test('an idle watch is not closed by the connection timeouts', async ({ api }) => {
-  const watch = await watchOf(api, `${UNITS}?watch=1&timeoutSeconds=2`)
   const start = performance.now()
+  const watch = await watchOf(api, `${UNITS}?watch=1&timeoutSeconds=2`)
   assert.is(await within(5_000, watch.ended, 'the watch'), 'clean')
   assert.ok(performance.now() - start > 1_500)
 })
 
-test('200 idle connections do not block other clients', async ({ api }) => {
-  const { tls } = api.admin
-  const lazy = Array.from({ length: 200 }, (_, n) => {
-    const socket: Socket = n % 2 === 0 ? connectTcp(api.port, '127.0.0.1') : connectTls(tls as ConnectionOptions)
-    return end(socket.resume())
+const openIdleConnections = ({ port, admin }: Api): Socket[] =>
+  Array.from({ length: 200 }, (_, n) => {
+    const socket: Socket = n % 2 === 0 ? connectTcp(port, '127.0.0.1') : connectTls(admin.tls as ConnectionOptions)
+    return socket.on('error', () => undefined).resume()
   })
-  for (let n = 0; n < 20; n++) assert.is((await api.ask('GET', '/version')).code, 200)
-  await within(5_000, Promise.all(lazy), 'all to be closed')
+
+test('200 idle connections are closed', async ({ api }) => {
+  await within(5_000, Promise.all(openIdleConnections(api).map(end)), 'all to be closed')
+})
+
+test('200 idle connections do not block other clients', async () => {
+  // The short timeouts would also close a client that waits for the handshakes of the others.
+  await using api = await startApi()
+  const idle = openIdleConnections(api)
+  try {
+    for (let n = 0; n < 20; n++) assert.is((await api.ask('GET', '/version')).code, 200)
+  } finally {
+    for (const socket of idle) socket.destroy()
+  }
 })
 
 test('an in-flight request completes during shutdown', async () => {
-  const api = await startApi({ limits })
+  const api = await startApi()
   await api.ask('GET', '/version')
   const asked = Array.from({ length: 20 }, (_, n) => api.ask('POST', UNITS, { body: unitBody(`u${n}.service`) }))
   await api.ask('GET', '/version')

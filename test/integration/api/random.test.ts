@@ -39,13 +39,18 @@ function checkAnswer({ code, text, body }: Answer, what: string, method = 'GET')
   assert.ok(body.message !== '' && body.reason !== '', told)
 }
 
-async function all<T>(arbitrary: fc.Arbitrary<T>, runs: number, check: (value: T) => Promise<void>): Promise<void> {
+async function all<T>(
+  arbitrary: fc.Arbitrary<T>,
+  runs: number,
+  check: (value: T) => Promise<void>,
+  limits: object = LIMITS,
+): Promise<void> {
   let count = 0
   const counted = async (value: T) => {
     count++
     await check(value)
   }
-  await fc.assert(fc.asyncProperty(arbitrary, counted), { ...LIMITS, numRuns: runs })
+  await fc.assert(fc.asyncProperty(arbitrary, counted), { ...limits, numRuns: runs })
   assert.ok(count > 0)
   if (process.env.TEST_LOG) console.log(`${count} cases`)
 }
@@ -63,15 +68,22 @@ test('no request ends in a 500, a crash or a stack trace', ({ api }) =>
 
 test('a patch that fails at any step leaves the object unchanged', async ({ api }) => {
   let refused = 0
-  await all(patch, 700, async ([type, body]) => {
-    const before = await api.ask('GET', MAP)
-    const query = `fieldManager=fuzz${type === APPLY ? '&force=true' : ''}`
-    const answer = await api.ask('PATCH', `${MAP}?${query}`, { type, body })
-    checkAnswer(answer, `${type} ${JSON.stringify(body)}`)
-    if (answer.code < 400) return
-    refused++
-    assert.is((await api.ask('GET', MAP)).text, before.text, `after ${type} ${JSON.stringify(body)}`)
-  })
+  // No time limit, because the number of refusals depends on the number of runs.
+  const { interruptAfterTimeLimit: _, ...limits } = LIMITS
+  await all(
+    patch,
+    700,
+    async ([type, body]) => {
+      const before = await api.ask('GET', MAP)
+      const query = `fieldManager=fuzz${type === APPLY ? '&force=true' : ''}`
+      const answer = await api.ask('PATCH', `${MAP}?${query}`, { type, body })
+      checkAnswer(answer, `${type} ${JSON.stringify(body)}`)
+      if (answer.code < 400) return
+      refused++
+      assert.is((await api.ask('GET', MAP)).text, before.text, `after ${type} ${JSON.stringify(body)}`)
+    },
+    limits,
+  )
   assert.ok(refused > 50, `${refused} refused`)
 })
 

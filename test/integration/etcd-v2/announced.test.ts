@@ -64,7 +64,9 @@ async function setReady(name: string, status: string, podIP: string): Promise<vo
 }
 
 test('a Pod has a key only while it is ready', async () => {
-  await using watch = await startProcess(command('watch -f -r /services'), { env: ENVIRONMENT })
+  // etcdctl may start to watch only after the key was written.
+  const line = `watch -f -r --after-index ${await keys().index()} /services`
+  await using watch = await startProcess(command(line), { env: ENVIRONMENT })
   await makePod('one', '10.244.1.2')
   await watch.waitForLine(/10\.244\.1\.2:80/)
   assert.is(await etcdctl('ls -r /services'), '/services/web\n/services/web/one')

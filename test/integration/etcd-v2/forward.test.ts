@@ -16,7 +16,6 @@ import { within } from '../../support/within.ts'
 import { etcdctl } from '../lock/contender.ts'
 
 const test = suiteOf("etcd v2 on a machine's loopback", { needs: ['etcd'] })
-const LIMITS = { connectMs: 400, headMs: 800 }
 let tls: { cert: string; key: string; ca: string }
 let etcd: EtcdMember
 
@@ -42,7 +41,7 @@ interface Scene extends AsyncDisposable {
   readonly servers: readonly FaultyNetwork[]
 }
 
-async function scene(serverCount = 1, limits: Partial<ForwardLimits> = LIMITS): Promise<Scene> {
+async function scene(serverCount = 1, limits: Partial<ForwardLimits> = {}): Promise<Scene> {
   const port = Number(new URL(etcd.url).port)
   const servers = await Promise.all(Array.from({ length: serverCount }, () => openFaultyNetwork(port)))
   const list = createServerList(servers.map((way) => ({ host: '127.0.0.1', port: way.port, serverName: 'flotilla' })))
@@ -111,7 +110,7 @@ test('a watch that loses its server ends with an empty body, so that clients ret
 })
 
 test('multi-megabyte values are forwarded in both directions', async () => {
-  await using it = await scene(1, {})
+  await using it = await scene()
   const value = 'x'.repeat(6 * 1024 * 1024)
   assert.is((await put(it.url, '/large', value)).status, 201)
   assert.is((await textOf(await fetch(`${it.url}/v2/keys/large`))).length, value.length)
@@ -127,7 +126,8 @@ test('reads and writes fail over when a server is down', async () => {
 })
 
 test('an unresponsive server is abandoned by the deadline, and a write that it may have applied is not retried', async () => {
-  await using it = await scene(2)
+  // The deadline also applies to the requests that must succeed, so it has to outlast a stall.
+  await using it = await scene(2, { headMs: 5_000 })
   assert.is((await put(it.url, '/doubt', '1')).status, 201)
   it.servers[0]?.swallow()
   const refused = await put(it.url, '/doubt', '2')

@@ -159,9 +159,10 @@ const CASES: readonly Watched[] = [
   },
   {
     promise: 'an expiry produces one event, even for a directory',
-    before: ['PUT /r dir=true&ttl=1', 'PUT /r/x value=1'],
+    before: ['PUT /r dir=true&ttl=1000', 'PUT /r/x value=1'],
     watch: ['/r', '/r/x', '/r?recursive=true', '/r/x?stream=true', '/?recursive=true'],
-    after: ['EXPIRED /r'],
+    // The time to live is shortened only once the watches are open.
+    after: ['PUT /r?prevExist=true dir=true&refresh=true&ttl=1', 'EXPIRED /r'],
     told: [1, 1, 1, 1, 1],
   },
   {

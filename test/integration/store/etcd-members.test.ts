@@ -28,6 +28,10 @@ async function withStore(
   await use(store)
 }
 
+/** For a store with short timeouts, which does not retry an unguarded write that a busy etcd is slow to commit. */
+const writeEventually = (store: Store, operation: ReturnType<typeof put>) =>
+  until(() => write(store, operation), { what: 'a write' })
+
 interface Load {
   /** `key=value` of every write that was acknowledged, and its revision. */
   readonly acknowledged: Map<string, Revision>
@@ -142,7 +146,7 @@ test('without a quorum, reads and writes fail within their deadline', async () =
   await withStore(
     [first],
     async (store) => {
-      await write(store, put('/a', '1'))
+      await writeEventually(store, put('/a', '1'))
       await Promise.all(others.map((member) => member.crash()))
       const stop = new AbortController()
       const stopped = failure(store.readRevision({ signal: stop.signal }))
@@ -167,7 +171,7 @@ test('an unguarded write is not retried, and reports an unknown outcome', async 
   await withStore(
     [etcd],
     async (store) => {
-      await write(store, put('/a', '1'))
+      await writeEventually(store, put('/a', '1'))
       const watcher = watching(store, await store.readRevision())
       const compare = [{ key: '/c', modified: 0n }]
       await etcd.freeze()
@@ -182,7 +186,7 @@ test('an unguarded write is not retried, and reports an unknown outcome', async 
         assert.match(String(refusal), 'may or may not have been committed')
       }
       // The write may or may not have been applied, but never twice.
-      await write(store, put('/b'))
+      await writeEventually(store, put('/b'))
       const eventsOf = (key: string) => watcher.seen.filter(({ kv }) => kv.key === key).length
       await until(() => eventsOf('/b'), { what: 'the event of the later write' })
       await watcher.stop()

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { pipeline } from 'node:stream'
 import { openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
-import { put, write } from '../../suites/store-backend.ts'
+import { put } from '../../suites/store-backend.ts'
 import { startEtcd } from '../../support/etcd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
@@ -24,7 +24,8 @@ test('a watch starts even if every connection takes longer than the timeout of o
   const endpoints = [`http://127.0.0.1:${(relay.address() as AddressInfo).port}`]
   await using store = await openEtcdStore({ endpoints, timeouts: TIMEOUTS })
   const watcher = watching(store, await store.readRevision())
-  await write(store, put('/a'))
+  // Only a guarded write is retried if etcd takes longer than one attempt to commit it.
+  await store.txn({ compare: [{ key: '/a', modified: 0n }], operations: [put('/a')] })
   await until(() => watcher.seen.length === 1, { what: 'the event' })
   await watcher.stop()
 })
