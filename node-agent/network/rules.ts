@@ -148,7 +148,7 @@ function encryptedOnly({ all }: Ranges): string[] {
   const links = ['lo', BRIDGE, DOCKER_BRIDGE, PROBE_LINK].map((link) => `"${link}"`)
   return [
     'type filter hook postrouting priority 0; policy accept;',
-    // Pods that started under another backend still have its larger MTU.
+    // Docker's bridges may have a larger MTU.
     `ip daddr ${setOf(all)} tcp flags syn tcp option maxseg size set rt mtu`,
     `oifname "${WIREGUARD_DEVICE}" accept`,
     // Without the device, these packets would follow the default route in plain text.

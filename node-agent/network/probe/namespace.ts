@@ -96,12 +96,13 @@ export async function removeLink(): Promise<void> {
 export const hasBridge = (): boolean => existsSync(`/proc/sys/net/ipv4/conf/${BRIDGE}`)
 
 /** Connects the namespace to the pods' bridge, or with a route where there is no bridge yet. Idempotent. */
-export async function attach({ address }: NamespaceConfig, isBridged: boolean): Promise<void> {
+export async function attach({ address, mtu }: NamespaceConfig, isBridged: boolean): Promise<void> {
   const lines = isBridged
     ? [
         `route flush dev ${PROBE_LINK}`,
         `link set ${PROBE_LINK} master ${BRIDGE} up`,
         `link set ${PROBE_LINK} type bridge_slave hairpin on`,
+        `link set ${BRIDGE} mtu ${mtu}`, // one that Docker created for an older agent does not follow its ports
       ]
     : [`link set ${PROBE_LINK} up`, `route replace ${address}/32 dev ${PROBE_LINK}`]
   await runOrThrow('ip', ['-4', '-batch', '-'], { ...OPTIONS, input: `${lines.join('\n')}\n` })

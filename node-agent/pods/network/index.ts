@@ -26,6 +26,7 @@ import {
   hasLink,
   linkOf,
   removeDockerNetwork,
+  setMtu,
 } from './links.ts'
 import { listenOnHostPort } from './port-listeners.ts'
 
@@ -145,9 +146,17 @@ function createBridgeKeeper({ engine }: PodNetworkOptions) {
     })
 }
 
-/** Connects each sandbox once, and checks it again when the bridge may have been recreated. */
+interface Connection {
+  /** That of the bridge. */
+  readonly identity: number | undefined
+  readonly mtu: number | undefined
+  readonly done: Promise<void>
+  isPending: boolean
+}
+
+/** Connects each sandbox once, and checks it again when the MTU changes or the bridge may have been recreated. */
 function createConnector(network: PodNetworkOptions['network'], prepareBridge: ReturnType<typeof createBridgeKeeper>) {
-  const connections = new Map<string, { identity: number | undefined; isPending: boolean; done: Promise<void> }>()
+  const connections = new Map<string, Connection>()
   let ports: Promise<ReadonlySet<string>> | undefined
   const ensureAttached = async (sandbox: EngineContainer, cidr: string): Promise<void> => {
     await prepareBridge(undefined, () => cidr)
@@ -159,12 +168,17 @@ function createConnector(network: PodNetworkOptions['network'], prepareBridge: R
     }
     await attach(sandbox, cidr, network.localRange()?.mtu ?? FALLBACK_MTU)
   }
+  const configure = async (sandbox: EngineContainer, mtu: number | undefined): Promise<void> => {
+    const cidr = cidrOf(sandbox)
+    if (cidr !== undefined) await ensureAttached(sandbox, cidr)
+    if (sandbox.address && mtu) await setMtu(sandbox, mtu)
+  }
   return {
     async connect(sandbox: EngineContainer): Promise<void> {
-      const [cidr, last, identity] = [cidrOf(sandbox), connections.get(sandbox.id), bridgeIdentity()]
-      if (cidr === undefined) return
-      if (last && (last.isPending || (identity !== undefined && last.identity === identity))) return last.done
-      const connection = { identity, isPending: true, done: ensureAttached(sandbox, cidr) }
+      const [mtu, last, identity] = [network.localRange()?.mtu, connections.get(sandbox.id), bridgeIdentity()]
+      if (last?.isPending || (identity !== undefined && last?.identity === identity && last.mtu === mtu))
+        return last.done
+      const connection = { identity, mtu, isPending: true, done: configure(sandbox, mtu) }
       connections.set(sandbox.id, connection)
       try {
         await connection.done

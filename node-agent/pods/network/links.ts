@@ -3,7 +3,7 @@
 import { closeSync, existsSync, openSync, statSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import type Dockerode from 'dockerode'
-import { type Ipv4Range, parseEnclosingRange, rangeText } from '../../../crds/subnet/ipv4-range.ts'
+import { contains, type Ipv4Range, parseEnclosingRange, rangeText } from '../../../crds/subnet/ipv4-range.ts'
 import { gatewayOf } from '../../../crds/subnet/subnet-network.ts'
 import { run, runOrThrow } from '../../../lib/os/command.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
@@ -85,6 +85,21 @@ export async function attach(sandbox: Sandbox, cidr: string, mtu: number): Promi
     `route replace default via ${gatewayOf(subnet)}`,
   ]
   const outside = [`link set ${link} master ${BRIDGE} up`, `link set ${link} type bridge_slave hairpin on`]
+  await configureLink(sandbox, inside, outside)
+}
+
+/** Changes the MTU of a connected sandbox. A bridge drops frames that exceed the MTU of a port, and sends no ICMP error. */
+export async function setMtu(sandbox: Sandbox, mtu: number): Promise<void> {
+  const read = (name: string) => Number(readTextOrEmpty(`/proc/${sandbox.pid}/root/sys/class/net/eth0/${name}`))
+  if ([0, mtu].includes(read('mtu'))) return
+  const [subnet, host] = [await bridgeSubnet(), parseEnclosingRange(`${sandbox.address}/32`)]
+  // By index, because Docker named the links of an older agent's pods.
+  if (subnet && host && contains(subnet, host))
+    await configureLink(sandbox, [`link set eth0 mtu ${mtu}`], [`link set dev if${read('iflink')} mtu ${mtu}`])
+}
+
+/** Runs `ip` commands in the sandbox's network namespace, and then in the machine's. */
+async function configureLink(sandbox: Sandbox, inside: readonly string[], outside: readonly string[]): Promise<void> {
   const namespace = openSync(`/proc/${sandbox.pid}/ns/net`, 'r')
   try {
     // Checked after opening it: if the PID had been reused, these commands would replace the machine's default route.
