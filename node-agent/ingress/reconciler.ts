@@ -125,6 +125,8 @@ function createSync(
   signal: AbortSignal,
 ) {
   const report = createProblemReporter(events)
+  const unsubscribe = network.subscribe?.(onChange)
+  signal.addEventListener('abort', () => unsubscribe?.(), { once: true })
   let sources: WatchedSources | undefined
   let patientUntilMs: number | undefined
   const apply = async (ingresses: IngressPlan, builtIn: IngressClass | undefined): Promise<number | undefined> => {

@@ -16,7 +16,12 @@ export const MASTER_SOCKET = `${RUN_DIRECTORY}/master.sock`
 export interface IngressOptions {
   readonly client: ApiReader
   readonly driver: { readonly kind: string }
-  readonly network: { localRange(): unknown; services(): ServiceNetwork; tunnelHosts?(): TunnelHosts }
+  readonly network: {
+    localRange(): unknown
+    services(): ServiceNetwork
+    tunnelHosts?(): TunnelHosts | undefined
+    subscribe?(listener: () => void): () => void
+  }
   /** Stops the proxy when the agent stops. */
   readonly isTemporary?: boolean
   readonly events: Pick<EventRecorder, 'record'>

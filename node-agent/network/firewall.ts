@@ -27,8 +27,8 @@ interface Chain {
 type Chains = ReadonlyMap<string, Chain>
 
 /** The output of iptables-save; empty if iptables is not installed. */
-export async function readIptables(): Promise<string> {
-  const { code, stdout } = await run('iptables-save', [], OPTIONS).catch((error: Error) => {
+export async function readIptables(tool = 'iptables'): Promise<string> {
+  const { code, stdout } = await run(`${tool}-save`, [], OPTIONS).catch((error: Error) => {
     if ((error.cause as NodeJS.ErrnoException | undefined)?.code !== 'ENOENT') throw error
     return { code: 1, stdout: '' }
   })
@@ -37,10 +37,23 @@ export async function readIptables(): Promise<string> {
 
 /** Adds and removes our rules in one transaction for each table. Resolves with the changes. */
 export function syncAcceptRules(network: Network): Promise<readonly string[]> {
+  return syncRules('iptables', (saved) => planAccepts(network, saved))
+}
+
+/** Opens WireGuard's port for IPv6 endpoints. Undefined closes it. */
+export function syncIpv6Rules(port: number | undefined): Promise<readonly string[]> {
+  return syncRules('ip6tables', (saved) => {
+    const open = (chain: string, option: string) =>
+      planTrailingRules(chainsIn(saved, 'filter'), chain, port ? [`${UDP} ${option} ${port}`] : [])
+    return formatTransactions({ filter: [...open('INPUT', '--dport'), ...open('OUTPUT', '--sport')] })
+  })
+}
+
+function syncRules(tool: string, plan: (saved: string) => string[]): Promise<readonly string[]> {
   const attempt = async (): Promise<readonly string[]> => {
-    const lines = planAccepts(network, await readIptables())
+    const lines = plan(await readIptables(tool))
     if (lines.length > 0)
-      await runOrThrow('iptables-restore', ['-w', '5', '--noflush'], { ...OPTIONS, input: `${lines.join('\n')}\n` })
+      await runOrThrow(`${tool}-restore`, ['-w', '5', '--noflush'], { ...OPTIONS, input: `${lines.join('\n')}\n` })
     return lines.filter((line) => line.startsWith('-'))
   }
   return attempt().catch(attempt) // a firewall that is reloading changes the chains between the read and the write
@@ -57,7 +70,7 @@ export function planAccepts({ ranges, routes }: Network, saved: string): string[
   const direct = routed && dropsDirectAccess(filter, raw) ? [...fromNetwork(routed), ...fromPeers] : []
   const hasDocker = filter.has(DOCKER_USER)
   const bridge = ranges ? BRIDGE_RULES : []
-  const changes = {
+  return formatTransactions({
     filter: [
       ...(hasDocker
         ? planTrailingRules(filter, 'FORWARD', bridge, ranges ? isolationRules(filter) : [])
@@ -67,7 +80,10 @@ export function planAccepts({ ranges, routes }: Network, saved: string): string[
       ...planTrailingRules(filter, 'OUTPUT', ranges ? outputRules(ranges) : []),
     ],
     raw: planLeadingRules(raw, 'PREROUTING', direct),
-  }
+  })
+}
+
+function formatTransactions(changes: Readonly<Record<string, readonly string[]>>): string[] {
   return Object.entries(changes).flatMap(([table, lines]) =>
     lines.length > 0 ? [`*${table}`, ...lines, 'COMMIT'] : [],
   )
@@ -119,7 +135,7 @@ function planTrailingRules(
   const chain = chains.get(name)
   if (chain === undefined) return []
   const others = chain.rules.filter((rule) => !isOurs(rule))
-  const last = others.findIndex((rule) => /^-j (?:DROP|REJECT|ufw-after-(?:input|output|forward))\b/.test(rule))
+  const last = others.findIndex((rule) => /^-j (?:DROP|REJECT|ufw6?-after-(?:input|output|forward))\b/.test(rule))
   const at = last === -1 ? others.length : last
   const accepts = chain.policy !== 'ACCEPT' || last !== -1 ? matches.map(accepting) : []
   const wanted = [...drops.map((match) => `${match} ${COMMENT} -j DROP`), ...accepts]

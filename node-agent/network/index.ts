@@ -65,10 +65,10 @@ export interface MachineNetwork extends Runnable {
   isServiceRangeKnown(): boolean
   /** The interface addresses of the network's machines, by name. */
   machines(): ReadonlyMap<string, string>
-  tunnelHosts(): TunnelHosts
+  tunnelHosts(): TunnelHosts | undefined
   /** True shortly after startup, while a range may still be assigned. */
   isRangePending(): boolean
-  /** Calls `listener` when `localRange`, `services`, `isRangePending`, `isDockerSettled` or a link may have changed. Returns the unsubscribe function. */
+  /** Calls `listener` when `localRange`, `services`, `tunnelHosts`, `isRangePending`, `isDockerSettled` or a link may have changed. Returns the unsubscribe function. */
   subscribe(listener: () => void): () => void
   /** The nftables table, which also holds the elements of Services. */
   readonly table: Pick<Table, 'syncElements'>
@@ -83,8 +83,8 @@ export interface MachineNetwork extends Runnable {
 /** Resync interval, for changes that raise no event. */
 const RESYNC_MS = 60_000
 const RETRY = { firstMs: 500, maxMs: RESYNC_MS }
-/** Changes are batched for this long, or for as long as the last round took. */
-const COALESCE_MS = 50
+/** Changes are batched for as long as the last round took, within these limits: it may have waited for a timeout. */
+const COALESCE = { minMs: 50, maxMs: 1_000 }
 
 export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   const { client, log, dataDir, serverWaitMs = 5_000 } = options
@@ -118,6 +118,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     now: systemClock.now,
     randomInt: (count) => randomInt(count),
     warnOnce: createWarnOnce(log),
+    onTunnelHosts: notify,
     onLocalRange: () => {
       notify()
       probe.wake()
@@ -184,7 +185,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
 
 async function waitForNextRound(waker: Waker, afterMs: number, tookMs: number, signal: AbortSignal): Promise<void> {
   await waker.wait(afterMs, signal)
-  await sleep(systemClock, Math.max(COALESCE_MS, tookMs), signal)
+  await sleep(systemClock, Math.min(Math.max(COALESCE.minMs, tookMs), COALESCE.maxMs), signal)
 }
 
 /** The overlay compares its targets by identity. */

@@ -1,5 +1,5 @@
 /** The names and addresses of the pod network's kernel objects. */
-import { addressText, parseRange, sizeOf } from '../../crds/subnet/ipv4-range.ts'
+import { addressText, type Ipv4Range, parseRange, sizeOf } from '../../crds/subnet/ipv4-range.ts'
 import { gatewayOf } from '../../crds/subnet/subnet-network.ts'
 
 /** The nftables table of NetworkPolicies; that of the network itself is in rules.ts. */
@@ -33,8 +33,14 @@ export function deviceName(vni: number): string {
 /** It has the prefix of the VXLAN device, so that the same rules match both. */
 export const WIREGUARD_DEVICE = 'flannel.wg'
 
-/** With WireGuard: the tunnel address of each other machine, by `NAME ADDRESS`. Machines behind NAT can share addresses. */
-export type TunnelHosts = ReadonlyMap<string, string>
+/** Exists only with WireGuard. */
+export interface TunnelHosts {
+  readonly localMachine: string
+  /** Those of the pod network. */
+  readonly ranges: readonly Ipv4Range[]
+  /** The address of each machine's device, by machine name. */
+  readonly addresses: ReadonlyMap<string, string>
+}
 
 export function isPodNetworkLink(name: string): boolean {
   return name === BRIDGE || name.startsWith('flannel.')

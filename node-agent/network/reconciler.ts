@@ -2,14 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import {
-  addressText,
-  contains,
-  type Ipv4Range,
-  parseAddress,
-  parseRange,
-  rangeText,
-} from '../../crds/subnet/ipv4-range.ts'
+import { contains, type Ipv4Range, parseAddress, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import {
   gatewayOf,
@@ -25,7 +18,7 @@ import { abbreviateList } from '../../lib/util/text.ts'
 import type { Checkpoint } from '../last-known.ts'
 import type { WarnOnce } from '../warn-once.ts'
 import { splitRange } from './docker/settings.ts'
-import { syncAcceptRules } from './firewall.ts'
+import { syncAcceptRules, syncIpv6Rules } from './firewall.ts'
 import { syncFirewalld } from './firewalld.ts'
 import { allowForwarding, apply, type Kernel, observe, watchKernel, withIpv6 } from './kernel.ts'
 import { acquireLease, type LeaseDeps, type LeaseReport, leaseOf, publishLease, releaseLeases } from './lease.ts'
@@ -49,7 +42,7 @@ import { parseSubnetEnvRange, readSubnetEnv, subnetEnvText, writeSubnetEnv } fro
 import type { Table } from './table.ts'
 import { tearDownNetwork } from './teardown.ts'
 import { findMissingTool } from './wireguard/device.ts'
-import { setUpWireguard, type WireguardDeps } from './wireguard/index.ts'
+import { setUpWireguard, tunnelHostsOf, type WireguardDeps } from './wireguard/index.ts'
 
 /** This machine's pod range. */
 export interface LocalRange {
@@ -76,6 +69,7 @@ export interface ReconcilerDeps extends LeaseDeps, WireguardDeps {
   readonly subnets: () => readonly Readonly<Subnet>[]
   readonly services: () => ServiceNetwork
   readonly onLocalRange: () => void
+  readonly onTunnelHosts: () => void
   /** Called when the agent's kernel state may have changed. */
   readonly onKernelChange: () => void
 }
@@ -87,7 +81,7 @@ export interface Reconciler {
   /** The ranges of the whole pod network. */
   ranges(): readonly Ipv4Range[]
   probeTarget(): ProbeTarget | undefined
-  tunnelHosts(): TunnelHosts
+  tunnelHosts(): TunnelHosts | undefined
   stop(): Promise<void>
 }
 
@@ -102,7 +96,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   let state: NetworkState | undefined
   let probeTarget: ProbeTarget | undefined
   let ranges: readonly Ipv4Range[] = []
-  let tunnelHosts: TunnelHosts = new Map()
+  let tunnelHosts: TunnelHosts | undefined
   let checkpointedGeneration: number | undefined
   let address: string | undefined
   let retry: NodeJS.Timeout | undefined
@@ -130,7 +124,8 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
     localRange: () => own,
     ranges: () => ranges,
     probeTarget: () => probeTarget,
-    tunnelHosts: () => tunnelHosts,
+    // The ingress proxy can be updated before the first round.
+    tunnelHosts: () => (state ? tunnelHosts : tunnelHostsOf(readSubnets(deps.subnets()), deps.machineName)),
     reconcile: async (signal) => {
       const analysis = readSubnets(deps.subnets())
       if (analysis.root === undefined) {
@@ -139,12 +134,14 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
       }
       const network = networkOf(analysis)
       ranges = network.ranges
+      const formerHosts = tunnelHosts
+      tunnelHosts = tunnelHostsOf(analysis, deps.machineName)
+      if (!isDeepStrictEqual(tunnelHosts, formerHosts)) deps.onTunnelHosts()
       await membership.begin()
       const joined = await joinNetwork({ deps, analysis, network, before }, signal)
       if (joined === undefined) return state
       state = joined.state
       probeTarget = joined.probeTarget
-      tunnelHosts = joined.tunnelHosts
       setOwn(joined.localRange)
       // Connections from the old address would hang until they time out, while peers wait for the new one.
       if (address !== undefined && address !== joined.address) deps.client.reconnect()
@@ -220,7 +217,6 @@ interface JoinedNetwork {
   readonly localRange: LocalRange
   readonly state: NetworkState
   readonly probeTarget: ProbeTarget
-  readonly tunnelHosts: TunnelHosts
   /** That of the uplink. */
   readonly address: string | undefined
   readonly lease: Lease
@@ -281,7 +277,6 @@ async function joinNetwork(
     },
     state: stateOf(range, mesh),
     probeTarget: { range, mtu, dnsAddress, isRouted: isMasqueraded, ...probedPeers(network, lease, peers, mesh) },
-    tunnelHosts: isEncrypted ? tunnelHostsOf(analysis.leases, machineName) : new Map(),
     address: uplink.address || uplink.ipv6,
     lease,
     report: {
@@ -304,13 +299,6 @@ function addressesOf({ address }: Uplink, advertised = ''): Pick<Subnet['spec'],
     publicIP: isTranslated ? advertised : address || undefined,
     privateIP: (isTranslated && address) || undefined,
   }
-}
-
-function tunnelHostsOf(leases: readonly Lease[], own: string): TunnelHosts {
-  const others = leases.filter(({ subnet: { spec } }) => spec.machineName !== own)
-  return new Map(
-    others.map(({ subnet: { spec }, range }) => [`${spec.machineName} ${spec.publicIP}`, addressText(range.first)]),
-  )
 }
 
 /** The machines with a route, ordered by range and starting after this one. */
@@ -358,6 +346,7 @@ async function program(
   const early = wireguard ? await table.syncRules(mesh.ranges).catch(() => undefined) : undefined
   const count = await apply(steps)
   const rules = [...(early ?? (await table.syncRules(mesh.ranges))), ...(await syncAcceptRules(mesh))]
+  if (wireguard || kernel.wireguard) rules.push(...(await syncIpv6Rules(wireguard?.port)))
   // firewalld may be starting or reloading. If it keeps blocking pods, the probe reports that and asks for another round.
   await syncFirewalld(all, wireguard && { link, port: wireguard.port }).then(
     (changes) => rules.push(...changes),

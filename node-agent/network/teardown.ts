@@ -6,7 +6,7 @@ import { createCheckpoint } from '../last-known.ts'
 import { removeBridge } from '../pods/network/links.ts'
 import { daemonFile } from './docker/daemon.ts'
 import { DAEMON_FILE } from './docker/settings.ts'
-import { syncAcceptRules } from './firewall.ts'
+import { syncAcceptRules, syncIpv6Rules } from './firewall.ts'
 import { syncFirewalld } from './firewalld.ts'
 import { allowLoopback, apply, observe } from './kernel.ts'
 import { NO_MESH } from './mesh.ts'
@@ -27,6 +27,7 @@ export async function tearDownNetwork(table: Table, dnsAddress: string, dataDir:
   await table.syncRules(undefined)
   await removeTable(POLICIES_TABLE)
   await syncAcceptRules(NO_MESH)
+  await syncIpv6Rules(undefined)
   await syncFirewalld([]).catch(() => undefined) // firewalld forgets the sources at its next reload anyway
   await removeSubnetEnv()
   await removeKeys(dataDir)

@@ -56,7 +56,7 @@ export interface MachineContext {
   /** The pod network, the addresses of the other machines, and this machine's internal addresses. */
   readonly fleet: { readonly ranges: readonly Ipv4Range[]; readonly addresses: ReadonlySet<string> }
   readonly services: ServiceNetwork
-  readonly tunnelHosts?: TunnelHosts
+  readonly tunnelHosts?: TunnelHosts | undefined
   readonly units: readonly LocalUnit[]
   readonly hostPorts?: readonly HostPort[]
 }
@@ -77,12 +77,18 @@ export function isRoutable(address: string, services: ServiceNetwork): boolean {
   return reservedFor(services, address) === undefined && services.exempt.some((cidr) => covers(parseRange(cidr)))
 }
 
-/** The address of a `hostNetwork` pod on another machine would bypass WireGuard, so its tunnel address is used. */
+/**
+ * The address of a `hostNetwork` pod on another machine would bypass WireGuard, so that of its machine's device is used.
+ * Empty if the machine has none.
+ */
 export function routedAddress(
   { addresses: [address = ''], nodeName, targetRef }: Slice['endpoints'][number],
   tunnelHosts?: TunnelHosts,
 ): string {
-  return (targetRef?.kind === 'Pod' && tunnelHosts?.get(`${nodeName} ${address}`)) || address
+  if (!tunnelHosts || !nodeName || nodeName === tunnelHosts.localMachine || targetRef?.kind !== 'Pod') return address
+  const first = parseAddress(address)
+  const isHost = first !== undefined && !tunnelHosts.ranges.some((range) => contains(range, { first, length: 32 }))
+  return isHost ? (tunnelHosts.addresses.get(nodeName) ?? '') : address
 }
 
 export function endpointAt(address: string, port: number): Endpoint {

@@ -5,6 +5,7 @@ import { NetworkPolicy, Pod, Service, Subnet } from '../../crds/index.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
 import { DOCKER_SOCKET, openEngine } from '../../node-agent/pods/engine.ts'
 import { capture } from '../support/capture.ts'
+import { buildClaimPod, claimWorkloads, IDLE } from '../support/lab/claim-workloads.ts'
 import { NAT_FLEET_REQUIREMENTS, type NatFleet, startNatFleet } from '../support/lab/nat-fleet.ts'
 import { moveToOwnNetwork } from '../support/lab/own-namespaces.ts'
 import { findInitPid } from '../support/lab/traces.ts'
@@ -16,7 +17,7 @@ import { until, untilMatches } from '../support/until.ts'
 
 moveToOwnNetwork()
 const test = suiteOf('WireGuard across NAT and IPv6', {
-  needs: [...NAT_FLEET_REQUIREMENTS, 'docker', 'kubectl', 'haproxy', 'wireguard'],
+  needs: [...NAT_FLEET_REQUIREMENTS, 'docker', 'kubectl', 'haproxy', 'rsync', 'wireguard'],
 })
 const IN_DEFAULT = { namespace: 'default' }
 const PATIENCE = { timeoutMs: 20_000 }
@@ -110,6 +111,13 @@ test('the switch restarts no pod, and each path is explained', async () => {
   )
 })
 
+test('pods from before and after the switch have the same MTU, and exchange large packets', async () => {
+  await startPod('new', 'm1')
+  for (const name of MACHINES) await matches(() => inPod(name, 'cat /sys/class/net/eth0/mtu'), /^1420$/)
+  for (const to of ['new', 'm2'])
+    await matches(() => inPod('m1', `busybox ping -c 1 -W 1 -s 3000 ${podIPs[to]}`), /3008 bytes from/)
+})
+
 test('pods, Services, an Ingress and containers work between all pairs, and only vxlan shows their data', async () => {
   const paths = [...MACHINES, 'unit', 'host']
   const rules = paths.map((name) => ({
@@ -135,11 +143,26 @@ test('pods, Services, an Ingress and containers work between all pairs, and only
   assert.equal([overVxlan.includes(MARKER), packets.includes(MARKER)], [true, false])
 })
 
-test('logs and exec work on every machine', async () => {
+test('logs, exec and metrics work on every machine', async () => {
   for (const name of MACHINES) {
     await matches(() => fleet.kubectl('logs', name), new RegExp(`^${MARKER}-${name}`))
     assert.match(await fleet.kubectl('exec', name, '--', 'wget', '-qO-', serviceOf('m3')), `${MARKER}-m3`)
+    assert.match(await fleet.kubectl('get', '--raw', `/api/v1/nodes/${name}/proxy/metrics`), '# TYPE ')
   }
+})
+
+test('a volume moves between two machines behind NAT', async () => {
+  const workloads = claimWorkloads(fleet.product.admin)
+  await workloads.createClaim('data')
+  await fleet.kubectl('cordon', 'm1', 'm3', 'm4')
+  await workloads.createSet('app', buildClaimPod(IDLE, ['data']))
+  await workloads.readyPod('app-0', 'm2')
+  await fleet.kubectl('uncordon', 'm1', 'm3', 'm4')
+  const { path } = await workloads.locate('data')
+  const digest = await fleet.on('m2', `head -c 10M /dev/urandom | tee ${path}/file | md5sum`)
+  const moved = await flotilla(['volume', 'move', 'pvc/data', '--to', 'm3'], { ...fleet.product, timeoutMs: 120_000 })
+  assert.is(moved.code, 0, moved.stderr)
+  assert.is(await fleet.on('m3', `md5sum <${(await workloads.locate('data')).path}/file`), digest)
 })
 
 test('a NetworkPolicy tells relayed clients apart', async () => {

@@ -12,7 +12,7 @@ import { findInitPid } from '../support/lab/traces.ts'
 import { BUSYBOX, importBusybox } from '../support/pods/dockerd.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { removeTree, tempDir } from '../support/temp-dir.ts'
-import { until } from '../support/until.ts'
+import { until, untilMatches } from '../support/until.ts'
 
 const IN_DEFAULT = { namespace: 'default' }
 const PATIENCE = { timeoutMs: 90_000 }
@@ -152,6 +152,17 @@ async function worksWithUfw(): Promise<void> {
   assert.ok(await neighborGets(`http://${hostIPs.m2}:7071`))
 }
 
+async function opensWireguardPortInUfw(): Promise<void> {
+  const rules = () => inside('m2', '(iptables -S INPUT; ip6tables -S INPUT) | grep -c "dport 51820" || true')
+  await inside('m2', `${PORTS.map((port) => `ufw allow ${port}`).join('; ')}; ufw --force enable`)
+  await setBackend('wireguard')
+  await untilMatches(rules, /^2$/, PATIENCE)
+  await everythingWorks('over wireguard with ufw')
+  await setBackend('vxlan')
+  await untilMatches(rules, /^0$/, PATIENCE)
+  await inside('m2', 'ufw disable')
+}
+
 async function worksWithFirewalld(): Promise<void> {
   const ports = PORTS.map((port) => `--add-port ${port}`).join(' ')
   await inside('m2', `firewall-offline-cmd ${ports}; systemctl start firewalld; firewall-cmd --state`)
@@ -209,6 +220,7 @@ export function podNetwork({ dropsDirectAccess }: { readonly dropsDirectAccess: 
     test('pods disconnected by Docker are reconnected without a restart', repairsRunningPods)
   }
   test('pod networking works with ufw, which still protects the host, and a blocked tunnel is reported', worksWithUfw)
+  test("ufw has WireGuard's port open for IPv4 and IPv6 while that backend is in use", opensWireguardPortInUfw)
   test('pod networking works with firewalld, which still protects the machine', worksWithFirewalld)
   test("firewalld has WireGuard's port open while that backend is in use", opensWireguardPort)
   test('a machine does not report a network fault when its peer has stopped', ignoresDeadPeer)

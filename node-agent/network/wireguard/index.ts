@@ -1,7 +1,8 @@
 /** The `wireguard` backend's part of a round. */
 import { isIPv6 } from 'node:net'
+import { addressText } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
-import type { Lease, Network } from '../../../crds/subnet/subnet-network.ts'
+import type { Lease, Network, SubnetAnalysis } from '../../../crds/subnet/subnet-network.ts'
 import {
   isValidEndpoint,
   ROTATE_KEY_ANNOTATION,
@@ -10,6 +11,7 @@ import {
   type WireguardPeer,
 } from '../../../crds/subnet/wireguard.ts'
 import { tunnelOf, type Uplink } from '../mesh.ts'
+import type { TunnelHosts } from '../names.ts'
 import { ensureDevice } from './device.ts'
 import { ensureKey } from './key.ts'
 import type { WireguardMonitor } from './monitor.ts'
@@ -61,7 +63,8 @@ export async function setUpWireguard(
     programming = program(true)
     await programming.catch(() => undefined)
     const isUsable = (endpoint: string) => Boolean(endpoint.startsWith('[') ? uplink.ipv6 : uplink.address)
-    await wireguard.configure({ ...key, port, peers: buildPeers(sessionsOf(subnet), peers, isUsable) }, isNew)
+    const wanted = buildPeers(sessionsOf(subnet), peers, isUsable, wireguard.peers())
+    await wireguard.configure({ ...key, port, peers: wanted }, isNew)
     await programming
     return { peers, published }
   } catch (cause) {
@@ -69,4 +72,12 @@ export async function setUpWireguard(
     const message = `cannot set up WireGuard, so traffic to other machines is blocked: ${(cause as Error).message}`
     return { peers, published, error: new Error(message) }
   }
+}
+
+export function tunnelHostsOf({ network, leases }: SubnetAnalysis, localMachine: string): TunnelHosts | undefined {
+  if (network?.backend.type !== 'wireguard') return undefined
+  const addresses = new Map<string, string>()
+  for (const { subnet, range } of leases)
+    if (subnet.spec.machineName) addresses.set(subnet.spec.machineName, addressText(range.first))
+  return { localMachine, ranges: network.ranges, addresses }
 }

@@ -12,6 +12,8 @@ export interface WireguardMonitor {
   start(signal: AbortSignal): Promise<void>
   /** Undefined stops the polling. An existing device is compared with the last configuration, and not read. */
   configure(config: DeviceConfig | undefined, isNewDevice?: boolean): Promise<void>
+  /** Those of the last configuration. */
+  peers(): DeviceConfig['peers'] | undefined
   /** The sorted names of the leases without a session. Undefined until that is known for every peer. */
   disconnected(): readonly string[] | undefined
 }
@@ -45,13 +47,14 @@ export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
     onChange()
   }
   return {
+    peers: () => applied?.peers,
     disconnected: () => disconnected,
     configure: (config, isNewDevice) =>
       serialize(async () => {
         const before = applied
         applied = undefined
         if (config === undefined) [activity, disconnected] = [new Map(), undefined]
-        else await configureDevice(planDevice(config, before && !isNewDevice ? before : await readDevice()))
+        else await configureDevice(planDevice(config, before && !isNewDevice ? before : await readDevice(), activity))
         applied = config
         if (config && !before) waker.wake()
       }),

@@ -39,16 +39,19 @@ export interface ObservedDevice {
 /** Keeps NAT mappings open, also while the agent is down. */
 const KEEPALIVE_S = '5'
 
-/** `isUsable` tells whether this machine has an endpoint's address family. */
+/** `isUsable` tests whether this machine has an endpoint's address family. */
 export function buildPeers(
   own: Sessions,
   others: readonly WireguardPeer[],
   isUsable: (endpoint: string) => boolean,
+  previous?: DeviceConfig['peers'],
 ): DeviceConfig['peers'] {
   const allowed = new Map(others.map((peer) => [peer, [] as string[]]))
   for (const peer of others) {
-    const nextHop = isDirect(own, peer) ? peer : (findRelay(own, peer, others) ?? peer)
-    allowed.get(nextHop)?.push(rangeText(peer.range))
+    const nextHop = isDirect(own, peer)
+      ? peer
+      : (findRelay(own, peer, others) ?? findLastHop(own, peer, others, previous))
+    allowed.get(nextHop ?? peer)?.push(rangeText(peer.range))
   }
   return new Map(
     [...allowed].map(([{ name, publicKey, range, endpoints }, allowedIPs]) => [
@@ -64,8 +67,28 @@ export function buildPeers(
   )
 }
 
+/**
+ * A peer without any path keeps its next hop, so that traffic resumes with the next handshake and does not wait for
+ * the leases. After this machine has restarted, only its own last report shows which hop that was.
+ */
+function findLastHop(
+  own: Sessions,
+  peer: WireguardPeer,
+  others: readonly WireguardPeer[],
+  previous: DeviceConfig['peers'] | undefined,
+): WireguardPeer | undefined {
+  const range = rangeText(peer.range)
+  if (previous) return others.find(({ publicKey }) => previous.get(publicKey)?.allowedIPs.includes(range))
+  if (!own.disconnected?.has(peer.name)) return peer
+  return others.find((relay) => !own.disconnected?.has(relay.name) && isDirect(relay, peer))
+}
+
 /** `current` is the device as it was read, or as it was last written. */
-export function planDevice(wanted: DeviceConfig, current: ObservedDevice | DeviceConfig): string[] {
+export function planDevice(
+  wanted: DeviceConfig,
+  current: ObservedDevice | DeviceConfig,
+  activity?: ReadonlyMap<string, Activity>,
+): string[] {
   const args = [
     ...(current.publicKey === wanted.publicKey ? [] : ['private-key', wanted.privateKeyFile]),
     ...(current.port === wanted.port ? [] : ['listen-port', String(wanted.port)]),
@@ -74,7 +97,7 @@ export function planDevice(wanted: DeviceConfig, current: ObservedDevice | Devic
   for (const [key, peer] of wanted.peers) {
     for (const range of peer.allowedIPs) routed.add(range)
     const before = current.peers.get(key)
-    args.push(...(before ? updatePeer(key, peer, before) : addPeer(key, peer, peer.endpoints[0])))
+    args.push(...(before ? updatePeer(key, peer, before, activity?.get(key)) : addPeer(key, peer, peer.endpoints[0])))
   }
   const unused: string[] = []
   for (const [key, { allowedIPs }] of current.peers)
@@ -91,8 +114,11 @@ function addPeer(key: string, { allowedIPs }: PeerConfig, endpoint: string | und
 }
 
 /** Keeps the endpoint that WireGuard has learned from the peer's packets, unless the peer has moved. */
-function updatePeer(key: string, { allowedIPs, endpoints }: PeerConfig, before: ObservedPeer | PeerConfig): string[] {
+function updatePeer(key: string, peer: PeerConfig, before: ObservedPeer | PeerConfig, activity?: Activity): string[] {
+  const { allowedIPs, endpoints } = peer
   const hasMoved = 'endpoints' in before && before.endpoints.some((endpoint) => !endpoints.includes(endpoint))
+  // Without a session, WireGuard would try the new endpoint only with its next retry.
+  if (hasMoved && activity?.receivedBytes === 0) return ['peer', key, 'remove', ...addPeer(key, peer, endpoints[0])]
   const changes = [
     ...(hasMoved && endpoints[0] ? ['endpoint', endpoints[0]] : []),
     ...(allowedIPs.every((range) => before.allowedIPs.includes(range)) ? [] : ['allowed-ips', allowedIPs.join()]),

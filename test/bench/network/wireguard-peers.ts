@@ -50,6 +50,7 @@ async function main(peers: number): Promise<number> {
     subnets: () => subnets,
     services: () => SERVICE_NETWORK,
     onLocalRange: ignore,
+    onTunnelHosts: ignore,
     onKernelChange: ignore,
   })
   const { signal } = new AbortController()

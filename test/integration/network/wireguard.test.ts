@@ -54,7 +54,7 @@ test.before(async () => {
   ;[m1, m2, m3] = fleet.machines as unknown as [SimulatedMachine, SimulatedMachine, SimulatedMachine]
   await m1.run('iptables -P INPUT DROP; iptables -P FORWARD DROP; iptables -A INPUT -i lo -j ACCEPT')
   await m1.run('iptables -A INPUT -p tcp -m conntrack --ctstate ESTABLISHED -j ACCEPT')
-  await m1.run('iptables -A INPUT -p udp --dport 8472 -j ACCEPT')
+  await m1.run('iptables -A INPUT -p udp --dport 8472 -j ACCEPT; ip6tables -P INPUT DROP')
   await Promise.all(fleet.machines.map((machine) => machine.startAgent()))
   pods = await Promise.all(fleet.machines.map((machine) => fleet.addContainer(machine, 2, PORT)))
 })
@@ -84,6 +84,7 @@ step('the switch keeps connections, and takes their data off the wire', async ()
   assert.not(connection.lines.includes('cut'))
   await connection.stop()
   assert.is(await m2.run('ip -o link show type vxlan'), '')
+  await matches(() => m1.run('ip6tables -S INPUT'), /--dport 51820 .* ACCEPT/)
   // The pod still has an MTU of 1500.
   await matches(() => inPod(m2, `busybox ping -c 2 -i 0.2 -W 1 -s 1472 ${podOn(m3).address}`), /1480 bytes from/)
 })

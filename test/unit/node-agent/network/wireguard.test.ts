@@ -6,7 +6,9 @@ import { plan } from '../../../../controllers/subnet/plan.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
 import { readSubnets } from '../../../../crds/subnet/subnet-network.ts'
 import { readWireguard, sessionsOf, ZERO_KEY } from '../../../../crds/subnet/wireguard.ts'
+import { tunnelHostsOf } from '../../../../node-agent/network/wireguard/index.ts'
 import { type Activity, buildPeers, planDevice, planRecovery } from '../../../../node-agent/network/wireguard/plan.ts'
+import { routedAddress } from '../../../../node-agent/services/endpoints.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('the WireGuard plan')
@@ -74,6 +76,42 @@ test('both ends choose the oldest relay that reaches both, even if only one repo
   assert.equal(routesOf(m4, m1, m2, m3), ['m1 ', 'm2 10.0.1.0/24,10.0.2.0/24,10.0.3.0/24', 'm3 '])
   assert.is(describePeers('m3', [ROOT, m1, m2, m3, m4])[2], 'peer m4: relayed through m2')
   assert.match(describePeers('m3', [ROOT, m1, m3, m4])[1] ?? '', /^peer m4: unreachable: no handshake with 198.51.0.4/)
+})
+
+test('a peer keeps its relay while that restarts, and loses it to another that works', () => {
+  const { peers } = configOf(lease(1, ['m3']), lease(2), lease(3))
+  const after = (...others: Subnet[]) =>
+    [...buildPeers(sessionsOf(lease(1, ['m2', 'm3'])), analyze(others).peers, () => true, peers).values()].map(
+      ({ allowedIPs }) => allowedIPs.length,
+    )
+  assert.equal(after(lease(2), lease(3)), [2, 0])
+  assert.equal(after(lease(2), lease(3), lease(4)), [0, 0, 3])
+  assert.equal(after(lease(3)), [1])
+})
+
+test('a restarted machine uses its former relay while the others still report it as disconnected', () => {
+  const routes = routesOf(lease(1, ['m3']), lease(2, ['m1']), lease(3, ['m1']), lease(4, ['m1']))
+  assert.equal(routes, ['m2 10.0.2.0/24,10.0.3.0/24', 'm3 ', 'm4 10.0.4.0/24'])
+})
+
+test('a peer that has moved is recreated only if it has no session', () => {
+  const [before, moved] = [
+    configOf(lease(1), lease(2)),
+    configOf(lease(1), lease(2, [], { endpoints: ['192.0.2.9:1'] })),
+  ]
+  const isRecreated = (receivedBytes: number) =>
+    planDevice(moved, before, new Map([[keyOf(2), { receivedBytes, silentPolls: 1 }]])).includes('remove')
+  assert.equal([isRecreated(0), isRecreated(92)], [true, false])
+})
+
+test('a hostNetwork pod of another machine is reached through the tunnel, or not at all', () => {
+  const hosts = tunnelHostsOf(readSubnets([ROOT, lease(1), lease(2)]), 'm1')
+  const route = (nodeName: string, address: string) =>
+    routedAddress({ addresses: [address], nodeName, targetRef: { kind: 'Pod' } }, hosts)
+  assert.is(route('m2', '198.51.0.2'), '10.0.2.0')
+  assert.is(route('m2', '203.0.113.9'), '10.0.2.0', 'an address that is not in the lease')
+  assert.is(route('m3', '198.51.0.3'), '', 'a machine without a lease')
+  assert.equal([route('m2', '10.0.2.7'), route('m1', '198.51.0.1')], ['10.0.2.7', '198.51.0.1'])
 })
 
 test("one machine's change names only that machine, however many there are", () => {
