@@ -16,6 +16,8 @@ const OPTIONS = { timeoutMs: 30_000, maxOutputBytes: 64 * 1024 * 1024 }
 
 /** Pods may open connections, and receive replies and what a host port or a Service forwards to them. */
 const BRIDGE_RULES = [`-i ${BRIDGE}`, `-o ${BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED,DNAT`]
+/** Docker 28 and later drop this traffic for their own bridges, whatever the chain's policy is. */
+const ROUTED_TO_BRIDGE = `-o ${BRIDGE} -m conntrack ! --ctstate RELATED,ESTABLISHED,DNAT`
 
 type Network = Pick<Mesh, 'ranges' | 'routes'>
 
@@ -70,10 +72,11 @@ export function planAccepts({ ranges, routes }: Network, saved: string): string[
   const direct = routed && dropsDirectAccess(filter, raw) ? [...fromNetwork(routed), ...fromPeers] : []
   const hasDocker = filter.has(DOCKER_USER)
   const bridge = ranges ? BRIDGE_RULES : []
+  const drops = [...(ranges ? isolationRules(filter) : []), ...(direct.length > 0 ? [ROUTED_TO_BRIDGE] : [])]
   return formatTransactions({
     filter: [
       ...(hasDocker
-        ? planTrailingRules(filter, 'FORWARD', bridge, ranges ? isolationRules(filter) : [])
+        ? planTrailingRules(filter, 'FORWARD', bridge, drops)
         : planLeadingRules(filter, 'FORWARD', isFiltered(filter.get('FORWARD')) ? [...forward, ...bridge] : [])),
       ...planLeadingRules(filter, DOCKER_USER, hasDocker ? forward : []),
       ...planTrailingRules(filter, 'INPUT', ranges ? inputRules(ranges, peers) : []),

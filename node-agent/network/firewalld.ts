@@ -1,6 +1,6 @@
 /**
- * Adds the pod network to firewalld's `trusted` zone, as a source in the runtime configuration. The interfaces are left alone:
- * Docker binds the bridge to its own zone, and fails if another zone has it. WireGuard's port is opened in the zone of the uplink.
+ * Adds the pod network to firewalld's `trusted` zone, as a source in the runtime configuration. The interfaces are left
+ * alone: Docker fails if another zone has one of its bridges. WireGuard's port is opened in the zone of the uplink.
  */
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { runOrThrow } from '../../lib/os/command.ts'

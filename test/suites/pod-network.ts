@@ -113,7 +113,7 @@ function setBackend(type: string): Promise<unknown> {
 }
 
 async function dockerKeepsNeighborsOut(): Promise<void> {
-  assert.match(await inside('m2', 'iptables -t raw -S PREROUTING'), /! -i flotilla-pods -j DROP/)
+  await inside('m2', 'iptables -P FORWARD ACCEPT') // Docker leaves it so if forwarding was enabled before it started
   // A route that bypasses the tunnel, first with the machine's address and then with one of the pod network.
   const [pod, via] = [podIPs.m2, hostIPs.m2]
   await inside('m1', `ip route add ${pod} via ${via}`)
@@ -125,14 +125,11 @@ async function dockerKeepsNeighborsOut(): Promise<void> {
   await inside('m1', `ip route delete ${pod}`)
 }
 
-/** The Docker network has the options that version 0.1 gave it, so without our raw rules this is the state that it left. */
 async function repairsRunningPods(): Promise<void> {
   const containers = () => inside('m2', 'docker inspect -f "{{.Id}} {{.State.StartedAt}}" $(docker ps -q)')
   const before = await containers()
-  await inside(
-    'm2',
-    'systemctl stop flotilla-agent; iptables-save -t raw | grep -v "comment flotilla" | iptables-restore',
-  )
+  await inside('m2', 'systemctl stop flotilla-agent; iptables -P FORWARD DROP')
+  await inside('m2', 'iptables-save | grep -v "comment flotilla" | iptables-restore')
   assert.not(await neighborGets(`http://${podIPs.m2}`))
   await inside('m2', 'systemctl start flotilla-agent')
   await everythingWorks('after the agent has started')
@@ -215,10 +212,8 @@ export function podNetwork({ dropsDirectAccess }: { readonly dropsDirectAccess: 
     await until(() => inside('m2', 'ip -o link show type vxlan'), { what: 'a tunnel', ...PATIENCE })
     await everythingWorks('over vxlan again')
   })
-  if (dropsDirectAccess) {
-    test("a machine's neighbors cannot route to its pods", dockerKeepsNeighborsOut)
-    test('pods disconnected by Docker are reconnected without a restart', repairsRunningPods)
-  }
+  if (dropsDirectAccess) test("a machine's neighbors cannot route to its pods", dockerKeepsNeighborsOut)
+  test('pods that a firewall has disconnected are reconnected without a restart', repairsRunningPods)
   test('pod networking works with ufw, which still protects the host, and a blocked tunnel is reported', worksWithUfw)
   test("ufw has WireGuard's port open for IPv4 and IPv6 while that backend is in use", opensWireguardPortInUfw)
   test('pod networking works with firewalld, which still protects the machine', worksWithFirewalld)

@@ -59,6 +59,15 @@ test("pods are forwarded after the administrator's rules, but not to Docker's ne
   ])
 })
 
+test('with Docker 28, other hosts cannot route to pods even if the policy accepts', () => {
+  const drops = (docker: string[]) =>
+    planAccepts(network, filter('ACCEPT', ...docker)).filter((line) => line.endsWith('DROP'))
+  assert.equal(drops(DOCKER_20), [])
+  assert.equal(drops(DOCKER_28), [
+    '-I FORWARD 2 -o flotilla-pods -m conntrack ! --ctstate RELATED,ESTABLISHED,DNAT -m comment --comment flotilla -j DROP',
+  ])
+})
+
 test('a machine that denies outgoing traffic still reaches pods', () => {
   const planned = planAccepts(network, filter('ACCEPT', ':OUTPUT DROP [0:0]'))
   assert.equal(planned, ['*filter', `-I OUTPUT 1 -d 10.244.0.0/16 ${ACCEPT}`, 'COMMIT'])
