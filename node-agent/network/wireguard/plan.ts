@@ -130,12 +130,16 @@ export interface Activity {
   readonly receivedBytes: number
   /** Consecutive polls in which nothing arrived from the peer. */
   readonly silentPolls: number
+  /** Its last session used a published endpoint, so this machine can initiate the next one. */
+  readonly wasReachable?: boolean
 }
 
 const RESET_AFTER_POLLS = 3
 /** Leaves time for a second handshake, which WireGuard sends after 5 s. */
 export const DISCONNECTED_AFTER_POLLS = 4
 const POLLS_PER_ENDPOINT = 2
+/** For this long, a reachable peer gets a handshake with every poll instead of WireGuard's own, every 5 s. */
+const FAST_RETRY_POLLS = 30
 /** WireGuard's REJECT_AFTER_TIME. */
 const SESSION_LIFETIME_S = 180
 
@@ -156,11 +160,13 @@ export function planRecovery(
     const hasSession = handshakeAtS > 0
     const silentPolls = countSilence(peer, { handshakeAtS, receivedBytes }, before.get(key), nowS)
     const next = peer.endpoints[(peer.endpoints.indexOf(endpoint ?? '') + 1) % peer.endpoints.length] ?? endpoint
+    const wasReachable = hasSession ? peer.endpoints.includes(endpoint ?? '') : before.get(key)?.wasReachable === true
+    const triesNext = !hasSession && next !== endpoint && silentPolls % POLLS_PER_ENDPOINT === 0
     const isReset = hasSession
       ? silentPolls >= RESET_AFTER_POLLS
-      : next !== endpoint && silentPolls % POLLS_PER_ENDPOINT === 0
-    if (isReset) args.push('peer', key, 'remove', ...addPeer(key, peer, hasSession ? endpoint : next))
-    activity.set(key, { receivedBytes: isReset ? 0 : receivedBytes, silentPolls })
+      : triesNext || (wasReachable && silentPolls <= FAST_RETRY_POLLS)
+    if (isReset) args.push('peer', key, 'remove', ...addPeer(key, peer, triesNext ? next : endpoint))
+    activity.set(key, { receivedBytes: isReset ? 0 : receivedBytes, silentPolls, wasReachable })
   }
   return { args, activity }
 }

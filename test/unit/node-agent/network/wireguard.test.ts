@@ -128,18 +128,28 @@ test('removing a relayed machine leaves the entry of its relay alone', () => {
   assert.is(args.join(' '), `peer ${keyOf(3)} remove peer ${ZERO_KEY} allowed-ips 10.0.3.0/24 peer ${ZERO_KEY} remove`)
 })
 
-test('a silent peer gets a new handshake at its last endpoint, and then at each published one in turn', () => {
-  const config = configOf(lease(1), lease(2, [], { endpoints: ['192.0.2.1:1', '192.0.2.2:1'] }))
-  let peer = { endpoint: '203.0.113.1:7', allowedIPs: [], handshakeAtS: 5, receivedBytes: 9 }
+/** The endpoint that each poll tries after the peer has gone silent. */
+function retriesOf(lastEndpoint: string, endpoints: string[], length: number): string[] {
+  const config = configOf(lease(1), lease(2, [], { endpoints }))
+  let peer = { endpoint: lastEndpoint, allowedIPs: [], handshakeAtS: 5, receivedBytes: 9 }
   let activity: ReadonlyMap<string, Activity> = new Map()
-  const tried = Array.from({ length: 9 }, () => {
+  return Array.from({ length }, () => {
     const result = planRecovery(config, { ...config, peers: new Map([[keyOf(2), peer]]) }, activity, 10)
     const endpoint = result.args[result.args.indexOf('endpoint') + 1]
     activity = result.activity
     if (endpoint) peer = { ...peer, endpoint, handshakeAtS: 0, receivedBytes: 0 }
     return endpoint ?? '-'
   })
+}
+
+test('a silent peer gets a new handshake at its last endpoint, and then at each published one in turn', () => {
+  const tried = retriesOf('203.0.113.1:7', ['192.0.2.1:1', '192.0.2.2:1'], 9)
   assert.is(tried.join(' '), '- - - 203.0.113.1:7 192.0.2.1:1 - 192.0.2.2:1 - 192.0.2.1:1')
+})
+
+test('a peer that was reachable at its published endpoint is retried with every poll, for a limited time', () => {
+  const tried = retriesOf('192.0.2.1:1', ['192.0.2.1:1'], 40)
+  assert.match(tried.join(' '), /^- - - (?:192.0.2.1:1 ){28}-(?: -){8}$/)
 })
 
 test("the controller revokes the key in a removed machine's reservation", () => {
