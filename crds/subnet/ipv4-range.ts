@@ -30,7 +30,7 @@ function numberOf(address: string): number {
 }
 
 export function addressText(address: number): string {
-  return [24, 16, 8, 0].map((shift) => Math.floor(address / 2 ** shift) % 256).join('.')
+  return `${address >>> 24}.${(address >>> 16) & 255}.${(address >>> 8) & 255}.${address & 255}`
 }
 
 /** Parses CIDR notation and clears the host bits. Returns undefined for invalid input. */
