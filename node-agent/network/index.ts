@@ -307,5 +307,5 @@ function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   const isMissing = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
   const lines = error.message.split('\n').flatMap((line) => line.trim() || [])
-  return `${lines.join('; ')}${isMissing ? ': install iproute2 and nftables' : ''}`
+  return `${lines.join('; ')}${isMissing ? '; run "apt install iproute2 nftables"' : ''}`
 }

@@ -33,7 +33,7 @@ import {
   type Uplink,
   vtepMac,
 } from './mesh.ts'
-import { DOCKER_BRIDGE, reservedAddresses, type TunnelHosts } from './names.ts'
+import { DOCKER_BRIDGE, isDockerBridge, reservedAddresses, type TunnelHosts } from './names.ts'
 import { findDeviceConflict, plan } from './plan.ts'
 import type { ProbeTarget } from './probe/peers.ts'
 import type { NetworkState } from './probe/verdict.ts'
@@ -88,6 +88,7 @@ export interface Reconciler {
 /** In a larger fleet, leases change too often to checkpoint each change. */
 const MAX_LEASES_FOR_PROMPT_CHECKPOINT = 100
 const PUBLISH_RETRY_MS = 2_000
+const NO_IPV4 = 'this machine has no IPv4 address; only the wireguard backend works over IPv6'
 
 export function createReconciler(deps: ReconcilerDeps): Reconciler {
   const { table } = deps
@@ -275,7 +276,7 @@ async function joinNetwork(
       ...(docker && { docker }),
       ...(dockerMtu !== mtu && { dockerMtu }),
     },
-    state: stateOf(range, mesh),
+    state: stateOf(range, mesh, isDockerBridge(uplink.link) && uplink.address !== address),
     probeTarget: { range, mtu, dnsAddress, isRouted: isMasqueraded, ...probedPeers(network, lease, peers, mesh) },
     address: uplink.address || uplink.ipv6,
     lease,
@@ -324,8 +325,7 @@ function probedPeers(
 
 function uplinkOf(network: Network, kernel: Kernel): Uplink {
   const { uplink, usedRanges } = kernel
-  if (uplink === undefined)
-    throw new Error('this machine has no IPv4 address; only the wireguard backend works over IPv6')
+  if (uplink === undefined) throw new Error(NO_IPV4)
   const isTunnelled = network.backend.type === 'vxlan'
   const why =
     findRangeConflict(network, usedRanges) ?? (isTunnelled ? findDeviceConflict(tunnelOf(network), kernel) : undefined)
@@ -359,7 +359,9 @@ async function program(
 
 const MAX_NAMED = 3
 
-function stateOf(range: string, { unreachable }: Mesh): NetworkState {
+/** `isIsolated`: the machine's only IPv4 address is that of a Docker bridge, which suffices for its own pods. */
+function stateOf(range: string, { unreachable, routes, wireguard }: Mesh, isIsolated: boolean): NetworkState {
+  if (isIsolated && !wireguard && routes.size > 0) return { isReady: false, message: NO_IPV4 }
   if (unreachable.length === 0) return { isReady: true, message: `has ${range}` }
   return { isReady: false, message: `cannot reach ${abbreviateList(unreachable, MAX_NAMED, '; ')}` }
 }

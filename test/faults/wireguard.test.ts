@@ -87,6 +87,7 @@ test.before(async () => {
   const withIpv4 = MACHINES.slice(0, 3)
   await Promise.all([...withIpv4.map((name) => startPod(name, name)), startPod('host', 'm3', true)])
   containers = await listContainers(withIpv4)
+  await matches(() => why('m4'), /no IPv4 address; only the wireguard backend works over IPv6/)
   overVxlan = await onUnderlay(() => sendMarkers('m2'))
   await patchRoot({ spec: { backend: { type: 'wireguard' } } })
   await fleet.on('m4', `mkdir /run/www; echo ${MARKER}-unit >/run/www/index.html`)
