@@ -40,6 +40,7 @@ const UpdateAttempt = z.object({
 })
 export type UpdateAttempt = Readonly<z.infer<typeof UpdateAttempt>>
 
+/** The keys are stored on disk and read by other releases, so they cannot be renamed. */
 const Progress = z.discriminatedUnion('at', [
   z.object({ at: z.literal('steady') }),
   /** The spare slot is being written and is not usable. */
@@ -116,21 +117,21 @@ export const EMPTY_JOURNAL: Journal = { progress: { at: 'steady' }, rejected: []
 
 export function openJournal(dataDir: string, log: Pick<Logger, 'error'>): JournalFile {
   const directory = join(dataDir, 'agent')
-  const place = join(directory, 'update.json')
+  const path = join(directory, 'update.json')
   return {
     load: async () => {
       try {
-        return Journal.parse(JSON.parse(await readFile(place, 'utf8')))
+        return Journal.parse(JSON.parse(await readFile(path, 'utf8')))
       } catch (error) {
         // Only disk corruption or a manual edit makes it unreadable. The running release is then assumed to be good.
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
-          log.error({ err: error, place }, 'cannot read the update journal; assuming no update is in progress')
+          log.error({ err: error, path }, 'cannot read the update journal; assuming no update is in progress')
         return EMPTY_JOURNAL
       }
     },
     save: async (journal) => {
       await mkdir(directory, { recursive: true, mode: 0o700 })
-      await writeDurable(place, JSON.stringify(journal), 0o600)
+      await writeDurable(path, JSON.stringify(journal), 0o600)
     },
   }
 }

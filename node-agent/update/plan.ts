@@ -39,29 +39,29 @@ export interface UpdateObservation {
 
 export type UpdateOperation =
   /** Mark this boot as good in the boot loader. */
-  | 'keep'
+  | 'markGood'
   /** Download the release and write it to the spare slot. */
   | 'stage'
   /** Forget the refusals of bundles, so that the desired one is tried. */
-  | 'forget'
+  | 'clearRejections'
   /** Use the reboot lock: record the baseline and the imminent reboot. */
-  | 'depart'
+  | 'prepareReboot'
   | 'activate'
   | 'reboot'
   /** The reboot lock ended before the reboot. The release stays staged. */
   | 'withdraw'
   /** The release has booted; start its trial. */
-  | 'arrive'
-  /** The health gates started passing (`soak`) or failing again (`relapse`). */
+  | 'startTrial'
+  /** The health gates started passing (`soak`) or failing again (`resetSoak`). */
   | 'soak'
-  | 'relapse'
+  | 'resetSoak'
   | 'confirm'
   /** The boot loader fell back to the previous release. */
   | 'fallBack'
   /** Begin a rollback, after a failed trial or on request. */
-  | 'giveUp'
-  | 'goBack'
-  | 'returned'
+  | 'startRollback'
+  | 'rollBack'
+  | 'finishRollback'
 
 export interface Action {
   readonly do: UpdateOperation
@@ -70,7 +70,7 @@ export interface Action {
 }
 
 export interface WaitStep {
-  readonly do: 'rest'
+  readonly do: 'wait'
   readonly phase: Phase
   readonly message: string
   /** Delay before the next check. If absent, waits for a change. */
@@ -96,7 +96,7 @@ export function plan(view: UpdateObservation): Step {
   if (progress.at === 'trial') return planTrial(view, progress)
   if (progress.at === 'returning') return planRollback(view, progress)
   const { slots } = view.engine
-  if (slots.length > 0 && view.journal.keptBootID !== view.bootID) return step('keep', 'Idle', 'the boot succeeded')
+  if (slots.length > 0 && view.journal.keptBootID !== view.bootID) return step('markGood', 'Idle', 'the boot succeeded')
   if (slots.length === 0 && progress.at !== 'steady')
     return step('withdraw', 'Idle', 'the staged release was discarded: this machine no longer has slots')
   if (slots.length === 0) return planPackages(view)
@@ -108,14 +108,14 @@ function step(operation: UpdateOperation, phase: Phase, message: string): Action
 }
 
 function waitStep(phase: Phase, message: string, requeueAfterMs?: number): WaitStep {
-  return { do: 'rest', phase, message, ...(requeueAfterMs !== undefined && { requeueAfterMs }) }
+  return { do: 'wait', phase, message, ...(requeueAfterMs !== undefined && { requeueAfterMs }) }
 }
 
 /** No release is desired, or the desired release is running. */
 function planIdle(view: UpdateObservation): Step {
   const { outcome, progress } = view.journal
   const { version } = view.engine
-  if (view.isRebootRequested) return planWithRebootLock(view, { version }, 'depart', 'a reboot was requested')
+  if (view.isRebootRequested) return planWithRebootLock(view, { version }, 'prepareReboot', 'a reboot was requested')
   if (progress.at === 'staged') return waitStep('Staged', `${progress.release.version} is staged`)
   return outcome ? waitStep(outcome.phase, outcome.message) : waitStep('Idle', `${version} is running`)
 }
@@ -129,7 +129,7 @@ function planPackages(view: UpdateObservation): Step {
   return planWithRebootLock(
     view,
     { version: engine.pendingPackages },
-    'depart',
+    'prepareReboot',
     `${engine.pendingPackages} needs a reboot`,
   )
 }
@@ -140,14 +140,14 @@ function planRelease(view: UpdateObservation, desired: Readonly<Desired>): Step 
   const refusal = rejected.find((one) => isSameRelease(one, desired))
   if (isRunning(view, desired)) return planIdle({ ...view, journal: { ...view.journal, progress: { at: 'steady' } } })
   if (view.isNewRequest && rejected.some(({ source }) => source !== undefined))
-    return step('forget', 'Downloading', `downloading ${desired.version}`)
+    return step('clearRejections', 'Downloading', `downloading ${desired.version}`)
   if (refusal) return planRejected(view, refusal)
   const { setupFault } = view.engine
   if (setupFault) return waitStep('Blocked', `cannot update to ${desired.version}: ${setupFault}`, FAILED_POLL_MS)
   if (progress.at === 'staged' && isSameRelease(progress.release, desired))
-    return planWithRebootLock(view, progress.release, 'depart', `${desired.version} is staged`)
+    return planWithRebootLock(view, progress.release, 'prepareReboot', `${desired.version} is staged`)
   if (desired.url === undefined) return waitStep('Blocked', `no URL is specified for ${desired.version}`)
-  return view.delay ? { do: 'rest', ...view.delay } : step('stage', 'Downloading', `downloading ${desired.version}`)
+  return view.delay ? { do: 'wait', ...view.delay } : step('stage', 'Downloading', `downloading ${desired.version}`)
 }
 
 function isRunning(
@@ -169,7 +169,7 @@ function planRequestedRollback(view: UpdateObservation, desired: Readonly<Desire
   if (view.engine.version === desired.version || view.journal.outcome?.phase === 'RolledBack') return planIdle(view)
   if (!spare?.isGood) return waitStep('Blocked', 'there is no previous release to roll back to')
   const previous = { version: spare.version ?? 'the previous release' }
-  return planWithRebootLock(view, previous, 'giveUp', `${previous.version} is available for rollback`)
+  return planWithRebootLock(view, previous, 'startRollback', `${previous.version} is available for rollback`)
 }
 
 function spareSlot({ slots }: EngineStatus): Slot | undefined {
@@ -180,7 +180,7 @@ function spareSlot({ slots }: EngineStatus): Slot | undefined {
 function planWithRebootLock(
   view: UpdateObservation,
   release: Release,
-  operation: 'depart' | 'giveUp',
+  operation: 'prepareReboot' | 'startRollback',
   ready: string,
 ): Step {
   if (!view.desired?.allowReboot) return waitStep('Staged', ready)
@@ -207,7 +207,7 @@ function rebootLockProblem(
 function planReboot(view: UpdateObservation, { trip, bootID, isActivated }: ProgressAt<'leaving'>): Step {
   const { version } = trip.release
   if (bootID !== view.bootID) {
-    if (!isOldSlot(view, trip)) return step('arrive', 'Trial', `${version} is booted`)
+    if (!isOldSlot(view, trip)) return step('startTrial', 'Trial', `${version} is booted`)
     // A power loss before activation boots the old release.
     return isActivated
       ? step('fallBack', 'FellBack', `${version} did not boot`)
@@ -227,10 +227,10 @@ function planTrial(view: UpdateObservation, progress: ProgressAt<'trial'>): Step
   const { trip, bootID, boots, arrivedMs, wellSinceMs } = progress
   const { version } = trip.release
   if (isOldSlot(view, trip)) return step('fallBack', 'FellBack', `${version} did not become healthy in ${boots} boots`)
-  if (bootID !== view.bootID) return step('arrive', 'Trial', `${version} is booted again`)
+  if (bootID !== view.bootID) return step('startTrial', 'Trial', `${version} is booted again`)
   const { healthFailure, bootMs } = view
   if (healthFailure === undefined) return planSoak(progress, bootMs)
-  if (wellSinceMs !== undefined) return step('relapse', 'Trial', healthFailure.reason)
+  if (wellSinceMs !== undefined) return step('resetSoak', 'Trial', healthFailure.reason)
   const lateMs = bootMs - arrivedMs - healthFailure.timeoutMs
   const isLasting = healthFailure.durationMs >= Math.min(MIN_UNHEALTHY_MS, healthFailure.timeoutMs)
   // A workload that keeps crashing and restarting neither completes the soak nor stays down.
@@ -260,7 +260,7 @@ function planFailedTrial(
   const { release, terms, fromSlot } = trip
   const unhealthyMessage = `${release.version} is unhealthy: ${reason}`
   if (fromSlot === undefined) return waitStep('Failed', unhealthyMessage, FAILED_POLL_MS)
-  if (boots >= terms.bootTries) return step('giveUp', 'RollingBack', unhealthyMessage)
+  if (boots >= terms.bootTries) return step('startRollback', 'RollingBack', unhealthyMessage)
   if (view.inhibitor !== undefined) return waitStep('Trial', `${unhealthyMessage}; ${view.inhibitor}`, BLOCKER_POLL_MS)
   return step('reboot', 'Trial', `${unhealthyMessage}; rebooting to try again`)
 }
@@ -270,12 +270,12 @@ function planRollback(view: UpdateObservation, progress: ProgressAt<'returning'>
   const { release, leaves, why, isFailure, bootID, tries } = progress
   const isBack = view.engine.slots.some(({ name, isBooted }) => isBooted && name !== leaves)
   if (isBack)
-    return step('returned', isFailure ? 'FellBack' : 'RolledBack', `${release.version} was rolled back: ${why}`)
+    return step('finishRollback', isFailure ? 'FellBack' : 'RolledBack', `${release.version} was rolled back: ${why}`)
   const blocker = (isFailure ? undefined : rebootLockProblem(view, release)) ?? view.inhibitor
   if (bootID !== view.bootID || !spareSlot(view.engine)?.isNext) {
     // Do not reboot forever if the boot loader keeps choosing the same slot.
     if (tries >= MAX_ROLLBACK_ATTEMPTS) return waitStep('Failed', `${release.version} could not be rolled back: ${why}`)
-    if (isFailure || blocker === undefined) return step('goBack', 'RollingBack', why)
+    if (isFailure || blocker === undefined) return step('rollBack', 'RollingBack', why)
     return step('withdraw', 'Confirmed', `the reboot lock cannot be used: ${blocker}`)
   }
   if (blocker === undefined) return step('reboot', 'RollingBack', `rolling back ${release.version}: ${why}`)

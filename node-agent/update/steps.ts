@@ -31,7 +31,7 @@ const MAX_REJECTED = 10
 const MAX_ATTEMPTS = 12
 
 export const STEP_HANDLERS: Readonly<Record<UpdateOperation, (work: StepContext) => Promise<void>>> = {
-  keep: async ({ engine, view, write, signal }) => {
+  markGood: async ({ engine, view, write, signal }) => {
     await engine.confirm(signal)
     await write({ keptBootID: view.bootID })
   },
@@ -44,8 +44,9 @@ export const STEP_HANDLERS: Readonly<Record<UpdateOperation, (work: StepContext)
       await recordFailure(work, release, error)
     }
   },
-  forget: ({ view, write }) => write({ rejected: view.journal.rejected.filter(({ source }) => source === undefined) }),
-  depart: async ({ view, rules, health, write, signal }) => {
+  clearRejections: ({ view, write }) =>
+    write({ rejected: view.journal.rejected.filter(({ source }) => source === undefined) }),
+  prepareReboot: async ({ view, rules, health, write, signal }) => {
     const { engine, journal, bootID, desired } = view
     const { progress } = journal
     const image = progress.at === 'staged' && isSameRelease(progress.release, desired ?? {}) && progress.release
@@ -70,7 +71,7 @@ export const STEP_HANDLERS: Readonly<Record<UpdateOperation, (work: StepContext)
     if (isImage) await engine.reject(signal)
     await write({ progress: isImage ? { at: 'staged', release: progress.trip.release } : { at: 'steady' } })
   },
-  arrive: async ({ view, write }) => {
+  startTrial: async ({ view, write }) => {
     const { progress } = view.journal
     if (progress.at !== 'leaving' && progress.at !== 'trial') return
     const boots = progress.at === 'trial' ? progress.boots + 1 : 1
@@ -78,7 +79,7 @@ export const STEP_HANDLERS: Readonly<Record<UpdateOperation, (work: StepContext)
     await write({ progress: { at: 'trial', trip: progress.trip, bootID, boots, arrivedMs } })
   },
   soak: ({ view, write }) => write({ progress: { ...progressAt(view, 'trial'), wellSinceMs: view.bootMs } }),
-  relapse: ({ view, write }) => {
+  resetSoak: ({ view, write }) => {
     const { wellSinceMs: _, ...progress } = progressAt(view, 'trial')
     return write({ progress })
   },
@@ -99,7 +100,7 @@ export const STEP_HANDLERS: Readonly<Record<UpdateOperation, (work: StepContext)
     const outcome = { phase: 'FellBack' as const, release, message: step.message, failedBootLog }
     await write({ progress: { at: 'steady' }, outcome, ...withRejected(view.journal, release, step.message) })
   },
-  giveUp: async ({ health, view, step, write, signal }) => {
+  startRollback: async ({ health, view, step, write, signal }) => {
     const { journal, bootID } = view
     const isFailure = journal.progress.at === 'trial'
     const release = journal.progress.at === 'trial' ? journal.progress.trip.release : { version: view.engine.version }
@@ -108,12 +109,12 @@ export const STEP_HANDLERS: Readonly<Record<UpdateOperation, (work: StepContext)
     const leaves = bootedSlot(view) ?? ''
     await write({ progress: { at: 'returning', release, leaves, bootID, why, isFailure, tries: 0, ...log } })
   },
-  goBack: async ({ engine, view, write, signal }) => {
+  rollBack: async ({ engine, view, write, signal }) => {
     const progress = progressAt(view, 'returning')
     await write({ progress: { ...progress, bootID: view.bootID, tries: progress.tries + 1 } })
     await engine.rollBack(signal)
   },
-  returned: async ({ view, step, write }) => {
+  finishRollback: async ({ view, step, write }) => {
     const { release, isFailure, failedBootLog } = progressAt(view, 'returning')
     const phase = isFailure ? ('FellBack' as const) : ('RolledBack' as const)
     const outcome = { phase, release, message: step.message, ...(failedBootLog && { failedBootLog }) }

@@ -49,13 +49,25 @@ const RETRY_BACKOFF = { firstMs: 5_000, maxMs: 3_600_000, jitter: 0 }
 /** How often a held update rereads the policy. */
 const HELD_MS = 60_000
 /** Checking for blockers warns logged-in users, so it is done only before these steps. */
-const REBOOT_STEPS: ReadonlySet<Step['do']> = new Set(['depart', 'activate', 'reboot', 'giveUp', 'goBack'])
+const REBOOT_STEPS: ReadonlySet<Step['do']> = new Set([
+  'prepareReboot',
+  'activate',
+  'reboot',
+  'startRollback',
+  'rollBack',
+])
 /**
  * The result of an update is reported by the wait step that follows, once it is complete. Otherwise the next machine
  * could get a reboot lock before the rejection of the release is visible. Likewise, a trial is reported once its boot
- * is counted. `keep` follows every boot and is not worth reporting.
+ * is counted. `markGood` follows every boot and is not worth reporting.
  */
-const UNREPORTED_STEPS: ReadonlySet<Step['do']> = new Set(['confirm', 'fallBack', 'returned', 'arrive', 'keep'])
+const UNREPORTED_STEPS: ReadonlySet<Step['do']> = new Set([
+  'confirm',
+  'fallBack',
+  'finishRollback',
+  'startTrial',
+  'markGood',
+])
 
 export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
   const journal = await options.journal.load()
@@ -78,14 +90,14 @@ export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
       const rules = state.journal.progress.at === 'trial' ? evaluatePolicy(undefined, options.now()) : await readRules()
       const view = await observeUpdate(options, state, request, rules, signal)
       const tentativeStep = plan(view)
-      const isLeaving = REBOOT_STEPS.has(tentativeStep.do)
-      const step = isLeaving
+      const isRebooting = REBOOT_STEPS.has(tentativeStep.do)
+      const step = isRebooting
         ? plan({ ...view, inhibitor: await options.rebooter.findInhibitor(signal) })
         : tentativeStep
       const reportPhase = (phase: Phase, message: string, percent?: number): void =>
         options.onReport({ phase, message, percent, engineStatus: view.engine, journal: state.journal, generation })
       if (!UNREPORTED_STEPS.has(step.do)) reportPhase(step.phase, step.message)
-      if (step.do === 'rest') return step.requeueAfterMs
+      if (step.do === 'wait') return step.requeueAfterMs
       options.log.info({ step: step.do, why: step.message }, 'executing update step')
       await STEP_HANDLERS[step.do]({ ...options, view, step, rules, write, reportProgress: reportPhase, signal })
       if (step.do === 'stage') updateStagingBackoff(state, requestKey(view.desired), options.bootMs())

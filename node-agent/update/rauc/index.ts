@@ -77,7 +77,7 @@ export async function openRaucEngine({ root = '/' }: RaucOptions = {}): Promise<
     activate: (bootTries, signal) => work(signal, (given) => activate(given, bootTries)),
     confirm: (signal) => work(signal, confirm),
     reject: (signal) => work(signal, async (given) => mark(given, 'bad', (await readSlotState(given)).spare)),
-    rollBack: (signal) => work(signal, goBack),
+    rollBack: (signal) => work(signal, rollBack),
   }
 }
 
@@ -98,7 +98,7 @@ async function readSlotState({ bus, configuration, grubenv }: RaucContext): Prom
   return { ...slots, variables: undefined, primary: all.find(([name]) => name === primary)?.[1].bootname }
 }
 
-async function goBack(work: RaucContext): Promise<void> {
+async function rollBack(work: RaucContext): Promise<void> {
   const { booted, spare } = await readSlotState(work)
   await mark(work, 'active', spare)
   await mark(work, 'bad', booted)

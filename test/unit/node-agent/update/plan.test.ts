@@ -21,7 +21,7 @@ const RELEASE = { version: '2.0', url: 'https://images/2.0', sha256: 'b'.repeat(
 const TERMS = { gates: [], bootTries: 3, soakMs: 60_000, before: { failedUnits: [], running: [] } }
 const TRIP: UpdateAttempt = { release: RELEASE, fromVersion: '1.0', fromSlot: 'A', terms: TERMS }
 const GRANTED: Desired = { ...RELEASE, allowReboot: true, bootID: 'now' }
-const ILL = { reason: 'web is gone', timeoutMs: 300_000, durationMs: 60_000 }
+const UNHEALTHY = { reason: 'web is gone', timeoutMs: 300_000, durationMs: 60_000 }
 
 const STEADY: Progress = { at: 'steady' }
 const staged: Progress = { at: 'staged', release: RELEASE }
@@ -42,22 +42,22 @@ function casesWith(cases: readonly Case[], common: Partial<Case>): readonly Case
 }
 
 const BEFORE: readonly Case[] = [
-  { title: 'no release is desired', desired: undefined, next: ['rest', 'Idle', '1.0 is running'] },
-  { title: 'a successful boot is marked as good first', journal: { keptBootID: 'before' }, next: ['keep', 'Idle'] },
+  { title: 'no release is desired', desired: undefined, next: ['wait', 'Idle', '1.0 is running'] },
+  { title: 'a successful boot is marked as good first', journal: { keptBootID: 'before' }, next: ['markGood', 'Idle'] },
   { title: 'another release is desired', next: ['stage', 'Downloading'] },
-  { title: 'the release is already running', desired: { version: '1.0' }, next: ['rest', 'Idle'] },
-  { title: 'the release has no URL', desired: { version: '2.0' }, next: ['rest', 'Blocked', 'no URL'] },
+  { title: 'the release is already running', desired: { version: '1.0' }, next: ['wait', 'Idle'] },
+  { title: 'the release has no URL', desired: { version: '2.0' }, next: ['wait', 'Blocked', 'no URL'] },
   {
     title: 'the release was rejected before',
     journal: { rejected: [{ version: '2.0', sha256: RELEASE.sha256, reason: 'TooOld' }] },
-    next: ['rest', 'Blocked', 'TooOld'],
+    next: ['wait', 'Blocked', 'TooOld'],
   },
   {
     title: 'a rejected version with a new digest is a new release',
     journal: { rejected: [{ version: '2.0', sha256: 'c'.repeat(64), reason: 'TooOld' }] },
     next: ['stage', 'Downloading'],
   },
-  { title: 'the staged release waits', progress: staged, next: ['rest', 'Staged'] },
+  { title: 'the staged release waits', progress: staged, next: ['wait', 'Staged'] },
   {
     title: 'the desired release differs from the staged one',
     progress: staged,
@@ -68,40 +68,40 @@ const BEFORE: readonly Case[] = [
 
 const IN_TURN = casesWith(
   [
-    { title: 'a reboot lock is granted', desired: GRANTED, next: ['depart', 'Granted'] },
+    { title: 'a reboot lock is granted', desired: GRANTED, next: ['prepareReboot', 'Granted'] },
     {
       title: 'the reboot lock is for another boot',
       desired: { ...GRANTED, bootID: 'before' },
-      next: ['rest', 'Staged', 'another boot'],
+      next: ['wait', 'Staged', 'another boot'],
     },
     {
       title: 'the reboot lock names no boot',
       desired: { ...RELEASE, allowReboot: true },
-      next: ['rest', 'Staged', 'another boot'],
+      next: ['wait', 'Staged', 'another boot'],
     },
     {
       title: 'the reboot lock has expired',
       desired: GRANTED,
       lockRemainingMs: 0,
-      next: ['rest', 'Staged', 'it expired'],
+      next: ['wait', 'Staged', 'it expired'],
     },
     {
       title: 'the expiry of the reboot lock is invalid',
       desired: GRANTED,
       lockRemainingMs: Number.NaN,
-      next: ['rest', 'Staged', 'it expired'],
+      next: ['wait', 'Staged', 'it expired'],
     },
     {
       title: 'no window is open',
       desired: GRANTED,
       rebootForbiddenReason: 'the window is closed',
-      next: ['rest', 'Staged', 'the window is closed'],
+      next: ['wait', 'Staged', 'the window is closed'],
     },
     {
       title: 'an inhibitor blocks the reboot',
       desired: GRANTED,
       inhibitor: 'apt blocks a shutdown',
-      next: ['rest', 'Granted', 'apt blocks'],
+      next: ['wait', 'Granted', 'apt blocks'],
     },
   ],
   { progress: staged },
@@ -125,7 +125,7 @@ const ON_THE_WAY = casesWith(
       title: 'the new release has booted',
       progress: { ...leaving, bootID: 'before', isActivated: true },
       engine: AFTER,
-      next: ['arrive', 'Trial'],
+      next: ['startTrial', 'Trial'],
     },
     {
       title: 'the old release has booted again',
@@ -144,7 +144,7 @@ const ON_THE_WAY = casesWith(
 const ON_TRIAL = casesWith(
   [
     { title: 'the release is healthy', next: ['soak', 'Soaking'] },
-    { title: 'the release is soaking', progress: { ...trial, wellSinceMs: 390_000 }, next: ['rest', 'Soaking'] },
+    { title: 'the release is soaking', progress: { ...trial, wellSinceMs: 390_000 }, next: ['wait', 'Soaking'] },
     {
       title: 'the soak period has passed',
       progress: { ...trial, wellSinceMs: 300_000 },
@@ -153,27 +153,27 @@ const ON_TRIAL = casesWith(
     {
       title: 'the release becomes unhealthy again',
       progress: { ...trial, wellSinceMs: 390_000 },
-      healthFailure: ILL,
-      next: ['relapse', 'Trial'],
+      healthFailure: UNHEALTHY,
+      next: ['resetSoak', 'Trial'],
     },
     {
       title: 'the release is unhealthy within the timeout',
       bootMs: 100_000,
-      healthFailure: ILL,
-      next: ['rest', 'Trial', 'web is gone'],
+      healthFailure: UNHEALTHY,
+      next: ['wait', 'Trial', 'web is gone'],
     },
-    { title: 'a unit restarts late', healthFailure: { ...ILL, durationMs: 2_000 }, next: ['rest', 'Trial'] },
-    { title: 'the release is unhealthy with a boot attempt left', healthFailure: ILL, next: ['reboot', 'Trial'] },
+    { title: 'a unit restarts late', healthFailure: { ...UNHEALTHY, durationMs: 2_000 }, next: ['wait', 'Trial'] },
+    { title: 'the release is unhealthy with a boot attempt left', healthFailure: UNHEALTHY, next: ['reboot', 'Trial'] },
     {
       title: 'the release is unhealthy in its last boot attempt',
       progress: { ...trial, boots: 3 },
-      healthFailure: ILL,
-      next: ['giveUp', 'RollingBack', 'web is gone'],
+      healthFailure: UNHEALTHY,
+      next: ['startRollback', 'RollingBack', 'web is gone'],
     },
     {
       title: 'the machine rebooted during the trial',
       progress: { ...trial, bootID: 'before' },
-      next: ['arrive', 'Trial'],
+      next: ['startTrial', 'Trial'],
     },
     { title: 'the boot loader has fallen back', engine: ENGINE, next: ['fallBack', 'FellBack'] },
   ],
@@ -185,12 +185,12 @@ const OF_PACKAGES = casesWith(
     {
       title: 'packages require a reboot',
       desired: undefined,
-      next: ['rest', 'Staged', 'linux-image-6.2 needs a reboot'],
+      next: ['wait', 'Staged', 'linux-image-6.2 needs a reboot'],
     },
     {
       title: 'a reboot lock is granted for packages',
       desired: { version: 'any', allowReboot: true, bootID: 'now' },
-      next: ['depart', 'Granted'],
+      next: ['prepareReboot', 'Granted'],
     },
     {
       title: 'a release was staged before the A/B slots disappeared',
@@ -201,19 +201,19 @@ const OF_PACKAGES = casesWith(
       title: 'packages require no reboot',
       engine: { ...PACKAGES, pendingPackages: undefined },
       desired: undefined,
-      next: ['rest', 'Idle'],
+      next: ['wait', 'Idle'],
     },
     {
       title: 'an image is desired on a machine that uses packages',
       engine: { ...PACKAGES, pendingPackages: undefined },
-      next: ['rest', 'Blocked', 'cannot install an image'],
+      next: ['wait', 'Blocked', 'cannot install an image'],
     },
     {
       title: 'packages cannot be rolled back',
       progress: { ...trial, trip: { ...TRIP, fromSlot: undefined } } as Progress,
-      healthFailure: ILL,
+      healthFailure: UNHEALTHY,
       bootMs: 400_000,
-      next: ['rest', 'Failed', 'web is gone'],
+      next: ['wait', 'Failed', 'web is gone'],
     },
   ],
   { engine: PACKAGES },
@@ -226,16 +226,16 @@ const ON_REQUEST: readonly Case[] = [
     title: 'a reboot is requested',
     isRebootRequested: true,
     desired: { ...GRANTED, version: '1.0', sha256: undefined } as Desired,
-    next: ['depart', 'Granted'],
+    next: ['prepareReboot', 'Granted'],
   },
-  { title: 'a rollback is requested', desired: BACK, engine: GOOD_SPARE, next: ['giveUp', 'Granted'] },
+  { title: 'a rollback is requested', desired: BACK, engine: GOOD_SPARE, next: ['startRollback', 'Granted'] },
   {
     title: 'a rollback is requested without a reboot lock',
     desired: { ...BACK, allowReboot: false },
     engine: GOOD_SPARE,
-    next: ['rest', 'Staged'],
+    next: ['wait', 'Staged'],
   },
-  { title: 'there is no previous release', desired: BACK, next: ['rest', 'Blocked', 'no previous'] },
+  { title: 'there is no previous release', desired: BACK, next: ['wait', 'Blocked', 'no previous'] },
 ]
 
 for (const { title, progress = STEADY, journal, next, ...view } of [
