@@ -1,6 +1,6 @@
 /** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
 import { age } from '../../../crds/kind/age.ts'
-import { ApiError } from '../../../lib/client/api-error.ts'
+import { ApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { objectPath } from '../../../lib/client/resources.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { toYaml } from '../../../lib/encoding/yaml.ts'
@@ -46,7 +46,13 @@ export async function undo(
   const { api, out, signal } = session
   const { path, subject } = await locate(session, word, options)
   const request = { body: { to: options.to }, query: { dryRun: options.dryRun ? 'All' : undefined }, signal }
-  const result = (await api.request('POST', `${path}/${UNDO}`, request).catch(explainUnsupported)).value as UndoResult
+  const { value } = await api.request('POST', `${path}/${UNDO}`, request).catch((error: unknown) => {
+    if (!isApiError(error, 422) || !/immutable/.test(error.message)) return explainUnsupported(error)
+    throw new Error(
+      `nothing was changed: ${error.message}\nOnly a new object can have the earlier value. To find it, run: flotilla history ${subject}`,
+    )
+  })
+  const result = value as UndoResult
   if (options.output) return out.write(serialize(result, options))
   // A controller has overwritten the whole change, so the object need not match the revision.
   const isSuperseded = result.action === 'Unchanged' && result.notes.length > 0

@@ -66,6 +66,14 @@ To restore revision 1, run: flotilla undo configmap/default/site
   assert.is((await flotilla('undo', 'cm/site', '--to', '0')).code, 1)
 })
 
+test('an undo of an immutable field says how to go on', async () => {
+  const path = await admin.create(CONFIG_MAPS, { metadata: { name: 'sealed' }, data: { mode: 'slow' } })
+  await admin.patch(path, { immutable: true, data: { mode: 'fast' } })
+  const { code, stderr } = await flotilla('undo', 'cm/sealed')
+  assert.is(code, 1)
+  assert.match(stderr, /nothing was changed: .*immutable.*\n.*run: flotilla history configmap\/default\/sealed/)
+})
+
 test('creates, status writes, bindings, dry runs and generated objects write no history', async () => {
   const before = await storedKeys('/r/history/')
   const unit = await admin.create(UNITS, unitBody('quiet.service'))
