@@ -20,14 +20,15 @@ interface ProblemSummary {
   readonly object: string
   readonly text: string
   /** The command that shows details. */
-  readonly look: string
+  readonly command: string
 }
 
 interface FleetSummary extends FleetReport {
   readonly server: string
   readonly version: string
   readonly problems: readonly (Problem & Partial<Evidence>)[]
-  readonly trouble: readonly ProblemSummary[]
+  /** `look` is the original name of `command`. */
+  readonly trouble: readonly (ProblemSummary & { readonly look: string })[]
   /** Absent if there are none. */
   readonly inactive?: readonly InactivePolicy[]
 }
@@ -71,9 +72,9 @@ export async function printFleetStatus(session: Session, { isJson, isAll, lines 
       ...approvals.map(({ object, message }) => ({
         object: formatRef(object),
         text: message,
-        look: detailsCommand(object),
+        command: detailsCommand(object),
       })),
-    ],
+    ].map((one) => ({ ...one, look: one.command })),
     ...(inactive.length > 0 && { inactive }),
   }
   await out.write(isJson ? toJsonText(summary) : `${summaryLines(summary, isAll, out.paint).join('\n')}\n`)
@@ -101,11 +102,11 @@ function detailsCommand(object: Problem['object']): string {
 function summarizeProblem(problem: Problem): ProblemSummary {
   const { object, summary, cause } = problem
   if (cause.reason === 'NoLeader') {
-    const look = 'on a server: systemctl status flotilla-controllers'
-    return { object: `lease/${CONTROLLERS_LEASE}`, text: cause.message, look }
+    const command = 'on a server: systemctl status flotilla-controllers'
+    return { object: `lease/${CONTROLLERS_LEASE}`, text: cause.message, command }
   }
   const text = isOwnCause(problem) ? cause.message : `${summary}: ${formatCause(cause)}`
-  return { object: formatRef(object), text, look: detailsCommand(object) }
+  return { object: formatRef(object), text, command: detailsCommand(object) }
 }
 
 function summaryLines(summary: FleetSummary, isAll: boolean, paint: Paint): string[] {
@@ -156,7 +157,7 @@ function problemLines(
     ...(isOwnCause(root) ? [] : [formatCause(cause)]),
     ...formatEvidence({ log, change }),
     ...(named.length > 0 ? [`also affects ${named.join(', ')}${more}`] : []),
-    summarizeProblem(root).look,
+    summarizeProblem(root).command,
   ]
   const headline = `${formatRef(object)}${isOwnCause(root) ? `: ${cause.message}` : ` ${summary}`}`
   return [paint('bad', printable(headline)), ...details.map((line) => `  ${line}`)]

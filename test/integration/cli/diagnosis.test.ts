@@ -91,7 +91,8 @@ test('status groups pods by their Deployment, and only --check fails', async () 
   assert.is((await flotilla('status --check')).code, 1)
   const { problems, trouble } = await report()
   assert.equal([problems[0].affected, problems[0].cause.exitCode], [2, 7])
-  assert.equal(Object.keys(trouble[0]), ['object', 'text', 'look'])
+  assert.equal(Object.keys(trouble[0]), ['object', 'text', 'command', 'look'])
+  assert.is(trouble[0].look, trouble[0].command)
 })
 
 test('status and why accept any kind of workload', async () => {
