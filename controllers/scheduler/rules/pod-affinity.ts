@@ -1,4 +1,4 @@
-import { matchesPodSelector, placedPods } from './placed-pods.ts'
+import { matchesPodSelector, PodGroups, placedPods, requiredLabel } from './placed-pods.ts'
 import type { InterPodConstraints, InterPodTerm } from './pod-constraints.ts'
 import { type Cluster, createRule, type Host, type Index, type IndexContext, type PlacementRequest } from './rule.ts'
 
@@ -57,18 +57,17 @@ export const podAffinity = createRule<InterPodConstraints>({
 
 /** Placed pods with required anti-affinity. */
 interface Avoiders extends Index {
-  readonly hosts: ReadonlyMap<PlacementRequest, Host>
+  /** By the value of a label that a term requires, or '' if it requires none. */
+  readonly groups: PodGroups
 }
 
 function createAvoiders(units: IndexContext): Avoiders {
   units.index(placedPods)
-  const hosts = new Map<PlacementRequest, Host>()
+  const groups = new PodGroups()
   return {
-    hosts,
+    groups,
     move: (request, host, by) => {
-      if (apartOf(request).length === 0) return
-      if (by > 0) hosts.set(request, host)
-      else hosts.delete(request)
+      for (const term of apartOf(request)) groups.move(requiredLabel(term.selector)?.[1] ?? '', request, host, by)
     },
   }
 }
@@ -80,7 +79,9 @@ interface Avoider {
 
 function avoidersOf(request: PlacementRequest, cluster: Cluster): readonly Avoider[] {
   const found: Avoider[] = []
-  for (const [other, { labels }] of cluster.index(createAvoiders).hosts)
+  const { groups } = cluster.index(createAvoiders)
+  if (groups.size === 0) return found
+  for (const [other, { labels }] of ['', ...Object.values(request.labels)].flatMap((it) => [...(groups.get(it) ?? [])]))
     for (const { topologyKey, ...meant } of other === request ? [] : apartOf(other)) {
       const value = labels[topologyKey]
       if (value !== undefined && matchesPodSelector(meant, request)) found.push({ topologyKey, value })

@@ -41,6 +41,9 @@ const nodes = (...nodeSelectorTerms: readonly object[]) => ({
   affinity: { nodeAffinity: { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms } } },
 })
 const has = (key: string, operator: string, ...values: readonly string[]) => ({ key, operator, values })
+const matching = (operator: string, ...values: readonly string[]) => ({
+  labelSelector: { matchExpressions: [has('app', operator, ...values)] },
+})
 const near = (term: object) => ({
   affinity: { podAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [{ topologyKey: 'zone', ...term }] } },
 })
@@ -133,6 +136,16 @@ const rows: readonly Row[] = [
     ['p bind m3'],
   ],
   ['anti-affinity is symmetric', [pod('there', { ...apart(web), ...on('m1') }), pod('p', {}, WEB)], ['p bind m3']],
+  [
+    'anti-affinity is symmetric for a selector that requires no single value',
+    [pod('there', { ...apart(matching('In', 'db', 'web')), ...on('m1') }), pod('p', {}, WEB)],
+    ['p bind m3'],
+  ],
+  [
+    'anti-affinity sees the pods placed in the same round',
+    ['a', 'b'].map((name) => pod(name, apart(matching('In', 'web')), WEB)),
+    ['a bind m1', 'b bind m3'],
+  ],
   ['rather near', [pod('there', on('m3'), WEB), pod('p', rather('podAffinity'))], ['p bind m3']],
   [
     'rather apart',
