@@ -32,7 +32,7 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
   'Publish sites:': ['expose', 'ingress', 'acme'],
   'Inspect and troubleshoot:': ['status', 'why', 'journal', 'top', 'exec'],
-  'Maintain machines:': ['cordon', 'uncordon', 'drain', 'reboot', 'update', 'machine'],
+  'Maintain machines:': ['cordon', 'uncordon', 'drain', 'simulate', 'rebalance', 'reboot', 'update', 'machine'],
   'Set up hosts:': ['os', 'install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
   'Access and security:': ['user', 'certs', 'authority', 'secrets'],
   'Storage and backup:': ['volume', 'backup', 'restore', 'cluster'],

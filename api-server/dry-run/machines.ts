@@ -10,7 +10,7 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { classifyPods } from '../../lib/workloads/draining-pods.ts'
 import { describeEffects, effectOf } from './effects.ts'
 import type { StoreView } from './predictor.ts'
-import type { PlacementSimulator } from './simulator.ts'
+import { type PlacementSimulator, storageIn } from './simulator.ts'
 
 export function predictMachineWrite(
   { before, after }: Change,
@@ -23,19 +23,18 @@ export function predictMachineWrite(
   const units = here.filter(({ kind }) => kind === 'Unit') as unknown as readonly Readonly<Unit>[]
   const pods = here.filter(({ kind }) => kind === 'Pod') as unknown as readonly Readonly<Pod>[]
   const isDrain = isDraining(machine) && !(was && isDraining(was))
-  const all = [...units, ...asUnits(pods)]
-  const found = places.placeWith(machine, isDrain ? leaving(name, units).map(unbound) : all)
+  const all = isDrain
+    ? [...leaving(name, units), ...asUnits(classifyPods(name, pods).toEvict, storageIn(store))]
+    : [...units, ...asUnits(pods)]
+  const found = places.placeWith(machine, isDrain ? all.map(unbound) : all)
   const removed = all.filter(({ metadata }) => (found.get(metadata.name) ?? name) !== name)
-  const evicted = isDrain
-    ? asUnits(classifyPods(name, pods).toEvict)
-    : removed.filter(({ metadata }) => isPod(metadata))
-  return describeEffects([
-    ...removed
-      .filter(({ metadata }) => !isPod(metadata))
-      .flatMap((unit) => effectOf({ before: unit, after: unit }, found.get(unit.metadata.name)) ?? []),
-    // A pod never moves: its controller replaces it.
-    ...evicted.flatMap((pod) => effectOf({ before: pod, after: undefined }, undefined) ?? []),
-  ])
+  // A drain evicts only pods that their controllers replace.
+  const replacement = (unit: Readonly<Unit>) => (isPod(unit.metadata) && !isDrain ? undefined : unit)
+  return describeEffects(
+    removed.flatMap(
+      (unit) => effectOf({ before: unit, after: replacement(unit) }, found.get(unit.metadata.name)) ?? [],
+    ),
+  )
 }
 
 function leaving(machine: string, units: readonly Readonly<Unit>[]): readonly Readonly<Unit>[] {

@@ -3,6 +3,7 @@
  * and the remaining machines have no room for them. The thresholds and rates are those of Kubernetes' node controller.
  * Machines without a zone label form one zone. Units are not affected.
  */
+import { zoneOf } from '../../crds/kubernetes/node-labels.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { EventDetails, EventRecorder } from '../../lib/controller/events.ts'
 import { isMarkedUnknown } from './plan.ts'
@@ -78,8 +79,8 @@ export function createEvictionLimiter(events: Pick<EventRecorder, 'record'>): Ev
 function zonesOf({ machines, due, hasMissedRenewals, leaseMsOf }: EvictionInput): ReadonlyMap<string, Zone> {
   const zones = new Map<string, Zone>()
   for (const machine of machines) {
-    const { name, labels } = machine.metadata
-    const key = labels?.zone ?? labels?.['topology.kubernetes.io/zone'] ?? ''
+    const { name } = machine.metadata
+    const key = zoneOf(machine)
     const zone = zones.get(key) ?? { size: 0, unhealthy: 0, leaseMs: 0, due: [] }
     zones.set(key, zone)
     zone.size++

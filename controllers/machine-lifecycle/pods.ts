@@ -37,7 +37,7 @@ export interface PodAction {
 /**
  * Kubernetes' taint for an unreachable machine. Pods that tolerate it stay for `tolerationSeconds`, or indefinitely.
  */
-const UNREACHABLE = { key: 'node.kubernetes.io/unreachable', effect: 'NoExecute' } as const
+export const UNREACHABLE = { key: 'node.kubernetes.io/unreachable', effect: 'NoExecute' } as const
 const LOST = 'NodeLost'
 
 export function planPods({ machines, pods, verdict, throttled, nowMs }: ObservedPods): PodAction[] {

@@ -33,6 +33,7 @@ import { shiftTimes, watchClock } from './clock-step.ts'
 import { type Change, hasUpdateState } from './machine-change.ts'
 import type { UpdateOptions } from './options.ts'
 import { type MachinePrecondition, plan, type Report } from './plan.ts'
+import { createRebalancer } from './rebalancer.ts'
 
 const ROUND = 'all policies'
 const WRITES_AT_ONCE = 8
@@ -89,8 +90,17 @@ export function createUpdates(options: UpdateOptions): Runnable {
   ]
   const sources = [policies, slices, ...ofMachines, ...ofPods]
   const trigger = createTrigger('update trigger', sources, () => controller.enqueue(ROUND))
+  const rebalancer = createRebalancer(options, policies.list)
+  const rebalancing = [rebalancer, createTrigger('rebalance trigger', [policies], () => rebalancer.enqueue(ROUND))]
   // The group starts its members in order, so no API server is missed because the informer has not synced.
-  return group('update', [policies, slices, controller, trigger, createChannelPoller(options, policies)])
+  return group('update', [
+    policies,
+    slices,
+    controller,
+    trigger,
+    createChannelPoller(options, policies),
+    ...rebalancing,
+  ])
 }
 
 /** The returned function resolves to false after a conflict: that policy's times still need to be shifted. */

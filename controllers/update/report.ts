@@ -38,6 +38,7 @@ export function computePolicyStatus(rollout: Rollout): Status {
     holders: [...locks.holders],
     grants: [...locks.grants],
     blocked: [...direction.blocked],
+    ...(policy.spec.rebalance && locks.grants.length > 0 && { rebalancePending: true }),
     ...(awaiting && { awaiting }),
     ...(direction.halted !== undefined && { haltedReason: direction.halted }),
     conditions: conditionsOf(rollout, stand).reduce<Condition[]>(

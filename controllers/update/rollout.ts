@@ -288,7 +288,7 @@ function settleLegacyLocks(locks: RebootLocks, machines: readonly Readonly<Machi
 // The order in which machines are updated. Pure.
 
 /** Sorts by a hash of machine and release, so that the first machine varies. API servers go last. */
-function sortForUpdate<T extends Pick<Member, 'machine'>>(
+export function sortForUpdate<T extends Pick<Member, 'machine'>>(
   members: readonly T[],
   release: Release | undefined,
   servers: Pick<Servers, 'machines'>,

@@ -22,3 +22,8 @@ export function wellKnownLabels({ metadata, status }: Readonly<Machine>): Labels
 export function architecture(machine: string): string {
   return ({ x86_64: 'amd64', x64: 'amd64', aarch64: 'arm64' } as Labels)[machine] ?? machine
 }
+
+/** '' for a machine without a zone label. */
+export function zoneOf({ metadata: { labels } }: Pick<Machine, 'metadata'>): string {
+  return labels?.zone ?? labels?.['topology.kubernetes.io/zone'] ?? ''
+}

@@ -36,6 +36,12 @@ export async function findLocalVolumes(
   return volumes.filter(isHere).map((volume) => ({ name: volume.metadata.name, claim: claimOf(volume) }))
 }
 
+/** The volumes that a container of the pod mounts for writing. */
+export function writableVolumes({ spec }: Readonly<Pod>): NonNullable<Pod['spec']['volumes']> {
+  const mounts = [...spec.containers, ...(spec.initContainers ?? [])].flatMap(({ volumeMounts = [] }) => volumeMounts)
+  return (spec.volumes ?? []).filter(({ name }) => mounts.some((mount) => mount.name === name && !mount.readOnly))
+}
+
 /** One sentence, or none if there are no volumes. `volumes` is undefined if the reader may not list them. */
 export function describeLocalVolumes(machine: string, volumes: readonly LocalVolume[] | undefined): string[] {
   if (volumes === undefined) return [`${machine} may store the only copy of persistent volumes, which you may not list`]

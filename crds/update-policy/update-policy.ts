@@ -252,6 +252,7 @@ export const UpdatePolicy = defineKind({
         .describe(
           'Approvals that have been given. Add the value of status.awaiting.approval to let the rollout continue.',
         ),
+      rebalance: z.boolean().optional().describe('If true, the fleet is rebalanced when a rollout ends.'),
       paused: z
         .boolean()
         .optional()
@@ -317,6 +318,7 @@ export const UpdatePolicy = defineKind({
           )
           .optional()
           .describe('Releases that are no longer assigned to any machine.'),
+        rebalancePending: z.boolean().optional().describe('True from the first reboot until the rebalance.'),
         haltedReason: z.string().optional().describe('Why the rollout is halted. Unset unless it is halted.'),
         conditions: Conditions.optional().describe('Conditions of the rollout, such as Progressing and Complete.'),
         observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),

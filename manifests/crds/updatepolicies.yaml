@@ -436,6 +436,9 @@ spec:
                   type: array
                   items:
                     type: string
+                rebalance:
+                  description: If true, the fleet is rebalanced when a rollout ends.
+                  type: boolean
                 paused:
                   description: If true, no more reboot locks are granted. Reboots in progress complete.
                   type: boolean
@@ -591,6 +594,9 @@ spec:
                     required:
                       - version
                       - reason
+                rebalancePending:
+                  description: True from the first reboot until the rebalance.
+                  type: boolean
                 haltedReason:
                   description: Why the rollout is halted. Unset unless it is halted.
                   type: string

@@ -22,6 +22,7 @@ import { network } from './network.ts'
 import { pods } from './pods.ts'
 import { scheduler } from './scheduler.ts'
 import { services } from './services.ts'
+import { simulate } from './simulate.ts'
 import { start } from './start.ts'
 import { store } from './store.ts'
 import { unitLatency } from './unit-latency.ts'
@@ -49,6 +50,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   changeCost,
   controlPlane,
   diagnosis,
+  simulate,
   console,
   journal,
   memory,

@@ -12,16 +12,17 @@ const DEADLINE_MS = 5_000
 /** Never rejects: a failed prediction must not fail the dry run. */
 export type PredictEffects = (change: Change) => Promise<readonly string[]>
 
+export const createStoreView = (registry: Registry): StoreView => ({
+  list: (kind) => registry.feed.cache(kind).entries.from(''),
+  find: (kind, namespace, name) => registry.find({ kind, namespace, name }),
+  // `list` and `find` return only entries.
+  read: (stored): ApiObject => objectOf(stored as Entry),
+})
+
 export function createEffectPredictor(registry: Registry, predict: Predictor, log: Logger): PredictEffects {
-  const storeView: StoreView = {
-    list: (kind) => registry.feed.cache(kind).entries.from(''),
-    find: (kind, namespace, name) => registry.find({ kind, namespace, name }),
-    // `list` and `find` return only entries.
-    read: (stored): ApiObject => objectOf(stored as Entry),
-  }
   return (change) =>
     withDeadline(undefined, scaledTimeout(DEADLINE_MS), () =>
-      predict(resolveViewChange(registry, change), storeView),
+      predict(resolveViewChange(registry, change), createStoreView(registry)),
     ).catch((error: unknown) => {
       log.warn({ err: error, kind: change.kind.kind }, 'failed to predict the effects of a dry run')
       return []

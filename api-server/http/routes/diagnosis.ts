@@ -1,7 +1,8 @@
 /** `/flotilla.dev/diagnosis`: open to every authenticated user, because the report covers only what the caller may read. */
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import * as z from 'zod'
-import { DIAGNOSIS_PATH, MAX_QUERIED_OBJECTS, type ObjectQuery } from '../../../lib/diagnosis/report.ts'
+import { Machine } from '../../../crds/index.ts'
+import { DIAGNOSIS_PATH, MAX_QUERIED_OBJECTS, type Notice, type ObjectQuery } from '../../../lib/diagnosis/report.ts'
 import type { Attributes } from '../../auth/authorize.ts'
 import { ANONYMOUS, type Identity } from '../../auth/identity.ts'
 import type { DiagnosisService, Permissions } from '../../diagnosis/diagnosis-service.ts'
@@ -26,9 +27,10 @@ const Query = z.object({
 interface DiagnosisOptions {
   readonly access: Access
   readonly diagnosis: DiagnosisService
+  readonly findNotices: () => Promise<readonly Notice[]>
 }
 
-export async function diagnosisRoutes(app: FastifyInstance, { access, diagnosis }: DiagnosisOptions) {
+export async function diagnosisRoutes(app: FastifyInstance, { access, ...sources }: DiagnosisOptions) {
   addRoute(app, {
     method: 'ALL',
     url: DIAGNOSIS_PATH,
@@ -41,14 +43,14 @@ export async function diagnosisRoutes(app: FastifyInstance, { access, diagnosis 
     serve: async (request, reply, permissions) => {
       const report =
         request.method === 'POST'
-          ? await diagnosis.objects(permissions, await readQuery(request))
-          : await reportFleet(diagnosis, permissions, request.record.query.get('limit'))
+          ? await sources.diagnosis.objects(permissions, await readQuery(request))
+          : await reportFleet(sources, permissions, request.record.query.get('limit'))
       sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
     },
   })
 }
 
-function permissionsOf(identity: Identity, { authorizer }: Access): Permissions {
+export function permissionsOf(identity: Identity, { authorizer }: Access): Permissions {
   const isAllowed = (attributes: Attributes): boolean => {
     const decision = authorizer.decide(identity, attributes)
     return decision.allowed && decision.condition === undefined
@@ -60,9 +62,11 @@ function permissionsOf(identity: Identity, { authorizer }: Access): Permissions 
   }
 }
 
-async function reportFleet(diagnosis: DiagnosisService, permissions: Permissions, limit: string | null) {
+async function reportFleet(sources: Omit<DiagnosisOptions, 'access'>, permissions: Permissions, limit: string | null) {
   if (limit !== null && !/^\d{1,9}$/.test(limit)) throw badRequest('limit must be a whole number')
-  const report = await diagnosis.fleet(permissions)
+  const simulated = permissions.canRead(Machine) ? sources.findNotices() : []
+  const [found, notices] = await Promise.all([sources.diagnosis.fleet(permissions), simulated])
+  const report = { ...found, notices: [...notices, ...found.notices] }
   return limit === null ? report : { ...report, problems: report.problems.slice(0, Number(limit)) }
 }
 

@@ -42,6 +42,7 @@ import {
 import { createResourceMetrics } from '../routes/resource-metrics.ts'
 import { reviewRoutes } from '../routes/reviews.ts'
 import { type SecretKeyManager, secretKeysRoutes } from '../routes/secret-keys.ts'
+import { addSimulation } from '../routes/simulation.ts'
 import { addHooks } from './hooks.ts'
 import type { Metrics } from './metrics.ts'
 import { handleNotFound } from './not-found.ts'
@@ -122,7 +123,8 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(backupRepositoryRoutes, { manager: services.repository, access })
   app.register(secretKeysRoutes, { keys: services.secretKeys, access, registry })
   app.register(controlPlaneRoutes, { controlPlane: services.controlPlane, access, log })
-  app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access })
+  const findNotices = addSimulation(app, registry, access, services.controlPlane)
+  app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access, findNotices })
   app.register(reviewRoutes, { access })
   app.register(resourceRoutes, { resources, proxy, userEvents: services.userEvents })
   // biome-ignore-end lint/nursery/noMisusedPromises: end of the plugins

@@ -1,4 +1,4 @@
-/** `flotilla drain`, `cordon` and `uncordon`. */
+/** `flotilla drain`, `cordon`, `uncordon`, `simulate` and `rebalance`. */
 import type { Command } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
@@ -7,6 +7,8 @@ export function addMachineCommands(program: Command, io: Io = processIo): void {
   addDrain(program, io)
   addCordon(program, io)
   addUncordon(program, io)
+  addSimulate(program, io)
+  addRebalance(program, io)
 }
 
 function addDrain(program: Command, io: Io): void {
@@ -17,9 +19,12 @@ function addDrain(program: Command, io: Io): void {
     .option('--timeout <duration>', 'how long to wait for the drain; 0 means no limit', '0')
     .option('--parallel <count>', 'maximum number of units to move at once (default: 4)')
     .option('--move-volumes', 'first move its persistent volumes to other machines; --timeout does not limit this')
+    .option('--dry-run', 'print where the workloads would go; exit with 1 if one would be down or blocked')
     .option('-o, --output <format>', 'output format: json')
     .action((machine, options) =>
-      runClient(io, options, async (session) => (await import('./drain.ts')).drain(session, machine, options)),
+      options.dryRun
+        ? runSimulation(io, 'drain', [machine], options)
+        : runClient(io, options, async (session) => (await import('./drain.ts')).drain(session, machine, options)),
     )
   withExamples(command, [
     'flotilla drain m1',
@@ -49,4 +54,31 @@ function addUncordon(program: Command, io: Io): void {
       runClient(io, options, async (session) => (await import('./drain.ts')).uncordon(session, machines)),
     )
   withExamples(command, ['flotilla uncordon m1'])
+}
+
+const runSimulation = (io: Io, what: 'failure' | 'drain' | 'update', words: readonly string[], options: object) =>
+  runClient(io, options, async (session) => (await import('./simulate.ts')).simulate(session, what, words, options))
+
+function addSimulate(program: Command, io: Io): void {
+  const parent = program.command('simulate').description('predict what would be down; exit with 1 if anything would')
+  const add = (name: string, description: string, example: string) =>
+    withExamples(withKubeconfig(parent.command(name).description(description)), [`flotilla simulate ${example}`])
+  add('failure', 'predict the loss of machines', 'failure m1 m2')
+    .argument('[machine...]', 'machines that are lost together')
+    .option('--zone <name>', 'lose all machines of a zone')
+    .option('--each', 'lose each machine in turn')
+    .option('-o, --output <format>', 'output format: json')
+    .action((words, options) => runSimulation(io, 'failure', words, options))
+  add('update', 'predict a rolling reboot under the UpdatePolicies', 'update -o json')
+    .option('-o, --output <format>', 'output format: json')
+    .action((options) => runSimulation(io, 'update', [], options))
+}
+
+function addRebalance(program: Command, io: Io): void {
+  withExamples(withKubeconfig(program.command('rebalance')), ['flotilla rebalance --dry-run', 'flotilla rebalance'])
+    .description('move replicas, one at a time, to restore spread rules and even out load')
+    .option('--dry-run', 'only print the moves')
+    .option('--timeout <duration>', 'how long each moved workload may take to become ready; 0 means no limit', '5m')
+    .option('-o, --output <format>', 'output format: json')
+    .action((flags) => runClient(io, flags, async (it) => (await import('./rebalance.ts')).rebalance(it, flags)))
 }

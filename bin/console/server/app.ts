@@ -3,6 +3,7 @@ import { type IncomingMessage, type RequestListener, type Server, ServerResponse
 import type { Socket } from 'node:net'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import { DIAGNOSIS_PATH } from '../../../lib/diagnosis/report.ts'
+import { SIMULATION_PATH } from '../../../lib/workloads/simulation.ts'
 import { addAssetRoutes } from './assets.ts'
 import { requestedSubprotocols } from './link-sessions.ts'
 import type { Guard } from './origin-guard.ts'
@@ -28,7 +29,7 @@ export interface AppOptions {
   readonly createServer: (listener: RequestListener) => Server
 }
 
-const API_ROOTS = ['/api', '/apis', '/version', '/openapi', '/readyz', DIAGNOSIS_PATH]
+const API_ROOTS = ['/api', '/apis', '/version', '/openapi', '/readyz', DIAGNOSIS_PATH, SIMULATION_PATH]
 const MAX_BODY_BYTES = 64 * 1024
 const UPGRADABLE = { config: { acceptsUpgrade: true } }
 

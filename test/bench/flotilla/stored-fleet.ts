@@ -98,7 +98,7 @@ function originals({ machines, units, deployments, services, failing }: FleetSiz
     [
       Machine,
       manifest(Machine.apiVersion, 'Machine', `machine-${N}`, {}),
-      { conditions: [condition('Ready', 'AgentReady')] },
+      { conditions: [condition('Ready', 'AgentReady')], allocatable: { cpu: '16', memory: '64Gi', pods: '110' } },
       0,
       machines,
     ],

@@ -21,6 +21,7 @@ import { currentRoute } from '../router.ts'
 import { POLICIES } from '../updates/update-actions.ts'
 import { MachineDetails } from './machine-details.tsx'
 import { DrainPanel } from './machine-drain-panel.tsx'
+import { FailurePanel } from './machine-failure-panel.tsx'
 import { MachineWorkloads } from './machine-workloads.tsx'
 
 const UNITS = '/apis/flotilla.dev/v1/units'
@@ -72,6 +73,7 @@ function MachineView({ machine, units, pods }: MachineViewProps) {
         marks={marksOf(machine)}
       />
       <MachineWorkloads name={name} units={units} pods={pods} />
+      <FailurePanel name={name} inputs={[machine.metadata.generation, units.length, pods.length]} />
     </ObjectPage>
   )
 }

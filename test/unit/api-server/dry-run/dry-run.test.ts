@@ -139,8 +139,7 @@ const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unkno
     m1,
     { ...m1, spec: { unschedulable: true, taints: [{ key: 'flotilla.dev/drain', effect: 'NoSchedule' }] } },
     [
-      'would stop pod a on m1, pod b on m1 and pod c on m1',
-      'would move web.service from m1 to m2 and web@1.service from m1 to m2',
+      'would move web.service from m1 to m2, web@1.service from m1 to m2, pod a from m1 to m2, pod b from m1 to m2 and pod c from m1 to m2',
     ],
   ],
   ['a cordon', Machine, m1, { ...m1, spec: { unschedulable: true } }, []],

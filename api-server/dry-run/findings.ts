@@ -1,0 +1,104 @@
+/** Reads the consequences of an outage off the simulated fleet: for workloads, Services, budgets and data. */
+import type { SimulatedFleet, Workload } from '../../controllers/simulated-fleet.ts'
+import { stateDirectories } from '../../crds/backup/state-directories.ts'
+import { completedBackups, sourceFor } from '../../crds/backup/volume-backup.ts'
+import { EndpointSlice, Machine, PersistentVolume, VolumeBackup } from '../../crds/index.ts'
+import { Ingress } from '../../crds/kubernetes/network.ts'
+import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
+import { findLocalVolumes, writableVolumes } from '../../crds/machine/local-volumes.ts'
+import { isMirror } from '../../crds/machine/mirror.ts'
+import { keyOf } from '../../lib/client/informer.ts'
+import type { Finding } from '../../lib/workloads/simulation.ts'
+import { isPerMachine, type Outage } from './outage.ts'
+
+/** Best first. */
+const ENDPOINT_STATES = ['up', 'interrupted', 'noEndpoint'] as const
+
+const refOf = (kind: string, key: string) => ({
+  kind,
+  namespace: key.split('/').at(-2),
+  name: key.split('/').pop() ?? '',
+})
+
+export function findEffects(fleet: SimulatedFleet, outage: Outage, names: readonly string[], hasControlPlane = true) {
+  const isFenced = (it: Workload) => !hasControlPlane && it.unit.spec.failover === 'exclusive' && fleet.isRunning(it)
+  const isUp = (each: Workload) => fleet.isRunning(each) && !isFenced(each)
+  const fenced = [...fleet.workloads.values()].filter(isFenced)
+  const affected = new Set([...outage.origins.keys(), ...names.flatMap(fleet.on), ...fenced])
+  const effectOf = (each: Workload): Finding['effect'] => {
+    if (isUp(each)) return outage.blocked.has(each) ? 'blocked' : names.includes(each.machine) ? 'stays' : 'moves'
+    return isPerMachine(each) && each.machine && (isMirror(each.unit) || each.replicas.some(isUp)) ? 'stops' : 'down'
+  }
+  const workloads = Array.from(affected, (each): Finding => {
+    const effect = effectOf(each)
+    const message = isFenced(each) ? 'an exclusive unit stops without a control plane' : outage.reasons.get(each)
+    return {
+      effect,
+      object: refOf(each.unit.kind, each.name),
+      from: outage.origins.get(each) ?? each.machine,
+      to: effect === 'moves' ? each.machine : undefined,
+      message,
+    }
+  })
+  const budgets = [...new Set([...affected].flatMap((each) => each.budgets))].flatMap((budget): Finding[] => {
+    const { disruptionsAllowed, desiredHealthy, currentHealthy } = fleet.observeBudget(budget)
+    const message = `needs ${desiredHealthy} healthy and would have ${currentHealthy}`
+    return disruptionsAllowed > 0 ? [] : [{ effect: 'budget', object: refOf(budget.kind, keyOf(budget)), message }]
+  })
+  return [...workloads, ...budgets, ...findEndpointLoss(fleet, outage, isUp)]
+}
+
+/** Only a Service that has a ready endpoint now can lose its last one. */
+function findEndpointLoss(fleet: SimulatedFleet, { origins }: Outage, isUp: (each: Workload) => boolean): Finding[] {
+  const stateOf = ({ targetRef: ref, nodeName = '' }: EndpointSlice['endpoints'][number]) => {
+    const workload = fleet.workloads.get(ref?.kind === 'Pod' ? `pod/${ref.namespace}/${ref.name}` : `${ref?.name}`)
+    if (workload ? !isUp(workload) : fleet.lost.has(nodeName)) return 'noEndpoint'
+    return workload && origins.has(workload) ? 'interrupted' : 'up'
+  }
+  /** The best state among the endpoints of each Service. */
+  const states = new Map<string, ReturnType<typeof stateOf>>()
+  for (const { metadata, endpoints } of fleet.list(EndpointSlice)) {
+    const key = `${metadata.namespace}/${metadata.labels?.[SERVICE_NAME_LABEL] ?? ''}`
+    const found = [states.get(key), ...endpoints.filter(({ conditions }) => conditions?.ready !== false).map(stateOf)]
+    const best = ENDPOINT_STATES.find((state) => found.includes(state))
+    if (best && !key.endsWith('/')) states.set(key, best)
+  }
+  const ingresses = fleet.list(Ingress).flatMap(({ metadata, spec }): Finding[] => {
+    const routes = (spec?.rules ?? []).flatMap(({ http }) => http?.paths.map(({ backend }) => backend) ?? [])
+    const names = new Set([spec?.defaultBackend, ...routes].map((backend) => backend?.service?.name))
+    const lost = [...names].filter((name) => states.get(`${metadata.namespace}/${name}`) === 'noEndpoint')
+    const object = refOf('Ingress', keyOf({ metadata }))
+    return lost.map((name) => ({ effect: 'noEndpoint', object, message: `its routes to Service ${name}` }))
+  })
+  return [
+    ...[...states].flatMap(([key, effect]): Finding | [] =>
+      effect === 'up' ? [] : { effect, object: refOf('Service', key) },
+    ),
+    ...ingresses,
+  ]
+}
+
+/** The claims, volumes, pods and Units that store their data on the machine. Call it before anything has moved. */
+export async function findData(fleet: SimulatedFleet, from: string): Promise<Finding[]> {
+  const { units, pods } = fleet.current(fleet.on(from))
+  const local = await findLocalVolumes(
+    fleet.get(Machine, from) as Machine,
+    fleet.list(PersistentVolume),
+    async () => pods,
+  )
+  const volumes = local.map(({ name, claim }) =>
+    refOf(claim ? 'PersistentVolumeClaim' : 'PersistentVolume', claim ?? name),
+  )
+  const states = units.flatMap((unit) => (stateDirectories(unit)[0] ? refOf('Unit', unit.metadata.name) : []))
+  const hostPaths = fleet.on(from).flatMap((each): Finding[] => {
+    const paths = each.pod && !isPerMachine(each) ? writableVolumes(each.pod).flatMap((it) => it.hostPath ?? []) : []
+    const stored = paths.filter(({ type = '' }) => !/Socket|Device/.test(type))
+    const object = refOf('Pod', each.name)
+    return stored.map(({ path }) => ({ effect: 'onlyCopy', object, from, message: `its hostPath ${path}` }))
+  })
+  const sources = [...volumes, ...states].map((object): Finding => {
+    const time = completedBackups(fleet.list(VolumeBackup), sourceFor(object))[0]?.status?.snapshotTime
+    return { effect: time ? 'backedUp' : 'onlyCopy', object, from, message: time && `last backed up at ${time}` }
+  })
+  return [...sources, ...hostPaths]
+}

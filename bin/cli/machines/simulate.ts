@@ -1,0 +1,31 @@
+/** `flotilla simulate` and `flotilla drain --dry-run`: prints the server's prediction. */
+import * as simulation from '../../../lib/workloads/simulation.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+import { machineNameOf } from './drain.ts'
+
+type Options = Readonly<{ zone?: string; each?: boolean; moveVolumes?: boolean; output?: string }>
+const VERBS = { failure: 'Losing', drain: 'Draining', update: 'Updating' } as const
+
+/** Returns 1 if something would be down or blocked. */
+export async function simulate(session: Session, what: keyof typeof VERBS, words: readonly string[], options: Options) {
+  const { api, out, signal } = session
+  const { zone, each = false, output } = options
+  if (output !== undefined && output !== 'json') throw new Error('-o takes json')
+  if (options.moveVolumes) throw new Error('--dry-run does not simulate --move-volumes; omit one of them')
+  if (what === 'failure' && each === Boolean(words[0] ?? zone))
+    throw new Error('name machines or a --zone, or use --each')
+  const body = { scenario: each ? 'each' : what, machines: words.map(machineNameOf), zone }
+  const { value } = await api.request('POST', simulation.SIMULATION_PATH, { body, signal })
+  const { ok, results } = value as simulation.SimulationReport
+  const lines = results.flatMap((impact) => [
+    `${VERBS[what]} ${impact.machines.join(', ')}: ${impact.ok ? out.paint('good', 'safe') : out.paint('bad', 'not safe')}`,
+    ...simulation
+      .describeImpact(impact)
+      .map(([heading, all]) => `  ${[heading, ...all.map(printable)].join('\n    ')}`),
+    '',
+  ])
+  const verdict = ok ? 'nothing would stay down' : 'something would be down or blocked'
+  await out.line(output ? JSON.stringify(value, null, 4) : [...lines, verdict].join('\n'))
+  return ok ? 0 : 1
+}
