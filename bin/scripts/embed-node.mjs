@@ -1,30 +1,42 @@
 /**
- * `NODE embed-node.mjs DIR`: copies the Node.js that runs this script into DIR, with its private shared libraries and
- * their licenses. Warns if that version is not a maintained LTS release.
+ * `embed-node.mjs NODE ARCH DIR`: copies a Node.js into DIR without running it, with its private shared libraries and
+ * their licenses. Prints the Debian package that it needs, if any. Warns if it is not a maintained LTS release.
  */
-import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 
-/** LTS lines have even numbers, and line N is maintained until the end of April of the year 2016 + N / 2. */
-function supportProblem(today) {
-  const major = Number.parseInt(process.versions.node, 10)
-  const endOfLife = `${2016 + Math.ceil(major / 2)}-04-30`
-  if (!process.release.lts) return 'is not an LTS release'
+const ELF_MACHINES = { amd64: 62, arm64: 183 }
+const SHT_DYNAMIC = 6
+const DT_NEEDED = 1
+
+/** LTS lines have even numbers. Line N is one from October of the year 2013 + N / 2, for two and a half years. */
+function supportProblem(version, today) {
+  const year = 2013 + Number.parseInt(version, 10) / 2
+  const endOfLife = `${year + 3}-04-30`
+  if (!Number.isInteger(year) || today < `${year}-10`) return 'is not an LTS release'
   return today > endOfLife ? `reached its end of life on ${endOfLife} and gets no security fixes` : undefined
+}
+
+/** The names of the shared libraries that a 64-bit ELF file needs. ldd works only for this host's architecture. */
+function neededLibraries(path) {
+  const elf = readFileSync(path)
+  const word = (at) => Number(elf.readBigUInt64LE(at))
+  const sections = Array.from({ length: elf.readUInt16LE(60) }, (_, index) => word(40) + index * 64)
+  const dynamic = sections.find((header) => elf.readUInt32LE(header + 4) === SHT_DYNAMIC)
+  if (dynamic === undefined) return []
+  const strings = word(sections[elf.readUInt32LE(dynamic + 40)] + 24)
+  const entries = Array.from({ length: word(dynamic + 32) / 16 }, (_, index) => word(dynamic + 24) + index * 16)
+  const names = entries.filter((entry) => word(entry) === DT_NEEDED).map((entry) => strings + word(entry + 8))
+  return names.map((at) => elf.toString('latin1', at, elf.indexOf(0, at)))
 }
 
 /** Libraries that were installed with this Node.js, as conda does. The official builds have none. */
 function privateLibraries(node, prefix) {
-  const paths = [...execFileSync('ldd', [node], { encoding: 'utf8' }).matchAll(/ => (\/.*) \(0x/g)].map(
-    ([, path]) => path,
-  )
-  const isPrivate = (path) => prefix !== '/usr' && realpathSync(path).startsWith(`${prefix}/`)
-  if (paths.some((path) => basename(path).startsWith('libnode.') && !isPrivate(path)))
-    throw new Error(
-      `${node} needs system libraries that other hosts lack; pass a build from nodejs.org or conda-forge with --node PATH`,
-    )
-  return paths.filter(isPrivate)
+  const files = new Set([node])
+  for (const file of prefix.endsWith('/usr') ? [] : files)
+    for (const name of neededLibraries(file))
+      if (existsSync(join(prefix, 'lib', name))) files.add(join(prefix, 'lib', name))
+  return [...files].slice(1)
 }
 
 /**
@@ -64,25 +76,42 @@ function licenses(prefix) {
   return readFileSync(file, 'utf8')
 }
 
-function embed(target) {
-  const node = realpathSync(process.execPath)
-  const prefix = dirname(dirname(node))
-  const problem = supportProblem(new Date().toISOString().slice(0, 10))
+/** Debian's executable only loads libnode, so the package depends on that instead of embedding it. */
+function checkRuntime(node, arch, libraries) {
+  const abi = Number(/libnode\.so\.(\d+)/.exec(neededLibraries(node).join())?.[1])
+  const texts = [node, ...libraries].map((file) => readFileSync(file, 'latin1'))
+  const [version = '0'] = texts.flatMap((text) => /node\.js\/v([\d.]+)/.exec(text)?.[1] ?? [])
+  // Flotilla OS unpacks the amd64 package without its dependencies.
+  if (libraries.length === 0 && abi >= 115 && arch !== 'amd64') return console.log(`libnode${abi} (>= 20.19.2)`)
+  if (version.localeCompare('20.19.2', 'en', { numeric: true }) < 0)
+    throw new Error(`${node} is not a self-contained Node.js 20.19.2 or newer; use one from nodejs.org or conda-forge`)
+  const problem = supportProblem(version, new Date().toISOString().slice(0, 10))
   if (problem)
     console.error(
-      `warning: Node.js ${process.version} ${problem}; embed a maintained LTS release: npm run package -- --node PATH`,
+      `warning: Node.js v${version} ${problem}; embed a maintained LTS release: npm run package -- --node PATH`,
     )
+}
+
+function embed(path, arch, target) {
+  if (!existsSync(path)) throw new Error(`${path} does not exist; pass the path of a node executable with --node`)
+  const node = realpathSync(path)
+  const prefix = dirname(dirname(node))
+  const elf = readFileSync(node)
+  if (elf.toString('latin1', 0, 5) !== '\x7fELF\x02' || elf[18] !== ELF_MACHINES[arch])
+    throw new Error(`${path} is not an executable for ${arch}; pass a matching pair of --arch and --node`)
+  const libraries = privateLibraries(node, prefix)
+  checkRuntime(node, arch, libraries)
   writeFileSync(join(target, 'licences/node.txt'), licenses(prefix))
-  writeFileSync(join(target, 'node'), readFileSync(node), { mode: 0o755 })
+  writeFileSync(join(target, 'node'), elf, { mode: 0o755 })
   // The executable searches lib/ beside itself.
-  for (const library of privateLibraries(node, prefix)) {
+  for (const library of libraries) {
     mkdirSync(join(target, 'lib'), { recursive: true })
     writeFileSync(join(target, 'lib', basename(library)), withoutPrefix(readFileSync(library), prefix))
   }
 }
 
 try {
-  embed(process.argv[2])
+  embed(...process.argv.slice(2))
 } catch (error) {
   console.error(`error: ${error.message}`)
   process.exitCode = 1

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Builds the Debian package and the archive for this architecture. Both contain Node.js.
+# Builds the Debian package and the archive for one architecture. Both contain Node.js.
 set -euo pipefail
 umask 022
 
 usage() {
   cat <<'USAGE'
-usage: npm run package [-- --node PATH]
+usage: npm run package [-- [--arch ARCH] [--node PATH]]
 
+  --arch ARCH   amd64 or arm64 (default: this host's); another architecture needs its Node.js in --node
   --node PATH   the Node.js executable to embed (default: $PACKAGE_NODE, or the one on PATH); use a maintained LTS release
 
 environment:
@@ -17,29 +18,29 @@ environment:
 example:
   micromamba create -y -p ~/node24 -c conda-forge nodejs=24
   npm run package -- --node ~/node24/bin/node
+  npm run package -- --arch arm64 --node ~/node-v24.11.0-linux-arm64/bin/node
 USAGE
 }
 
-node=${PACKAGE_NODE:-node}
-case $#:${1:-} in
-  0:) ;;
-  2:--node) node=$2 ;;
-  1:--node=*) node=${1#*=} ;;
-  1:--help | 1:-h) usage && exit 0 ;;
-  *) usage >&2 && exit 2 ;;
-esac
+node=${PACKAGE_NODE:-node} arch=$(dpkg --print-architecture)
+options=$(getopt -n error -o h -l arch:,node:,help -- "$@") && eval "set -- $options" || set -- invalid
+while [[ $* != -- ]]; do
+  case $1:${2:-} in
+    --node:*) node=$2 && shift 2 ;;
+    --arch:amd64 | --arch:arm64) arch=$2 && shift 2 ;;
+    --help:* | -h:*) usage && exit 0 ;;
+    *) usage >&2 && exit 2 ;;
+  esac
+done
 # npm runs scripts in the project's root, and records the caller's directory.
 [[ $node != */* || $node == /* ]] || node=${INIT_CWD:-$PWD}/$node
-if ! "$node" -e 'process.exit(process.versions.node.localeCompare("20.19.2", "en", { numeric: true }) < 0 ? 1 : 0)' 2>/dev/null; then
-  echo "error: $node is not Node.js 20.19.2 or newer; pass the path of a node executable with --node" >&2
-  exit 1
-fi
+# A version manager's shim reveals the executable. One for another architecture may not run here.
+node=$("$node" -p process.execPath 2>/dev/null || echo "$node")
 
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 out=${OUT:-dist/package}
 version=$(node -p 'require("./package.json").version')
-arch=$(dpkg --print-architecture)
 if [[ -n ${FAST:-} ]]; then deb=(-Zzstd -z1) gzip=-1; else deb=(-Zxz) gzip=-9; fi
 
 root=$(mktemp -d)
@@ -47,23 +48,39 @@ trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
 lib=$root/usr/lib/flotilla
 
+# npm installs lmdb's addon only for this host's architecture. Another one is downloaded in the locked version.
+add_store_addon() {
+  local system=linux-${arch/amd64/x64} archive
+  mkdir -p "$lib/prebuilds/$system"
+  if [[ -d prebuilds/$system ]]; then cp -r "prebuilds/$system" "$lib/prebuilds/" && return; fi
+  local locked="require('./package-lock.json').packages['node_modules/@lmdb/lmdb-$system']"
+  archive=$root/$(npm pack --loglevel=error --prefer-offline --pack-destination "$root" "@lmdb/lmdb-$system@$(node -p "$locked.version")")
+  [[ $(node -p "'sha512-' + crypto.hash('sha512', fs.readFileSync(process.argv[1]), 'base64')" "$archive") == "$(node -p "$locked.integrity")" ]] ||
+    { echo "error: ${archive##*/} does not match package-lock.json; check your npm registry" >&2 && exit 1; }
+  tar -xzf "$archive" -C "$lib/prebuilds/$system" --strip-components=1 --no-same-owner package/node.{abi115,napi}.glibc.node
+  rm "$archive"
+}
+
 # /usr/lib/flotilla is self-contained; the archive contains only this directory.
 fill_lib_directory() {
   mkdir -p "$lib"/{dist,licences,manifests}
   cp -r dist/*.js dist/package.json dist/console "$lib/dist/"
-  cp -r prebuilds "$lib/"
   cp -r manifests/* "$lib/manifests/"
   cp -r README.md CONTRIBUTING.md SECURITY.md docs "$lib/"
   rm -r "$lib/manifests/install/deb"
   cp LICENSE "$lib/licences/flotilla.txt"
   cat dist/*.LEGAL.txt >"$lib/licences/packages.txt"
-  "$node" bin/scripts/embed-node.mjs "$lib"
-  if command -v strip >/dev/null; then
-    strip "$lib/node" "$lib"/prebuilds/*/*.node
+  libnode=$(node bin/scripts/embed-node.mjs "$node" "$arch" "$lib")
+  [[ -z $libnode ]] || echo "note: this Node.js is Debian's, so the package and the archive need $libnode on the host" >&2
+  add_store_addon
+  local strip=strip
+  [[ $arch == "$(dpkg --print-architecture)" ]] || strip=$(sed 's/arm/aarch/; s/amd/x86_/' <<<"$arch")-linux-gnu-strip
+  if command -v "$strip" >/dev/null; then
+    "$strip" "$lib/node" "$lib"/prebuilds/*/*.node
     # libstdc++ is mostly debug information.
-    find "$lib" -name 'libstdc++.so*' -exec strip {} +
+    find "$lib" -name 'libstdc++.so*' -exec "$strip" {} +
   else
-    echo 'warning: strip is not installed, so the packages are larger: apt install binutils' >&2
+    echo "warning: $strip (binutils) is not installed, so the packages are larger" >&2
   fi
   # The caller's Node.js settings are meant for another installation.
   cat >"$lib/flotilla" <<'SH'
@@ -91,7 +108,7 @@ Version: $version
 Architecture: $arch
 Maintainer: Flotilla <flotilla@example.invalid>
 Installed-Size: $(du -sk "$root/usr" | cut -f1)
-Depends: libc6 (>= 2.34), libstdc++6 (>= 11), systemd (>= 249), dbus
+Depends: libc6 (>= 2.34), libstdc++6 (>= 11), systemd (>= 249), dbus${libnode:+, $libnode}
 Recommends: iproute2, nftables, conntrack, wireguard-tools, wireguard-go, haproxy, restic, rsync, openssh-client, ca-certificates, docker.io | docker-ce
 Suggests: etcd-server
 Section: admin

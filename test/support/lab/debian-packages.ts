@@ -26,6 +26,8 @@ export interface Packages {
   readonly name: string
   /** Default: the host's release, with the dependencies that the host lacks. Another suite comes without dependencies. */
   readonly suite?: string
+  /** A foreign architecture, whose packages come with all their dependencies. */
+  readonly architecture?: string
   readonly packages: readonly string[]
   /** Symbolic links that the packages' installation scripts would create: targets by path. */
   readonly links?: Readonly<Record<string, string>>
@@ -53,7 +55,7 @@ function mirror(): string {
   return uri
 }
 
-function download({ suite, packages }: Packages, dir: string): string[] {
+function download({ suite, architecture, packages }: Packages, dir: string): string[] {
   const release = suite ?? /^VERSION_CODENAME=(\w+)/m.exec(readFileSync('/etc/os-release', 'utf8'))?.[1]
   const archives = join(dir, 'archives')
   for (const folder of [archives, join(dir, 'lists')]) mkdirSync(join(folder, 'partial'), { recursive: true })
@@ -65,9 +67,11 @@ function download({ suite, packages }: Packages, dir: string): string[] {
     `Dir::Cache=${dir}`,
     'Acquire::Languages=none',
     'Debug::NoLocking=1',
+    ...(architecture ? [`APT::Architecture=${architecture}`, 'Dir::State::status=/dev/null'] : []),
   ].flatMap((option) => ['-o', option])
   output('apt-get', [...options, 'update'])
-  const verb = suite ? ['download'] : ['install', '--download-only', '--reinstall', '--no-install-recommends', '--yes']
+  const install = ['install', '--download-only', '--reinstall', '--no-install-recommends', '--yes']
+  const verb = suite && !architecture ? ['download'] : install
   output('apt-get', [...options, ...verb, ...packages], archives)
   return readdirSync(archives).flatMap((name) => (name.endsWith('.deb') ? [join(archives, name)] : []))
 }
