@@ -1,4 +1,5 @@
 import type { Duplex } from 'node:stream'
+import { collectRelayedBuffers } from './relayed-buffers.ts'
 
 /** How long a connection may take to flush its data after its peer has closed. */
 const FLUSH_TIMEOUT_MS = 30_000
@@ -28,4 +29,5 @@ export function pipeUntilClosed(client: Duplex, remote: Duplex): void {
   remote.on('close', () => client.destroy())
   client.on('close', () => remote.destroy())
   client.pipe(remote).pipe(client)
+  for (const stream of [client, remote]) collectRelayedBuffers(stream)
 }

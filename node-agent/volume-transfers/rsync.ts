@@ -12,6 +12,7 @@ import { TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
 import { VOLUME_PATH } from '../../lib/agent-api/tunnel.ts'
 import { TerminalError } from '../../lib/controller/controller.ts'
 import { withoutQuery } from '../../lib/http/query.ts'
+import { collectRelayedBuffers } from '../../lib/http/relayed-buffers.ts'
 import { splice } from '../../lib/http/splice.ts'
 import { run, toolEnv } from '../../lib/os/command.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
@@ -65,6 +66,7 @@ export async function pull(source: Duplex, directory: string, options: PullOptio
     if (isFull) source.destroy()
   })
   void splice(source, child.stdio[3] as Duplex)
+  collectRelayedBuffers(source)
   const code = await exitCodeOf(child).finally(() => source.destroy())
   signal.throwIfAborted()
   if (isFull) throw new TerminalError('the disk is full; free space there, or choose another machine')
@@ -106,6 +108,7 @@ export async function serveVolume(request: IncomingMessage, socket: Duplex, data
   )
   child.stdin.on('error', () => {}) // EPIPE: the receiver reports the cause
   socket.pipe(child.stdin)
+  collectRelayedBuffers(child.stdout)
   await pipeline(child.stdout, socket).catch(() => child.kill())
 }
 
