@@ -17,18 +17,19 @@ interface AgentOptions {
   readonly before?: readonly string[]
   readonly listen?: string
   readonly bundle?: string
+  readonly dataDir?: string
 }
 
 const PATIENCE = { timeoutMs: 20_000 }
 
 export async function startJoinedAgent(name: string, options: AgentOptions): Promise<RunningProcess> {
-  const { server, before = [], listen = '0.0.0.0:10250', bundle = BUNDLE } = options
+  const { server, before = [], listen = '0.0.0.0:10250', bundle = BUNDLE, dataDir = tempDir() } = options
   const { stdout } = await flotilla(['token', 'create', '--url'], { ...options, ...PATIENCE })
   const url = `https://${server}/${new URL(stdout).hash}`
   const [program, configDir] = [[...before, process.execPath, bundle], tempDir()]
   const joined = await runProcess([...program, 'join', url, '--name', name, '--config-dir', configDir], PATIENCE)
   assert.is(joined.code, 0, joined.stderr)
-  const files = ['--kubeconfig', join(configDir, 'kubeconfig'), '--data-dir', tempDir(), '--manifests', tempDir()]
+  const files = ['--kubeconfig', join(configDir, 'kubeconfig'), '--data-dir', dataDir, '--manifests', tempDir()]
   return startProcess([
     ...program,
     'agent',
