@@ -1,4 +1,5 @@
 /** All benchmarks, in the order in which they run. */
+import { backup } from './backup.ts'
 import { changeCost } from './change-cost.ts'
 import { console } from './console.ts'
 import { containers } from './containers.ts'
@@ -53,6 +54,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   simulate,
   console,
   journal,
+  backup,
   memory,
   network,
   wireguard,

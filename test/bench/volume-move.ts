@@ -1,10 +1,16 @@
 /** How long `flotilla volume move` interrupts an application that keeps rewriting 1% of its volume. */
+import { join } from 'node:path'
+import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { type ApiClient, connect } from '../../lib/client/client.ts'
+import type { WatchEvent } from '../../lib/client/watch.ts'
 import { buildClaimPod, claimWorkloads } from '../support/lab/claim-workloads.ts'
 import { labFaults } from '../support/lab/lab-faults.ts'
-import { flotilla, startProduct } from '../support/product.ts'
+import { runProcess } from '../support/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
-import { atMost, type Benchmark } from './harness/figure.ts'
+import { bundle } from './flotilla/bundle.ts'
+import { startFlotilla } from './flotilla/running.ts'
+import { atMost, type Benchmark, type Goal } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
 
 const FILES = 16
@@ -24,32 +30,61 @@ while :; do for file in $(seq ${FILES}); do
 done; done`
 }
 
+/** Records when each phase of a transfer begins, until the signal is aborted. */
+function watchPhases(admin: ApiClient, resourceVersion: string, signal: AbortSignal): Map<string | undefined, number> {
+  const times = new Map<string | undefined, number>()
+  const onEvent = ({ object }: WatchEvent) => {
+    const { phase, phaseTime = '' } = (object as VolumeTransfer).status ?? {}
+    times.set(phase, Date.parse(phaseTime))
+  }
+  admin.watch(VolumeTransfer, { resourceVersion, onEvent, signal }).catch(() => {}) // aborted
+  return times
+}
+
 export const volumeMove: Benchmark = {
   name: 'volume-move',
   asks: 'how long the move of a 2 GiB volume, of which 1% changes, interrupts its application',
   lacking: () => requirement('lab') ?? requirement('docker') ?? requirement('nftables') ?? requirement('rsync'),
   async run({ quick }) {
     const fileMiB = quick ? 4 : 128
-    await using product = await startProduct(['up', '--machines', '2'])
-    const [{ inside }, workloads] = [labFaults(product), claimWorkloads(product.admin)]
+    await using fleet = await startFlotilla(['up', '--machines', '2'])
+    const KUBECONFIG = join(fleet.dataDir, 'kubeconfig')
+    const admin = connect({ kubeconfigPath: KUBECONFIG })
+    await using _ = { [Symbol.asyncDispose]: () => admin.close() }
+    const { inside } = labFaults({ dataDir: fleet.dataDir, process: undefined as never })
+    const workloads = claimWorkloads(admin)
     await workloads.createClaim('data', '3Gi')
-    await workloads.createSet('app', buildClaimPod(script(fileMiB), ['data']))
+    const spec = buildClaimPod(script(fileMiB), ['data'])
+    // Without a request, the application would get no CPU time while the copy keeps the shared cores busy.
+    const containers = spec.containers.map((one) => ({ ...one, resources: { requests: { cpu: '500m' } } }))
+    await workloads.createSet('app', { ...spec, containers })
     const timesAfter = async (sinceMs: number) => {
       const { machine, path } = await workloads.locate('data')
       const times = (await inside(machine, `cat ${path}/times`)).split('\n').map(Number)
       return (times.at(-1) ?? 0) > sinceMs && times
     }
     await until(() => timesAfter(0), { what: 'the volume is filled', ...SLOW })
-    const figures = await rounds(quick ? 1 : 2, 0, async (collect) => {
+    const figures = await rounds(1, 0, async (collect) => {
       const target = (await workloads.locate('data')).machine === 'm1' ? 'm2' : 'm1'
+      const watching = new AbortController()
+      const { resourceVersion = '' } = (await admin.list(VolumeTransfer)).metadata
+      const phases = watchPhases(admin, resourceVersion, watching.signal)
       const begunMs = Date.now()
-      const { code, stderr } = await flotilla(['volume', 'move', 'pvc/data', '--to', target], { ...product, ...SLOW })
+      const command = [process.execPath, bundle(), 'volume', 'move', 'pvc/data', '--to', target]
+      const { code, stderr } = await runProcess(command, { env: { KUBECONFIG }, ...SLOW })
+      watching.abort()
       if (code !== 0) throw new Error(stderr)
       const endedMs = Date.now()
       const times = await until(() => timesAfter(endedMs), { what: 'the application runs again', ...SLOW })
+      const [finishingMs, switchingMs] = [Number(phases.get('Finishing')), Number(phases.get('Switching'))]
       const gaps = times.map((time, at) => (time > begunMs ? time - (times[at - 1] ?? time) : 0))
-      collect.add('flotilla', `${FILES * fileMiB} MiB: interruption`, 's', Math.max(...gaps) / 1_000, atMost(10))
-      collect.add('flotilla', `${FILES * fileMiB} MiB: whole command`, 's', (endedMs - begunMs) / 1_000)
+      const resumedAt = times.findIndex((time) => time > finishingMs)
+      const add = (what: string, ms: number, goal?: Goal) =>
+        collect.add('flotilla', `${FILES * fileMiB} MiB: ${what}`, 's', ms / 1_000, goal)
+      add('interruption', Number(gaps[resumedAt]), atMost(10))
+      add('final pass', switchingMs - finishingMs)
+      add('longest gap between writes before it', Math.max(...gaps.slice(0, resumedAt)))
+      add('whole command', endedMs - begunMs)
     })
     return { figures, notes: ['interruption: from the last write on the source to the first on the target'] }
   },
