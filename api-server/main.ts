@@ -31,6 +31,7 @@ import { createMetrics, type Metrics } from './http/server/metrics.ts'
 import type { Limits } from './http/server/tls-server.ts'
 import { type LegacyApiOptions, openLegacyApis } from './legacy-apis.ts'
 import { certificateNames, publishedAddress, urlOf, withHost } from './listen-addresses.ts'
+import { startNotifications } from './notifications/index.ts'
 import { applyPendingCaRotation, type RotationParticipants, startCaRotation } from './pki/ca-rotation.ts'
 import { openPki, type Pki } from './pki/files.ts'
 import { startSigner } from './pki/signer.ts'
@@ -173,6 +174,7 @@ async function startComponents(
   cleanups.push(startCaRotation({ ...running, pki, servers, oldClients: serving.oldClients.lastSeen, log }))
   const backups = startBackups(options.backups, backupDeps)
   cleanups.push(backups.stop, startInBackground(repository.run))
+  cleanups.push(startNotifications({ ...running, ...backends, diagnosis: services.diagnosis, name: servers.own, log }))
   metrics.addBackups(backups.samples)
   await writeEndpoints(dataDir, { api: url, etcdV2: listeners.etcdV2Url, fleetV1: listeners.fleetV1Url })
   return {

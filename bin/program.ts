@@ -12,6 +12,7 @@ import { addHistoryCommands } from './cli/history/commands.ts'
 import { addIngressCommands } from './cli/ingress/commands.ts'
 import { addMachineCommands } from './cli/machines/commands.ts'
 import { addImageCommands } from './cli/machines/image-commands.ts'
+import { addNotifyCommands } from './cli/notify/commands.ts'
 import { addObjectCommands } from './cli/objects/commands.ts'
 import { addOsCommands } from './cli/os/commands.ts'
 import { type Io, processIo } from './cli/terminal/io.ts'
@@ -31,7 +32,7 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Manage objects:': ['apply', 'get', 'watch', 'delete', 'history', 'undo', 'image'],
   'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
   'Publish sites:': ['expose', 'ingress', 'acme'],
-  'Inspect and troubleshoot:': ['status', 'why', 'journal', 'top', 'exec'],
+  'Inspect and troubleshoot:': ['status', 'why', 'notify', 'journal', 'top', 'exec'],
   'Maintain machines:': ['cordon', 'uncordon', 'drain', 'simulate', 'rebalance', 'reboot', 'update', 'machine'],
   'Set up hosts:': ['os', 'install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
   'Access and security:': ['user', 'certs', 'authority', 'secrets'],
@@ -76,6 +77,7 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addEtcdV2Commands(program)
   addStoreCommands(program, io)
   addVolumeCommands(program, io)
+  addNotifyCommands(program, io)
   addCompletion(program, io)
   groupCommands(program)
   protectArguments(program)

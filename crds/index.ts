@@ -38,6 +38,7 @@ import {
 import { Machine } from './machine/machine.ts'
 import { METRICS_KINDS } from './machine/resource-metrics.ts'
 import { VolumeTransfer } from './machine/volume-transfer.ts'
+import { NotificationReceiver } from './notification/receiver.ts'
 import { Subnet } from './subnet/subnet.ts'
 import { Unit } from './unit/unit.ts'
 import { UpdatePolicy } from './update-policy/update-policy.ts'
@@ -52,6 +53,7 @@ export const FLOTILLA_KINDS: readonly Kind[] = [
   BackupPolicy,
   VolumeBackup,
   VolumeTransfer,
+  NotificationReceiver,
 ]
 export const CORE_KINDS: readonly Kind[] = [
   Namespace,

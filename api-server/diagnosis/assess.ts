@@ -13,6 +13,7 @@ import {
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
+import { NotificationReceiver } from '../../crds/notification/receiver.ts'
 import type { Assessment } from '../../lib/diagnosis/report.ts'
 import { assessAutoscaler } from './health/autoscaler.ts'
 import { assessCronJob } from './health/cron-job.ts'
@@ -22,6 +23,7 @@ import { assessIngress } from './health/ingress.ts'
 import { assessJob } from './health/job.ts'
 import { assessMachine, assessUpdatePolicy } from './health/machine.ts'
 import { assessPod } from './health/pod.ts'
+import { assessReceiver } from './health/receiver.ts'
 import { HEALTHY, isOfKind, STUCK_TERMINATING, toBriefAssessment, toObjectRef } from './health/result.ts'
 import { assessService } from './health/service.ts'
 import { assessUnit } from './health/unit.ts'
@@ -61,6 +63,7 @@ export async function assess(object: PartialObject, view: View): Promise<Assessm
     if (assessment.cause?.reason !== STUCK_TERMINATING || !object.metadata.deletionTimestamp) return assessment
     return { ...assessment, next: [...assessment.next, ...suggestFinalizerRemoval(object, view)] }
   }
+  if (isOfKind(object, NotificationReceiver)) return assessReceiver(object as NotificationReceiver, view)
   const kind = view.findKind(toObjectRef(object))
   if (kind && hasStandardConditions(kind)) return assessByConditions(object as ApiObject, kind, view)
   return toBriefAssessment(object, 'exists; its kind has no health checks', HEALTHY)

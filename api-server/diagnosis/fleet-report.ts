@@ -14,6 +14,7 @@ import {
 import type { Kind } from '../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
 import * as network from '../../crds/kubernetes/network.ts'
+import { NotificationReceiver } from '../../crds/notification/receiver.ts'
 import { type Assessment, CONTROL_PLANE, type FleetReport, type Notice } from '../../lib/diagnosis/report.ts'
 import type { Ingress } from '../../lib/ingress/class.ts'
 import { assess, CHECKED_KINDS } from './assess.ts'
@@ -109,6 +110,7 @@ async function findCandidates(view: View): Promise<PartialObject[]> {
   for (const kind of [PersistentVolumeClaim, Unit, ...WORKLOADS, Pod])
     await forEachYielding(await view.listCandidates(kind), (candidate) => add([findTopOwner(candidate, view)]))
   for (const kind of [UpdatePolicy, CronJob, HorizontalPodAutoscaler, Service, network.Ingress]) add(view.list(kind))
+  add(view.list(NotificationReceiver))
   for (const kind of [Namespace, ...view.storedKinds().filter(hasStandardConditions)])
     add(await view.listCandidates(kind))
   const ranks = new Map(CHECKED_KINDS.map(({ kind }, rank) => [kind, rank]))

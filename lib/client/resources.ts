@@ -149,6 +149,7 @@ export const CLAIMS = builtIn('', 'PersistentVolumeClaim', 'persistentvolumeclai
 export const VOLUME_BACKUPS = builtIn('flotilla.dev', 'VolumeBackup', 'volumebackups')
 export const BACKUP_POLICIES = clusterScoped(builtIn('flotilla.dev', 'BackupPolicy', 'backuppolicies'))
 export const BACKUP_REPOSITORIES = clusterScoped(builtIn('flotilla.dev', 'BackupRepository', 'backuprepositories'))
+export const RECEIVERS = clusterScoped(builtIn('flotilla.dev', 'NotificationReceiver', 'notificationreceivers'))
 export const PODS = builtIn('', 'Pod', 'pods', 'po')
 export const TRANSFERS = builtIn('flotilla.dev', 'VolumeTransfer', 'volumetransfers')
 export const SERVICES = builtIn('', 'Service', 'services', 'svc')

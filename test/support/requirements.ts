@@ -102,6 +102,8 @@ const PROBES = {
     lacking: `needs ${DOCKER.join(', ')}`,
   },
   prometheus: { holds: command('prometheus'), lacking: 'prometheus is not installed' },
+  alertmanager: { holds: command('prometheus-alertmanager'), lacking: 'prometheus-alertmanager is not installed' },
+  ntfy: { holds: command('ntfy'), lacking: 'ntfy is not installed' },
   'kube-apiserver': { holds: command('kube-apiserver'), lacking: 'kube-apiserver is not installed' },
   etcd: { holds: command('etcd'), lacking: 'etcd is not installed' },
   rsync: { holds: command('rsync'), lacking: 'rsync is not installed' },

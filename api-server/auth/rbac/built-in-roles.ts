@@ -88,7 +88,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(READ, FLOTILLA, 'machines', 'machines/status', 'subnets', 'subnets/status', 'units', 'units/status'),
     rule(READ, FLOTILLA, 'units/log', 'units/scale', 'units/status-text', 'updatepolicies', 'updatepolicies/status'),
     rule(READ, FLOTILLA, 'backuppolicies', ...withStatus('backuprepositories', 'volumebackups')),
-    rule(READ, FLOTILLA, ...withStatus('volumetransfers')),
+    rule(READ, FLOTILLA, ...withStatus('notificationreceivers', 'volumetransfers')),
     rule(READ, '', 'nodes', 'nodes/status'),
     rule(READ, 'networking.k8s.io', 'ingresses/log'),
     // The same Events as in the core group, the only one that Kubernetes' `view` role covers.
@@ -103,7 +103,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
   ],
   admin: [
     rule(WRITE, FLOTILLA, 'machines', 'subnets', 'updatepolicies'),
-    rule(WRITE, FLOTILLA, 'backuppolicies'),
+    rule(WRITE, FLOTILLA, 'backuppolicies', ...withStatus('notificationreceivers')),
     rule(['create', 'get'], FLOTILLA, 'machines/exec', 'machines/images', 'machines/log'),
     rule(['patch', 'update'], '', 'nodes'),
   ],

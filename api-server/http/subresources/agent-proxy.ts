@@ -53,6 +53,8 @@ export interface AgentProxy extends Tunnels {
   ): Promise<void>
   /** GETs JSON from an agent. Rejects on a timeout or a status other than 200. */
   getJson(machine: string, path: string, timeoutMs: number): Promise<unknown>
+  /** Reads the log of a unit or pod. Rejects on a status other than 200. */
+  readLog(target: ResourceRequest, query: URLSearchParams, signal: AbortSignal): Promise<string>
   /** Starts a GET request to an agent. The caller ends it and limits its time. */
   open(machine: string, path: string): Outgoing
   /** The verb that an upgrade request is authorized as. */
@@ -165,9 +167,11 @@ export function createAgentProxy(
       return forward(dial({ ...reach, method, headers: headersWithUser }, query), reply)
     },
     getJson: (machine, path, timeoutMs) =>
-      withDeadline(undefined, timeoutMs, (signal) =>
-        readJsonResponse(dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY), signal),
+      withDeadline(undefined, timeoutMs, async (signal) =>
+        JSON.parse(await readTextResponse(dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY), signal)),
       ),
+    readLog: (target, query, signal) =>
+      readTextResponse(dial({ ...routeOf(registry, target, query), method: 'GET' }, query), signal),
     open: (machine, path) => dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY),
     // As Kubernetes before 1.35: kubectl's WebSockets are a `get`, its SPDY a `create`.
     upgradeVerb: (target, query, { method = 'GET' }) =>
@@ -259,13 +263,13 @@ function handleDialErrors(outgoing: Outgoing, reject: (error: Error) => void): v
   outgoing.on('error', (error) => reject(unavailable(`the agent cannot be reached: ${error.message}`)))
 }
 
-async function readJsonResponse(outgoing: Outgoing, signal: AbortSignal): Promise<unknown> {
+async function readTextResponse(outgoing: Outgoing, signal: AbortSignal): Promise<string> {
   signal.addEventListener('abort', () => outgoing.destroy(), { once: true })
   const incoming = await requestResponse(outgoing)
   const tooLarge = () => unavailable('the response from the agent is too large')
   const body = await readResponseBody(incoming, MAX_RESPONSE_BYTES, tooLarge)
   if (incoming.statusCode !== 200) throw unavailable(`the agent responded with status ${incoming.statusCode}`)
-  return JSON.parse(body.toString())
+  return body.toString()
 }
 
 /** The body may take any time. */

@@ -1,7 +1,9 @@
-/** Checks that a fault is reported by `flotilla status --check` and explained by `flotilla why`. */
+/** Checks that a fault is reported by `flotilla status --check`, explained by `flotilla why`, and sent to a receiver. */
 import * as assert from 'uvu/assert'
+import type { Message } from '../../../api-server/notifications/message.ts'
 import { type FleetReport, formatRef } from '../../../lib/diagnosis/report.ts'
 import { runCommand } from '../../integration/cli/run.ts'
+import type { Receiver } from '../../support/receiver.ts'
 import { until } from '../../support/until.ts'
 
 export interface Expectation {
@@ -45,5 +47,35 @@ export async function expectFault(
   }
   await until(isExplained, { what: `why ${object}`, timeoutMs: 4_000 }).catch(() =>
     assert.unreachable(`expected ${says.join(' and ')} in:\n${output}`),
+  )
+}
+
+const isAbout = ({ object, affected = '' }: Message, name: string) => [object, ...affected.split(', ')].includes(name)
+
+/** Waits for a problem message that names the object as its subject or as affected. */
+export function expectNotified(receiver: Receiver, object: string): Promise<Message> {
+  const find = () => receiver.messages().find((each) => each.type === 'problem' && isAbout(each, object))
+  return until(find, { what: `a message about ${object}`, timeoutMs: 60_000 })
+}
+
+/** Waits until every problem is resolved, checks that each object had one and no other had any, and forgets them. */
+export async function expectResolved(receiver: Receiver, objects: readonly string[]): Promise<void> {
+  const ofType = (type: string) => receiver.messages().filter((each) => each.type === type)
+  const idsOf = (type: string) =>
+    ofType(type)
+      .map(({ id, object }) => `${object} ${id}`)
+      .sort()
+  const areResolved = () => assert.equal(idsOf('resolved'), idsOf('problem')) ?? true
+  await until(areResolved, { what: 'every problem to be resolved', timeoutMs: 90_000 })
+  const problems = ofType('problem')
+  receiver.requests.length = 0
+  assert.equal(
+    objects.filter((object) => problems.filter((each) => isAbout(each, object)).length !== 1),
+    [],
+    JSON.stringify(problems),
+  )
+  assert.equal(
+    problems.filter(({ object }) => !objects.includes(object)),
+    [],
   )
 }

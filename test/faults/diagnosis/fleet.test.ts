@@ -2,7 +2,7 @@
 /** Faults in a fleet of three machines with systemd, Docker and HAProxy. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { PersistentVolumeClaim } from '../../../crds/index.ts'
+import { Machine, PersistentVolumeClaim } from '../../../crds/index.ts'
 import { formatRef } from '../../../lib/diagnosis/report.ts'
 import { DOCKER_SOCKET, openEngine } from '../../../node-agent/pods/engine.ts'
 import { runCommand } from '../../integration/cli/run.ts'
@@ -10,6 +10,7 @@ import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../../support/lab
 import { findInitPid } from '../../support/lab/traces.ts'
 import { importBusybox } from '../../support/pods/dockerd.ts'
 import { flotilla, type Product, startProduct } from '../../support/product.ts'
+import { type Receiver, startReceiver } from '../../support/receiver.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { removeTree, tempDir } from '../../support/temp-dir.ts'
@@ -28,7 +29,7 @@ import {
   serviceUnit,
   workload,
 } from '../../support/workload-objects.ts'
-import { type Expectation, expectFault, readStatus } from './check.ts'
+import { type Expectation, expectFault, expectNotified, expectResolved, readStatus } from './check.ts'
 import { FAST_PROBE, SERVE, WORKLOAD_FAULTS } from './workload-faults.ts'
 
 const test = suiteOf('diagnosis of a fleet', { needs: [...FAULT_REQUIREMENTS, 'docker', 'haproxy'] })
@@ -36,6 +37,8 @@ const step = scenario(test)
 const MACHINES = ['m1', 'm2', 'm3']
 let product: Product
 let faults: LabFaults
+let receiver: Receiver
+let withoutLogs: Receiver
 
 const on = (machine: string) => ({ nodeSelector: { 'kubernetes.io/hostname': machine } })
 const run = (args: readonly string[], stdin = '') => runCommand(args, { kubeconfig: product.kubeconfig, stdin })
@@ -119,6 +122,10 @@ test.before(async () => {
     timeoutMs: 120_000,
   })
   faults = labFaults(product)
+  receiver = await startReceiver()
+  await receiver.addTo(product, 'hook', '--after', '10s', '--include-logs')
+  withoutLogs = await startReceiver()
+  await withoutLogs.addTo(product, 'plain', '--after', '10s')
   await Promise.all(
     MACHINES.map(async (machine) => {
       const engine = await openEngine(`/proc/${await findInitPid(product.dataDir, machine)}/root${DOCKER_SOCKET}`)
@@ -129,6 +136,8 @@ test.before(async () => {
 test.after(async () => {
   await faults?.restore()
   await product?.stop()
+  await receiver?.close()
+  await withoutLogs?.close()
   if (product) removeTree(product.dataDir)
 })
 
@@ -143,6 +152,7 @@ step('a healthy fleet reports no problem while it starts its workloads and rolls
   const named = await run(['status', 'deployment/shop', 'statefulset/default/db', 'ingress/shop'])
   assert.is(named.code, 0, named.stdout)
   assert.match(named.stdout, /^deployment\/shop has 2 of 2 pods available\n\nNAME .*NODE\nshop-/)
+  assert.equal(receiver.messages(), [])
 })
 
 /** Waits for all faults at once, so that one that is missed costs one timeout and fails only its own test. */
@@ -172,7 +182,21 @@ step('only the faulty objects are listed, and problems with one cause are printe
   const { code, stdout } = await flotilla(['status', '--check', '--all'], product)
   assert.is(code, 1)
   assert.match(stdout, 'also affects service/default/crash, ingress/default/crash')
+})
+
+step('each fault is in exactly one problem message and one resolved message', async () => {
+  await injectAll()
+  for (const { object } of WORKLOAD_FAULTS) await expectNotified(receiver, object)
+  const crash = await expectNotified(receiver, 'deployment/default/crash')
+  assert.equal([crash.log, crash.affected], [['bad flag'], 'service/default/crash, ingress/default/crash'])
+  assert.equal((await expectNotified(receiver, 'unit/exits.service')).log, ['no database'])
+  for (const { object } of WORKLOAD_FAULTS) await expectNotified(withoutLogs, object)
+  assert.not.match(JSON.stringify(withoutLogs.messages()), /bad flag|no database|out of luck|no queue|bad row|gave up/)
   await run(['delete', '-f', '-'], listOf(WORKLOAD_FAULTS.flatMap(({ objects }) => objects)))
+  await expectResolved(
+    receiver,
+    WORKLOAD_FAULTS.map(({ object }) => object),
+  )
 })
 
 const expect = (object: string, reason: string, ...says: Expectation['says']) =>
@@ -208,7 +232,14 @@ step('a bad rollout and a bad ConfigMap are traced to their edits', async () => 
   )
   // The old pods still serve.
   assert.is((await run(['status', '--check', 'service/shop'])).code, 0)
-  await run(['delete', 'deployment', 'reader', 'shop'])
+  const { change, undo } = await expectNotified(receiver, 'deployment/default/reader')
+  assert.match(change ?? '', /^configmap\/default\/settings edited by admin .*data\.mode/)
+  assert.is(undo, 'flotilla undo configmap/default/settings')
+  await expectNotified(receiver, 'deployment/default/shop')
+  await run(['delete', 'deployment', 'reader'])
+  await run(['undo', 'deployment/shop'])
+  await expectResolved(receiver, ['deployment/default/reader', 'deployment/default/shop'])
+  await run(['delete', '-f', '-'], listOf([shop('2'), service('shop'), ingress('shop', 'shop')]))
 })
 
 step('status reports a unit that was stopped on its machine, and an invalid static manifest', async () => {
@@ -218,7 +249,10 @@ step('status reports a unit that was stopped on its machine, and an invalid stat
   await faults.inside('m2', 'mkdir -p /etc/flotilla/manifests; echo "kind: [" >/etc/flotilla/manifests/bad.yaml')
   await expect('unit/pinned.service', 'Stopped', /stopped on the machine/)
   await expect('machine/m2', 'InvalidManifest', /bad\.yaml/)
+  for (const object of ['unit/pinned.service', 'machine/m2']) await expectNotified(receiver, object)
   await faults.inside('m2', 'rm /etc/flotilla/manifests/bad.yaml')
+  await run(['delete', 'unit', 'pinned.service'])
+  await expectResolved(receiver, ['unit/pinned.service', 'machine/m2'])
 })
 
 step('status reports a missing volume directory, a full disk and a hung machine', async () => {
@@ -228,6 +262,13 @@ step('status reports a missing volume directory, a full disk and a hung machine'
     `find /var/lib/flotilla -maxdepth 3 -name ${spec.volumeName} -type d -prune -exec rm -r {} +`,
   )
   await run(['delete', 'pod', 'db-0'])
+  await product.admin.patch(Machine, 'm3', { type: 'merge', body: { metadata: { labels: { tied: 'yes' } } } })
+  await apply([
+    serviceUnit('tied.service', 'ExecStart=/bin/sleep infinity', {
+      placement: { machineSelector: { matchLabels: { tied: 'yes' } } },
+    }),
+  ])
+  await until(async () => (await run(['status', 'tied'])).code === 0, { what: 'tied.service', timeoutMs: 10_000 })
   await faults.fillDisk('m2')
   await faults.freeze('m3')
   await expect('persistentvolumeclaim/default/data', 'DirectoryMissing', /directory is missing on m1/)
@@ -235,6 +276,14 @@ step('status reports a missing volume directory, a full disk and a hung machine'
   await expect('machine/m2', 'DiskPressure', /eviction threshold/)
   await expect('machine/m3', 'MachineNotReady', /stopped sending heartbeats/)
   await expect('daemonset/default/logger', 'MachineNotReady', /machine\/m3: not ready/)
+  await expect('unit/tied.service', 'Unschedulable')
+  const roots = ['persistentvolumeclaim/default/data', 'machine/m2', 'machine/m3']
+  for (const object of roots) await expectNotified(receiver, object)
+  assert.match((await expectNotified(receiver, 'machine/m3')).affected ?? '', /tied\.service.*logger/)
+  await faults.restore()
+  await run(['delete', 'statefulset', 'db'])
+  await run(['delete', 'persistentvolumeclaim', 'data'])
+  await expectResolved(receiver, [...roots, 'statefulset/default/db', 'unit/tied.service', 'daemonset/default/logger'])
 })
 
 test.run()

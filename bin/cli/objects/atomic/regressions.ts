@@ -103,7 +103,7 @@ async function isRegression(context: Context, { object, cause }: Finding): Promi
 
 /** Other namespaces affect a Service only through its workload, and an Ingress also by claiming its hosts. */
 function isInReach({ kind, namespace }: ObjectRef, changes: readonly Change[]): boolean {
-  if (kind !== 'Service' && kind !== 'Ingress') return kind !== 'CronJob'
+  if (kind !== 'Service' && kind !== 'Ingress') return kind !== 'CronJob' && kind !== 'NotificationReceiver'
   return changes.some((change) => (change.namespace ?? namespace) === namespace || change.type.kind === 'Ingress')
 }
 

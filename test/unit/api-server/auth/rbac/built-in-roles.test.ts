@@ -63,6 +63,8 @@ const ADMINS = [
   'create roles.rbac.authorization.k8s.io',
   'update machines.flotilla.dev',
   'create updatepolicies.flotilla.dev',
+  'create notificationreceivers.flotilla.dev',
+  'patch notificationreceivers/status.flotilla.dev',
 ]
 const NOBODYS = [
   'update units/status.flotilla.dev',

@@ -1,0 +1,65 @@
+/** Reduces a report to one finding per root cause. Pure. */
+import { CONTROL_PLANE, type FleetReport, formatRef, type ObjectRef, type Problem } from '../../lib/diagnosis/report.ts'
+
+/** `others` are the top-level objects that fail for the same cause. */
+export type Finding = Problem & { readonly others: string[] }
+export type Observation = ReturnType<typeof observe>
+
+/** While an object has one of these, the report hides its other problems. */
+const OUTAGES = ['MachineNotReady', 'CertificateExpired', 'UpdateHalted']
+const IMPAIRMENTS = ['NoLeader', 'DiskPressure', 'MemoryPressure', 'DockerNotReady', 'NetworkNotReady']
+const START_FAILURES = ['CreatePodSandboxError', 'Evicted', 'FailedToStart', 'NotStarted']
+/** Covers the eviction of pods that tolerate a lost machine for five minutes. */
+const DISPLACEMENT_MS = 10 * 60_000
+
+export const isInfrastructure = ({ object }: Problem): boolean =>
+  ['Machine', 'UpdatePolicy', CONTROL_PLANE].includes(object.kind)
+const isBackup = ({ cause }: Problem): boolean => cause.reason.startsWith('Backup')
+
+export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef) => string) {
+  const withReason = (...reasons: string[]) =>
+    report.problems.filter((problem) => isInfrastructure(problem) && reasons.includes(problem.cause.reason))
+  const [storeOutage] = withReason('StoreUnavailable', 'QuorumLost')
+  // Without the store, the rest of the report is outdated.
+  const problems = storeOutage ? [storeOutage] : report.problems
+  const suspects = [...withReason(...OUTAGES), ...withReason(...IMPAIRMENTS)]
+  const owners = new Map(problems.toReversed().map((problem) => [formatRef(problem.object), problem]))
+  const findings = new Map<string, Finding>()
+  const unsettled = new Set([...report.progressing, ...withReason(...OUTAGES)].map(({ object }) => formatRef(object)))
+  for (const problem of problems) {
+    const { object, cause } = problem
+    // The first input of a pod or unit is its top-level owner, which stays the same while they are replaced.
+    const source = formatRef(cause.inputs?.[0] ?? cause.object)
+    const owner = isBackup(problem) ? problem : (owners.get(source) ?? problem)
+    owners.set(source, owner)
+    const root = suspects.find((suspect) => explains(suspect, problem, () => creationTimeOf(owner.object))) ?? owner
+    // The reason of a workload alternates during one failure, but a new reason of a machine or a backup is a new failure.
+    const key = formatRef(root.object) + (isInfrastructure(root) || isBackup(root) ? ` ${root.cause.reason}` : '')
+    if (!findings.has(key)) findings.set(key, { ...root, others: [] })
+    if (formatRef(root.object) === formatRef(object)) continue
+    findings.get(key)?.others.push(formatRef(object))
+    unsettled.add(formatRef(object))
+  }
+  return {
+    findings,
+    /** Whether an object without a finding of its own cannot be called healthy yet. */
+    isUnsettled: (object: string): boolean => storeOutage !== undefined || unsettled.has(object),
+    isStoreDown: storeOutage !== undefined,
+    isControlPlaneWorking: !storeOutage && withReason('NoLeader', 'StoreFull').length === 0,
+  }
+}
+
+/** Whether the second problem follows from the first, although the diagnosis lists it with a cause of its own. */
+function explains({ object: { kind, name }, cause: root }: Problem, { cause }: Problem, creationTime: () => string) {
+  if (root.reason === 'UpdateHalted')
+    return /^Update(?:Failed|FellBack)$/.test(cause.reason) && ` ${root.message}`.includes(` ${cause.object.name}: `)
+  if (kind === CONTROL_PLANE) return root.reason === 'NoLeader' && cause.reason === 'NotScheduled'
+  // The name of an etcd member is its host's name with a random suffix.
+  if (cause.reason === 'MemberUnreachable' && OUTAGES.includes(root.reason))
+    return cause.message.split(/,? /).some((word) => word.replace(/-[0-9a-f]{6}$/, '') === name)
+  if (cause.reason !== 'Unschedulable') return START_FAILURES.includes(cause.reason) && cause.machine === name
+  // A displaced workload existed before the machine failed, and became unschedulable soon afterward.
+  const failedMs = Date.parse(root.since ?? '')
+  const delayMs = Date.parse(cause.since ?? '') - failedMs
+  return delayMs >= 0 && delayMs <= DISPLACEMENT_MS && Date.parse(creationTime()) <= failedMs
+}

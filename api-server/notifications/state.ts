@@ -1,0 +1,54 @@
+/** Stores what a receiver has been sent. It is a Secret, because machines may read receivers and messages quote logs. */
+import { gunzipSync, gzipSync } from 'node:zlib'
+import { Secret } from '../../crds/index.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { NotificationReceiver, RECEIVER_SECRET_TYPE } from '../../crds/notification/receiver.ts'
+import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { Message } from './message.ts'
+import type { Incident } from './plan.ts'
+import { put, read } from './storage.ts'
+
+export interface State {
+  incidents: Readonly<Record<string, Incident>>
+  updates: Readonly<Record<string, string>>
+  readonly queue: Message[]
+  /** Empty after a success, and absent before the first request. */
+  deliveryError?: string | undefined
+  heartbeatError?: string | undefined
+  completedTest?: string | undefined
+}
+
+const locate = (uid = '') => ({ kind: Secret, namespace: 'kube-system', name: `flotilla-notifications-${uid}` })
+
+/** A missing or damaged state counts as empty. */
+export function loadState(registry: Registry, { metadata }: NotificationReceiver): State {
+  try {
+    const stored = Buffer.from(read<Secret>(registry, locate(metadata.uid))?.data?.state ?? '', 'base64')
+    return JSON.parse(gunzipSync(stored).toString())
+  } catch {
+    return { incidents: {}, updates: {}, queue: [] }
+  }
+}
+
+/** Also publishes the receiver's status. */
+export async function saveState(registry: Registry, receiver: NotificationReceiver, state: State): Promise<void> {
+  const { apiVersion, kind } = receiver
+  const { name, uid } = receiver.metadata
+  const fields = { type: RECEIVER_SECRET_TYPE, data: { state: gzipSync(JSON.stringify(state)).toString('base64') } }
+  await put(registry, locate(uid), { ownerReferences: [{ apiVersion, kind, name, uid }] }, fields)
+  const withStatus = (current: ApiObject): ApiObject => {
+    const { status } = current as NotificationReceiver
+    const conditions = setCondition(status?.conditions, { type: 'Ready', ...readinessOf(state) }, new Date())
+    const { queue, completedTest = '' } = state
+    return { ...current, status: { ...status, queued: queue.length, completedTest, conditions } }
+  }
+  await registry.update({ kind: NotificationReceiver, namespace: undefined, name }, withStatus, 'status')
+}
+
+function readinessOf({ deliveryError: error, heartbeatError }: State): Omit<NewCondition, 'type'> {
+  if (error) return { status: 'False', reason: 'DeliveryFailed', message: `cannot deliver a message: ${error}` }
+  if (heartbeatError)
+    return { status: 'False', reason: 'HeartbeatFailed', message: `cannot call the heartbeat URL: ${heartbeatError}` }
+  return { status: error === '' ? 'True' : 'Unknown', reason: error === '' ? 'Delivered' : 'Untested', message: '' }
+}

@@ -1,0 +1,50 @@
+import * as z from 'zod'
+import { FLOTILLA } from '../group.ts'
+import { durationOr } from '../kind/duration.ts'
+import { defineKind, type ObjectOf } from '../kind/kind.ts'
+import { Conditions } from '../kind/metadata.ts'
+import { dnsLabel } from '../kubernetes/shared/names.ts'
+
+/** Secrets of this type have no history and cause no Events. */
+export const RECEIVER_SECRET_TYPE = 'flotilla.dev/notification-receiver'
+/** The Secret with the keys `url` and, optionally, `heartbeatUrl`. */
+export const urlSecretOf = (receiver: string) => ({ namespace: 'kube-system', name: `flotilla-receiver-${receiver}` })
+
+const Format = z.enum(['json', 'slack', 'ntfy', 'alertmanager'])
+const Spec = z.strictObject({
+  format: Format.default('json').describe('Format of the requests. Discord and Mattermost accept slack.'),
+  after: z.string().default('1m').describe('How long a problem must last before it is sent, such as 90s or 5m.'),
+  includeLogs: z.boolean().default(false).describe('If true, messages include the last log lines of the cause.'),
+})
+const Status = z.strictObject({
+  queued: z.int().optional().describe('Number of messages that are waiting for delivery.'),
+  requestedTest: z.string().optional().describe('A client sets this to a new value to request a test message.'),
+  completedTest: z.string().optional().describe('The last value of requestedTest whose result is in the conditions.'),
+  conditions: Conditions.optional().describe('Ready is False if the last message or heartbeat was not delivered.'),
+})
+
+export const NotificationReceiver = defineKind({
+  ...FLOTILLA,
+  kind: 'NotificationReceiver',
+  plural: 'notificationreceivers',
+  scope: 'Cluster',
+  status: true,
+  description: 'A webhook for problems and OS updates. Its URLs are in the Secret kube-system/flotilla-receiver-NAME.',
+  fields: { spec: Spec, status: Status.optional() },
+  columns: [
+    { name: 'Format', type: 'string', jsonPath: '.spec.format', description: 'Format of the requests.' },
+    { name: 'After', type: 'string', jsonPath: '.spec.after', description: 'How long a problem must last.' },
+    { name: 'Logs', type: 'boolean', jsonPath: '.spec.includeLogs', description: 'Whether log lines are sent.' },
+    { name: 'Status', type: 'string', jsonPath: '.status.conditions[0].reason', description: 'The last result.' },
+    { name: 'Queued', type: 'integer', jsonPath: '.status.queued', description: 'Number of waiting messages.' },
+    { name: 'Age', type: 'date', jsonPath: '.metadata.creationTimestamp', description: 'Time since creation.' },
+  ],
+  checkName: dnsLabel,
+  check: ({ spec }) => {
+    const isValid = durationOr((spec as z.output<typeof Spec>).after, -1) >= 0
+    return isValid ? [] : [{ path: ['spec', 'after'], message: 'must be a duration such as 90s, 5m or 1h30m' }]
+  },
+})
+export type NotificationReceiver = ObjectOf<typeof NotificationReceiver>
+
+export const isWebhookUrl = (text: string): boolean => /^https?:\/\/\S+$/i.test(text) && URL.canParse(text)

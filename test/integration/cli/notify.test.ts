@@ -1,0 +1,88 @@
+// deadline: 180 s
+/** `flotilla notify` and the server's notifier, without controllers. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import pino from 'pino'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
+import { type Receiver, startReceiver, TOKEN } from '../../support/receiver.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+import { ingress, listOf } from '../../support/workload-objects.ts'
+import { runCommand } from './run.ts'
+
+const test = suite('notify')
+const INGRESS = 'ingress/default/shop'
+let server: ApiServer | undefined
+let receiver: Receiver
+let dataDir: string
+let logged: string
+
+const target = () => ({ kubeconfig: join(dataDir, 'kubeconfig') })
+const flotilla = (args: string, stdin = '') => runCommand(args.split(' '), { ...target(), stdin })
+const eventually = <T>(what: string, check: () => T) => until(check, { what, timeoutMs: 60_000 })
+
+async function restart(): Promise<void> {
+  await server?.close()
+  server = undefined
+  const log = pino({ level: 'debug' }, { write: (line) => (logged += line) })
+  server = await startApiServer({ dataDir, listen: '127.0.0.1:0', log })
+}
+
+test.before.each(async () => {
+  ;[dataDir, logged, receiver] = [tempDir(), '', await startReceiver()]
+  await restart()
+})
+test.after.each(async () => {
+  await server?.close()
+  server = undefined
+  await receiver.close()
+})
+
+test('a backlog survives a restart and is delivered once, and the URL appears nowhere', async () => {
+  receiver.respond = (response) => response.writeHead(500).end(receiver.url)
+  await receiver.addTo(target(), 'hook', '--after', '0s')
+  for (const ingressClassName of ['one', 'two'])
+    await flotilla('apply -f -', listOf([ingress('shop', 'shop', { ingressClassName })]))
+  const isFailing = async () => /notificationreceiver\/hook: .* 500 /.test((await flotilla('status')).stdout)
+  await eventually('the receiver to be a problem', isFailing)
+  await eventually('the other problems to be queued', async () => {
+    const others = [...(await flotilla('status')).stdout.matchAll(/^(?:ingress|controlplane)\/\S+/gm)].map(String)
+    const queued = /DeliveryFailed +(\d+) /.exec((await flotilla('notify list')).stdout)?.[1]
+    return others.includes(`${INGRESS}:`) && Number(queued) >= others.length
+  })
+  const outputs = ['get notificationreceivers,events -A -o yaml', 'history notificationreceiver/hook', 'status -o json']
+  for (const command of outputs) assert.not.match((await flotilla(command)).stdout || TOKEN, TOKEN, command)
+  await flotilla('delete ingress shop')
+  await restart()
+  receiver.respond = (response) => response.end()
+  await eventually('the resolution', () => receiver.about(INGRESS).includes('resolved'))
+  assert.equal([receiver.about(INGRESS), receiver.about('controlplane/leader')], [['problem', 'resolved'], ['problem']])
+  const { text = '' } = receiver.messages().find(({ object }) => object === INGRESS) ?? {}
+  assert.match(text, /\ncause: .*\nlast change: ingress\/default\/shop \w+ by admin .*\nto undo it: flotilla /)
+  assert.not.match(logged + readFileSync(join(dataDir, 'audit.log'), 'utf8'), TOKEN)
+})
+
+test('a test message reports a redirect or a success, and bad input changes nothing', async () => {
+  for (const args of [
+    `a --url ftp://a/${TOKEN}`,
+    'a',
+    `${receiver.url} --url ${receiver.url}`,
+    `a --url ${receiver.url} --after soon`,
+  ]) {
+    const { code, stderr } = await flotilla(`notify add ${args}`)
+    assert.equal([code, stderr.includes(TOKEN)], [1, false], stderr)
+  }
+  assert.is((await flotilla('notify list -o name')).stdout, '')
+  await receiver.addTo(target(), 'hook', '--after', '1h')
+  receiver.respond = (response) => response.writeHead(307, { location: '/elsewhere' }).end()
+  assert.match((await flotilla('notify test hook')).stderr, /307 .* redirects are not followed/)
+  receiver.respond = (response) => response.end()
+  assert.is((await flotilla('notify test hook')).code, 0)
+  assert.equal([receiver.requests.length, receiver.about('notificationreceiver/hook')], [2, ['test']])
+  assert.is((await flotilla('notify remove hook')).code, 0)
+  assert.match((await flotilla('get secret flotilla-receiver-hook -n kube-system')).stderr, 'not found')
+})
+
+test.run()
