@@ -92,7 +92,8 @@ function createMemberCheck(plane: DiagnosisOptions['controlPlane']): () => Promi
     if (last === undefined || performance.now() - last.atMs > MEMBERS_CACHE_MS) {
       const failures = withDeadline(undefined, scaledTimeout(STORE_TIMEOUT_MS), () => plane.members()).then(
         (report) => findMemberFailures(report as EtcdReport),
-        (error: Error) => [{ reason: 'StoreUnavailable', message: `cannot list the etcd members: ${error.message}` }],
+        // The store itself has just answered, so a member is hanging.
+        (error: Error) => [{ reason: 'MemberUnreachable', message: `cannot list the etcd members: ${error.message}` }],
       )
       last = { atMs: performance.now(), failures }
     }
