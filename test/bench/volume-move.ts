@@ -20,7 +20,7 @@ const SLOW = { timeoutMs: 300_000 }
 function script(fileMiB: number): string {
   const blocks = fileMiB * 4
   return `export PATH=/usr/bin; cd /data; trap exit TERM
-for file in $(seq ${FILES}); do [ -e $file ] || head -c ${fileMiB}M /dev/urandom >$file; done
+for file in $(seq ${FILES}); do [ -e $file ] || { head -c ${fileMiB}M /dev/urandom >$file; sync $file; }; done
 while :; do for file in $(seq ${FILES}); do
   date +%s%3N >>times
   for block in $(seq 0 100 ${blocks - 1}); do
@@ -49,7 +49,8 @@ export const volumeMove: Benchmark = {
     const fileMiB = quick ? 4 : 128
     await using fleet = await startFlotilla(['up', '--machines', '2'])
     const KUBECONFIG = join(fleet.dataDir, 'kubeconfig')
-    const admin = connect({ kubeconfigPath: KUBECONFIG })
+    // The server's store shares its disk with the volume.
+    const admin = connect({ kubeconfigPath: KUBECONFIG, timeoutMs: 60_000 })
     await using _ = { [Symbol.asyncDispose]: () => admin.close() }
     const { inside } = labFaults({ dataDir: fleet.dataDir, process: undefined as never })
     const workloads = claimWorkloads(admin)
