@@ -74,18 +74,20 @@ export function readSubnets(subnets: readonly Readonly<Subnet>[]): SubnetAnalysi
   const network = read && 'range' in read ? read : undefined
   if (root && read && !('range' in read)) faults.set(root.metadata.name, read)
   const parts = byAge.filter(({ spec }) => spec.parent !== undefined)
-  const validLeases = parts.flatMap((subnet): Lease[] => {
-    const lease = readLease(subnet, network)
-    if (!('reason' in lease)) return [lease]
-    faults.set(subnet.metadata.name, lease)
-    return []
-  })
+  const validLeases: Lease[] = []
+  const taken: Ipv4Range[] = []
+  for (const subnet of parts) {
+    const range = parseRange(subnet.spec.cidr)
+    if (range && isPart(range, network)) taken.push(range)
+    const lease = readLease(subnet, range, network)
+    if ('reason' in lease) faults.set(subnet.metadata.name, lease)
+    else validLeases.push(lease)
+  }
   for (const [{ subnet }, older] of overlaps(validLeases)) {
     const message = `${subnet.spec.cidr} overlaps ${older.subnet.spec.cidr} of ${older.subnet.metadata.name}, which is older`
     faults.set(subnet.metadata.name, { reason: 'Overlaps', message })
   }
   const leases = validLeases.filter(({ subnet }) => !faults.has(subnet.metadata.name))
-  const taken = parts.flatMap(({ spec }) => parseRange(spec.cidr) ?? []).filter((range) => isPart(range, network))
   return { root, network, leases, taken, faults }
 }
 
@@ -131,9 +133,8 @@ function readBounds({ min, max }: Subnet['spec'], range: Ipv4Range, leaseLength:
   return bounds.min <= bounds.max ? bounds : invalid('spec.min is higher than spec.max')
 }
 
-function readLease(subnet: Readonly<Subnet>, network: Network | undefined): Lease | SubnetProblem {
+function readLease(subnet: Readonly<Subnet>, range: Ipv4Range | undefined, network?: Network): Lease | SubnetProblem {
   const { cidr } = subnet.spec
-  const range = parseRange(cidr)
   if (range === undefined) return notARange(cidr)
   if (range.length > MAX_LEASE_LENGTH) return invalid(`${cidr} is too small: the minimum size is /${MAX_LEASE_LENGTH}`)
   if (!isPart(range, network))

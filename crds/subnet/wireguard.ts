@@ -4,7 +4,7 @@
  */
 import { BlockList, isIPv6 } from 'node:net'
 import { checkSpecialAddress } from './endpoint-address.ts'
-import { contains, parseAddress } from './ipv4-range.ts'
+import { addressText, contains, parseAddress } from './ipv4-range.ts'
 import type { Subnet } from './subnet.ts'
 import type { Lease, Network, SubnetProblem } from './subnet-network.ts'
 
@@ -18,6 +18,8 @@ export const ROTATE_KEY_ANNOTATION = 'flotilla.dev/rotate-key'
 export interface WireguardPeer extends Lease {
   /** The name of the lease. */
   readonly name: string
+  /** That of its device: the first of its range. */
+  readonly address: string
   readonly publicKey: string
   readonly endpoints: readonly string[]
   /** The leases with which it has no session; undefined until it has reported. */
@@ -72,7 +74,7 @@ export function readWireguard(network: Network, leases: readonly Lease[]): Wireg
 }
 
 function readPeer(lease: Lease, network: Network): WireguardPeer | SubnetProblem {
-  const { metadata, spec } = lease.subnet
+  const { spec } = lease.subnet
   if (spec.wireguard === undefined) {
     const cause = hasCurrentAgent(lease.subnet) ? 'has not published a key yet' : 'does not support WireGuard'
     return { reason: 'NoPublicKey', message: `the agent of ${holderOf(lease.subnet)} ${cause}` }
@@ -85,7 +87,9 @@ function readPeer(lease: Lease, network: Network): WireguardPeer | SubnetProblem
     const message = `${JSON.stringify(invalid)} is not an IP address outside the pod network and a port, such as 192.0.2.1:51820`
     return { reason: 'InvalidEndpoint', message }
   }
-  return { ...lease, ...sessionsOf(lease.subnet), name: metadata.name, publicKey, endpoints }
+  const { subnet, range } = lease
+  const { name, disconnected } = sessionsOf(subnet)
+  return { subnet, range, name, address: addressText(range.first), publicKey, endpoints, disconnected }
 }
 
 export type Sessions = Pick<WireguardPeer, 'name' | 'disconnected'>

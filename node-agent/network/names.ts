@@ -22,7 +22,11 @@ export const PROBE_PORT = 4_240
 export function reservedAddresses(cidr: string): { readonly gateway: string; readonly probe: string } {
   const range = parseRange(cidr)
   if (range === undefined) throw new Error(`${cidr} is not an address range`)
-  return { gateway: gatewayOf(range), probe: addressText(range.first + sizeOf(range) - 2) }
+  return { gateway: gatewayOf(range), probe: probeAddressOf(range) }
+}
+
+export function probeAddressOf(range: Ipv4Range): string {
+  return addressText(range.first + sizeOf(range) - 2)
 }
 
 /** flannel's name for the VXLAN device. */

@@ -33,7 +33,7 @@ import {
   type Uplink,
   vtepMac,
 } from './mesh.ts'
-import { DOCKER_BRIDGE, isDockerBridge, reservedAddresses, type TunnelHosts } from './names.ts'
+import { DOCKER_BRIDGE, isDockerBridge, probeAddressOf, type TunnelHosts } from './names.ts'
 import { findDeviceConflict, plan } from './plan.ts'
 import type { ProbeTarget } from './probe/peers.ts'
 import type { NetworkState } from './probe/verdict.ts'
@@ -312,12 +312,12 @@ function probedPeers(
   const distance = ({ range }: Lease) => (range.first - own.range.first) >>> 0
   const peers = routed
     .toSorted((one, other) => distance(one) - distance(other))
-    .flatMap(({ subnet }) => {
-      const { machineName: name, cidr } = subnet.spec
-      return name
-        ? [{ name, address: reservedAddresses(cidr).probe, answersLargePackets: hasCurrentAgent(subnet) }]
-        : []
-    })
+    .map(({ subnet, range }) => ({
+      name: subnet.spec.machineName ?? '',
+      address: probeAddressOf(range),
+      answersLargePackets: hasCurrentAgent(subnet),
+    }))
+    .filter(({ name }) => name !== '')
   const isTunneled = ranges?.wireguard || [...routes.values()].some(({ onlink }) => onlink)
   const forwarded = `forwarded traffic of ${rangeText(network.range)}`
   return { peers, transport: isTunneled ? `UDP port ${tunnelOf(network).port} and ${forwarded}` : forwarded }

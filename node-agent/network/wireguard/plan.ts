@@ -1,5 +1,4 @@
 /** Plans the arguments of `wg set`. Only peers that differ are named, because `wg syncconf` drops packets. Pure. */
-import { addressText, rangeText } from '../../../crds/subnet/ipv4-range.ts'
 import { findRelay, isDirect, type Sessions, type WireguardPeer, ZERO_KEY } from '../../../crds/subnet/wireguard.ts'
 import type { Key } from './key.ts'
 
@@ -51,20 +50,14 @@ export function buildPeers(
     const nextHop = isDirect(own, peer)
       ? peer
       : (findRelay(own, peer, others) ?? findLastHop(own, peer, others, previous))
-    allowed.get(nextHop ?? peer)?.push(rangeText(peer.range))
+    allowed.get(nextHop ?? peer)?.push(peer.subnet.spec.cidr)
   }
-  return new Map(
-    [...allowed].map(([{ name, publicKey, range, endpoints }, allowedIPs]) => [
-      publicKey,
-      {
-        name,
-        address: addressText(range.first),
-        endpoints: endpoints.filter(isUsable),
-        allowedIPs,
-        isDisconnected: own.disconnected?.has(name) ?? false,
-      },
-    ]),
-  )
+  const peers = new Map<string, PeerConfig>()
+  allowed.forEach((allowedIPs, { name, publicKey, address, endpoints }) => {
+    const isDisconnected = own.disconnected?.has(name) ?? false
+    peers.set(publicKey, { name, address, endpoints: endpoints.filter(isUsable), allowedIPs, isDisconnected })
+  })
+  return peers
 }
 
 /**
@@ -77,8 +70,8 @@ function findLastHop(
   others: readonly WireguardPeer[],
   previous: DeviceConfig['peers'] | undefined,
 ): WireguardPeer | undefined {
-  const range = rangeText(peer.range)
-  if (previous) return others.find(({ publicKey }) => previous.get(publicKey)?.allowedIPs.includes(range))
+  const { cidr } = peer.subnet.spec
+  if (previous) return others.find(({ publicKey }) => previous.get(publicKey)?.allowedIPs.includes(cidr))
   if (!own.disconnected?.has(peer.name)) return peer
   return others.find((relay) => !own.disconnected?.has(relay.name) && isDirect(relay, peer))
 }
