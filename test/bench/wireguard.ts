@@ -29,10 +29,14 @@ export const wireguard: Benchmark = {
   },
 }
 
-/** In the machine's PID namespace, so that wireguard-go exits with it. */
+/**
+ * wireguard-go runs in the machine's PID namespace, to exit with it, and in its own session, because `runProcess` kills
+ * the process group. If it exits early, the unreachable route fails the run at once.
+ */
 async function tunnelByHand(pid: number, number: number, _local: string, remote: string): Promise<void> {
   const { port, range } = BY_HAND
-  const script = `ip link add hand type wireguard || wireguard-go hand
+  const script = `ip route add unreachable ${range}.0/24 metric 1000
+    ip link add hand type wireguard || setsid --wait wireguard-go hand
     echo ${privateKeyOf(number)} >/run/hand.key
     wg set hand private-key /run/hand.key listen-port ${port} peer $(echo ${privateKeyOf(3 - number)} | wg pubkey) endpoint ${remote}:${port} allowed-ips ${range}.0/24
     ip address add ${range}.${number}/24 dev hand; ip link set hand up`
