@@ -90,7 +90,8 @@ export async function attach(sandbox: Sandbox, cidr: string, mtu: number): Promi
 
 /** Changes the MTU of a connected sandbox. A bridge drops frames that exceed the MTU of a port, and sends no ICMP error. */
 export async function setMtu(sandbox: Sandbox, mtu: number): Promise<void> {
-  const read = (name: string) => Number(readTextOrEmpty(`/proc/${sandbox.pid}/root/sys/class/net/eth0/${name}`))
+  const root = `/proc/${sandbox.pid}/root`
+  const read = (name: string) => Number(readTextOrEmpty(`${root}/sys/class/net/eth0/${name}`))
   if ([0, mtu].includes(read('mtu'))) return
   const [subnet, host] = [await bridgeSubnet(), parseEnclosingRange(`${sandbox.address}/32`)]
   // By index, because Docker named the links of an older agent's pods.
