@@ -186,6 +186,7 @@ test('an unschedulable unit is fixed with the label that the overview suggests',
 test("a machine's page shows its resource usage and its workloads", async () => {
   await open(`/machines/${await machineOf('broken.service')}`)
   await see('broken.service', page.getByRole('region', { name: 'Workloads' }))
+  await see(/broken\.service from m\d to m\d/, page.getByRole('region', { name: 'If this machine fails' }))
   await page
     .getByRole('img', { name: /^Memory/ })
     .locator('canvas')
