@@ -80,9 +80,12 @@ export function describeUpdate({ metadata, status: { phase, haltedReason, condit
 
 /** The most important lines come first, because some formats cut the end. */
 export function textOf(message: Message): string {
-  const { type, object, summary, cause, change, undo, since, time, affected, log = [] } = message
+  const { type, object, summary, reason, cause, change, undo, since, time, affected, log = [] } = message
   const times = type === 'problem' ? { since, details: `flotilla why ${object}` } : { since, at: time }
   const facts = Object.entries({ cause, 'last change': change, 'to undo it': undo, ...times, 'also affects': affected })
   const lines = facts.flatMap(([label, text]) => (text ? `${label}: ${text}` : []))
-  return [`${type.toUpperCase()}: ${object} ${summary}`, ...lines, ...log.map((line) => `| ${line}`)].join('\n')
+  const suffix = type === 'problem' && !summary.includes(reason) ? ` (${reason})` : ''
+  return [`${type.toUpperCase()}: ${object} ${summary}${suffix}`, ...lines, ...log.map((line) => `| ${line}`)].join(
+    '\n',
+  )
 }

@@ -64,6 +64,10 @@ test('a resolution ends the alert of its problem', () => {
   assert.equal([resolved.labels, resolved.startsAt, resolved.endsAt], [firing.labels, firing.startsAt, resolution.time])
 })
 
+test('the first line names the reason, because the summary alone can sound healthy', () => {
+  assert.match(encode('ntfy', messageWith('runs on m2')).body, /^PROBLEM: unit\/web@1\.service runs on m2 \(Failed\)\n/)
+})
+
 test('a machine that is ready but impaired is summarized by its problem', () => {
   const machine = { kind: 'Machine', name: 'm1' }
   const cause = { object: machine, reason: 'DockerNotReady', message: '' }
