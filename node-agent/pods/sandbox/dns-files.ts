@@ -1,6 +1,7 @@
-/** Writes /etc/resolv.conf and /etc/hosts of pods. All containers of a pod share the two files. */
+/** Writes /etc/resolv.conf, /etc/hosts and /etc/hostname of pods. All containers of a pod share these files. */
 import { closeSync, fchmodSync, mkdirSync, openSync, writeFileSync } from 'node:fs'
 import { open } from 'node:fs/promises'
+import { hostname } from 'node:os'
 import { join, posix } from 'node:path'
 import type { ContainerInspectInfo, MountSettings } from 'dockerode'
 import type { Logger } from 'pino'
@@ -13,7 +14,7 @@ import { DEFAULT_DOCKER_NETWORK } from '../container-options.ts'
 import { type EngineContainer, LABEL } from '../engine.ts'
 import type { PodContainer } from '../plan.ts'
 import { podDirectory } from '../volumes/pod-directories.ts'
-import { type DnsWarning, hostNetworkHostsFile, podHostsFile, podResolvConf } from './dns-config.ts'
+import { type DnsWarning, hostNetworkHostsFile, kernelHostname, podHostsFile, podResolvConf } from './dns-config.ts'
 import type { DockerQueries } from './docker-queries.ts'
 
 interface DnsFilesOptions {
@@ -27,7 +28,7 @@ interface DnsFilesOptions {
 export interface DnsFiles {
   /** Creates the files if necessary, and returns the mounts of those that the container does not mount itself. */
   mounts(pod: Readonly<Pod>, container: PodContainer): MountSettings[]
-  /** Writes both files once per sandbox, so edits by the pod's containers last. The sandbox must be running. */
+  /** Writes the files once per sandbox, so edits by the pod's containers last. The sandbox must be running. */
   write(pod: Readonly<Pod>, sandbox: EngineContainer): Promise<void>
   /** In the background, moves running pods that an older agent started off Docker's resolver. */
   migrate(pods: readonly Readonly<Pod>[]): void
@@ -37,7 +38,8 @@ const DOCKER_RESOLVER = '127.0.0.11'
 const RESOLVED_UPSTREAMS = '/run/systemd/resolve/resolv.conf'
 /** A container can grow its resolv.conf without limit. */
 const MAX_READ_BYTES = 8_192
-const FILES = ['hosts', 'resolv.conf']
+/** Docker 28 provides none of them for a sandbox whose networking is disabled. */
+const FILES = ['hostname', 'hosts', 'resolv.conf']
 
 export function createDnsFiles(options: DnsFilesOptions): DnsFiles {
   const directoryOf = (pod: Readonly<Pod>) => join(podDirectory(options.dataDir, uidOf(pod)), 'etc')
@@ -64,6 +66,7 @@ export function createDnsFiles(options: DnsFilesOptions): DnsFiles {
       mkdirSync(directoryOf(pod), { recursive: true })
       writeFileSync(file('resolv.conf'), resolvConfOf(pod, inspected, options))
       writeFileSync(file('hosts'), hostsOf(pod, sandbox))
+      writeFileSync(file('hostname'), `${pod.spec.hostNetwork ? hostname() : kernelHostname(pod)}\n`)
       writeFileSync(file('sandbox'), sandbox.id)
     },
     migrate: createMigration(options),

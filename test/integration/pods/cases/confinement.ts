@@ -124,8 +124,8 @@ export const SURROUNDINGS: Readonly<Record<string, Case>> = {
   },
   'hostname and subdomain': {
     pod: { hostname: 'web', subdomain: 'sites' },
-    script: 'hostname; hostname -f',
-    says: 'web\nweb.sites.default.svc.cluster.local\n',
+    script: 'hostname; cat /etc/hostname; hostname -f',
+    says: 'web\nweb\nweb.sites.default.svc.cluster.local\n',
   },
   'the FQDN as host name': {
     pod: { hostname: 'web', subdomain: 'sites', setHostnameAsFQDN: true },
