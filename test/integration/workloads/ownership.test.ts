@@ -4,41 +4,47 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
-import { createGarbageCollector } from '../../../controllers/garbage-collector/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { Deployment, Job, PersistentVolumeClaim, Pod, ReplicaSet, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { withPodDefaults } from '../../../crds/kubernetes/pod/pod-defaults.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
-import { type Harness, LABELS, SUBJECTS, type Subject, startHarness, template } from '../../suites/workloads/harness.ts'
+import {
+  type Collector,
+  type Harness,
+  LABELS,
+  SUBJECTS,
+  type Subject,
+  startCollector,
+  startHarness,
+  template,
+} from '../../suites/workloads/harness.ts'
 import { type Define, ownershipSuite } from '../../suites/workloads/ownership.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('workload controllers')
-const stop = new AbortController()
 let server: ApiServer
 let admin: ApiClient
-let collecting: Promise<void>
+let collector: Collector
 
 test.before(async () => {
   const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
   server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
   admin = connect({ kubeconfigPath: server.kubeconfigPath })
   await registerSimulatedMachine(admin, 'm1', {})
-  collecting = createGarbageCollector({ client: admin, events: { record: () => undefined }, log }).start(stop.signal)
+  collector = await startCollector(admin)
 })
 test.after(async () => {
-  stop.abort()
-  await collecting
+  await collector?.stop()
   await admin?.close()
   await server?.close()
 })
 
 const define: Define = (subject, title, run) =>
   test(`${subject.kind.kind} ${title}`, async () => {
-    const harness = await startHarness(admin, subject)
+    const harness = await startHarness(admin, subject, collector)
     try {
       await run(harness)
     } finally {

@@ -1,5 +1,7 @@
 /** Runs one workload controller against a real API server, in a namespace of its own and with watches that a test can delay. */
 import pino from 'pino'
+import * as assert from 'uvu/assert'
+import { createGarbageCollector } from '../../../controllers/garbage-collector/index.ts'
 import { createCronJobs } from '../../../controllers/workloads/cron-job/index.ts'
 import { createDaemonSets } from '../../../controllers/workloads/daemon-set/index.ts'
 import { createDeployments } from '../../../controllers/workloads/deployment/index.ts'
@@ -130,8 +132,49 @@ let namespaces = 0
 
 export type Harness = Awaited<ReturnType<typeof startHarness>>
 
+type Caches = Map<Kind, Informer<ApiObject>>
+
+/** Starts the garbage collector. It observes dependents through `caches`, so that a test can wait for it. */
+export async function startCollector(admin: ApiClient) {
+  const kinds: Kind[] = [ControllerRevision, Job, PersistentVolumeClaim, Pod, ReplicaSet]
+  const caches: Caches = new Map(kinds.map((kind) => [kind, createInformer({ client: admin, kind, log }) as never]))
+  const informers = new Map([...caches].map(([kind, informer]) => [`${kind.group}/${kind.plural}`, informer]))
+  const collector = createGarbageCollector({ client: admin, informers, events: { record: () => undefined }, log })
+  const stop = new AbortController()
+  const watching = group('informers', [...caches.values()]).start(stop.signal)
+  await Promise.all([...caches.values()].map(({ ready }) => ready))
+  const collecting = collector.start(stop.signal)
+  return {
+    caches,
+    stop: async () => {
+      stop.abort()
+      await Promise.all([watching, collecting])
+    },
+  }
+}
+
+export type Collector = Awaited<ReturnType<typeof startCollector>>
+
+/** Watches of different kinds are not ordered: a controller may otherwise observe a later write before an earlier one. */
+async function untilCurrent(admin: ApiClient, namespace: string, caches: Caches): Promise<void> {
+  const versions = (objects: readonly ApiObject[]) =>
+    objects
+      .filter(({ metadata }) => (metadata.namespace ?? namespace) === namespace)
+      .map(({ metadata }) => `${metadata.name} ${metadata.resourceVersion}`)
+      .sort()
+  for (const [kind, informer] of caches) {
+    const isCurrent = async () => {
+      await informer.ready
+      const { items } = await admin.list(kind, kind.scope === 'Namespaced' ? { namespace } : {})
+      assert.equal(versions(informer.list()), versions(items as ApiObject[]))
+      return true
+    }
+    await until(isCurrent, { what: `the ${kind.kind} cache is current` })
+  }
+}
+
 /** The workload is named `web`. */
-export async function startHarness(admin: ApiClient, subject: Subject) {
+export async function startHarness(admin: ApiClient, subject: Subject, collector: Collector) {
   const namespace = `test-${++namespaces}`
   await admin.create(Namespace, { metadata: { name: namespace } })
   const control = { skewMs: 0, createErrorCode: 0, loseResponses: false, creates: 0, ownerReads: 0 }
@@ -156,20 +199,32 @@ export async function startHarness(admin: ApiClient, subject: Subject) {
         onEvent: (event) => void (delayed.get(kind)?.push(() => options.onEvent(event)) ?? options.onEvent(event)),
       }),
   }
-  const parts: Runnable[] = []
+  const caches: Caches = new Map()
   const observe: Observe = (kind) => {
     const informer = createInformer({ client, kind, log, ...(kind.scope === 'Namespaced' && { namespace }) })
-    parts.push(informer)
+    caches.set(kind, informer as never)
     return informer
   }
   const events = createRecorder({ client: admin, component: 'test', log })
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + control.skewMs }
   const controller = subject.controller({ client, events, log, clock }, observe)
   const stop = new AbortController()
-  const running = group('test', [...parts, events, controller]).start(stop.signal)
+  const running = group('test', [...caches.values(), events, controller]).start(stop.signal)
+  const objects = objectsIn(admin, namespace, subject)
   return {
-    ...objectsIn(admin, namespace, subject),
+    ...objects,
     control,
+    /** Creates the workload once its controller has observed every earlier write. */
+    apply: async (spec = subject.spec()) => {
+      await untilCurrent(admin, namespace, caches)
+      return objects.create(subject.kind, { metadata: { name: 'web' }, spec })
+    },
+    /** Deletes the workload as `kubectl delete --cascade=orphan` does, once the collector has observed its dependents. */
+    orphan: async (): Promise<void> => {
+      await untilCurrent(admin, namespace, collector.caches)
+      await objects.remove(subject.kind, 'web', { propagationPolicy: 'Orphan' })
+      await until(async () => (await objects.list(subject.kind)).length === 0, { what: 'the owner is deleted' })
+    },
     /** Holds back the watch events of a kind until the returned function is called. */
     delayWatch: (kind: Kind) => {
       const queued: (() => void)[] = []
@@ -203,14 +258,8 @@ function objectsIn(admin: ApiClient, namespace: string, subject: Subject) {
     remove,
     controlledBy,
     owner: async <K extends Kind>(kind: K) => admin.get(kind, 'web', { namespace }),
-    apply: (spec = subject.spec()) => create(subject.kind, { metadata: { name: 'web' }, spec }),
     patch: (kind: Kind, name: string, body: object) =>
       admin.patch(kind, name, { namespace, type: 'merge', body, ...('status' in body && { subresource: 'status' }) }),
-    /** Deletes the workload as `kubectl delete --cascade=orphan` does. */
-    orphan: async (): Promise<void> => {
-      await remove(subject.kind, 'web', { propagationPolicy: 'Orphan' })
-      await until(async () => (await list(subject.kind)).length === 0, { what: 'the owner is deleted' })
-    },
     /** Waits until the owner controls exactly one object of this kind, other than `previous`. */
     dependent: (owner: ApiObject, kind: Kind, previous?: ApiObject) =>
       until(
