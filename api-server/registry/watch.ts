@@ -1,5 +1,6 @@
 /** Watches deliver history and then live events, without gaps or repeats. */
 import type { Kind } from '../../crds/kind/kind.ts'
+import type { FollowOptions } from '../store/follow.ts'
 import { CompactedError, type Event, prefixRange } from '../store/store.ts'
 import { ChangeConverter } from './change-converter.ts'
 import { Change, eventLine, type Format } from './changes.ts'
@@ -18,6 +19,8 @@ export interface WatchOptions extends Filter {
   readonly ended?: () => void
   /** Called if an object cannot be converted. No events follow. */
   readonly failed?: (error: unknown) => void
+  /** Stops reading the store's history, which rejects the start with the signal's reason. */
+  readonly signal?: AbortSignal
 }
 
 export interface Subscription {
@@ -51,7 +54,7 @@ export async function watch(
   // The final check and the subscription happen synchronously, so no event is lost or repeated between them.
   let cache = registry.feed.cache(kind)
   while (after !== undefined && cache.since(after) === undefined) {
-    after = await backlog.read(cache, after)
+    after = await backlog.read(cache, after, options.signal)
     cache = registry.feed.cache(kind) // a CRD change replaces the cache
   }
   const reached = registry.feed.revision
@@ -137,14 +140,15 @@ class Backlog {
   }
 
   /** Adds the changes between `after` and the current start of the cache's ring, and returns that version. */
-  async read(cache: KindCache, after: bigint): Promise<bigint> {
+  async read(cache: KindCache, after: bigint, signal = new AbortController().signal): Promise<bigint> {
     const until = cache.oldestVersion
-    for await (const changes of history(this.#registry, cache, after, until))
+    for await (const changes of history(this.#registry, cache, { after, until, signal }))
       for (const line of this.#renderer.linesOf((await this.#converter?.convert(changes)) ?? changes)) {
         this.#bytes += line.length
         if (this.#bytes > MAX_BACKLOG_BYTES) throw tooOld(after, this.#registry.feed.revision)
         this.lines.push(line)
       }
+    signal.throwIfAborted()
     return until
   }
 }
@@ -153,21 +157,13 @@ function tooOld(requested: bigint, current: bigint): ReturnType<typeof expired> 
   return expired(`too old resource version: ${requested} (${current})`)
 }
 
-async function* history(
-  { store, feed }: Registry,
-  cache: KindCache,
-  after: bigint,
-  until: bigint,
-): AsyncGenerator<Change[]> {
+async function* history({ store, feed }: Registry, cache: KindCache, options: FollowOptions): AsyncGenerator<Change[]> {
   const prefix = kindPrefix(cache.kind)
-  const stop = new AbortController()
   try {
-    for await (const batch of store.watch(prefixRange(prefix), { after, until, signal: stop.signal }))
+    for await (const batch of store.watch(prefixRange(prefix), options))
       yield batch.map((event) => changeOf(cache, event, prefix))
   } catch (error) {
-    throw error instanceof CompactedError ? tooOld(after, feed.revision) : error
-  } finally {
-    stop.abort()
+    throw error instanceof CompactedError ? tooOld(options.after, feed.revision) : error
   }
 }
 

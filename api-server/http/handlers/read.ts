@@ -128,16 +128,19 @@ export async function streamWatch(
   await ensureFresh(call)
   const stream = streams.open(await open(), { ...parameters, kind, version })
   const after = parameters.after === 'now' ? version() : parameters.after
+  const closed = new AbortController()
+  streams.whenClosed(stream, () => closed.abort())
   try {
     const ended = () => stream.end()
     const failed = (error: unknown) => stream.end(errorEventLine(error instanceof StatusError ? error : internal()))
-    const options = { ...parameters.filter, after, format, isMetadataOnly, ended, failed }
+    const options = { ...parameters.filter, after, format, isMetadataOnly, ended, failed, signal: closed.signal }
     const subscription = await watchEntries(registry, target.kind, options, (line) => stream.send(line))
     sentVersion = subscription.sentVersion
     streams.whenClosed(stream, subscription.cancel)
     await stream.begin(subscription.initial, subscription.version)
     if (parameters.initialEventsEnd) stream.bookmark({ 'k8s.io/initial-events-end': 'true' })
   } catch (error) {
+    if (error === closed.signal.reason) return
     // Errors are now events. Any code other than 410 permanently stops a client-node informer.
     if (!(error instanceof StatusError)) throw error
     stream.end(errorEventLine(error))

@@ -8,6 +8,7 @@
  * there. Rejections by etcd (no space, too large, no leader) become errors that name the next step.
  */
 import type { Logger } from 'pino'
+import { limiter } from '../../../lib/controller/limiter.ts'
 import { historyPolicy } from '../history-policy.ts'
 import { writeSnapshot } from '../snapshot/file.ts'
 import { type SharedStoreFormat, type Store, UnavailableError } from '../store.ts'
@@ -24,6 +25,7 @@ import { type SharedWatch, startLiveWatch, watchFrom } from './watches.ts'
 
 export const DEFAULT_PREFIX = '/flotilla'
 const DEFAULT_QUOTA_BYTES = 2 * 1024 ** 3
+const MAX_CONNECTING_REPLAYS = 4
 
 export interface EtcdOptions {
   /** `https://10.0.0.1:2379`, …; `http://` for tests and unix-local setups only. */
@@ -121,6 +123,7 @@ function createStore({ endpoints, layout, metadata, hub, live, compaction, stopI
   const span = () => ({ compacted: compaction.compacted, revision: live.revision })
   const reads = new EtcdReads({ endpoints, layout, revisions, span })
   const writes = new Transactions({ endpoints, layout, revisions, firstRevision, live, now })
+  const replays = { endpoints, layout, revisions, hub, live, span, replayQueue: limiter(MAX_CONNECTING_REPLAYS) }
   let closing: Promise<void> | undefined
 
   async function close(): Promise<void> {
@@ -149,7 +152,7 @@ function createStore({ endpoints, layout, metadata, hub, live, compaction, stopI
       checkTransaction(transaction)
       return writes.txn(transaction, options)
     },
-    watch: (range, options) => watchFrom({ endpoints, layout, revisions, hub, live, span }, range, options),
+    watch: (range, options) => watchFrom(replays, range, options),
     compact: (before, options) => compaction.compact(before, options),
     readAll: ({ signal } = {}) => reads.readAll(clusterName, signal),
     snapshot: async (file, options = {}) =>

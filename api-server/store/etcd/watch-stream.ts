@@ -18,6 +18,11 @@ import { readHead } from './meta.ts'
 export interface StreamDeps {
   readonly endpoints: Endpoints
   readonly layout: Layout
+  /**
+   * Set for replays of history, which arrive by the hundred after a server restarts. They queue here to connect, and
+   * one that is slow to start causes no failover, which would restart all the others and the live watch.
+   */
+  readonly replayQueue?: (start: () => Promise<void>) => Promise<void>
 }
 
 /** Changes between the last seen revision and `compacted` are lost. Both are etcd revisions. */
@@ -49,9 +54,11 @@ export async function* watchChangesAfter(
   let { seen, from = seen } = position
   const start = { timeoutMs: endpoints.timeouts.attemptMs }
   while (!signal.aborted) {
+    const onStarted = await waitForTurn(deps)
     const endpoint = endpoints.current
     try {
-      for await (const events of readStream(deps, endpoint, from > 0n ? from : 1n, start, signal)) {
+      signal.throwIfAborted()
+      for await (const events of readStream(deps, endpoint, from > 0n ? from : 1n, { start, onStarted, signal })) {
         const unseen = events.filter(({ kv }) => BigInt(kv.mod_revision) > seen)
         const last = unseen.at(-1)
         if (last === undefined) continue
@@ -61,11 +68,18 @@ export async function* watchChangesAfter(
         yield unseen
       }
     } catch (error) {
+      onStarted()
       if (signal.aborted) return
       if (error instanceof HistoryCompactedError) from = await positionAfterCompaction(deps, seen, error, signal)
       else await failOver(endpoints, endpoint, error, signal)
     }
   }
+}
+
+/** Resolves with the function that lets the next replay in the queue connect. */
+async function waitForTurn({ replayQueue }: StreamDeps): Promise<() => void> {
+  if (replayQueue === undefined) return () => undefined
+  return new Promise((grant) => void replayQueue(() => new Promise((release) => grant(release))))
 }
 
 /** Another user of this etcd may have compacted it while the store was idle. Then no change was missed. */
@@ -103,23 +117,28 @@ async function failOver(endpoints: Endpoints, endpoint: Endpoint, error: unknown
 /** The current endpoint changed, or this one did not start the watch in time. */
 class EndpointChangedError extends Error {}
 
+interface Attempt {
+  readonly start: { timeoutMs: number }
+  readonly onStarted: () => void
+  readonly signal: AbortSignal
+}
+
 /**
  * Every attempt needs a new connection and TLS handshake, which an overloaded host may never finish within a fixed time.
  * `start.timeoutMs` therefore doubles with each timeout, until a watch starts.
  */
 async function* readStream(
-  { endpoints, layout: { all } }: StreamDeps,
+  { endpoints, layout: { all }, replayQueue }: StreamDeps,
   endpoint: Endpoint,
   from: bigint,
-  start: { timeoutMs: number },
-  signal: AbortSignal,
+  { start, onStarted, signal }: Attempt,
 ): AsyncGenerator<readonly EtcdEvent[], void, undefined> {
   const { stream, close } = endpoint.watch()
   const end = (error: Error) => stream.destroy(error)
   const cancel = () => end(new EndpointChangedError())
   const beginTimeout = setTimeout(() => {
     start.timeoutMs = Math.min(2 * start.timeoutMs, endpoints.timeouts.callMs)
-    endpoints.failOver(endpoint, 'timed out starting a watch')
+    if (replayQueue === undefined) endpoints.failOver(endpoint, 'timed out starting a watch')
     cancel()
   }, start.timeoutMs)
   const forget = endpoints.onFailover((left) => left === endpoint && cancel())
@@ -128,6 +147,7 @@ async function* readStream(
     stream.write({ create_request: { ...all, start_revision: String(from), prev_kv: true, fragment: true } })
     yield* joinFragments(stream, (answer) => {
       clearTimeout(beginTimeout)
+      onStarted()
       start.timeoutMs = endpoints.timeouts.attemptMs
       endpoints.check(endpoint, answer)
     })
