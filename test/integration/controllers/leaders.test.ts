@@ -55,7 +55,8 @@ async function bringUp(name: string): Promise<void> {
   const lastTransitionTime = new Date().toISOString()
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: 'ready', lastTransitionTime }
   await admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status: { conditions: [ready] } } })
-  const spec = { holderIdentity: name, leaseDurationSeconds: 8 }
+  // Renewals begin only after both controllers have started, and nothing reports a lost machine as ready again.
+  const spec = { holderIdentity: name, leaseDurationSeconds: 120 }
   await admin.create(Lease, { metadata: { name, namespace: MACHINE_LEASES }, spec })
 }
 

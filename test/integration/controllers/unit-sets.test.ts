@@ -15,6 +15,7 @@ import { registerSimulatedMachine, SIMULATED_LEASE_MS } from '../../support/fake
 import { kubectls } from '../../support/kubectl.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
+import { type Observed, trackWatches } from '../../support/watch-progress.ts'
 
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('sets of units, with kubectl')
@@ -24,11 +25,13 @@ const kubectl = bindKubectl(client, () => server.kubeconfigPath)
 
 let server: ApiServer
 let admin: ApiClient
+let observed: Observed
 const endings: (() => Promise<unknown>)[] = []
 
 test.before(async () => {
   server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
   admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  observed = trackWatches(admin)
   run(createControllers({ client: admin, identity: 'a', log, leaseDurationMs: SIMULATED_LEASE_MS }).start)
   run(playMachines)
   await Promise.all([
@@ -167,7 +170,7 @@ test('a rollout skips the instances of a machine that is not ready, and resumes 
   await registerSimulatedMachine(admin, 'far', { site: 'far' })
   await apply('far@.service', { content: content('a', 'MachineMetadata=site=far'), replicas: 1, failover: 'none' })
   await progressing('far@.service', 'Complete')
-  await setReady('False')
+  await observed(await setReady('False'))
   await apply('far@.service', { content: content('b', 'MachineMetadata=site=far') })
   assert.equal(counts(await progressing('far@.service', 'RollingOut')), [1, 1, 1, 1, 0])
   // Outlasts the requeues that follow a write, so that only the machine's change can resume the rollout.

@@ -99,19 +99,17 @@ const isOn = async (machine: string) =>
     [spec.machineName, status?.machineName].includes(machine),
   )
 
-/** Retries the eviction of every pod like `kubectl drain`, with millisecond delays. Returns the number evicted. */
-async function evictAll(signal: AbortSignal): Promise<number> {
-  let count = 0
+/** Retries the eviction of every pod like `kubectl drain`, with millisecond delays. */
+async function evictAll(signal: AbortSignal, onEvicted: () => void): Promise<void> {
   while (!signal.aborted) {
     await new Promise((resolve) => setTimeout(resolve, 50))
     for (const { metadata } of (await fleet.admin.list(Pod, NAMESPACE)).items) {
       if (metadata.deletionTimestamp) continue
       const body = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name: metadata.name, ...NAMESPACE } }
       const call = { ...NAMESPACE, subresource: 'eviction', body }
-      await fleet.admin.post(Pod, metadata.name, call).then(() => count++, unlessMoved)
+      await fleet.admin.post(Pod, metadata.name, call).then(onEvicted, unlessMoved)
     }
   }
-  return count
 }
 
 async function drain(machine: string): Promise<void> {
@@ -145,10 +143,12 @@ test('concurrent drains and evictions never exceed the budget', async () => {
     0n,
   )
   const evicting = new AbortController()
-  const evicted = evictAll(evicting.signal)
-  for (const machine of ['m1', 'm2', 'm3']) await drain(machine)
+  let evictions = 0
+  const evicted = evictAll(evicting.signal, () => evictions++)
+  // The drains may win the budget every time, so they go on until an eviction has won it too.
+  while (evictions === 0) for (const machine of ['m1', 'm2', 'm3']) await drain(machine)
   evicting.abort()
-  assert.ok((await evicted) > 0, 'pods went meanwhile')
+  await evicted
   await until(async () => (await statusOf())?.currentHealthy === 2 * COUNT, { what: 'all are healthy again' })
   watching.abort()
   assert.is(fewestHealthy(seen, from), 2 * COUNT - 1)

@@ -126,7 +126,8 @@ test('Recreate never runs old and new pods at the same time', async () => {
 
 test('a ReplicationController counts all pods with its labels, regardless of their creator', async () => {
   const spec = { containers: [{ name: 'web', image: 'web:1' }] } as Pod['spec']
-  await fleet.admin.create(Pod, { metadata: { name: 'found', labels: { app: 'rc' } }, spec }, NAMESPACE)
+  const found = await fleet.admin.create(Pod, { metadata: { name: 'found', labels: { app: 'rc' } }, spec }, NAMESPACE)
+  await fleet.observed(found)
   await fleet.admin.create(
     ReplicationController,
     { metadata: { name: 'rc' }, spec: { replicas: 2, template: template('rc', 'web:1') } } as never,

@@ -1,18 +1,19 @@
 /** The setup shared by the workload suites: an in-process control plane with simulated machines and pods. */
 import type { Test } from 'uvu'
+import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { Lease } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { startControlPlane } from '../../support/control-plane.ts'
-import { type Heartbeats, registerSimulatedMachine, renewLeases } from '../../support/fakes/simulated-machine.ts'
+import { registerSimulatedMachine, renewLease } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
+import { type Observed, trackWatches } from '../../support/watch-progress.ts'
 
 export const NAMESPACE = { namespace: 'default' }
 
 interface FleetOptions {
   /** Machine labels by name. */
   readonly machines?: Readonly<Record<string, Readonly<Record<string, string>>>>
-  /** If set, the machines renew leases of this duration. Otherwise one lease outlasts the suite. */
-  readonly leaseMs?: number
-  /** Whether pods start running as soon as they exist. Defaults to true. */
+  /** Whether pods start running: once they are bound or, without machines, once they exist. Defaults to true. */
   readonly runsPods?: boolean
 }
 
@@ -22,27 +23,35 @@ export interface Fleet {
   readonly kubeconfig: string
   /** Requires `runsPods`. */
   readonly played: SimulatedPods
-  /** Requires `leaseMs`. */
-  readonly heartbeats: Heartbeats
+  readonly observed: Observed
+  /** Makes a machine's lease expire. Until then it is long, so that a stall cannot make it expire. Requires `runsPods`. */
+  readonly lose: (machine: string) => Promise<void>
 }
 
 /** Starts the fleet before the suite's first test and stops it after the last. */
-export function useFleet(test: Test, { machines = {}, leaseMs, runsPods = true }: FleetOptions = {}): Fleet {
+export function useFleet(test: Test, { machines = {}, runsPods = true }: FleetOptions = {}): Fleet {
   const fleet = {} as { -readonly [Member in keyof Fleet]: Fleet[Member] }
+  const names = Object.keys(machines)
   let plane: AsyncDisposable | undefined
   test.before(async () => {
     const started = await startControlPlane(async (client) => {
-      for (const [name, labels] of Object.entries(machines))
-        await registerSimulatedMachine(client, name, labels, leaseMs)
-      if (leaseMs !== undefined) fleet.heartbeats = renewLeases(client, leaseMs, ...Object.keys(machines))
+      fleet.observed = trackWatches(client)
+      for (const [name, labels] of Object.entries(machines)) await registerSimulatedMachine(client, name, labels)
     })
     plane = started
     fleet.admin = started.admin
     fleet.kubeconfig = started.server.kubeconfigPath
-    if (runsPods) fleet.played = simulatePods(started.admin)
+    if (runsPods) fleet.played = simulatePods(started.admin, { onlyBound: names.length > 0 })
   })
+  fleet.lose = async (machine) => {
+    fleet.played.silence(machine)
+    // A machine counts as lost only while others renew.
+    for (const name of names) await renewLease(fleet.admin, name)
+    const body = { spec: { leaseDurationSeconds: 1 } }
+    await fleet.admin.patch(Lease, machine, { namespace: MACHINE_LEASES, type: 'merge', body })
+  }
   test.after(async () => {
-    for (const part of [fleet.heartbeats, fleet.played, plane]) await part?.[Symbol.asyncDispose]()
+    for (const part of [fleet.played, plane]) await part?.[Symbol.asyncDispose]()
   })
   return fleet
 }

@@ -8,9 +8,8 @@ import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 
 const test = suite('pods of lost machines')
-const LEASE_MS = 4_000
 
-const fleet = useFleet(test, { machines: { m1: {}, m2: {} }, leaseMs: LEASE_MS })
+const fleet = useFleet(test, { machines: { m1: {}, m2: {} } })
 
 const containers = [{ name: 'web', image: 'web:1' }] as Pod['spec']['containers']
 
@@ -38,8 +37,7 @@ test('pods are replaced elsewhere, and removed when their machine returns', asyn
   await until(async () => (await fleet.admin.get(Pod, 'bare', NAMESPACE)).status?.phase === 'Running', {
     what: 'bare runs',
   })
-  fleet.played.silence('m1')
-  fleet.heartbeats.hear('m2')
+  await fleet.lose('m1')
   await until(async () => (await runningOn('web')) === 'm2 m2', { what: 'both on the other', timeoutMs: 30_000 })
   const left = (await podsOf('web')).filter(({ spec }) => spec.nodeName === 'm1')
   assert.is(left.length, 1, 'its object stays')
@@ -57,7 +55,7 @@ test('pods are replaced elsewhere, and removed when their machine returns', asyn
 })
 
 test('pods are removed when their Machine is deleted', async () => {
-  await registerSimulatedMachine(fleet.admin, 'm3', {}, LEASE_MS)
+  await registerSimulatedMachine(fleet.admin, 'm3', {}, 4_000)
   const spec = { containers, nodeName: 'm3' } as Pod['spec']
   await fleet.admin.create(Pod, { metadata: { name: 'orphan' }, spec }, NAMESPACE)
   await fleet.admin.delete(Machine, 'm3')

@@ -53,8 +53,6 @@ async function fill(place: string, classes: Record<string, string>) {
   }
 }
 
-test.before(() => fleet.played.hold(({ spec }) => !spec.nodeName))
-
 test('only as many pods as needed are evicted, lowest priority first', async () => {
   await fill('lowest', { a1: 'middle', a2: 'low', a3: 'middle' })
   await create('lowest', 'a4', 1, { priorityClassName: 'high' })

@@ -9,9 +9,8 @@ import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 
 const test = suite('stateful sets')
-const LEASE_MS = 4_000
 
-const fleet = useFleet(test, { machines: { m1: {}, m2: {} }, leaseMs: LEASE_MS })
+const fleet = useFleet(test, { machines: { m1: {}, m2: {} } })
 
 async function kubectl(...args: readonly string[]): Promise<string> {
   const newest = (await kubectls()).at(-1)
@@ -72,7 +71,8 @@ test('a rolling update respects the partition, completes when it is lowered, and
   await kubectl('set', 'image', 'sts/db', 'main=two')
   await kubectl('rollout', 'status', 'sts/db', '--timeout=20s')
   assert.is(await running(), 'db-0 one,db-1 one,db-2 two')
-  await kubectl('delete', 'pod', 'db-0')
+  // kubectl may miss the deletion, because the pod is recreated within milliseconds.
+  await kubectl('delete', 'pod', 'db-0', '--wait=false')
   await until(async () => (await running()) === 'db-0 one,db-1 one,db-2 two', { what: 'the first as it was' })
   await kubectl('patch', 'sts/db', '-p', '{"spec":{"updateStrategy":{"rollingUpdate":{"partition":0}}}}')
   await kubectl('rollout', 'status', 'sts/db', '--timeout=20s')
@@ -96,8 +96,7 @@ test('a pod on a lost machine is not replaced before the Machine is deleted, nor
   const before = await find('db-1')
   const lost = before?.spec.nodeName ?? ''
   const other = lost === 'm1' ? 'm2' : 'm1'
-  fleet.played.silence(lost)
-  fleet.heartbeats.hear(other)
+  await fleet.lose(lost)
   const left = await until(
     async () => {
       const pod = await find('db-1')

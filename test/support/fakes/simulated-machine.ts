@@ -23,31 +23,21 @@ export async function registerSimulatedMachine(
   await admin.patch(Machine, name, { type: 'merge', subresource: 'status', body })
 }
 
-export interface Heartbeats extends AsyncDisposable {
-  /** Renews only the leases of these machines from now on. */
-  hear(...machines: readonly string[]): void
+export function renewLease(admin: ApiClient, name: string): Promise<Lease> {
+  const body = { spec: { renewTime: new Date().toISOString().replace('Z', '000Z') } }
+  return admin.patch(Lease, name, { namespace: MACHINE_LEASES, type: 'merge', body })
 }
 
 /** Renews the leases of these machines five times per lease duration. */
-export function renewLeases(admin: ApiClient, leaseMs: number, ...machines: readonly string[]): Heartbeats {
-  let heard = machines
+export function renewLeases(admin: ApiClient, leaseMs: number, ...machines: readonly string[]): AsyncDisposable {
   let isOver = false
-  const renew = (name: string) =>
-    admin.patch(Lease, name, {
-      namespace: MACHINE_LEASES,
-      type: 'merge',
-      body: { spec: { renewTime: new Date().toISOString().replace('Z', '000Z') } },
-    })
   const renewing = (async () => {
     while (!isOver) {
-      await Promise.all(heard.map((name) => renew(name).catch(() => undefined)))
+      await Promise.all(machines.map((name) => renewLease(admin, name).catch(() => undefined)))
       await new Promise((resolve) => setTimeout(resolve, leaseMs / 5))
     }
   })()
   return {
-    hear: (...names) => {
-      heard = names
-    },
     [Symbol.asyncDispose]: async () => {
       isOver = true
       await renewing

@@ -16,7 +16,8 @@ export interface SimulatedPods extends AsyncDisposable {
 const FIRST_ADDRESS = parseAddress('10.244.1.2') ?? 0
 const READY = ['Initialized', 'Ready', 'ContainersReady', 'PodScheduled']
 
-export function simulatePods(admin: ApiClient): SimulatedPods {
+/** With `onlyBound`, a pod stays pending until it is scheduled. */
+export function simulatePods(admin: ApiClient, { onlyBound = false } = {}): SimulatedPods {
   const stop = new AbortController()
   let isHeld = (_: Pod): boolean => false
   let endOf = (_: Pod): 'Succeeded' | 'Failed' | undefined => undefined
@@ -30,6 +31,7 @@ export function simulatePods(admin: ApiClient): SimulatedPods {
     const { name, namespace = '', deletionTimestamp } = pod.metadata
     if (silent.includes(pod.spec.nodeName ?? '')) return
     if (deletionTimestamp) return admin.delete(Pod, name, { namespace, graceSeconds: 0 })
+    if (onlyBound && !pod.spec.nodeName) return
     const end = pod.status?.phase === 'Running' ? endOf(pod) : undefined
     if (end === undefined && (pod.status?.phase !== 'Pending' || isHeld(pod))) return
     const lastTransitionTime = new Date().toISOString()
