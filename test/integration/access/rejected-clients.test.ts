@@ -14,12 +14,11 @@ import { type Answer, type Api, type Ask, type Json, LEASES, MACHINES, MERGE, st
 
 const test = suite('auditing of rejected clients')
 const ACCOUNTS = '/api/v1/namespaces/default/serviceaccounts'
-const limits = { headersMs: 300, requestMs: 600, checkEveryMs: 100 }
 let api: Api
 let holder: KubernetesClaim
 
 test.before(async () => {
-  api = await startApi({ limits })
+  api = await startApi()
   holder = { namespace: 'default', serviceaccount: await made('robot') }
 })
 test.after(async () => api[Symbol.asyncDispose]())
@@ -29,16 +28,16 @@ async function made(name: string): Promise<{ name: string; uid: string }> {
   return { name, uid: body.metadata.uid }
 }
 
-const text = () => readFileSync(join(api.dataDir, 'audit.log'), 'utf8')
-const lines = (): Json[] =>
-  text()
+const text = ({ dataDir } = api) => readFileSync(join(dataDir, 'audit.log'), 'utf8')
+const lines = (of = api): Json[] =>
+  text(of)
     .split('\n')
     .filter(Boolean)
     .map((line) => JSON.parse(line))
 
 /** Waits for the newest matching line. */
-const recorded = (says: (line: Json) => boolean, what: string): Promise<Json> =>
-  until(async () => lines().findLast(says), { what: `a line of ${what}` })
+const recorded = (says: (line: Json) => boolean, what: string, of = api): Promise<Json> =>
+  until(async () => lines(of).findLast(says), { what: `a line of ${what}` })
 
 const sign = (whose = holder, terms = {}) =>
   createAccountTokens(api.server.pki.tokenKeys).sign(whose, {
@@ -140,15 +139,17 @@ test('a machine that accesses objects of another machine is audited', async () =
 test('oversized bodies, timeouts and TLS failures are audited', async () => {
   assert.is((await api.ask('POST', UNITS, { body: Buffer.alloc(4 * 1024 * 1024, ' ') })).code, 413)
   assert.is((await recorded((each) => each.code === 413, 'the large body')).user, 'admin')
-  const slowBody = await api.connect()
+  // A separate server, because a stall would make these timeouts hit ordinary requests too.
+  await using strict = await startApi({ limits: { headersMs: 1_000, requestMs: 1_000, checkEveryMs: 100 } })
+  const slowBody = await strict.connect()
   slowBody.on('error', () => undefined).resume()
   slowBody.write(`POST ${UNITS} HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n{`)
-  const late = await recorded((each) => each.code === 408, 'the slow body')
+  const late = await recorded((each) => each.code === 408, 'the slow body', strict)
   assert.equal([late.user, late.verb, late.why], ['admin', 'create', 'the request did not arrive in time'])
-  const slowHead = await api.connect()
+  const slowHead = await strict.connect()
   slowHead.on('error', () => undefined).resume()
   slowHead.write('GET /version HTTP/1.1\r\nhost:')
-  const unknown = await recorded((each) => each.code === 408 && each.verb === undefined, 'the slow headers')
+  const unknown = await recorded((each) => each.code === 408 && each.verb === undefined, 'the slow headers', strict)
   assert.match(unknown.source, /^127\./)
   const plain = connectTcp(api.port, '127.0.0.1')
   plain.on('error', () => undefined).resume()

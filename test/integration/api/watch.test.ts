@@ -78,7 +78,7 @@ function socketOf(api: Api, query: string, protocols: string[] = []) {
 
 test('a WebSocket watch sends one text frame per event and closes cleanly', async ({ api }) => {
   const unit = await made(api, { ws: 'x' })
-  const watch = socketOf(api, 'watch=true&labelSelector=ws&timeoutSeconds=2')
+  const watch = socketOf(api, 'watch=true&labelSelector=ws')
   await until(() => watch.told.length === 1, { what: 'the first state' })
   const pong = once(watch.socket, 'pong')
   watch.socket.ping('there?')
@@ -86,9 +86,14 @@ test('a WebSocket watch sends one text frame per event and closes cleanly', asyn
   assert.is(String((await within(5_000, pong, 'a pong'))[0]), 'there?')
   await relabel(api, unit, { ws: 'y', more: 'z' })
   await api.ask('DELETE', pathOf(unit))
-  assert.is(await within(10_000, watch.ended, 'its end'), 'closed 1000')
-  const { name } = unit.metadata
-  assert.equal(watch.told, [`ADDED ${name}`, `MODIFIED ${name}`, `DELETED ${name}`])
+  await until(() => watch.told.length >= 3, { what: 'the changes' })
+  // The watch with a timeout starts after the writes, so that they cannot come too late for it.
+  const { name, resourceVersion } = unit.metadata
+  const brief = socketOf(api, `watch=true&labelSelector=ws&resourceVersion=${resourceVersion}&timeoutSeconds=1`)
+  assert.is(await within(10_000, brief.ended, 'its end'), 'closed 1000')
+  watch.socket.close()
+  const changes = [`MODIFIED ${name}`, `DELETED ${name}`]
+  assert.equal([watch.told, brief.told], [[`ADDED ${name}`, ...changes], changes])
 })
 
 test('a WebSocket watch rejects invalid requests and accepts one subprotocol', async ({ api }) => {

@@ -18,6 +18,7 @@ import { createInformer } from '../../../lib/client/informer.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { firstStatus } from '../../support/fakes/simulated-update.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import { releases } from '../../support/lab/rauc-host.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -118,11 +119,8 @@ test('an index that is unsigned, modified, foreign or meant for another channel 
 })
 
 test('the phase of a policy explains an unreachable channel', async () => {
-  const closed = createServer()
-  await new Promise<void>((resolve) => closed.listen(0, '127.0.0.1', resolve))
-  const base = `http://127.0.0.1:${(closed.address() as AddressInfo).port}`
-  await new Promise((resolve) => closed.close(resolve))
-  await follow('down', base)
+  // An ephemeral port could be given to a listener of another test.
+  await follow('down', `http://127.0.0.1:${(await freePorts(1))[0]}`)
   const isExplained = async () => {
     const progressing = findCondition((await client.get(UpdatePolicy, 'down')).status?.conditions, 'Progressing')
     return progressing?.reason === 'NoRelease' && progressing.message?.includes('is unreachable: connect ECONNREFUSED')
