@@ -96,8 +96,9 @@ export async function findData(fleet: SimulatedFleet, from: string): Promise<Fin
     const object = refOf('Pod', each.name)
     return stored.map(({ path }) => ({ effect: 'onlyCopy', object, from, message: `its hostPath ${path}` }))
   })
+  const backups = fleet.list(VolumeBackup)
   const sources = [...volumes, ...states].map((object): Finding => {
-    const time = completedBackups(fleet.list(VolumeBackup), sourceFor(object))[0]?.status?.snapshotTime
+    const time = completedBackups(backups, sourceFor(object))[0]?.status?.snapshotTime
     return { effect: time ? 'backedUp' : 'onlyCopy', object, from, message: time && `last backed up at ${time}` }
   })
   return [...sources, ...hostPaths]

@@ -10,6 +10,7 @@ import { addressesOf } from '../../lib/client/known-servers.ts'
 import { createDisruptionLimiter, findUnavailable, serversOf } from '../../lib/update/reboot-limiter.ts'
 import { assignMachines, isReady } from '../../lib/update/reboot-membership.ts'
 import type { Finding, Impact, SimulationQuery } from '../../lib/workloads/simulation.ts'
+import { hostOfMemberName } from '../managed-etcd/member.ts'
 import { findData, findEffects } from './findings.ts'
 import { Outage } from './outage.ts'
 import type { Stored, StoreView } from './predictor.ts'
@@ -52,7 +53,8 @@ export async function simulate(query: SimulationQuery, store: StoreView, etcd: E
 
 /** Reboots every machine of each policy, as many at a time as its limits allow. */
 function* planUpdate(fleet: SimulatedFleet): Generator<Step> {
-  const policies = fleet.list(UpdatePolicy)[0] ? fleet.list(UpdatePolicy) : [DEFAULT_POLICY]
+  const stored = fleet.list(UpdatePolicy)
+  const policies = stored.length > 0 ? stored : [DEFAULT_POLICY]
   const findServers = () => serversOf([], fleet.list(Machine), new Set(serverAddresses(fleet)))
   for (const policy of policies.filter((each) => strategyOf(each) !== 'off')) {
     const { machines = [] } = assignMachines(policies, fleet.list(Machine)).get(policy.metadata.name) ?? {}
@@ -82,9 +84,8 @@ function createServerCheck(fleet: SimulatedFleet, etcd: readonly EtcdMember[]): 
   const announced = serverAddresses(fleet).map((host) => locate([host]))
   const voters = etcd.filter(({ role }) => role === 'leader' || role === 'member')
   const hostOf = (url: string) => new URL(url).hostname.replace(/^\[|\]$/g, '')
-  // A member's name is its host name with a random suffix.
   const members = voters.flatMap(({ answers, peerUrls, name }) =>
-    answers ? locate(peerUrls.map(hostOf), name.replace(/-[0-9a-f]{6}$/, '')) : [],
+    answers ? locate(peerUrls.map(hostOf), hostOfMemberName(name)) : [],
   )
   const servers = voters[0] ? members : announced.length > 0 ? announced : [locate(own, hostname())]
   return (lost) => {

@@ -1,5 +1,6 @@
 /** Reduces a report to one finding per root cause. Pure. */
 import { CONTROL_PLANE, type FleetReport, formatRef, type ObjectRef, type Problem } from '../../lib/diagnosis/report.ts'
+import { hostOfMemberName } from '../managed-etcd/member.ts'
 
 /** `others` are the top-level objects that fail for the same cause. */
 export type Finding = Problem & { readonly others: string[] }
@@ -54,9 +55,8 @@ function explains({ object: { kind, name }, cause: root }: Problem, { cause }: P
   if (root.reason === 'UpdateHalted')
     return /^Update(?:Failed|FellBack)$/.test(cause.reason) && ` ${root.message}`.includes(` ${cause.object.name}: `)
   if (kind === CONTROL_PLANE) return root.reason === 'NoLeader' && cause.reason === 'NotScheduled'
-  // The name of an etcd member is its host's name with a random suffix.
   if (cause.reason === 'MemberUnreachable' && OUTAGES.includes(root.reason))
-    return cause.message.split(/,? /).some((word) => word.replace(/-[0-9a-f]{6}$/, '') === name)
+    return cause.message.split(/,? /).some((word) => hostOfMemberName(word) === name)
   if (cause.reason !== 'Unschedulable') return START_FAILURES.includes(cause.reason) && cause.machine === name
   // A displaced workload existed before the machine failed, and became unschedulable soon afterward.
   const failedMs = Date.parse(root.since ?? '')

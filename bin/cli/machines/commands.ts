@@ -1,7 +1,9 @@
 /** `flotilla drain`, `cordon`, `uncordon`, `simulate` and `rebalance`. */
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
+
+const jsonOutput = (): Option => new Option('-o, --output <format>', 'output format').choices(['json'])
 
 export function addMachineCommands(program: Command, io: Io = processIo): void {
   addDrain(program, io)
@@ -20,7 +22,7 @@ function addDrain(program: Command, io: Io): void {
     .option('--parallel <count>', 'maximum number of units to move at once (default: 4)')
     .option('--move-volumes', 'first move its persistent volumes to other machines; --timeout does not limit this')
     .option('--dry-run', 'print where the workloads would go; exit with 1 if one would be down or blocked')
-    .option('-o, --output <format>', 'output format: json')
+    .addOption(jsonOutput())
     .action((machine, options) =>
       options.dryRun
         ? runSimulation(io, 'drain', [machine], options)
@@ -67,10 +69,10 @@ function addSimulate(program: Command, io: Io): void {
     .argument('[machine...]', 'machines that are lost together')
     .option('--zone <name>', 'lose all machines of a zone')
     .option('--each', 'lose each machine in turn')
-    .option('-o, --output <format>', 'output format: json')
+    .addOption(jsonOutput())
     .action((words, options) => runSimulation(io, 'failure', words, options))
   add('update', 'predict a rolling reboot under the UpdatePolicies', 'update -o json')
-    .option('-o, --output <format>', 'output format: json')
+    .addOption(jsonOutput())
     .action((options) => runSimulation(io, 'update', [], options))
 }
 
@@ -79,6 +81,6 @@ function addRebalance(program: Command, io: Io): void {
     .description('move replicas, one at a time, to restore spread rules and even out load')
     .option('--dry-run', 'only print the moves')
     .option('--timeout <duration>', 'how long each moved workload may take to become ready; 0 means no limit', '5m')
-    .option('-o, --output <format>', 'output format: json')
+    .addOption(jsonOutput())
     .action((flags) => runClient(io, flags, async (it) => (await import('./rebalance.ts')).rebalance(it, flags)))
 }

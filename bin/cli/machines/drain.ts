@@ -39,7 +39,6 @@ export async function drain(session: Session, word: string, options: DrainOption
   const { out, signal } = session
   const name = machineNameOf(word)
   const [timeoutMs, parallel] = [parseDurationMs(options.timeout), parallelOf(options.parallel)]
-  if (options.output !== undefined && options.output !== 'json') throw new Error('-o takes json')
   if (options.moveVolumes && !(await moveVolumes(session, name))) return 1
   const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
   const progress = createDrainProgress(session, name, options.output !== 'json')

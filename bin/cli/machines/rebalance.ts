@@ -12,7 +12,6 @@ type Options = KubeconfigChoice & Readonly<{ dryRun?: boolean; timeout: string; 
 export async function rebalance({ api, io, out, signal }: Session, options: Options): Promise<void> {
   const { dryRun, output } = options
   const timeoutMs = parseDurationMs(options.timeout) || Number.POSITIVE_INFINITY
-  if (output !== undefined && output !== 'json') throw new Error('-o takes json')
   // Reports an unreachable server as other commands do.
   await api.request('GET', '/version', { signal })
   const moves: object[] = []

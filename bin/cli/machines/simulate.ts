@@ -11,7 +11,6 @@ const VERBS = { failure: 'Losing', drain: 'Draining', update: 'Updating' } as co
 export async function simulate(session: Session, what: keyof typeof VERBS, words: readonly string[], options: Options) {
   const { api, out, signal } = session
   const { zone, each = false, output } = options
-  if (output !== undefined && output !== 'json') throw new Error('-o takes json')
   if (options.moveVolumes) throw new Error('--dry-run does not simulate --move-volumes; omit one of them')
   if (what === 'failure' && each === Boolean(words[0] ?? zone))
     throw new Error('name machines or a --zone, or use --each')

@@ -28,7 +28,8 @@ export interface RunOptions {
 
 export function programWith(io: Io): Command {
   const program = createProgram(io)
-  for (const each of [program, ...program.commands]) {
+  const withDescendants = (command: Command): Command[] => [command, ...command.commands.flatMap(withDescendants)]
+  for (const each of withDescendants(program)) {
     each.exitOverride()
     each.configureOutput({ writeOut: (text) => io.stdout.write(text), writeErr: (text) => io.stderr.write(text) })
   }

@@ -115,7 +115,7 @@ test('simulate reports moves and outages, within the permissions of the reader, 
     ['m9', '"m9" not found'],
     ['--zone x', 'zone=x'],
     ['m1 --each', 'name machines'],
-    ['m1 -o yaml', '-o takes json'],
+    ['m1 -o yaml', 'Allowed choices are json'],
   ])
     assert.match((await flotilla(`simulate failure ${args}`)).stderr, message as string)
 })
