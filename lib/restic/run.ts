@@ -40,6 +40,9 @@ export class ResticError extends Error {
   }
 }
 
+/** Another client deleted a file that restic had just listed. restic 0.14 keeps requesting it instead of listing again. */
+const STALE_LISTING =
+  /Load\(<(?:lock|snapshot)\/.{0,40} returned error, retrying.{0,300}(?:does not exist|no such file)/
 const CHECK_ACCESS = 'check the URL, the credentials and the network'
 const FAILURES: readonly (readonly [reason: string, pattern: RegExp, advice: string])[] = [
   ['NotInstalled', /failed to execute restic/, 'restic is not installed; run "apt install restic"'],
@@ -49,6 +52,7 @@ const FAILURES: readonly (readonly [reason: string, pattern: RegExp, advice: str
     /already locked/,
     'the repository is locked; if the holder no longer runs, wait 30 minutes or run "flotilla volume restic unlock --remove-all"',
   ],
+  ['StaleListing', STALE_LISTING, 'the storage lists a file that it does not have; retry, or check the storage'],
   [
     'Full',
     /no space left|quota|insufficient storage|\(507\)/i,
@@ -66,6 +70,7 @@ const FAILURES: readonly (readonly [reason: string, pattern: RegExp, advice: str
   ['Incomplete', /could not be read/, 'some files could not be read'],
 ]
 
+const RETRIED_REASONS = ['Locked', 'StaleListing']
 const LOCK_WAIT_MS = 25_000
 /** restic 0.18 would retry a request for 15 minutes. */
 const RETRY_LIMIT_MS = 15_000
@@ -91,12 +96,13 @@ export async function restic(repository: Repository, args: readonly string[], op
     try {
       return await runOnce(repository, args, directory, options)
     } catch (error) {
-      if (!(error instanceof ResticError && error.reason === 'Locked') || performance.now() > deadlineMs) throw error
+      const isRetried = error instanceof ResticError && RETRIED_REASONS.includes(error.reason)
+      if (!isRetried || performance.now() > deadlineMs) throw error
     } finally {
       await rm(directory, { recursive: true, force: true })
     }
     await delay(Math.min(attempt * 2_000, 5_000), undefined, { signal })
-    await restic(repository, ['unlock'], { signal })
+    if (args[0] !== 'unlock') await restic(repository, ['unlock'], { signal })
   }
 }
 
@@ -162,7 +168,7 @@ function monitor(child: ChildProcessWithoutNullStreams, options: ResticOptions, 
     const [request = '', retry] = line.split(' returned error, retrying')
     if (retry === undefined) return
     const sinceMs = failingSince.get(request) ?? performance.now()
-    if (performance.now() - sinceMs > RETRY_LIMIT_MS) giveUp()
+    if (STALE_LISTING.test(line) || performance.now() - sinceMs > RETRY_LIMIT_MS) giveUp()
     if (failingSince.size > 100) failingSince.clear()
     failingSince.set(request, sinceMs)
   })
