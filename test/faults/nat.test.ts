@@ -85,7 +85,17 @@ test('attach and port forwarding work with every kubectl', async () => {
   }
 })
 
-test('the directly reachable machine opens no tunnel', async () =>
-  assert.not.match(await fleet.on('m1', 'journalctl -u flotilla-agent'), 'tunnel opened'))
+test('only the machines that the server cannot reach keep a tunnel open', async () => {
+  // m1 may have had one briefly, if the server probed it while its agent was stopped for the setup.
+  const hasTunnel = async (name: string) => {
+    const log = await fleet.on(name, 'journalctl -u flotilla-agent -o cat --no-pager')
+    return log.split('tunnel opened').length > log.split('tunnel closed').length
+  }
+  for (const name of fleet.machines)
+    await until(async () => (await hasTunnel(name)) === HIDDEN.includes(name), {
+      what: `the tunnels of ${name}`,
+      ...PATIENCE,
+    })
+})
 
 test.run()

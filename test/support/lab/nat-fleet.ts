@@ -67,7 +67,8 @@ export async function startNatFleet(
     const ipv4 = (await read())?.agent?.address ?? ''
     const ipv6 = IPV6_PREFIX + ipv4.split('.')[3]
     addresses[name] = { public: { ipv4, ipv6 }, nat: { ipv4: PRIVATE_ADDRESS }, ipv6: { ipv6 } }[uplink]
-    await fleet.on(name, 'systemctl stop flotilla-agent')
+    // The default level omits the opening and closing of tunnels.
+    await fleet.on(name, 'systemctl stop flotilla-agent && echo FLOTILLA_LOG_LEVEL=info >>/etc/flotilla/agent.env')
     if (uplink === 'nat') routers[name] = await insertRouter(names, name, ipv4)
     else await shell(`ip -n ${machineNetns(names, name)} address add ${ipv6}/64 dev eth0 nodad`)
     if (uplink === 'ipv6') await fleet.on(name, DROP_IPV4)
