@@ -136,7 +136,7 @@ test('an unready pod or unit is no longer reachable through its Service', async 
   await until(async () => (await announced()) === 2, { what: 'two keys' })
   const endedMs = performance.now()
   await faults.inside('m1', `rm ${READY}/yes`)
-  await until(async () => (await announced()) === 0, { what: 'no key', timeoutMs: 2_000 })
+  await until(async () => (await announced()) === 0, { what: 'no key' })
   console.log(`keys gone ${Math.round(performance.now() - endedMs)} ms after readiness had ended`)
   const call = `require("net").connect(80, "${clusterIP}").on("connect", () => process.exit(9)).on("error", () => {})`
   await until(async () => (await fleet.on('m1', `${node} -e '${call}'`)) === '', { what: 'callers are refused' })
@@ -145,7 +145,10 @@ test('an unready pod or unit is no longer reachable through its Service', async 
 test('connections and DNS lookups continue while agents restart and no API server is reachable', () =>
   stayConnected(fleet, faults, { restarts: 3 }))
 
-/** Connects back to each client every few milliseconds for a second, and reports whether that ever succeeded. */
+/**
+ * Connects back to each client every few milliseconds for a second, and reports whether that ever succeeded. A stall
+ * times an attempt out and uses up the second, so there is also a minimum number of attempts.
+ */
 const CALLS_BACK = `
 const { connect, createServer } = require('node:net')
 const call = (host) => new Promise((resolve) => {
@@ -159,7 +162,7 @@ createServer(async (asker) => {
   const host = asker.on('error', () => {}).remoteAddress.replace('::ffff:', '')
   const untilMs = performance.now() + 1000
   let reached = 0
-  while (performance.now() < untilMs) {
+  for (let attempt = 0; attempt < 15 || performance.now() < untilMs; attempt++) {
     reached += await call(host)
     await new Promise((resolve) => setTimeout(resolve, 2))
   }

@@ -14,7 +14,7 @@ const test = suiteOf('the freezer of backups', { needs: ['lab'] })
 test('a cgroup is thawed on request, and at the limit after its reader is killed', async () => {
   const hierarchies = (await findHierarchies()).filter((one) => one.version === 2 || one.name === 'freezer')
   assert.ok(hierarchies.length > 0)
-  for (const { base, version } of hierarchies) {
+  const check = async ({ base, version }: (typeof hierarchies)[number]) => {
     const group = join(base, `flotilla-freezer-test-${process.pid}`)
     const file = join(group, version === 2 ? 'cgroup.freeze' : 'freezer.state')
     const [writer, reader] = [await startProcess(['sleep', '600']), await startProcess(['sleep', '600'])]
@@ -25,7 +25,8 @@ test('a cgroup is thawed on request, and at the limit after its reader is killed
       const thaw = await freeze({ ...options, limitMs: 60_000 })
       assert.equal([isFrozen(file), await thaw(), isFrozen(file)], [true, true, false])
       assert.ok(existsSync(`/proc/${reader.pid}`))
-      const thawLate = await freeze({ ...options, limitMs: 1_500 })
+      // The limit also bounds the wait for the frozen state, so it has to outlast a stall.
+      const thawLate = await freeze({ ...options, limitMs: 3_000 })
       await until(() => !isFrozen(file), { what: 'the thaw at the limit' })
       assert.equal([(await reader.exited).signal, await thawLate()], ['SIGKILL', false])
     } finally {
@@ -33,6 +34,7 @@ test('a cgroup is thawed on request, and at the limit after its reader is killed
       rmdirSync(group)
     }
   }
+  await Promise.all(hierarchies.map(check))
 })
 
 test.run()

@@ -16,6 +16,7 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import { runAgent } from '../../../node-agent/main.ts'
 import type { UnitDriver } from '../../../node-agent/units/driver.ts'
 import { openUnitDriver } from '../../../node-agent/units/open.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
@@ -32,8 +33,10 @@ let driver: UnitDriver
 let agent: { stop(): Promise<void> }
 
 test.before(async () => {
+  // Another test's listener could take an ephemeral port while the server is down.
+  const [port] = await freePorts(1)
   // The machine has joined a fleet whose server is unreachable.
-  server = await startApiServer({ dataDir: serverDir, listen: '127.0.0.1:0', store: 'embedded', log })
+  server = await startApiServer({ dataDir: serverDir, listen: `127.0.0.1:${port}`, store: 'embedded', log })
   kubeconfig = (await machineIdentity(server, 'm1', server.url, '127.0.0.1')).kubeconfig
   await server.close()
   ;({ driver } = await openUnitDriver({ kind: 'process', dataDir, log }))

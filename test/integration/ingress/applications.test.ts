@@ -84,6 +84,10 @@ test.before(async () => {
   assert.is(added.code, 0, added.stderr)
   afterClass = (await apply()).stderr
   await eventually(async () => (await send(ADDRESS, 'https://git.example/')).subject, 'application')
+  // The Ingresses are created concurrently, so they may be loaded in any order. The other tests wait for their routes.
+  const hosts = ['immich', 'jellyfin', 'keycloak', 'home', 'grpc.argocd']
+  const isRouted = async (host: string) => (await send(ADDRESS, `https://${host}.example/`)).status === 200
+  for (const host of hosts) await eventually(() => isRouted(host), true)
 })
 test.after(async () => await stage?.[Symbol.asyncDispose]())
 

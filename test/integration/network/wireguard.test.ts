@@ -145,17 +145,22 @@ step('a machine without the tools reports it, and sends nothing in plain text', 
     mount -t overlay -o lowerdir=/usr/bin,upperdir=/run/upper,workdir=/run/work overlay /usr/bin; ip link del flannel.wg`)
   await matches(stateOf(m2), /^false cannot set up WireGuard.*"apt install wireguard-tools"/)
   const send = (address: string, text: string) => inPod(m2, `bash -c 'echo ${text} >/dev/udp/${address}/${PORT}'`)
-  const packets = await capture([], 'm2', async () => {
+  const packets = await capture([], 'm2', async (read) => {
     await send(podOn(m1).address, 'for-a-pod')
     await send('10.77.0.1', 'for-outside')
-    await call(podOn(m2), 'tcp', '10.77.0.1', 1)
+    await until(() => read().includes('for-outside'), { what: 'the packet for the outside', ...PATIENCE })
   })
-  assert.equal([packets.includes('for-a-pod'), packets.includes('for-outside')], [false, true])
+  assert.not.match(packets, 'for-a-pod')
   await m2.run('umount -l /usr/bin')
   await allReachEachOther()
 })
 
 step('traffic continues without the agents and the server, and the device survives their restart', async () => {
+  // After the outage, m2 may be relayed for a moment. Agents that are killed while they switch back leave a one-way path.
+  for (const machine of fleet.machines) {
+    await matches(() => peersOf(machine.name), /^peer m\d: direct, peer m\d: direct$/)
+    await matches(() => machine.run('wg show flannel.wg allowed-ips'), /^(?:\S+\t[\d./]+\n){2}$/)
+  }
   const index = await m2.run('ip -o link show flannel.wg')
   await fleet.stopServer()
   for (const machine of fleet.machines) await machine.stopAgent('SIGKILL')

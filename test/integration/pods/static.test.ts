@@ -12,6 +12,7 @@ import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { runAgent } from '../../../node-agent/main.ts'
 import { type EngineContainer, LABEL } from '../../../node-agent/pods/engine.ts'
 import { openUnitDriver } from '../../../node-agent/units/open.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { BUSYBOX, type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -34,7 +35,9 @@ let agent: { stop(): Promise<void> }
 
 test.before(async () => {
   const begun = startDockerd()
-  server = await startApiServer({ ...options, listen: '127.0.0.1:0' })
+  // Another test's listener could take an ephemeral port while the server is down.
+  const [port] = await freePorts(1)
+  server = await startApiServer({ ...options, listen: `127.0.0.1:${port}` })
   identity = await machineIdentity(server, 'm1', server.url, '127.0.0.1')
   await server.close()
   dockerd = await begun
