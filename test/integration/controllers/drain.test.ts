@@ -8,6 +8,7 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { bindKubectl } from '../../support/expect-kubectl.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
+import { type Observed, trackWatches } from '../../support/watch-progress.ts'
 import { startFleet, type TestFleet } from '../cli/fleet.ts'
 import { runCommand, startCommand } from '../cli/run.ts'
 
@@ -17,9 +18,11 @@ const newest = clients.at(-1)
 if (!newest) throw new Error('there is no kubectl')
 const kubectl = bindKubectl(newest, () => fleet.kubeconfig)
 let fleet: TestFleet
+let observed: Observed
 
 test.before(async () => {
   fleet = await startFleet()
+  observed = trackWatches(fleet.client)
   await fleet.startControllers()
   await Promise.all(['m1', 'm2', 'm3'].map((name) => fleet.startMachine(name)))
 })
@@ -46,6 +49,7 @@ async function placeOf(name: string): Promise<string | undefined> {
 /** Schedules onto m1 by cordoning the other machines, then uncordons them. */
 async function startOnM1(names: Readonly<Record<string, Partial<Unit['spec']>>>): Promise<void> {
   await flotilla('cordon', 'm2', 'm3')
+  for (const name of ['m2', 'm3']) await observed(await fleet.client.get(Machine, name))
   for (const [name, spec] of Object.entries(names))
     await fleet.client.create(Unit, { metadata: { name }, spec: { content: content(), ...spec } })
   const isUp = (unit: Unit) => (unit.spec.replicas ? unit.status?.readyReplicas === unit.spec.replicas : isWell(unit))
