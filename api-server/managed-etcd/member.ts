@@ -64,8 +64,6 @@ export const removeMemberFile = (dataDir: string): Promise<void> => rm(join(data
 /** Unique, because hosts may share a name and a host that lost its disk returns as a new member. */
 export const newMemberName = (): string => `${hostname()}-${randomBytes(3).toString('hex')}`
 
-export const hostOfMemberName = (name: string): string => name.replace(/-[0-9a-f]{6}$/, '')
-
 /** etcd's own data, `<data-dir>/etcd`. */
 export interface EtcdDataDir {
   readonly path: string

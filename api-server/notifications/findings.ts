@@ -1,6 +1,12 @@
 /** Reduces a report to one finding per root cause. Pure. */
-import { CONTROL_PLANE, type FleetReport, formatRef, type ObjectRef, type Problem } from '../../lib/diagnosis/report.ts'
-import { hostOfMemberName } from '../managed-etcd/member.ts'
+import {
+  CONTROL_PLANE,
+  type FleetReport,
+  formatRef,
+  hostOfMemberName,
+  type ObjectRef,
+  type Problem,
+} from '../../lib/diagnosis/report.ts'
 
 /** `others` are the top-level objects that fail for the same cause. */
 export type Finding = Problem & { readonly others: string[] }

@@ -141,3 +141,6 @@ export function listReadyEndpoints(slices: readonly Readonly<EndpointSlice>[]): 
       ),
   )
 }
+
+/** The name of a managed etcd member is its host's name with a random suffix. */
+export const hostOfMemberName = (name: string): string => name.replace(/-[0-9a-f]{6}$/, '')
