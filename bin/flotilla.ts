@@ -1,7 +1,13 @@
 #!/usr/bin/env node
 /** Entry point of the `flotilla` command. */
 import { failWith } from './cli/terminal/failure.ts'
-import { delayOptimization, limitHeapGarbage, limitStartupHeap, minimizeHeap } from './daemons/heap.ts'
+import {
+  delayOptimization,
+  limitHeapGarbage,
+  limitStartupHeap,
+  minimizeHeap,
+  skipWasmOptimization,
+} from './daemons/heap.ts'
 import { createProgram } from './program.ts'
 
 const MACHINE_DAEMONS = ['agent', 'dns']
@@ -14,7 +20,7 @@ let isServer = false
 createProgram()
   .hook('preAction', (_program, action) => {
     isDaemon = DAEMON_COMMANDS.includes(action.name())
-    if (!isDaemon) return
+    if (!isDaemon) return skipWasmOptimization()
     isServer = action.name() === 'server'
     if (MACHINE_DAEMONS.includes(action.name())) minimizeHeap()
     else limitStartupHeap()

@@ -20,6 +20,14 @@ export function delayOptimization(): void {
 }
 
 /**
+ * Keeps the HTTP parser, which is WebAssembly, on the baseline compiler. Optimizing it takes a third of a short command's
+ * CPU time, and the C library keeps much of the memory.
+ */
+export function skipWasmOptimization(): void {
+  setFlagsFromString('--no-wasm-dynamic-tiering --no-wasm-tier-up')
+}
+
+/**
  * Keeps startup from growing the heap permanently. V8 doubles its young generation whenever enough objects survive and
  * never shrinks it, and startup loads thousands of long-lived functions. Suspending growth saves an idle process about
  * 20 MB.
@@ -31,18 +39,12 @@ export function limitStartupHeap(): void {
 
 /**
  * For the daemons that run on every machine, whose memory is taken from its workloads. The young generation keeps its
- * initial size; one burst of work would otherwise grow it by up to 30 MB for good. The HTTP parser, which is WebAssembly,
- * stays on the baseline compiler, because the C library keeps much of the memory that optimizing it takes. Helper threads
- * cost more to wake than they save on so small a generation.
+ * initial size; one burst of work would otherwise grow it by up to 30 MB for good. Helper threads cost more to wake than
+ * they save on so small a generation.
  */
 export function minimizeHeap(): void {
-  const flags = [
-    '--semi-space-growth-factor=1',
-    '--no-parallel-scavenge',
-    '--no-wasm-dynamic-tiering',
-    '--no-wasm-tier-up',
-  ]
-  for (const flag of flags) setFlagsFromString(flag)
+  setFlagsFromString('--semi-space-growth-factor=1 --no-parallel-scavenge')
+  skipWasmOptimization()
 }
 
 /** How far the old generation may grow before the next collection. */
