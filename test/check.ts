@@ -20,13 +20,17 @@ const bin = (name: string) => join(root, 'node_modules/.bin', name)
 const generated = (script: string) => () =>
   commandOutcome([process.execPath, '--import', 'tsx/esm', script, '--check'], script)
 
+/** Each of tsc's parallel checkers resolves the shared types again, and the other checks keep the cores busy. */
+const types = (project: string) => () =>
+  commandOutcome([bin('tsc'), '--noEmit', '--checkers', '1', '-p', project], 'tsc')
+
 const checks: readonly Check[] = [
   {
     name: 'lint and format',
     run: () => commandOutcome([bin('biome'), 'check', '--max-diagnostics=200', '.'], 'biome'),
   },
-  { name: 'types', run: () => commandOutcome([bin('tsc'), '--noEmit', '-p', '.'], 'tsc') },
-  { name: 'types of the page', run: () => commandOutcome([bin('tsc'), '--noEmit', '-p', 'bin/console/page'], 'tsc') },
+  { name: 'types', run: types('.') },
+  { name: 'types of the page', run: types('bin/console/page') },
   { name: 'generated CRDs', run: generated('crds/gen.ts') },
   { name: 'generated reference', run: generated('bin/scripts/reference.ts') },
   { name: 'imports', run: async () => importRules(await sources) },

@@ -89,6 +89,8 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
   const signal = stopSignal()
   // Node.js 20 parses this file at every start, and only the extended and fault tests download with Node.js.
   if (name === 'all') delete process.env.NODE_EXTRA_CA_CERTS
+  // Trades memory for CPU time in esbuild, etcd, Docker and the other Go programs.
+  process.env.GOGC ??= '400'
   const groups = groupsNamed(name)
   const chosen = queuesOf(groups.flatMap((group) => chosenFrom(group, name, filters)))
   if (chosen.length === 0) {
@@ -96,13 +98,14 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
     return 1
   }
   const report = createReport(console.log, process.stdout.isTTY === true && process.env.NO_COLOR === undefined)
-  using bundled = await bundle(root, [BATCH_MAIN, ...chosen.flatMap(({ files }) => files.map(({ path }) => path))])
   const rules = { ci, allowedToLack: ALLOWED_TO_LACK_IN_CI }
-  const options = { ...rules, root, bundled, signal, onVerdict: report.file }
+  const options = { ...rules, root, signal, onVerdict: report.file }
   const results: GroupResult[] = []
   for (const { group, files } of chosen) {
     report.begin(group, files.length)
-    const result = await runGroup(group, files, options)
+    // Unit tests split the product into one chunk per module, and a shared bundle would make the others load them all.
+    using bundled = await bundle(root, [BATCH_MAIN, ...files.map(({ path }) => path)])
+    const result = await runGroup(group, files, { ...options, bundled })
     report.end(result)
     results.push(result)
   }

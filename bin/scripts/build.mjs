@@ -9,6 +9,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, utimes
 import { basename, join, resolve } from 'node:path'
 import { build } from 'esbuild'
 import { buildPage } from '../console/build.mjs'
+import { omitUnused } from './omit-unused.mjs'
 
 const root = resolve(import.meta.dirname, '../..')
 const entry = join(root, 'bin/flotilla.ts')
@@ -22,26 +23,6 @@ const require = flotillaCreateRequire(import.meta.url);`
 
 /** Optional dependencies that are not installed: dbus-next's X11 client, and a native helper of lmdb's encoder. */
 const EXTERNAL = ['x11', 'msgpackr-extract']
-
-const DBUS_EXPORTS = [
-  `export { MessageType } from './lib/constants.js'`,
-  `export { Message } from './lib/message-type.js'`,
-  `export { Variant } from './lib/variant.js'`,
-].join('\n')
-
-/**
- * Replacements for modules that would load unused code into every daemon. Importing a name that a replaced index omits
- * fails the build.
- */
-const REPLACED = [
-  // Only needed to build images: gRPC and protobuf.
-  [/dockerode\/lib\/(?:session|buildkit)\.js$/, 'module.exports = null'],
-  // Only kubeconfig handling is used, not the generated REST client and its models.
-  [/client-node\/dist\/index\.js$/, `export * from './config.js'; export * from './gen/http/http.js'`],
-  [/client-node\/dist\/gen\/index\.js$/, `export * from './configuration.js'; export * from './servers.js'`],
-  // Only the wire layer is used, not the proxies and their XML parser.
-  [/dbus-next\/index\.js$/, DBUS_EXPORTS],
-]
 
 /** The license notices that must be distributed with the bundled packages. */
 const LICENCES = 'packages.LEGAL.txt'
@@ -100,14 +81,7 @@ const { metafile } = await build({
   // Prefers ES module builds: a dynamic import() of a CommonJS package exposes only its default export.
   mainFields: ['module', 'main'],
   external: EXTERNAL,
-  plugins: [
-    {
-      name: 'unused',
-      setup: ({ onLoad }) => {
-        for (const [filter, contents] of REPLACED) onLoad({ filter }, () => ({ contents }))
-      },
-    },
-  ],
+  plugins: [omitUnused],
   // Cuts the size to a third and speeds up startup. Identifiers are kept for readable stack traces.
   minifyWhitespace: true,
   minifySyntax: true,

@@ -7,7 +7,8 @@ const ROOT = resolve(import.meta.dirname, '../..')
 
 /** Runs a command from the project's packages as a check. If it fails, its output is the problem. */
 export async function commandOutcome(argv: readonly string[], looked: string): Promise<Outcome> {
-  const env = { NO_COLOR: '1', FORCE_COLOR: '0' }
+  // tsc is a Go program that keeps most of what it allocates, so frequent garbage collection frees little.
+  const env = { NO_COLOR: '1', FORCE_COLOR: '0', GOGC: '400' }
   const { code, signal, stdout, stderr } = await runProcess(argv, { cwd: ROOT, env, timeoutMs: TIMEOUT_MS })
   if (code === 0) return { problems: [], looked }
   const printed = `${stdout}${stderr}`.trim()

@@ -39,6 +39,16 @@ const SETTLE_MS = 1_000
 export const BATCH_MAIN = join(import.meta.dirname, 'batch-main.ts')
 const CLOSING_LINE = /^\s*Duration:\s/m
 
+/**
+ * A test of running components exits before optimized code repays its compilation; bin/daemons/heap.ts explains the
+ * flags. Unit tests compute for longer, and gain nothing from them.
+ */
+const V8_FLAGS = [
+  '--no-wasm-dynamic-tiering',
+  '--no-wasm-tier-up',
+  ...(process.versions.v8.startsWith('11.') ? ['--interrupt-budget=1000000'] : []),
+]
+
 /** For a batch, `path` is a space-separated list (test file names contain no spaces). */
 function argumentsFor(path: string, bundle: Bundle | undefined): string[] {
   const files = path.split(' ')
@@ -119,7 +129,8 @@ export async function runFile(root: string, file: TestFile, stop: AbortSignal, b
   const begun = performance.now()
   const mark = newMark()
   const folder = mkdtempSync(join(TEMP_ROOT, 'fl-test-'))
-  const child = start(root, argumentsFor(file.path, bundle), mark, folder)
+  const flags = file.path.startsWith('test/unit/') ? [] : V8_FLAGS
+  const child = start(root, [...flags, ...argumentsFor(file.path, bundle)], mark, folder)
   const output = readOutput(child)
   const done = new AbortController()
   let killed: string | undefined

@@ -1,11 +1,15 @@
 import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { build, type Plugin } from 'esbuild'
+// @ts-expect-error: the build scripts are JavaScript, without type declarations
+import { omitUnused } from '../../bin/scripts/omit-unused.mjs'
 import { removeTree } from './temp-dir.ts'
 
 /** Packages that load files relative to their own location. */
 const EXTERNAL = ['lmdb', 'playwright-core', 'esbuild', 'msgpackr-extract', 'x11']
-const REQUIRE = "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);"
+/** A test loads hundreds of chunks from one directory, so they share one `require`. */
+const REQUIRE =
+  "const require = (globalThis.bundleRequire ??= process.getBuiltinModule('module').createRequire(import.meta.url));"
 
 /** Lets bundled code resolve files relative to its source. The pattern must not match its own text here. */
 const keepPlaces: Plugin = {
@@ -34,7 +38,7 @@ export interface Bundle extends Disposable {
 
 /**
  * Bundles TypeScript files with their imports, which cuts startup CPU time to a tenth. If any file fails to compile,
- * all files run from source and the broken one reports its own error.
+ * esbuild prints the error and all files run from source.
  */
 export async function bundle(root: string, paths: readonly string[]): Promise<Bundle> {
   const cache = join(root, 'node_modules/.cache')
@@ -52,11 +56,11 @@ export async function bundle(root: string, paths: readonly string[]): Promise<Bu
     target: 'node20',
     mainFields: ['module', 'main'],
     external: EXTERNAL,
-    plugins: [keepPlaces, wrapUvu],
+    plugins: [keepPlaces, wrapUvu, omitUnused],
     banner: { js: REQUIRE },
     sourcemap: 'linked',
     sourcesContent: false,
-    logLevel: 'silent',
+    logLevel: 'error',
   }).then(
     () => true,
     () => false,

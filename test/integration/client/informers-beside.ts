@@ -4,13 +4,12 @@ import pino from 'pino'
 import { ConfigMap } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
+import { importClientNode } from '../../support/client-node.ts'
 import { Relay } from '../../support/moving-relay.ts'
 import { type Api, startApi } from '../api/raw.ts'
 
 export const PATH = '/api/v1/namespaces/default/configmaps'
 const AGAIN_MS = 50
-/** The runner's bundler does not follow this name. Bundling the 14 MB library would slow every other test. */
-const WHOLE_LIBRARY: string = '@kubernetes/client-node'
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 
 /** The versions that an informer reported for each object, and whether it was deleted. */
@@ -33,7 +32,7 @@ export function throughRelay(kubeconfigPath: string, port: number): KubeConfig {
 
 /** client-node's informer, restarted after every error as its documentation advises. */
 export async function followWithClientNode(kubeconfig: KubeConfig) {
-  const { CoreV1Api, makeInformer }: typeof import('@kubernetes/client-node') = await import(WHOLE_LIBRARY)
+  const { CoreV1Api, makeInformer } = await importClientNode()
   const core = kubeconfig.makeApiClient(CoreV1Api)
   const theirs = makeInformer<V1ConfigMap>(kubeconfig, PATH, () =>
     core.listNamespacedConfigMap({ namespace: 'default' }),

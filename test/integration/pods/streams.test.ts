@@ -7,13 +7,14 @@ import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
-import { Exec, Log, PortForward, type V1Status } from '@kubernetes/client-node'
+import type { V1Status } from '@kubernetes/client-node'
 import * as assert from 'uvu/assert'
 import { createWebSocketStream, WebSocket } from 'ws'
 import { loadKubeconfig } from '../../../bin/cli/client/kubeconfig.ts'
 import { Deployment, Pod } from '../../../crds/kubernetes/index.ts'
 import { LABEL } from '../../../node-agent/pods/engine.ts'
 import { CHANNEL, unframe } from '../../../node-agent/server/channels.ts'
+import { importClientNode } from '../../support/client-node.ts'
 import { type KubectlRunOptions, kubectls } from '../../support/kubectl.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
@@ -366,6 +367,7 @@ test('port-forward tunnels SPDY over a WebSocket', async () => {
 })
 
 test('exec, log and port-forward work with @kubernetes/client-node', async () => {
+  const { Exec, Log, PortForward } = await importClientNode()
   const config = loadKubeconfig(machine.server.kubeconfigPath)
   const streams = () => [new PassThrough(), new PassThrough(), new PassThrough()] as const
   const [stdin, stdout, stderr] = streams()
