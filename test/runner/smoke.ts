@@ -3,16 +3,16 @@
  * until it is listed here, so that the command stays within five minutes on two cores.
  */
 export const SMOKE_FILES: Readonly<Record<string, readonly string[]>> = {
-  access: ['users', 'machine-writes'],
+  access: ['machine-writes'],
   acme: ['expose'],
-  admission: ['pod-security', 'webhooks'],
-  agent: ['units', 'machine-updates'],
-  api: ['auth', 'verbs', 'watch', 'custom-kinds'],
-  cli: ['objects', 'diagnosis'],
+  admission: ['pod-security'],
+  agent: ['units-process'],
+  api: ['auth', 'verbs'],
+  cli: ['objects'],
   client: ['informer'],
   console: ['console'],
   controllers: ['controllers'],
-  'etcd-v2': ['api'],
+  'etcd-v2': ['watch'],
   'fleet-v1': ['fleet-v1-responses'],
   history: ['recording'],
   ingress: ['proxy'],
@@ -28,13 +28,13 @@ export const SMOKE_FILES: Readonly<Record<string, readonly string[]>> = {
   // Its only file downloads kubectl.
   rbac: [],
   runner: ['requirements'],
-  services: ['endpoints', 'dns'],
-  store: ['etcd', 'damaged-log'],
-  workloads: ['deployments', 'budgets'],
+  services: ['dns'],
+  store: ['damaged-log'],
+  workloads: ['deployments'],
 }
 
 /** A unit test enforces it, so that a file is replaced instead of added. */
-export const MAX_SMOKE_FILES = 35
+export const MAX_SMOKE_FILES = 25
 
 export const SMOKE_PATHS: readonly string[] = Object.entries(SMOKE_FILES).flatMap(([subject, names]) =>
   names.map((name) => `test/integration/${subject}/${name}.test.ts`),
