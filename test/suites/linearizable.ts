@@ -49,8 +49,10 @@ async function newest(target: Target): Promise<bigint> {
 
 /** Writes a final change and waits for every watcher to see it, which implies delivery of all earlier ones. */
 async function finish(watchers: readonly Watcher[], target: Target): Promise<void> {
-  const { metadata } = await ask(target, 'POST', PATH, { metadata: { name: `the-end-${await newest(target)}` } })
-  const isTold = ({ told }: Watcher) => told.at(-1)?.key === metadata.name
+  const write = async () => ask(target, 'POST', PATH, { metadata: { name: `the-end-${await newest(target)}` } })
+  // A member that has rejoined may still cause an election.
+  const { metadata } = await until(write, { what: 'the last write', timeoutMs: 20_000 })
+  const isTold = ({ told }: Watcher) => told.some(({ key }) => key === metadata.name)
   await until(() => watchers.every(isTold), { what: 'the last event at every watcher', timeoutMs: 20_000 })
   for (const watcher of watchers) await watcher.stop()
 }
@@ -64,7 +66,6 @@ export async function runUnderFaults({ targets, faults, operations, ...load }: R
   for (const fault of faults) await fault(recording)
   const enough = { what: `${operations} operations`, timeoutMs: 300_000 }
   await until(() => recording.count >= operations, enough).finally(() => recording.stop())
-  await until(() => newest(target), { what: 'an answer at the end', timeoutMs: 20_000 })
   await finish(watchers, target)
   const violation = findViolation(recording.operations)
   assert.is(violation, undefined, JSON.stringify(violation, undefined, 1)?.slice(0, 4_000))

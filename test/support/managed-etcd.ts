@@ -9,6 +9,7 @@ import type { ApiClient } from '../../lib/client/client.ts'
 import { runProcess } from './process.ts'
 import { BUNDLE, flotilla, type Product, type ProductOptions, startProduct } from './product.ts'
 import { tempDir } from './temp-dir.ts'
+import { until } from './until.ts'
 
 const SERVER = ['server', '--store', 'etcd']
 /** Free ports, which each server keeps. */
@@ -82,6 +83,8 @@ export interface Writers {
   readonly acknowledged: number
   /** The longest time without an acknowledged write since the last call. */
   takeLongestGapMs(): number
+  /** Writes at a low rate until `work` settles, which leaves the CPU to it. */
+  throttleDuring<T>(work: Promise<T>): Promise<T>
   stop(): Promise<void>
   /** Throws unless `client` returns every acknowledged write. */
   check(client: ApiClient): Promise<void>
@@ -90,6 +93,7 @@ export interface Writers {
 const WRITERS = 8
 /** The writers measure outages, not throughput, so they need not saturate the host. */
 const PAUSE_MS = 15
+const THROTTLED_PAUSE_MS = 500
 const IN = { namespace: 'default' }
 
 /** Each writer increments its own object, conditional on the last version it saw. `targets` may change at any time. */
@@ -99,6 +103,7 @@ export function startWriters(targets: readonly (ApiClient | undefined)[]): Write
   let lastMs = performance.now()
   let longestMs = 0
   let going = true
+  let pauseMs = PAUSE_MS
   const note = (name: string, n: number) => {
     acknowledged.set(name, n)
     count++
@@ -115,7 +120,7 @@ export function startWriters(targets: readonly (ApiClient | undefined)[]): Write
         while (going) {
           await writeOnce(client, name, n)
           note(name, n++)
-          await delay(PAUSE_MS)
+          await delay(pauseMs)
         }
       } catch {
         // The server is down or the outcome is unknown. Fail over, and read before the next write.
@@ -133,25 +138,36 @@ export function startWriters(targets: readonly (ApiClient | undefined)[]): Write
       longestMs = 0
       return Math.round(longest)
     },
+    throttleDuring(work) {
+      pauseMs = THROTTLED_PAUSE_MS
+      return work.finally(() => {
+        pauseMs = PAUSE_MS
+      })
+    },
     async stop() {
       going = false
       await all
     },
     async check(client) {
       for (const [name, n] of acknowledged) {
-        const { data } = await client.get(ConfigMap, name, IN)
+        // Only a failed request is repeated. The first response must contain the write.
+        const read = async () => ({ data: (await readIfExists(client, name))?.data })
+        const { data } = await until(read, { what: `a response about ${name}`, timeoutMs: 15_000 })
         assert.ok(Number(data?.n) >= n, `${name}=${n} was acknowledged, ${data?.n} is there`)
       }
     },
   }
 }
 
-async function writeOnce(client: ApiClient, name: string, n: number): Promise<void> {
-  const data = { n: String(n) }
-  const current = await client.get(ConfigMap, name, IN).catch((error: unknown) => {
-    if (isApiError(error) && error.code === 404) return undefined
+const readIfExists = (client: ApiClient, name: string) =>
+  client.get(ConfigMap, name, IN).catch((error: unknown) => {
+    if (isApiError(error, 404)) return undefined
     throw error
   })
+
+async function writeOnce(client: ApiClient, name: string, n: number): Promise<void> {
+  const data = { n: String(n) }
+  const current = await readIfExists(client, name)
   if (current === undefined) await client.create(ConfigMap, { metadata: { name }, data }, IN)
   else if (Number(current.data?.n) < n) await client.update(ConfigMap, { ...current, data }, IN)
 }

@@ -1,4 +1,4 @@
-// extended, deadline: 90 s
+// deadline: 90 s
 /** High availability with three servers: agents and controllers fail over when the server in their kubeconfig is killed. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,6 +9,7 @@ import { openPki } from '../../../api-server/pki/files.ts'
 import { Lease } from '../../../crds/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { joinServer, startFirst } from '../../support/managed-etcd.ts'
 import type { RunningProcess } from '../../support/process.ts'
@@ -74,6 +75,15 @@ function startAgent(): Promise<RunningProcess> {
   return startFlotilla(['agent', '--kubeconfig', kubeconfig, ...place, ...listen], kubeconfig)
 }
 
+/** A write fails, or has an unknown outcome, while etcd elects a leader. */
+async function createUnit(name: string): Promise<void> {
+  const create = async () => {
+    await admin.create(Unit, { metadata: { name }, spec: { content } }).catch(ignoreApiError(409))
+    return true
+  }
+  await until(create, { what: `the creation of ${name}`, ...PATIENCE })
+}
+
 /** The process of a unit, once it runs. */
 function run(name: string): Promise<number> {
   const look = async () => {
@@ -106,14 +116,13 @@ async function killFirstServer(): Promise<void> {
 }
 
 test("when the kubeconfig's server is killed, the machine stays Ready, no unit moves and new ones start", async () => {
-  await admin.create(Unit, { metadata: { name: 'first.service' }, spec: { content } })
+  await createUnit('first.service')
   const pid = await run('first.service')
   await waitForServerList()
-  const since = await readySince()
-  assert.ok(since)
+  const since = await until(readySince, { what: 'a Ready machine', ...PATIENCE })
   const killedMs = Date.now()
   await killFirstServer()
-  await admin.create(Unit, { metadata: { name: 'second.service' }, spec: { content } })
+  await createUnit('second.service')
   await run('second.service')
   await until(async () => (await renewedMs()) > killedMs + LEASE_MS, { what: 'a lease time later', ...PATIENCE })
   assert.is(await readySince(), since, 'Ready all the time')
@@ -134,7 +143,7 @@ test('an agent that starts while its configured server is down finds the other s
   await killFirstServer()
   await agent.stop()
   agent = await startAgent()
-  await admin.create(Unit, { metadata: { name: 'third.service' }, spec: { content } })
+  await createUnit('third.service')
   await run('third.service')
 })
 

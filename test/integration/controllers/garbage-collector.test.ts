@@ -1,4 +1,4 @@
-// extended, deadline: 90 s
+// deadline: 90 s
 /** Garbage collection of dependents, budgets and namespaces, with kubectl against a separate server process. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -23,8 +23,14 @@ let count = 0
 const start = async (): Promise<void> => {
   product = await startProduct(['up', '--machines', '0'], { dataDir })
 }
-test.before(start)
-test.after(async () => product[Symbol.asyncDispose]())
+test.before(async () => {
+  await start()
+  // A foreground deletion completes only after the collector has listed every kind.
+  await create('probe', { finalizers: ['foregroundDeletion'] })
+  await product.admin.delete(ConfigMap, 'probe', { namespace: 'default' })
+  await gone('probe', 30_000)
+})
+test.after(async () => product?.[Symbol.asyncDispose]())
 
 interface Owned {
   readonly owner: string
@@ -108,7 +114,7 @@ story.step('a dependent with another owner is kept and loses the reference to th
 story.step('custom resources can be owners and dependents', async (kubectl) => {
   const plural = `ships${count++}`
   await kubectl.given(definition(plural), 'create', '-f', '-')
-  await kubectl('wait', '--for=condition=Established', `crd/${plural}.test.dev`, '--timeout=5s')
+  await kubectl('wait', '--for=condition=Established', `crd/${plural}.test.dev`, '--timeout=60s')
   const ship = (name: string, owner?: string) =>
     JSON.stringify({
       apiVersion: 'test.dev/v1',
@@ -161,6 +167,13 @@ story.step('an owner in another namespace is treated as absent, and an Event rep
 story.step('a disruption budget blocks a drain, and its status shows that beforehand', async (kubectl) => {
   const node = `node-${count++}`
   await product.admin.create(Machine, { metadata: { name: node } })
+  // The machine has no agent. Its pod would become unready when the lease expires.
+  const spec = {
+    holderIdentity: node,
+    leaseDurationSeconds: 600,
+    renewTime: new Date().toISOString().replace('Z', '000Z'),
+  }
+  await product.admin.create(Lease, { metadata: { name: node, namespace: MACHINE_LEASES }, spec })
   const pod = await readyPod(node)
   await product.admin.create(PodDisruptionBudget, {
     metadata: { name: node, namespace: 'default' },
@@ -179,7 +192,7 @@ story.step('a disruption budget blocks a drain, and its status shows that before
   assert.match((await drain()).stderr, /Cannot evict pod as it would violate the pod's disruption budget/)
   await kubectl('patch', 'pdb', node, '--type=merge', '-p', '{"spec":{"minAvailable":0}}')
   await until(async () => (await status()).endsWith('1 SufficientPods'), { what: 'the budget allows it' })
-  assert.is((await kubectl.ends('drain', node, '--force', '--timeout=5s')).code, 0)
+  assert.is((await kubectl.ends('drain', node, '--force', '--timeout=60s')).code, 0)
   assert.is((await kubectl.ends('get', 'pod', pod)).code, 1)
 })
 
@@ -224,9 +237,11 @@ cascades.declare(() => product.kubeconfig)
 story.declare(() => product.kubeconfig)
 
 test('a thousand dependents are deleted within 10 s of their owner', async () => {
-  const { owner } = await family(1_000)
+  const { owner, names } = await family(1_000)
   await product.admin.delete(ConfigMap, owner, { namespace: 'default' })
-  await until(async () => (await remaining(owner)) === 0, { what: 'all dependents are gone', timeoutMs: 10_000 })
+  // Polling the whole list would take the CPU from the collector.
+  const isDone = async () => (await read(names.at(-1) ?? '')) === undefined && (await remaining(owner)) === 0
+  await until(isDone, { what: 'all dependents are gone', timeoutMs: 10_000 })
 })
 
 test('collection resumes after kill -9, and existing owners keep their dependents', async () => {

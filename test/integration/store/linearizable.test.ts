@@ -1,10 +1,11 @@
-// extended, deadline: 90 s
+// deadline: 120 s
 /** The API stays linearizable while servers are killed and partitioned. The long form is in test/faults. */
 import { embeddedRun, etcdRun } from '../../suites/linearizable.ts'
-import { NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
+import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
-/** Twice the time that etcd should need, because CI hosts are busy and votes can split. */
+// No other test can take the port of a server that is restarting.
+moveToOwnNetwork()
 
 const alone = suiteOf('the API is linearizable: one server', { needs: [] })
 

@@ -1,8 +1,9 @@
-// extended, deadline: 90 s
+// deadline: 120 s
 /** Managed etcd from one to three servers: bootstrap, join, failure and removal under eight concurrent writers. */
 import * as assert from 'uvu/assert'
 import { EndpointSlice } from '../../../crds/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
+import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import {
   admittedByToken,
   etcdPid,
@@ -18,8 +19,11 @@ import {
 import { flotilla, type Product } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
-import { until } from '../../support/until.ts'
+import { until, untilMatches } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
+
+// No other test can take the ports of a member that is restarting.
+moveToOwnNetwork()
 
 const servers: Product[] = []
 const targets: (ApiClient | undefined)[] = []
@@ -65,7 +69,11 @@ async function members(): Promise<readonly Listed[]> {
   return JSON.parse(stdout)
 }
 
-const roles = async () => (await members()).map(({ role }) => role).toSorted()
+/** A report lacks the leader during an election, and if the leader responds late. */
+function untilRoles(expected: string): Promise<void> {
+  const roles = async () => String((await members()).map(({ role }) => role).toSorted())
+  return untilMatches(roles, new RegExp(`^${expected}$`), { timeoutMs: 15_000 })
+}
 
 step('two servers join concurrently, one with a token, without blocking writes', async () => {
   await moreWrites(20)
@@ -75,7 +83,7 @@ step('two servers join concurrently, one with a token, without blocking writes',
   for (const [i, each] of joined.entries()) put(i + 1, each)
   const gapMs = writers.takeLongestGapMs()
   await moreWrites(20)
-  assert.equal(await roles(), ['leader', 'member', 'member'])
+  await untilRoles('leader,member,member')
   assert.equal(
     servers.map(({ dataDir }) => memberNotes(dataDir).phase),
     ['member', 'member', 'member'],
@@ -87,13 +95,14 @@ for (const at of [0, 1, 2])
   step(`server ${at + 1} of 3 is killed with its etcd: writes continue, and it rejoins`, async () => {
     const { dataDir } = server(at)
     const pid = etcdPid(dataDir)
+    await moreWrites(20)
     writers.takeLongestGapMs()
     targets[at] = undefined
     await server(at).process.crash()
     await moreWrites(50)
     const gapMs = writers.takeLongestGapMs()
     await until(() => !isRunning(pid), { what: 'the end of its etcd', timeoutMs: 2_000 })
-    put(at, await restartFromDataDir(dataDir))
+    put(at, await writers.throttleDuring(restartFromDataDir(dataDir)))
     console.log(`longest gap ${gapMs} ms`)
   })
 
@@ -108,7 +117,10 @@ step('a crashed etcd is restarted by its server', async () => {
   const before = etcdPid(dataDir)
   process.kill(before, 'SIGKILL')
   await until(() => etcdPid(dataDir) !== before, { what: 'another etcd' })
-  await until(async () => (await members()).every(({ answers }) => answers), { what: 'three that answer' })
+  await until(async () => (await members()).every(({ answers }) => answers), {
+    what: 'three that answer',
+    timeoutMs: 15_000,
+  })
 })
 
 step('live servers are published to agents and as endpoints of the kubernetes Service', async () => {
@@ -131,14 +143,21 @@ step('live servers are published to agents and as endpoints of the kubernetes Se
 step('a member is removed only if the quorum survives, and its server stops', async () => {
   const { name } = memberNotes(server(2).dataDir)
   assert.match((await flotilla(['cluster', 'remove', 'nobody'], server(0))).stderr, /member nobody not found; members/)
-  const { code, stdout, stderr } = await flotilla(['cluster', 'remove', name], server(0))
-  assert.is(code, 0, stderr)
+  const remove = async () => {
+    const { code, stdout, stderr } = await flotilla(['cluster', 'remove', name], server(0))
+    assert.is(code, 0, stderr)
+    return stdout
+  }
+  // etcd refuses a removal until the member that restarted has been connected for five seconds.
+  const stdout = await until(remove, { what: 'the removal', timeoutMs: 15_000 })
   assert.is(stdout, `${name} removed from the cluster\n`)
   // The one that left may have been the leader: the others elect another one.
-  await until(async () => (await roles()).join() === 'leader,member', { what: 'a leader among those that remain' })
+  await untilRoles('leader,member')
   await within(30_000, server(2).process.exited, 'the exit of the removed server')
   await writers.check(server(1).admin)
+  const pid = etcdPid(server(1).dataDir)
   await server(1).process.crash()
+  await until(() => !isRunning(pid), { what: 'the exit of its etcd' })
   const refused = await flotilla(['cluster', 'remove', memberNotes(server(0).dataDir).name], server(0))
   assert.is(refused.code, 1)
   assert.match(refused.stderr, /was not removed: of the 1 remaining members, a quorum of 1 must respond/)

@@ -1,5 +1,6 @@
 /** One client's keep-alive connection to one API server. */
 import { Agent, request } from 'node:https'
+import { createSecureContext } from 'node:tls'
 import type { Target } from './target.ts'
 
 export interface Reply {
@@ -19,14 +20,16 @@ export interface Caller {
 const DEADLINE_MS = 6_000
 
 export function createCaller({ host, port, ca, cert, key }: Target): Caller {
-  const agent = new Agent({ keepAlive: true, maxSockets: 1, host, port, ca, cert, key })
+  // Otherwise every attempt to reach a stopped server would parse the keys again.
+  const secureContext = createSecureContext({ ca, cert, key })
+  const agent = new Agent({ keepAlive: true, maxSockets: 1, host, port, secureContext })
   return {
     close: () => agent.destroy(),
     call(method, path, body) {
       const bytes = body === undefined ? undefined : Buffer.from(JSON.stringify(body))
       const headers = bytes && { 'content-type': 'application/json', 'content-length': bytes.length }
       return new Promise((resolve) => {
-        const sent = request({ agent, host, port, ca, cert, key, method, path, ...(headers && { headers }) })
+        const sent = request({ agent, host, port, method, path, ...(headers && { headers }) })
         const deadline = setTimeout(() => sent.destroy(new Error('no answer in time')), DEADLINE_MS)
         const settle = (fate: CallOutcome) => {
           clearTimeout(deadline)
