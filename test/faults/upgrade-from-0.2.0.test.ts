@@ -1,4 +1,4 @@
 // deadline: 600 s
 import { upgradeFromRelease } from '../suites/upgrade-from-release.ts'
 
-upgradeFromRelease({ version: '0.2.0', commit: '2c7118d4' })
+upgradeFromRelease({ version: '0.2.0' })

@@ -1,20 +1,27 @@
-/** Upgrades two hosts from an earlier release, built from this repository's history, while units and pods run on them. */
+/** Upgrades hosts from an earlier release, built from this repository's history, while units and pods run on them. */
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type Lab, type Machine, openLab } from '../../bin/up/lab/index.ts'
 import { runProcess } from '../support/process.ts'
-import { commandPath, suiteOf } from '../support/requirements.ts'
-import { tempDir } from '../support/temp-dir.ts'
+import { commandPath, RELEASE_COMMITS, suiteOf } from '../support/requirements.ts'
+import { removeTempDirs, tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
 export interface Release {
-  readonly version: string
-  readonly commit: string
+  readonly version: keyof typeof RELEASE_COMMITS
   /** The release enforced neither Pod Security labels nor a list of announced names, so its pods may violate them. */
   readonly lacksNamespacePolicies?: boolean
 }
 
+export interface Fleet {
+  /** The first host is also the server. */
+  readonly hostNames: readonly string[]
+  /** Installs the archive of each release instead of its dist/ directory. Packaging compresses Node.js four times. */
+  readonly isPackaged: boolean
+}
+
+const TWO_HOSTS: Fleet = { hostNames: ['first', 'second'], isPackaged: true }
 const ROOT = resolve(import.meta.dirname, '../..')
 const { version: VERSION } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
 const TIMEOUT_MS = 120_000
@@ -61,12 +68,12 @@ const MANIFESTS = [
 ].join('\n---\n')
 
 const IMPORT_BUSYBOX = `systemctl start docker; mkdir -p /var/image/bin; cp /opt/shared/busybox /var/image/bin
-for name in sh httpd wget cat; do ln -s busybox /var/image/bin/$name; done
+for name in sh httpd wget cat sleep; do ln -s busybox /var/image/bin/$name; done
 tar -C /var/image -c . | docker import -c 'ENV PATH=/bin' - busybox:1`
 
 let lab: Lab
 let server: Machine
-let hosts: readonly Machine[]
+const hosts: Machine[] = []
 
 async function on(host: Machine, script: string): Promise<string> {
   const prelude = 'set -e; PATH=/var/opt/flotilla:$PATH; export KUBECONFIG=/var/lib/flotilla/kubeconfig'
@@ -80,45 +87,57 @@ async function here(script: string, cwd: string, env: Record<string, string> = {
   assert.is(code, 0, stderr)
 }
 
-async function buildArchives(shared: string, commit: string): Promise<void> {
+/** Lays out the files of a built tree like the archive. */
+const COPY_BUILD = `mkdir -p "$OUT/flotilla/dist"
+cp -r dist/*.js dist/package.json dist/console "$OUT/flotilla/dist"
+cp -r manifests prebuilds "$OUT/flotilla"
+printf '#!/bin/sh\\nexec /opt/shared/node /var/opt/flotilla/dist/flotilla.js "$@"\\n' >"$OUT/flotilla/flotilla"
+chmod +x "$OUT/flotilla/flotilla"
+tar -C "$OUT" -cf "$OUT/flotilla.tar" flotilla`
+
+async function buildArchives(shared: string, { version }: Release, { isPackaged }: Fleet): Promise<void> {
   const old = tempDir()
-  await here(`git archive ${commit} | tar -x -C ${old}`, ROOT)
+  await here(`git archive ${RELEASE_COMMITS[version]} | tar -x -C ${old}`, ROOT)
   symlinkSync(join(ROOT, 'node_modules'), join(old, 'node_modules'))
   for (const [name, tree] of Object.entries({ old, new: ROOT })) {
     mkdirSync(join(shared, name))
     const env = { FAST: '1', OUT: join(shared, name), NODE_LICENSE: join(ROOT, 'LICENSE') }
-    await here('npm run --silent package', tree, env)
+    await here(isPackaged ? 'npm run --silent package' : `bash bin/scripts/ensure-built.sh\n${COPY_BUILD}`, tree, env)
   }
+  if (!isPackaged) await here(`cp '${process.execPath}' node`, shared)
 }
 
 const unpack = (release: string) =>
-  `rm -rf /var/opt/flotilla; mkdir -p /var/opt; tar -C /var/opt -xf /opt/shared/${release}/*.tar.gz`
+  `rm -rf /var/opt/flotilla; mkdir -p /var/opt; tar -C /var/opt -xf /opt/shared/${release}/*.tar*`
 
-/** Everything that a restart or a rollout would change. */
+/** Everything that a restart, a rollout or the loss of an object would change. */
 async function running(): Promise<string[]> {
   const processes = `systemctl show -P MainPID idle.service
 docker inspect -f '{{.Name}} {{.State.Pid}} {{.State.StartedAt}}' $(docker ps -aq) | sort`
   const pods =
     'NAME:.metadata.name,UID:.metadata.uid,IP:.status.podIP,RESTARTS:.status.containerStatuses[0].restartCount'
-  const objects = `kubectl -n shop get pods -o 'custom-columns=${pods}'; kubectl -n shop get rs,controllerrevisions -o name`
+  const applied = 'cm/settings svc/web deploy/web ds/daemon sts/db pvc/data-db-0 units/idle.service'
+  const objects = `kubectl -n shop get pods -o 'custom-columns=${pods}'
+kubectl -n shop get rs,controllerrevisions -o name
+kubectl -n shop get ${applied} -o custom-columns=KIND:.kind,NAME:.metadata.name,UID:.metadata.uid`
   return Promise.all([...hosts.map((host) => on(host, processes)), on(server, objects)])
 }
 
 const rolledOut = () =>
   on(server, 'for one in deploy/web ds/daemon sts/db; do kubectl -n shop rollout status $one --timeout=100s; done')
-const eventually = (what: string, script: string) =>
-  until(async () => (await on(server, script)) || 'ok', { what, timeoutMs: TIMEOUT_MS })
+const eventually = (what: string, script: string, host = server) =>
+  until(async () => (await on(host, script)) || 'ok', { what, timeoutMs: TIMEOUT_MS })
 
-async function installRelease(release: Release): Promise<void> {
+async function installRelease(release: Release, fleet: Fleet): Promise<void> {
   const shared = tempDir()
-  await buildArchives(shared, release.commit)
+  await buildArchives(shared, release, fleet)
   await here(`cp ${commandPath('busybox')} .`, shared)
   writeFileSync(join(shared, 'objects.yaml'), `---\n${namespaceFor(release)}\n---\n${MANIFESTS}`)
   lab = await openLab({ dataDir: tempDir(), log: { debug: silent, info: silent, warn: silent } })
   const files = [{ path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="1m"\n' }]
   const options = { binds: [{ source: shared, target: '/opt/shared' }], files }
-  server = await lab.create('first', options)
-  hosts = [server, await lab.create('second', options)]
+  for (const name of fleet.hostNames) hosts.push(await lab.create(name, options))
+  server = hosts[0] as Machine
   for (const host of hosts) {
     await host.waitRunning(TIMEOUT_MS)
     await on(host, `${unpack('old')}\n${IMPORT_BUSYBOX}`)
@@ -127,19 +146,34 @@ async function installRelease(release: Release): Promise<void> {
   const joinCommand = /^flotilla join .*$/m.exec(await on(server, 'flotilla token create'))?.[0] ?? ''
   for (const host of hosts) await on(host, joinCommand)
   await on(server, 'kubectl apply -f /opt/shared/objects.yaml')
-  await eventually('a daemon on each host', '[ "$(kubectl -n shop get pods | grep -c "1/1 *Running")" = 5 ]')
+  await eventually(
+    'a daemon on each host',
+    `[ "$(kubectl -n shop get pods | grep -c "1/1 *Running")" = ${3 + hosts.length} ]`,
+  )
+  for (const host of hosts) await eventually(`the unit on ${host.name}`, 'systemctl is-active idle.service', host)
 }
 
-async function upgrade(release: Release): Promise<void> {
-  await installRelease(release)
+async function upgradeHost(host: Machine): Promise<void> {
+  const agentPid = 'systemctl show -P MainPID flotilla-agent'
+  const before = await on(host, agentPid)
+  await on(host, `${unpack('new')}\nsystemctl try-restart flotilla-{server,controllers,agent,names}.service || true`)
+  await eventually(`a new agent on ${host.name}`, `${agentPid} | grep -vx -e 0 -e ${before}`, host)
+}
+
+async function upgrade(release: Release, fleet: Fleet): Promise<void> {
+  await installRelease(release, fleet)
   const before = await running()
-  for (const host of hosts)
-    await on(host, `${unpack('new')}\nsystemctl try-restart flotilla-{server,controllers,agent,names}.service || true`)
-  await eventually('upgraded agents', `[ "$(kubectl get nodes | grep ' Ready ' | grep -cF ${VERSION})" = 2 ]`)
-  // Once new pods have run on both hosts, the controllers and agents have reconciled the old ones.
+  for (const host of hosts) await upgradeHost(host)
+  await eventually(
+    'upgraded agents',
+    `[ "$(kubectl get nodes | grep ' Ready ' | grep -cF ${VERSION})" = ${hosts.length} ]`,
+  )
+  // Once new pods have run on all hosts, the controllers and agents have reconciled the old ones.
   for (const { name } of hosts) {
     const overrides = `--overrides '{"spec":{"nodeName":"${name}"}}'`
-    await on(server, `kubectl run ${name} --image busybox:1 --restart Never ${overrides} -- wget -qO- web.shop/log`)
+    // The DNS server may still be starting.
+    const request = "sh -c 'until wget -qO- web.shop/log 2>/dev/null; do sleep 1; done'"
+    await on(server, `kubectl run ${name} --image busybox:1 --restart Never ${overrides} -- ${request}`)
     await eventually(`a reply on ${name}`, `[ "$(kubectl logs ${name})" = init ]; kubectl delete pod ${name}`)
   }
   await on(server, 'kubectl apply -f /opt/shared/objects.yaml')
@@ -149,7 +183,10 @@ async function upgrade(release: Release): Promise<void> {
   }).catch(async () => assert.equal(await running(), before))
   assert.is(await on(server, 'kubectl -n shop exec db-0 -- wget -qO- web/log'), 'init')
   if (release.lacksNamespacePolicies) assert.match(await on(server, 'flotilla status'), 'namespace/shop')
-  assert.match(await on(server, '/opt/shared/busybox wget -qO- http://127.0.0.1:4001/v2/keys/services/web'), 'db-0')
+  await eventually(
+    'the announcement',
+    '/opt/shared/busybox wget -qO- http://127.0.0.1:4001/v2/keys/services/web | grep db-0',
+  )
 
   // After 0.1.0, the Pod Security label only warns, and the request stored in the template does not block a lower limit.
   await on(server, "sed 's/64Mi/32Mi/' /opt/shared/objects.yaml | kubectl apply -f -")
@@ -157,10 +194,16 @@ async function upgrade(release: Release): Promise<void> {
   assert.is(await on(server, 'kubectl -n shop exec db-0 -c main -- cat /data/log'), 'init\ninit')
 }
 
-export function upgradeFromRelease(release: Release): void {
-  const test = suiteOf(`upgrade from ${release.version}`, { needs: ['lab', 'nftables', 'docker', 'kubectl'] })
-  test.after(() => lab?.close({ removeData: true }))
+export function upgradeFromRelease(release: Release, fleet = TWO_HOSTS): void {
+  const test = suiteOf(`upgrade from ${release.version}`, {
+    needs: ['lab', 'nftables', 'docker', 'kubectl', 'git history'],
+  })
+  test.after(async () => {
+    await lab?.close({ removeData: true })
+    // At exit, removing thousands of files could exceed the time that the runner allows after the last test.
+    removeTempDirs()
+  })
   test('an upgrade restarts no container or unit, rolls out no workload, and everything keeps working', () =>
-    upgrade(release))
+    upgrade(release, fleet))
   test.run()
 }

@@ -6,7 +6,10 @@ import { type Callback, suite, type Test } from 'uvu'
 const CACHED_KUBECTL_1_20 = resolve(import.meta.dirname, '../../node_modules/.cache/kubectl-1.20/usr/bin/kubectl')
 
 /** Requirements that may be unmet in CI. Any other unmet requirement fails the tests that need it. */
-export const ALLOWED_TO_LACK_IN_CI: readonly string[] = ['kubectl 1.32']
+export const ALLOWED_TO_LACK_IN_CI: readonly string[] = ['kubectl 1.32', 'git history']
+
+/** The commit of each release. */
+export const RELEASE_COMMITS = { '0.1.0': '3c6c0764', '0.2.0': '2c7118d4' } as const
 
 const PROBE_TIMEOUT_MS = 10_000
 
@@ -119,6 +122,13 @@ const PROBES = {
   seaweedfs: { holds: command('weed'), lacking: 'weed (SeaweedFS) is not installed' },
   sshd: { holds: command('sshd'), lacking: 'openssh-server is not installed' },
   postgresql: { holds: () => existsSync('/usr/lib/postgresql'), lacking: 'postgresql is not installed' },
+  'git history': {
+    holds: () =>
+      Object.values(RELEASE_COMMITS).every((commit) =>
+        succeeds('git', '-C', import.meta.dirname, 'cat-file', '-e', commit),
+      ),
+    lacking: 'this clone lacks the commits of earlier releases; run "git fetch --unshallow"',
+  },
   namespaces: {
     holds: () => succeeds('unshare', '--mount', '--net', '--pid', '--uts', '--ipc', '--fork', 'true'),
     lacking: 'the kernel grants no mount, network and PID namespaces',

@@ -24,7 +24,8 @@ export function removeTree(dir: string): void {
   rmSync(dir, { recursive: true, force: true, maxRetries: 3 })
 }
 
-function removeAll(): void {
+/** Runs when the test process exits, unless a test calls it earlier. */
+export function removeTempDirs(): void {
   for (const dir of made.splice(0)) {
     try {
       removeTree(dir)
@@ -37,7 +38,7 @@ function removeAll(): void {
 
 /** Creates an empty directory with a path short enough for sockets. It is removed when the test process exits. */
 export function tempDir(): string {
-  if (made.length === 0) process.once('exit', removeAll)
+  if (made.length === 0) process.once('exit', removeTempDirs)
   const dir = mkdtempSync(join(TEMP_ROOT, 'fl-'))
   made.push(dir)
   return dir
