@@ -48,7 +48,8 @@ test.after(async () => {
 })
 
 test('the commands in the manual turn three hosts into a fleet that runs a unit', async () => {
-  await follow('getting-started/install.md', 'On several hosts')
+  await follow('getting-started/install.md', 'Building the package')
+  await follow('getting-started/install.md', 'Without SSH')
   assert.is(await isActive(await holder(), 'web'), 'active')
 })
 

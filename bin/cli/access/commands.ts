@@ -13,6 +13,7 @@ import { hideInProcessList } from '../../daemons/process-list.ts'
 import { parseAdvertiseHost, serviceCidrOption } from '../../daemons/server-flags.ts'
 import { addBootstrapCommand, joinWithBootstrapUrl } from '../../install/bootstrap/commands.ts'
 import { isBootstrapUrl } from '../../install/bootstrap/url.ts'
+import { addMachineAddCommand } from '../../install/remote/commands.ts'
 import { type CommandContext, runClient, runLocalCommand, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
 
@@ -115,7 +116,8 @@ function addCerts(program: Command, io: Io): void {
 }
 
 function addMachine(program: Command, io: Io): void {
-  const machine = program.command('machine').description('remove machines from the fleet')
+  const machine = program.command('machine').description('add machines to the fleet and remove them')
+  addMachineAddCommand(machine, io)
   const remove = withKubeconfig(
     machine.command('remove').description('drain a machine and revoke its credentials; rejoining requires a new token'),
   )
@@ -141,7 +143,7 @@ function addJoin(program: Command, io: Io): void {
     .description('join this host to a fleet with the command from "flotilla token create"')
     .argument(
       '[server]',
-      'server address, such as https://10.0.0.1:6443, or a URL from "token create --url" or "--bootstrap"',
+      'server address, such as https://10.0.0.1:6443, or a URL from "token create --url" or "--bootstrap"; - reads it from standard input',
     )
     .option('--token <token>', 'join token (ID.SECRET)')
     .option('--ca-hash <hash>', "sha256:… hash of the fleet's CA, used to verify the server")
@@ -161,7 +163,10 @@ function addJoin(program: Command, io: Io): void {
     .option('--no-start', 'only fetch credentials (by default, root on a systemd host also starts the service)')
     .allowExcessArguments()
     .action((server, options, { args }) =>
-      runLocalCommand(io, (session) => joinFleet([server, ...args.slice(1)], options, session)),
+      runLocalCommand(io, async (session) => {
+        const url = server === '-' ? (await (await import('node:stream/consumers')).text(io.stdin)).trim() : server
+        await joinFleet([url, ...args.slice(1)], options, session)
+      }),
     )
   withExamples(command, [
     'flotilla join https://10.0.0.1:6443 --token abcdef.0123456789abcdef --ca-hash sha256:…',

@@ -19,18 +19,19 @@ export interface KubeconfigChoice {
   readonly dataDir?: string
 }
 
-/**
- * Returns the files to read. Precedence: `--kubeconfig`, `--data-dir`, $FLOTILLA_KUBECONFIG, $KUBECONFIG (a list), the
- * default data directory. Throws if none exists.
- */
-export function kubeconfigPaths(
-  { kubeconfig, dataDir }: KubeconfigChoice,
-  env: Readonly<Record<string, string | undefined>>,
-): [string, ...string[]] {
+type Environment = Readonly<Record<string, string | undefined>>
+
+/** Precedence: `--kubeconfig`, `--data-dir`, $FLOTILLA_KUBECONFIG, $KUBECONFIG (a list), the default data directory. */
+export function locateKubeconfigs({ kubeconfig, dataDir }: KubeconfigChoice, env: Environment) {
   const named = kubeconfig || (dataDir ? undefined : env.FLOTILLA_KUBECONFIG)
   const listed = dataDir ? [] : (env.KUBECONFIG ?? '').split(delimiter).filter((path) => path !== '')
   const usual = join(dataDir || env.FLOTILLA_DATA_DIR || DEFAULT_DATA_DIR, 'kubeconfig')
-  const wanted = named ? [named] : listed.length > 0 ? listed : [usual]
+  return { named, listed, wanted: named ? [named] : listed.length > 0 ? listed : [usual] }
+}
+
+/** Returns the files to read. Throws if none exists. */
+export function kubeconfigPaths(choice: KubeconfigChoice, env: Environment): [string, ...string[]] {
+  const { named, listed, wanted } = locateKubeconfigs(choice, env)
   const [first, ...rest] = wanted.filter((path) => existsSync(path))
   if (first === undefined) throw new Error(missing(wanted, named, listed))
   return [first, ...rest]

@@ -67,7 +67,7 @@ export async function installBehind({ enable, reload }: Firewall): Promise<void>
   await guest.run(`head -c ${deb[1]} /dev/vdb >/root/${deb[0]}; ${enable}`)
 
   const asRoot = (text: string) => guest.ssh(`sudo -i sh -c '${text}'`)
-  const commands = commandsBelow('getting-started/install.md', 'On several hosts').filter(({ host }) =>
+  const commands = commandsBelow('getting-started/install.md', 'Without SSH').filter(({ host }) =>
     ['server', 'web-1'].includes(host),
   )
   const follow = readerOf({ server: asRoot, 'web-1': asRoot }, new Map())

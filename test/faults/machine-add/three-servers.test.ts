@@ -1,0 +1,77 @@
+// deadline: 900 s
+/** Follows the README and the installation page from hosts with only sshd to a highly available fleet. */
+import { statSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { commandsBelow, readerOf } from '../../support/manual.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { scenario } from '../../support/scenario.ts'
+import { until } from '../../support/until.ts'
+import { openSshHosts, PASSWORD, type SshHosts } from './hosts.ts'
+
+const test = suiteOf('machine add creates three servers', { needs: ['lab', 'mmdebstrap', 'sshd'] })
+const step = scenario(test)
+const SERVERS = ['host1', 'host2', 'host3']
+const PATIENCE_MS = 90_000
+let hosts: SshHosts
+
+const follow = (page: string, heading: string) => {
+  const shell = (command: string) => hosts.workstation(`unset KUBECONFIG; ${command}`)
+  return readerOf({ '': shell, clone: shell }, new Map())(commandsBelow(page, heading))
+}
+const pids = () =>
+  Promise.all(SERVERS.map((name) => hosts.on(name, 'systemctl show -P MainPID flotilla-{server,agent} site')))
+
+async function succeeds(command: string): Promise<string> {
+  const { code, output } = await hosts.workstation(command)
+  assert.is(code, 0, output)
+  return output
+}
+
+async function waitForPage(name: string): Promise<void> {
+  const isServed = async () => {
+    const response = await fetch(`http://${hosts.machine(name).address}/`, { signal: AbortSignal.timeout(5_000) })
+    return /^hello from \S+\n$/.test(await response.text())
+  }
+  await until(isServed, { what: `the page on ${name}`, timeoutMs: PATIENCE_MS })
+}
+
+test.before(async () => {
+  hosts = await openSshHosts(['docker.io', 'nftables', 'conntrack', 'haproxy'])
+  await Promise.all([...SERVERS, 'host4'].map(hosts.create))
+})
+test.after(async () => {
+  await hosts?.[Symbol.asyncDispose]()
+})
+
+step('the three commands of the README serve a page on every host', async () => {
+  assert.is(commandsBelow('../README.md', 'On your own hosts').length, 3)
+  await follow('../README.md', 'On your own hosts')
+  for (const name of SERVERS) await waitForPage(name)
+  assert.is(statSync(join(hosts.directory, 'fleet.kubeconfig')).mode & 0o777, 0o600)
+})
+
+step('the installation page repeats the command, which restarts nothing, and adds a machine', async () => {
+  await until(async () => !/^0$/m.test((await pids()).join('\n')), { what: 'the units', timeoutMs: PATIENCE_MS })
+  const before = await pids()
+  await hosts.on('host4', "echo 'admin ALL=NOPASSWD: ALL' >/etc/sudoers.d/admin")
+  await follow('getting-started/install.md', 'On several hosts')
+  assert.equal(await pids(), before)
+  await waitForPage('host4')
+  assert.match(await succeeds('flotilla token list'), 'there are no tokens')
+})
+
+step('without the first server, the page is served and a removed machine is added again', async () => {
+  await hosts.on('host2', 'flotilla machine remove host4 --force')
+  await hosts.machine('host1').kill()
+  await waitForPage('host2')
+  await until(() => hosts.on('host2', 'flotilla token create'), { what: 'a write', timeoutMs: PATIENCE_MS })
+  await hosts.on('host4', 'rm /etc/sudoers.d/admin')
+  const output = await succeeds(
+    `flotilla machine add root@host2 admin@host4 --sudo-password-file <(echo '${PASSWORD}')`,
+  )
+  assert.match(output, /^admin@host4: ready as a machine$/m)
+  assert.match(await hosts.on('host3', 'flotilla get machine host4'), /^host4 +True /m)
+})
+
+test.run()
