@@ -152,8 +152,14 @@ function createMachineAddresses(
     for (const machine of new Set([...before.keys(), ...addresses.keys()]))
       if (before.get(machine) !== addresses.get(machine)) onChange(machine)
   }
+  const trigger = createTrigger('machine addresses', [subnets], refresh)
   return {
-    ...createTrigger('machine addresses', [subnets], refresh),
+    name: trigger.name,
+    // The trigger first fires after the controller has started, which would remove the endpoints of all units.
+    start: (signal) => {
+      refresh()
+      return trigger.start(signal)
+    },
     get: (machine) => addresses.get(machine),
   }
 }

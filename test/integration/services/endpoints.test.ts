@@ -1,12 +1,16 @@
 /** The endpoints that the controllers write for Services, with simulated machines. */
+import { pino } from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { BURST } from '../../../controllers/endpoint-slices/batching.ts'
+import { createEndpointSlices } from '../../../controllers/endpoint-slices/index.ts'
 import { Deployment, EndpointSlice, Endpoints, Pod, Service } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
+import { createInformer } from '../../../lib/client/informer.ts'
+import { group } from '../../../lib/controller/runnable.ts'
 import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
@@ -57,6 +61,28 @@ async function readyOf(name: string): Promise<string[]> {
 const readyAre = (name: string, count: number) =>
   until(async () => (await readyOf(name)).length === count, { what: `${count} ready endpoints of ${name}` })
 
+/** Starts the controller for one Service, as a new leader would, and returns its first writes to the slices. */
+async function sliceWritesOfNewLeader(name: string): Promise<string[]> {
+  const writes: string[] = []
+  const record = (verb: string) => async (kind: unknown) => {
+    if (kind === EndpointSlice) writes.push(verb)
+    throw new Error('not the leader')
+  }
+  const log = pino({ level: 'silent' })
+  const client = { ...admin, create: record('create'), update: record('update'), delete: record('delete') }
+  const services = createInformer({ client, kind: Service, fieldSelector: `metadata.name=${name}`, log })
+  const [pods, units] = [createInformer({ client, kind: Pod, log }), createInformer({ client, kind: Unit, log })]
+  const controller = createEndpointSlices({ client, services, pods, units, log, events: { record: () => {} } })
+  const leader = group('leader', [services, pods, units, controller])
+  const stopping = new AbortController()
+  const stopped = leader.start(stopping.signal)
+  await Promise.race([leader.ready, stopped])
+  await new Promise(setImmediate)
+  stopping.abort()
+  await stopped
+  return writes
+}
+
 test('ready pods are listed in EndpointSlices and Endpoints, with named ports resolved', async () => {
   await run('web', 3)
   await serve('web', { ports: [{ port: 80, targetPort: 'http' }] })
@@ -86,7 +112,7 @@ test('an unready pod stays in its slice, marked as not ready', async () => {
   assert.is(subsets[0]?.addresses?.length, 2)
 })
 
-test('a selected unit is an endpoint at the address of its machine', async () => {
+test('a selected unit is an endpoint at the address of its machine, and stays one under a new leader', async () => {
   await registerSimulatedMachine(admin, 'm1', {})
   await admin.create(Subnet, {
     metadata: { name: '10.244.7.0-24' },
@@ -114,6 +140,7 @@ test('a selected unit is an endpoint at the address of its machine', async () =>
   const [endpoint] = slice?.endpoints ?? []
   assert.equal(endpoint?.addresses, ['10.244.7.1'])
   assert.equal([endpoint?.nodeName, endpoint?.targetRef?.kind], ['m1', 'Unit'])
+  assert.equal(await sliceWritesOfNewLeader('old'), [])
   await say(false)
   await readyAre('old', 0)
 })
