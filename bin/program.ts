@@ -19,6 +19,7 @@ import { type Io, processIo } from './cli/terminal/io.ts'
 import { protectArguments } from './cli/terminal/option-values.ts'
 import { addUnitCommands } from './cli/units/commands.ts'
 import { addUpdateCommands } from './cli/update/commands.ts'
+import { addUpgradeCommands } from './cli/upgrade/commands.ts'
 import { addVolumeCommands } from './cli/volumes/commands.ts'
 import { addConsoleCommand } from './console/commands.ts'
 import { addFleetCommands } from './daemons/commands.ts'
@@ -33,7 +34,17 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
   'Publish sites:': ['expose', 'ingress', 'acme'],
   'Inspect and troubleshoot:': ['status', 'why', 'notify', 'journal', 'top', 'exec'],
-  'Maintain machines:': ['cordon', 'uncordon', 'drain', 'simulate', 'rebalance', 'reboot', 'update', 'machine'],
+  'Maintain machines:': [
+    'cordon',
+    'uncordon',
+    'drain',
+    'simulate',
+    'rebalance',
+    'reboot',
+    'update',
+    'upgrade',
+    'machine',
+  ],
   'Set up hosts:': ['os', 'install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
   'Access and security:': ['user', 'certs', 'authority', 'secrets'],
   'Storage and backup:': ['volume', 'backup', 'restore', 'cluster'],
@@ -69,6 +80,7 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addIngressCommands(program, io)
   addMachineCommands(program, io)
   addUpdateCommands(program, io)
+  addUpgradeCommands(program, io)
   addImageCommands(program, io)
   addOsCommands(program, io)
   addMemberCommands(program, io)

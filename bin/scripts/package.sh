@@ -92,6 +92,9 @@ SH
   chmod 755 "$lib/flotilla"
 }
 
+# "flotilla upgrade" compares the formats of two packages to learn whether a server can roll back.
+store_format() { grep -oP '^export const FORMAT = \K\d+' "api-server/store/$1"; }
+
 # Adds the Debian packaging. The lmdb addon determines the minimum libc version.
 fill_package() {
   local doc=$root/usr/share/doc/flotilla
@@ -111,6 +114,7 @@ Installed-Size: $(du -sk "$root/usr" | cut -f1)
 Depends: libc6 (>= 2.34), libstdc++6 (>= 11), systemd (>= 249), dbus${libnode:+, $libnode}
 Recommends: iproute2, nftables, conntrack, wireguard-tools, wireguard-go, haproxy, restic, rsync, openssh-client, ca-certificates, docker.io | docker-ce
 Suggests: etcd-server
+Flotilla-Store-Formats: embedded=$(store_format embedded/format.ts) etcd=$(store_format etcd/layout.ts)
 Section: admin
 Priority: optional
 Description: runs a fleet of Linux machines like one

@@ -66,7 +66,7 @@ export function toSystemdStatus(unit: ObservedUnit): SystemdStatus {
   return Object.fromEntries(names.map((name) => [name, unit[name]])) as SystemdStatus
 }
 
-export function isActive({ activeState }: SystemdStates): boolean {
+export function isActive({ activeState }: Pick<SystemdStates, 'activeState'>): boolean {
   return activeState === 'active' || activeState === 'reloading'
 }
 

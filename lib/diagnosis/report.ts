@@ -89,6 +89,8 @@ export interface FleetReport {
   readonly notices: readonly Notice[]
   /** The kinds that the caller may not list in every namespace, and `CONTROL_PLANE`. */
   readonly notChecked: readonly string[]
+  /** The version of the answering server, if the caller may see the control plane. 0.2.0 does not report it. */
+  readonly serverVersion?: string | undefined
 }
 
 export const MAX_QUERIED_OBJECTS = 1_000

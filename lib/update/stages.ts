@@ -118,7 +118,7 @@ export function reachedIn(stage: Stage, members: readonly Member[]) {
   const isIn = ({ machine }: Member) => selects(machineSelector, nodeLabels(machine))
   const inside = members.filter(isIn)
   const there = inside.filter(({ updateState }) => updateState === 'there')
-  return { isIn, inside, there, most: sizeOf(stage, inside.length) }
+  return { isIn, inside, there, most: stageSize(stage, inside.length) }
 }
 
 function evaluateStage(stage: Stage, members: readonly Member[]): StageState {
@@ -141,7 +141,7 @@ function evaluateStage(stage: Stage, members: readonly Member[]): StageState {
   }
 }
 
-function sizeOf({ machines, percent }: Stage, selected: number): number {
+export function stageSize({ machines, percent }: Stage, selected: number): number {
   if (machines !== undefined) return Math.min(machines, selected)
   return percent === undefined ? selected : Math.ceil((selected * percent) / 100)
 }

@@ -3,13 +3,12 @@ import { connect } from 'node:net'
 import { durationOr } from '../../crds/kind/duration.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { type HealthGate, UPDATE_DEFAULTS } from '../../crds/update-policy/update-policy.ts'
-import { isActive } from '../../lib/agent-api/observed-unit.ts'
+import { isActive, type ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { run } from '../../lib/os/command.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { get } from '../pods/probes/http.ts'
-import type { UnitDriver } from '../units/driver.ts'
 import type { TrialSettings } from './journal.ts'
 import type { Workload } from './workloads.ts'
 
@@ -26,7 +25,9 @@ export interface Health {
 }
 
 interface HealthOptions {
-  readonly driver: Pick<UnitDriver, 'observe'>
+  readonly driver: {
+    observe(names: readonly string[]): Promise<ReadonlyMap<string, Pick<ObservedUnit, 'activeState'>>>
+  }
   readonly failedUnits: (signal: AbortSignal) => Promise<readonly string[]>
   /** The expected workloads, according to the disk cache. */
   readonly workloads: (signal: AbortSignal) => Promise<readonly Workload[]>

@@ -3,6 +3,7 @@ import type { FastifyInstance, FastifyRequest } from 'fastify'
 import * as z from 'zod'
 import { Machine } from '../../../crds/index.ts'
 import { DIAGNOSIS_PATH, MAX_QUERIED_OBJECTS, type Notice, type ObjectQuery } from '../../../lib/diagnosis/report.ts'
+import packageFile from '../../../package.json' with { type: 'json' }
 import type { Attributes } from '../../auth/authorize.ts'
 import { ANONYMOUS, type Identity } from '../../auth/identity.ts'
 import type { DiagnosisService, Permissions } from '../../diagnosis/diagnosis-service.ts'
@@ -64,9 +65,10 @@ export function permissionsOf(identity: Identity, { authorizer }: Access): Permi
 
 async function reportFleet(sources: Omit<DiagnosisOptions, 'access'>, permissions: Permissions, limit: string | null) {
   if (limit !== null && !/^\d{1,9}$/.test(limit)) throw badRequest('limit must be a whole number')
+  const serverVersion = permissions.canSeeServers ? packageFile.version : undefined
   const simulated = permissions.canRead(Machine) ? sources.findNotices() : []
   const [found, notices] = await Promise.all([sources.diagnosis.fleet(permissions), simulated])
-  const report = { ...found, notices: [...notices, ...found.notices] }
+  const report = { ...found, notices: [...notices, ...found.notices], serverVersion }
   return limit === null ? report : { ...report, problems: report.problems.slice(0, Number(limit)) }
 }
 

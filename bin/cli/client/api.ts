@@ -4,7 +4,7 @@ import type { RequestOptions as HttpsOptions } from 'node:https'
 import { KubeConfig } from '@kubernetes/client-node'
 import { ApiError, type Cause, explainUnreachable } from '../../../lib/client/api-error.ts'
 import { createCredentials } from '../../../lib/client/credentials.ts'
-import { createServerList } from '../../../lib/client/server-list.ts'
+import { createServerList, type ServerAddress } from '../../../lib/client/server-list.ts'
 import { createTransport, type RequestOptions, type Requests, type Transport } from '../../../lib/client/transport.ts'
 import { parseJson, toJson } from '../../../lib/encoding/json.ts'
 import { isInstalled } from '../../../lib/os/installation.ts'
@@ -26,11 +26,15 @@ export interface Api extends Requests, Pick<Transport, 'stream'> {
   close(): Promise<void>
 }
 
-/** Reads the kubeconfig, throwing if there is none. Connects on the first call. */
-export function openApi(choice: KubeconfigChoice, env: Readonly<Record<string, string | undefined>>): Api {
+/** Reads the kubeconfig, throwing if there is none. Connects on the first call, to `servers` if given. */
+export function openApi(
+  choice: KubeconfigChoice,
+  env: Readonly<Record<string, string | undefined>>,
+  servers?: readonly ServerAddress[],
+): Api {
   const paths = kubeconfigPaths(choice, env)
   const kubeconfig = readKubeconfigs(paths)
-  const addresses = ownServerAddresses(kubeconfig, paths[0])
+  const addresses = servers ?? ownServerAddresses(kubeconfig, paths[0])
   const timeoutMs = scaledTimeout(COMMAND_TIMEOUT_MS)
   const credentials = createCredentials({
     kubeconfig,

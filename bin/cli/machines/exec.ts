@@ -55,18 +55,31 @@ export async function exec(
 
 const MAX_OUTPUT_BYTES = 64 * 1024
 
-/** Returns a command's standard output, truncated to `MAX_OUTPUT_BYTES`. */
-export async function captureOutput(session: Session, machine: string, command: readonly string[]): Promise<string> {
-  const socket = await openSocket(session, pathOf(session, machine, command, {}))
+export interface Captured {
+  readonly code: number
+  readonly stdout: string
+  readonly stderr: string
+}
+
+/** Runs a command on a machine. Each output is truncated to `MAX_OUTPUT_BYTES`. */
+export async function capture(
+  session: Session,
+  machine: string,
+  command: readonly string[],
+  stdin?: Readable,
+): Promise<Captured> {
+  const socket = await openSocket(session, pathOf(session, machine, command, { stdin: stdin !== undefined }))
   const onAbort = (): void => socket.terminate()
   session.signal.addEventListener('abort', onAbort, { once: true })
-  let text = ''
-  const write = async (piece: string | Uint8Array): Promise<void> => {
-    if (text.length < MAX_OUTPUT_BYTES) text += Buffer.from(piece as Uint8Array).toString()
+  const output = { stdout: '', stderr: '' }
+  const appendTo = (stream: keyof typeof output) => async (piece: string | Uint8Array) => {
+    if (output[stream].length < MAX_OUTPUT_BYTES) output[stream] += Buffer.from(piece as Uint8Array).toString()
   }
   try {
-    await receive({ out: { write, errorBytes: async () => {} }, signal: session.signal }, socket)
-    return text
+    const out = { write: appendTo('stdout'), errorBytes: appendTo('stderr') }
+    const ended = receive({ out, signal: session.signal }, socket)
+    if (stdin) sendInput(stdin, socket)
+    return { code: await ended, ...output }
   } finally {
     session.signal.removeEventListener('abort', onAbort)
     socket.terminate()
@@ -178,8 +191,11 @@ export function sendInput(stdin: Readable, socket: WebSocket): void {
   const pump = async (): Promise<void> => {
     for await (const chunk of stdin) {
       const bytes = chunk as Buffer
-      for (let at = 0; at < bytes.length; at += PIECE_BYTES)
+      for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
+        // On a slow link, the answer to the agent's ping would arrive too late, behind megabytes of buffered input.
+        socket.pong()
         await send(socket, STDIN, bytes.subarray(at, at + PIECE_BYTES))
+      }
     }
     await send(socket, CLOSE, Buffer.from([STDIN]))
   }

@@ -6,7 +6,7 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ProbeResult, ReadyEndpoint } from '../../../lib/diagnosis/report.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import type { Session } from '../client/session.ts'
-import { captureOutput } from '../machines/exec.ts'
+import { capture } from '../machines/exec.ts'
 
 const MAX_ENDPOINTS = 16
 /** Per machine. */
@@ -42,10 +42,10 @@ async function probeFromMachine(
   if (tried.length === 0) return []
   const targets = tried.slice(0, MAX_ENDPOINTS).flatMap(({ address, port }) => [address, String(port)])
   try {
-    const text = await withDeadline(session.signal, TIMEOUT_MS, (signal) =>
-      captureOutput({ ...session, signal }, machine, ['bash', '-c', SCRIPT, 'reach', ...targets]),
+    const { stdout } = await withDeadline(session.signal, TIMEOUT_MS, (signal) =>
+      capture({ ...session, signal }, machine, ['bash', '-c', SCRIPT, 'reach', ...targets]),
     )
-    return text.split('\n').flatMap((line) => parseProbeResult(machine, line))
+    return stdout.split('\n').flatMap((line) => parseProbeResult(machine, line))
   } catch (error) {
     session.signal.throwIfAborted()
     return isApiError(error, 403) ? undefined : []

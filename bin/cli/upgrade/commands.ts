@@ -1,0 +1,31 @@
+/** `flotilla upgrade`. */
+import type { Command } from 'commander'
+import { runClient, runLocalCommand, withExamples, withKubeconfig } from '../client/session.ts'
+import type { Io } from '../terminal/io.ts'
+
+export function addUpgradeCommands(program: Command, io: Io): void {
+  const command = withKubeconfig(program.command('upgrade'))
+    .summary('upgrade Flotilla itself on all Debian hosts')
+    .description(
+      'Takes a backup, then installs the package through the agents: on the servers one at a time, on one machine, and on the rest. Units and pods keep running. A host that does not become healthy reinstalls its previous version by itself, and the rollout halts. Run the command again to continue.',
+    )
+    .argument('<package...>', 'the .deb file; one for each architecture in the fleet')
+    .option('--dry-run', 'check the hosts and print the plan, but change nothing')
+    .option('--backup <file>', 'where to write the backup (default: flotilla-before-VERSION-TIME.backup)')
+    .option('--encrypt-with <keyfile>', 'encrypt the backup with this key file (or set FLOTILLA_BACKUP_PASSPHRASE)')
+    .option('--soak <duration>', 'how long a host must stay healthy', '15s')
+    .option('--health-timeout <duration>', 'how long a host may take to become healthy', '2m')
+    .option('--allow-store-migration', 'proceed although the servers could not roll back')
+    .action((files, options) =>
+      runClient(io, options, async (session) => (await import('./upgrade.ts')).upgrade(session, files, options)),
+    )
+  withExamples(command, [
+    'flotilla upgrade flotilla_0.3.0_amd64.deb --dry-run',
+    'flotilla upgrade flotilla_0.3.0_amd64.deb flotilla_0.3.0_arm64.deb',
+  ])
+  program
+    .command('__check-upgrade <directory>', { hidden: true })
+    .action((directory) =>
+      runLocalCommand(io, async (context) => (await import('./health-check.ts')).checkUpgrade(directory, context)),
+    )
+}

@@ -1,0 +1,49 @@
+/** Debian hosts with the packages of packages.sh in /opt/packages/all. */
+import { join } from 'node:path'
+import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
+import { until } from '../../support/until.ts'
+
+export const PACKAGES = '/opt/packages/all'
+export const PATIENCE_MS = 60_000
+/** All hosts share the cores of one. */
+export const LEASE = '--lease-duration 2m'
+
+export type UpgradeHosts = Awaited<ReturnType<typeof openUpgradeHosts>>
+
+export async function openUpgradeHosts(repository: readonly string[] = []) {
+  const hosts = await openDebianHosts({ repository })
+  const { on } = hosts
+  return {
+    ...hosts,
+    async createAll(names: readonly string[]) {
+      const { code, output } = await hosts.clone(`cp -r "$(${join(import.meta.dirname, 'packages.sh')})" $OUT/all`)
+      if (code !== 0) throw new Error(output)
+      await Promise.all(names.map(hosts.create))
+    },
+    joinLine: async (server: string, options = '') =>
+      /^flotilla join .*$/m.exec(await on(server, `flotilla token create ${options}`))?.[0] ?? 'false',
+    /** Runs a command that may fail, and may take minutes. */
+    async attempt(name: string, command: string) {
+      const script = `exec 2>&1; cd /root; export KUBECONFIG=/var/lib/flotilla/kubeconfig; ${command}`
+      const { code, stdout } = await hosts.machine(name).exec(['bash', '-c', script], { timeoutMs: 900_000 })
+      return { code, output: stdout }
+    },
+    versions: (names: readonly string[]) =>
+      Promise.all(names.map((name) => on(name, `dpkg-query -W -f '\${Version} \${db:Status-Status}' flotilla`))),
+    pids: (name: string, services: string) => on(name, `systemctl show -P MainPID ${services}`),
+    /** Waits until the host has finished an upgrade, and returns its result. */
+    result: (name: string) =>
+      until(
+        () => on(name, '[ ! -e /etc/systemd/system/flotilla-upgrade.service ] && cat /var/lib/flotilla-upgrade/result'),
+        {
+          what: `the result of ${name}`,
+          timeoutMs: PATIENCE_MS,
+        },
+      ),
+  }
+}
+
+/** Runs `command`, and sends it `signal` as soon as it prints `text`. */
+export const signalAt = (text: string, signal: string, command: string) => `set -m; ${command} >output 2>&1 &
+until grep -qs '${text}' output || ! kill -0 $! 2>/dev/null; do sleep 0.1; done
+kill -${signal} $!; wait $!; code=$?; cat output; rm output; exit $code`

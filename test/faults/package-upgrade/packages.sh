@@ -1,0 +1,50 @@
+#!/usr/bin/env bash
+# Builds release 0.2.0, this tree, and a newer and several broken packages from it, and prints their directory.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
+export FAST=1 NODE_LICENSE=$PWD/LICENSE
+bash bin/scripts/ensure-built.sh >&2
+out=$PWD/node_modules/.cache/upgrade-packages
+inputs=$(find dist/*.js manifests/install bin/scripts/package.sh "${BASH_SOURCE[0]}" -type f -exec cat {} + | sha256sum)
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+mkdir -p "$out"
+exec 9>"$out.lock"
+flock 9
+
+if [[ ! -e $out/0.2.0.deb ]]; then
+  mkdir "$work/old"
+  git archive 2c7118d4 | tar -x -C "$work/old"
+  ln -s "$PWD/node_modules" "$work/old/"
+  (cd "$work/old" && OUT=$work/old npm run --silent package >&2)
+  mv "$work"/old/*.deb "$out/0.2.0.deb"
+fi
+
+# variant NAME SCRIPT: repacks the newer package after running SCRIPT in a copy of its tree.
+variant() {
+  cp -al "$work/tree" "$work/$1"
+  (cd "$work/$1" && eval "$2")
+  dpkg-deb --build --root-owner-group -Zzstd -z1 "$work/$1" "$out/$1.deb" >/dev/null
+}
+crash() { sed -i "2i [ \"\$1\" != $1 ] || { echo 'this $1 is broken'; exit 1; }" usr/lib/flotilla/flotilla; }
+
+if [[ $(cat "$out/inputs" 2>/dev/null) != "$inputs" ]]; then
+  OUT=$work bash bin/scripts/package.sh >&2
+  mv "$work"/*.deb "$out/current.deb"
+  dpkg-deb --raw-extract "$out/current.deb" "$work/tree"
+  sed -i 's/^Version: .*/Version: 9.0.0/' "$work/tree/DEBIAN/control"
+  sed -i 's/name:"flotilla",version:"[^"]*"/name:"flotilla",version:"9.0.0"/' "$work"/tree/usr/lib/flotilla/dist/*.js
+  # As in a real release, the files that the running programs were loaded from disappear.
+  mv "$work"/tree/usr/lib/flotilla/{dist,next}
+  sed -i 's,/dist/,/next/,' "$work/tree/usr/lib/flotilla/flotilla"
+  variant newer :
+  variant cannot-start 'rm usr/lib/flotilla/node; sed -i "2i exit 1" DEBIAN/{prerm,postrm}'
+  variant server-crashes 'crash server'
+  variant agent-crashes 'crash agent'
+  variant migrates 'crash server; sed -i "s/embedded=[0-9]*/embedded=99/" DEBIAN/control'
+  variant older 'rm -r usr; sed -i "s/^Version: .*/Version: 0.0.1/" DEBIAN/control'
+  variant s390x 'rm -r usr; sed -i "s/^Architecture: .*/Architecture: s390x/" DEBIAN/control'
+  head -c 1000000 "$out/newer.deb" >"$out/truncated.deb"
+  echo "$inputs" >"$out/inputs"
+fi
+echo "$out"
