@@ -2,7 +2,6 @@
 import { Machine, Subnet } from '../../crds/index.ts'
 import { hasCurrentAgent, holderOf, SUPPORT_ANNOTATION, SUPPORTED } from '../../crds/subnet/wireguard.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import packageFile from '../../package.json' with { type: 'json' }
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -53,4 +52,4 @@ function findOutdated(leases: readonly Subnet[], machines: readonly Machine[]): 
   return [...names].filter((name) => !current.has(name)).sort()
 }
 
-const isOldVersion = (version: string): boolean => /^0\.[012]\./.test(version) && version !== packageFile.version
+const isOldVersion = (version: string): boolean => /^0\.[012]\./.test(version)
