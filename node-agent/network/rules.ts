@@ -90,7 +90,7 @@ const AFFINITY_CHAINS = ['a1t1', 'm1t1']
 
 /** The static part of the table, for frontends with up to `most` endpoints. */
 export function tableText(ranges: Ranges, most: number): string {
-  const { probe } = reservedAddresses(ranges.own)
+  const { gateway, probe } = reservedAddresses(ranges.own)
   return `table ${TABLE} {
   set stamp { type mark; }
   set self { type ipv4_addr . ipv4_addr; }
@@ -131,7 +131,13 @@ ${chain('inward', [
 ])}
 ${chain('no', ['meta l4proto tcp reject with tcp reset', 'reject'])}
 ${chain('unserved', ['ct direction reply return', ...ranges.services.exempt.map((cidr) => `ip daddr ${cidr} return`), 'goto no'])}
-${chain('forw', ['type filter hook forward priority -1; policy accept;', ...refuse(ranges)])}
+${chain('forw', [
+  'type filter hook forward priority -1; policy accept;',
+  ...refuse(ranges),
+  // Without a pod bridge, a packet that arrives before its unit's rule would take the default route. Conntrack would
+  // then leave every retransmission untranslated too.
+  `ip daddr ${gateway} drop`,
+])}
 ${chain('hostout', ['type filter hook output priority 0; policy accept;', 'oifname "lo" accept', ...refuse(ranges)])}
 ${ranges.wireguard ? chain('encrypted', encryptedOnly(ranges)) : ''}}
 `

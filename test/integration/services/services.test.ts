@@ -54,7 +54,7 @@ async function change(name: string, endpoints: Endpoints): Promise<void> {
 
 let marks = 0
 
-/** Waits until both machines have applied all writes so far. */
+/** Waits until all machines have applied all writes so far. */
 async function isTaken(): Promise<void> {
   marks += 1
   const clusterIP = `10.96.200.${marks}`
@@ -138,7 +138,7 @@ const SERVICES: readonly (readonly [name: string, spec: Spec, endpoints: Endpoin
 ]
 
 test.before(async () => {
-  fleet = await startSimulatedFleet()
+  fleet = await startSimulatedFleet(3)
   const [m1, m2] = fleet.machines
   // Like Docker, drop forwarded traffic that is not to or from its containers.
   const accepts = ['-i flotilla-pods', '-m conntrack --ctstate RELATED,ESTABLISHED -o flotilla-pods']
@@ -310,6 +310,24 @@ test('a restarted agent rewrites no correct rules, and unrelated changes break n
   await goesOn(talk)
   await talk.stop('SIGKILL')
   await change('both', at(FAR))
+})
+
+test('a connection that reaches a machine without pods before the rule of its unit succeeds afterward', async () => {
+  const m3 = fleet.machines[2] as SimulatedMachine
+  await fleet.addProgram(m3, 'late', '0.0.0.0', 7_006)
+  await m3.run(`ip link delete flotilla-pods
+    nft 'table ip arrivals { chain count { type filter hook prerouting priority 0; tcp dport 7006 counter; }; }'`)
+  const declareUnit = async () => {
+    await until(async () => /packets [1-9]/.test(await m3.run('nft list table ip arrivals')), { what: 'the SYN' })
+    const spec = { content: '[Service]\nExecStart=/bin/true\n', machineName: 'm3', ports: [{ port: 7_006 }] }
+    await fleet.admin.create(Unit, { metadata: { name: 'late.service' }, spec })
+  }
+  const ports = [{ name: '', protocol: 'TCP', port: 7_006 }]
+  await serve('late', { clusterIP: '10.96.1.18', ports: [{ port: 80 }] }, at(m3.gateway), ports)
+  await isTaken()
+  const [talk] = await Promise.all([fleet.talk(fleet.machines[1], 'tcp', '10.96.1.18', 80), declareUnit()])
+  assert.match(talk.lines[0] ?? '', /^late /)
+  await talk.stop('SIGKILL')
 })
 
 test('deleted rules are restored', async () => {
