@@ -111,7 +111,8 @@ export function verifyEvents(told: readonly ReceivedEvent[], { acknowledged, tri
     assert.ok(event.version > before, `${event.version} was told after ${before}`)
     before = event.version
     const name = `${event.type} ${event.key} ${event.token}`
-    assert.not.ok(seen.has(name), `told twice: ${name}`)
+    // Only the clients' writes have a token. A server with its own CA rewrites kube-root-ca.crt at every start.
+    assert.not.ok(event.token !== '' && seen.has(name), `told twice: ${name}`)
     assert.ok(tried.has(event.token) || !event.key.startsWith('lin-'), `nobody wrote this: ${name}`)
     seen.set(name, event)
   }
