@@ -9,7 +9,6 @@ import * as assert from 'uvu/assert'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { CHALLENGE_PATH } from '../../../lib/ingress/acme.ts'
-import { renewalDueMs } from '../../../lib/pki/certificates.ts'
 import { type Pebble, startPebble } from '../../integration/acme/pebble.ts'
 import { runCommand } from '../../integration/cli/run.ts'
 import { pathTo, ruleOf, send } from '../../support/ingress/objects.ts'
@@ -54,7 +53,8 @@ export function certificateScenarios<T>(test: Test<T>, fleetOf: () => Fleet): vo
       assert.match((await send(third, 'http://shop.example/')).headers.location ?? '', 'https://shop.example/')
       assert.is((await send(third, `http://unknown.example${CHALLENGE_PATH}token`)).status, 404)
       const renewed = await untilServed(fleet, pebble, 'shop.example', issued)
-      assert.ok(Date.parse(renewed.validFrom) >= renewalDueMs(issued) - 1_000)
+      const halfLifeMs = (Date.parse(issued.validFrom) + Date.parse(issued.validTo)) / 2
+      assert.ok(Date.parse(renewed.validFrom) >= halfLifeMs - 1_000, 'a short certificate is not renewed earlier')
       assert.match(await flotilla(lab, ['why', 'ingress/web']), /^ingress\/web is served\n/)
     } finally {
       console.log(await flotilla(lab, ['acme', 'status']), await flotilla(lab, ['why', 'ingress/web']))
