@@ -16,12 +16,13 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import {
   createController,
   createTrigger,
+  DONE,
   forEachConcurrently,
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { type Action, NETWORK_READY, plan } from './plan.ts'
+import { type Action, canExpire, NETWORK_READY, plan } from './plan.ts'
 
 export interface SubnetOptions {
   readonly client: ApiReader & Pick<ApiWriter, 'create' | 'delete' | 'patch'>
@@ -57,7 +58,7 @@ export function createSubnets(options: SubnetOptions): Runnable {
       const done = await writeUnlessChanged(() => perform(client, action, context.signal))
       if (done) context.log.info({ do: action.do, subnet: nameOf(action), reason: action.reason }, 'action applied')
     })
-    return { requeueAfterMs: RESYNC_MS }
+    return subnets.list().some(canExpire) ? { requeueAfterMs: RESYNC_MS } : DONE
   }
   const controller = createController({ name: 'subnet', reconcile, log, clock })
   const sources = [

@@ -88,8 +88,14 @@ function freeNetwork(used: readonly Ipv4Range[]): string {
   throw new Error('every range from 10.0.0.0/16 to 10.255.0.0/16 is in use on some machine: create a Subnet')
 }
 
-function whyExpired({ spec, status, metadata }: Readonly<Subnet>, now: Date): string | undefined {
-  if (spec.parent === undefined || spec.reservation) return undefined
+/** The root and reservations never expire. */
+export function canExpire({ spec }: Readonly<Subnet>): boolean {
+  return spec.parent !== undefined && !spec.reservation
+}
+
+function whyExpired(subnet: Readonly<Subnet>, now: Date): string | undefined {
+  if (!canExpire(subnet)) return undefined
+  const { spec, status, metadata } = subnet
   const created = Date.parse(metadata.creationTimestamp ?? '') + DEFAULT_LEASE_MS
   const end = status?.expiry === undefined ? (spec.machineName ? created : Number.NaN) : Date.parse(status.expiry)
   return now.getTime() > end + EXPIRY_GRACE_MS ? 'its lease has expired' : undefined
