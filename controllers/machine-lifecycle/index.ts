@@ -182,7 +182,7 @@ function observeLease(leaseMonitor: LeaseMonitor, { metadata, spec }: Readonly<L
 }
 
 function described(action: Action) {
-  return action.do === 'mark' || action.do === 'tell'
+  return action.do === 'mark' || action.do === 'report'
     ? { do: action.do, machine: action.machine.metadata.name }
     : { do: action.do, machine: action.machine, unit: action.unit.metadata.name }
 }
@@ -199,14 +199,14 @@ export function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Pro
 }
 
 async function perform(deps: ApplyDeps, action: Action, signal: AbortSignal): Promise<void> {
-  if (action.do === 'mark' || action.do === 'tell') return writeCondition(deps, action, signal)
+  if (action.do === 'mark' || action.do === 'report') return writeCondition(deps, action, signal)
   if (action.do === 'release') return release(deps, action, signal)
   if (action.do === 'doubt') return markUnknown(deps, action, signal)
   if (action.do !== 'keep') return setFinalizer(deps, action, signal)
   deps.events.record(action.unit, { type: 'Warning', reason: 'NotMoved', message: action.reason })
 }
 
-type ConditionAction = Extract<Action, { do: 'mark' | 'tell' }>
+type ConditionAction = Extract<Action, { do: 'mark' | 'report' }>
 
 async function writeCondition(
   { client, events, clock }: ApplyDeps,

@@ -141,7 +141,7 @@ export function planFinalizer(unit: Readonly<Unit>): Action | undefined {
 }
 
 function sortKey(action: Action): string {
-  const isAboutMachine = action.do === 'mark' || action.do === 'tell'
+  const isAboutMachine = action.do === 'mark' || action.do === 'report'
   return isAboutMachine ? action.machine.metadata.name : `${action.machine}\0${action.unit.metadata.name}`
 }
 
@@ -154,7 +154,7 @@ const MAX_NAMED = 5
 
 /** Sets the condition that reports whether the machine ID is unique. */
 interface UniquenessUpdate {
-  readonly do: 'tell'
+  readonly do: 'report'
   readonly machine: Readonly<Machine>
   readonly status: 'True' | 'False'
   readonly reason: string
@@ -168,12 +168,12 @@ export function findDuplicateIds(machines: readonly Readonly<Machine>[]): Unique
     const uniqueCondition = findCondition(machine.status?.conditions, UNIQUE)
     if (others.length === 0)
       return uniqueCondition?.status === 'False'
-        ? [{ do: 'tell', machine, status: 'True', reason: 'no other has it' }]
+        ? [{ do: 'report', machine, status: 'True', reason: 'no other has it' }]
         : []
     const reason = clash(others)
     return uniqueCondition?.status === 'False' && uniqueCondition.message === reason
       ? []
-      : [{ do: 'tell', machine, status: 'False', reason }]
+      : [{ do: 'report', machine, status: 'False', reason }]
   })
 }
 

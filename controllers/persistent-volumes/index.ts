@@ -168,7 +168,7 @@ function claimRounds(
       } else if (step?.do === 'report') {
         const body = { metadata: { resourceVersion }, status: step.status }
         await client.patch(PersistentVolumeClaim, name, { ...call, subresource: 'status', body })
-      } else if (step?.do === 'make') await client.create(PersistentVolume, step.draft, { signal })
+      } else if (step?.do === 'create') await client.create(PersistentVolume, step.draft, { signal })
       else if (step?.do === 'take' || step?.do === 'expand') {
         const { metadata } = step.volume
         const body = {

@@ -61,7 +61,7 @@ export type ClaimStep =
       readonly status: NonNullable<PersistentVolumeClaim['status']>
       readonly event?: EventDetails
     }
-  | { readonly do: 'make'; readonly draft: Draft<typeof PersistentVolume> }
+  | { readonly do: 'create'; readonly draft: Draft<typeof PersistentVolume> }
   /** Binds an existing volume. */
   | { readonly do: 'take'; readonly volume: Volume }
   /** Raises the volume's capacity to the claim's request. */
@@ -187,7 +187,7 @@ function find(observed: ObservedClaim): ClaimStep | undefined {
     })
   if (isOurs && machine && !obstacle) {
     const directory = { name: `pvc-${claim.metadata.uid}`, machine, reclaimPolicy: storageClass.reclaimPolicy }
-    return { do: 'make', draft: directoryFor(claim, { ...directory, state: 'Pending' }) }
+    return { do: 'create', draft: directoryFor(claim, { ...directory, state: 'Pending' }) }
   }
   const where = machine && isDelayed(claim) ? ` on machine ${machine}` : ''
   const message = `no available volume of class "${storageClassName}" matches${where}, and Flotilla provisions none for that class; create a PersistentVolume`

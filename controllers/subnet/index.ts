@@ -87,11 +87,11 @@ function hasSelector({ spec }: Readonly<Service>): boolean {
 }
 
 function nameOf(action: Action): string {
-  return action.do === 'make' ? ROOT_NAME : action.subnet.metadata.name
+  return action.do === 'create' ? ROOT_NAME : action.subnet.metadata.name
 }
 
 async function perform(client: SubnetOptions['client'], action: Action, signal: AbortSignal): Promise<void> {
-  if (action.do === 'make') {
+  if (action.do === 'create') {
     const spec = { cidr: action.cidr, backend: { type: 'vxlan' } } as const
     await client.create(Subnet, { metadata: { name: ROOT_NAME }, spec }, { signal })
     return

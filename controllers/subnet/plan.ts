@@ -26,8 +26,8 @@ export interface Observed {
 }
 
 export type Action =
-  | { readonly do: 'make'; readonly cidr: string; readonly reason: string }
-  | { readonly do: 'tell'; readonly subnet: Readonly<Subnet>; readonly status: Status; readonly reason: string }
+  | { readonly do: 'create'; readonly cidr: string; readonly reason: string }
+  | { readonly do: 'report'; readonly subnet: Readonly<Subnet>; readonly status: Status; readonly reason: string }
   | { readonly do: 'expire'; readonly subnet: Readonly<Subnet>; readonly reason: string }
   | { readonly do: 'revoke'; readonly subnet: Readonly<Subnet>; readonly reason: string }
 
@@ -46,7 +46,7 @@ export function plan(observed: Observed): Action[] {
   if (read.root === undefined && isNeeded)
     return [
       {
-        do: 'make',
+        do: 'create',
         cidr: freeNetwork(machines.flatMap(rangesOf).concat(serviceRange ?? [])),
         reason: 'a Pod or a Service needs it',
       },
@@ -116,7 +116,7 @@ function planStatus(subnet: Readonly<Subnet>, { ready, ...fields }: SubnetReport
   )
   return changed.length === 0
     ? []
-    : [{ do: 'tell', subnet, status: Object.fromEntries(changed), reason: ready.message }]
+    : [{ do: 'report', subnet, status: Object.fromEntries(changed), reason: ready.message }]
 }
 
 function reportLease(
@@ -163,14 +163,14 @@ const MAX_NAMED = 3
 /** Machines keep their existing leases, because their containers have addresses in them. */
 function whyChanged({ range, leaseLength }: Network, leases: readonly Lease[]): SubnetProblem | undefined {
   const others = leases.filter(
-    ({ subnet, range: held }) => subnet.spec.machineName && !subnet.spec.reservation && !isOfNow(held),
+    ({ subnet, range: held }) => subnet.spec.machineName && !subnet.spec.reservation && !matchesRoot(held),
   )
   if (others.length === 0) return undefined
   const what = `/${leaseLength} in ${rangeText(range)}`
   const message = `${named(others.map(({ subnet }) => subnet.metadata.name))} keep their previous ranges; delete them so that their machines lease a ${what}`
   return { reason: 'LeasesOfBefore', message }
 
-  function isOfNow(held: Ipv4Range): boolean {
+  function matchesRoot(held: Ipv4Range): boolean {
     return contains(range, held) && held.length === leaseLength
   }
 }

@@ -26,7 +26,7 @@ const deleted = (name: string, machineName?: string) =>
   })
 const marked = (name: string) => machine(name, { ready: 'Unknown', reason: 'LeaseExpired' })
 const brief = (action: Action): string =>
-  action.do === 'mark' || action.do === 'tell'
+  action.do === 'mark' || action.do === 'report'
     ? `${action.do} ${action.machine.metadata.name}`
     : `${action.do} ${action.unit.metadata.name} from ${action.machine}`
 

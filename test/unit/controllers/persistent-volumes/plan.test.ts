@@ -80,7 +80,7 @@ interface Row {
 
 const brief = (step: ClaimStep | undefined): string => {
   if (step?.do === 'take') return `take ${step.volume.metadata.name}`
-  if (step?.do === 'make') return `make on ${step.draft.metadata.annotations?.[DIRECTORY_MACHINE]}`
+  if (step?.do === 'create') return `create on ${step.draft.metadata.annotations?.[DIRECTORY_MACHINE]}`
   if (step?.do === 'report') return `is ${step.status.phase}`
   if (step?.do === 'expand') return `expand ${step.volume.metadata.name}`
   if (step?.do === 'wait') return step.event.reason
@@ -193,7 +193,7 @@ const rows: readonly Row[] = [
   {
     title: 'the volume is created on the machine of the first scheduled pod',
     pods: [pod(), pod('m2')],
-    expect: 'make on m2',
+    expect: 'create on m2',
   },
   {
     title: 'a claim is bound to its provisioned volume',

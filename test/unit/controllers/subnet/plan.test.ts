@@ -26,8 +26,8 @@ const inNetworks = (...networks: string[]): Machine => ({ ...machine('m1'), stat
 
 /** Returns a Subnet's condition, such as `True Ready: …`. */
 function said(actions: readonly Action[], name: string): string {
-  const action = actions.find((each) => each.do === 'tell' && each.subnet.metadata.name === name)
-  const ready = findCondition(action?.do === 'tell' ? action.status.conditions : undefined, 'Ready')
+  const action = actions.find((each) => each.do === 'report' && each.subnet.metadata.name === name)
+  const ready = findCondition(action?.do === 'report' ? action.status.conditions : undefined, 'Ready')
   return `${ready?.status} ${ready?.reason}: ${ready?.message}`
 }
 
@@ -39,9 +39,9 @@ test('the network is created on demand, in a range that no machine uses', () => 
     [['10.240.0.0/12'], '10.0.0.0/16'],
   ] as const)
     assert.equal(planned([], [inNetworks(...networks)], true), [
-      { do: 'make', cidr, reason: 'a Pod or a Service needs it' },
+      { do: 'create', cidr, reason: 'a Pod or a Service needs it' },
     ])
-  assert.not(planned([ROOT], [], true).some((action) => action.do === 'make'))
+  assert.not(planned([ROOT], [], true).some((action) => action.do === 'create'))
 })
 
 test('the network avoids the Service range', () => {
@@ -52,7 +52,7 @@ test('the network avoids the Service range', () => {
     serviceRange: parseRange('10.244.0.0/15'),
     now: NOW,
   })
-  assert.is(action?.do === 'make' && action.cidr, '10.246.0.0/16')
+  assert.is(action?.do === 'create' && action.cidr, '10.246.0.0/16')
 })
 
 test('leases expire, and reservations do not', () => {
@@ -65,14 +65,14 @@ test('leases expire, and reservations do not', () => {
 
 test('the root Subnet reports its free capacity, and an unchanged status is not written again', () => {
   const [root] = planned([ROOT, lease(1), lease(2)])
-    .filter((action) => action.do === 'tell')
+    .filter((action) => action.do === 'report')
     .filter((action) => action.subnet === ROOT)
   assert.equal([root?.status.free, root?.status.used, root?.status.ranges], [253, 2, ['10.1.0.0/16']])
   const told = [ROOT, lease(1)].map((each): Subnet => {
     const action = planned([ROOT, lease(1)]).find(
-      (one) => one.do === 'tell' && one.subnet.metadata.name === each.metadata.name,
+      (one) => one.do === 'report' && one.subnet.metadata.name === each.metadata.name,
     )
-    return { ...each, status: { ...each.status, ...(action?.do === 'tell' && action.status) } }
+    return { ...each, status: { ...each.status, ...(action?.do === 'report' && action.status) } }
   })
   assert.equal(planned(told), [])
 })
