@@ -26,7 +26,7 @@ export interface Packages {
   readonly name: string
   /** Default: the host's release, with the dependencies that the host lacks. Another suite comes without dependencies. */
   readonly suite?: string
-  /** A foreign architecture, whose packages come with all their dependencies. */
+  /** With an architecture, the packages come with all their dependencies. */
   readonly architecture?: string
   readonly packages: readonly string[]
   /** Symbolic links that the packages' installation scripts would create: targets by path. */
