@@ -86,6 +86,7 @@ const PROBES = {
   iproute2: { holds: command('ip'), lacking: 'ip (iproute2) is not installed' },
   iptables: { holds: command('iptables'), lacking: 'iptables is not installed' },
   conntrack: { holds: command('conntrack'), lacking: 'conntrack is not installed' },
+  kmod: { holds: command('depmod'), lacking: 'kmod is not installed' },
   wireguard: {
     holds: () => ['wg', 'wireguard-go', 'tcpdump'].every((name) => commandPath(name) !== undefined),
     lacking: 'needs wireguard-tools, wireguard-go and tcpdump',

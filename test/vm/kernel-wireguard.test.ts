@@ -32,7 +32,7 @@ if (!requirement('root')) unpack(KERNEL)
 moveToOwnNetwork()
 
 const test = suiteOf('kernel WireGuard', {
-  needs: [...NAMESPACE_REQUIREMENTS, 'nftables', 'wireguard', 'grub in qemu'],
+  needs: [...NAMESPACE_REQUIREMENTS, 'nftables', 'wireguard', 'grub in qemu', 'kmod'],
 })
 const PATIENCE = { timeoutMs: 20_000 }
 const [SHELL_PORT, PORT] = [2_323, 8_080]
