@@ -34,57 +34,57 @@ async function ask(line: string): Promise<number> {
 }
 
 interface Watched {
-  readonly promise: string
+  readonly title: string
   readonly before?: readonly string[]
   /** `key?parameters`; `{n}` is the index after `before`, plus n. */
   readonly watch: readonly string[]
   readonly after: readonly string[]
   /** How many events each watch has seen in the end. */
-  readonly told: readonly number[]
+  readonly counts: readonly number[]
 }
 
 const CASES: readonly Watched[] = [
-  { promise: 'a watch of a key sees its set', watch: ['/a'], after: ['PUT /a value=1', 'PUT /a value=2'], told: [1] },
+  { title: 'a watch of a key sees its set', watch: ['/a'], after: ['PUT /a value=1', 'PUT /a value=2'], counts: [1] },
   {
-    promise: 'a watch on a missing key waits',
+    title: 'a watch on a missing key waits',
     watch: ['/b/c/d'],
     after: ['PUT /b/x value=1', 'PUT /b/c/d value=2'],
-    told: [1],
+    counts: [1],
   },
   {
-    promise: 'a directory sees its own changes only',
+    title: 'a directory sees its own changes only',
     before: ['PUT /c dir=true'],
     watch: ['/c'],
     after: ['PUT /c/x value=1', 'PUT /c?prevExist=true ttl=100'],
-    told: [1],
+    counts: [1],
   },
   {
-    promise: 'a recursive watch sees descendants but not siblings',
+    title: 'a recursive watch sees descendants but not siblings',
     watch: ['/d?recursive=true', '/d?recursive=true'],
     after: ['PUT /dd value=1', 'PUT /d/x/y value=1'],
-    told: [1, 1],
+    counts: [1, 1],
   },
   {
-    promise: 'hidden keys notify only their own watchers',
+    title: 'hidden keys notify only their own watchers',
     watch: ['/e?recursive=true', '/e/_h?recursive=true', '/e/_h/x', '/?recursive=true'],
     after: ['PUT /e/_h/x value=1'],
-    told: [0, 1, 1, 0],
+    counts: [0, 1, 1, 0],
   },
   {
-    promise: 'a hidden prefix does not hide what is below it',
+    title: 'a hidden prefix does not hide what is below it',
     watch: ['/_f/g?recursive=true', '/_f?recursive=true'],
     after: ['PUT /_f/g/h value=1'],
-    told: [1, 1],
+    counts: [1, 1],
   },
   {
-    promise: 'deleting a directory notifies watchers of its descendants',
+    title: 'deleting a directory notifies watchers of its descendants',
     before: ['PUT /g/a/b value=1'],
     watch: ['/g/a/b', '/g/a', '/g', '/g/none', '/g/a?recursive=true', '/?recursive=true'],
     after: ['DELETE /g?recursive=true'],
-    told: [1, 1, 1, 0, 1, 1],
+    counts: [1, 1, 1, 0, 1, 1],
   },
   {
-    promise: 'a stream delivers every event',
+    title: 'a stream delivers every event',
     before: ['PUT /h/x value=0'],
     watch: ['/h?recursive=true&stream=true', '/h/x?stream=true'],
     after: [
@@ -95,23 +95,23 @@ const CASES: readonly Watched[] = [
       'DELETE /h?recursive=true',
       'PUT /h/x value=3',
     ],
-    told: [6, 4],
+    counts: [6, 4],
   },
   {
-    promise: 'a refresh notifies no watcher',
+    title: 'a refresh notifies no watcher',
     before: ['PUT /i value=1'],
     watch: ['/i', '/?recursive=true'],
     after: ['PUT /i refresh=true&ttl=100', 'PUT /other value=1'],
-    told: [0, 1],
+    counts: [0, 1],
   },
   {
-    promise: 'a create with refresh notifies watchers',
+    title: 'a create with refresh notifies watchers',
     watch: ['/j'],
     after: ['PUT /j?prevExist=false refresh=true&ttl=100'],
-    told: [1],
+    counts: [1],
   },
   {
-    promise: 'a past event is returned immediately',
+    title: 'a past event is returned immediately',
     before: ['PUT /k value=1', 'PUT /k value=2', 'PUT /l value=3'],
     watch: [
       '/k?waitIndex={-2}',
@@ -121,63 +121,63 @@ const CASES: readonly Watched[] = [
       '/k?waitIndex={-2}&stream=true',
     ],
     after: ['PUT /k value=4'],
-    told: [1, 1, 1, 1, 1],
+    counts: [1, 1, 1, 1, 1],
   },
   {
-    promise: 'history includes hidden keys',
+    title: 'history includes hidden keys',
     before: ['PUT /m/_h value=1'],
     watch: ['/m?recursive=true&waitIndex={0}'],
     after: [],
-    told: [1],
+    counts: [1],
   },
   {
-    promise: 'history matches a deleted directory by key prefix',
+    title: 'history matches a deleted directory by key prefix',
     before: ['PUT /n/x value=1', 'DELETE /n?recursive=true'],
     watch: ['/nn?waitIndex={0}', '/n/never?waitIndex={0}'],
     after: [],
-    told: [1, 1],
+    counts: [1, 1],
   },
   {
-    promise: 'history omits refreshes',
+    title: 'history omits refreshes',
     before: ['PUT /o value=1', 'PUT /o refresh=true&ttl=100'],
     watch: ['/o?waitIndex={0}'],
     after: ['PUT /o value=2'],
-    told: [1],
+    counts: [1],
   },
   {
-    promise: 'a future waitIndex waits for that index',
+    title: 'a future waitIndex waits for that index',
     watch: ['/p?waitIndex={3}', '/p?waitIndex={2}&stream=true'],
     after: ['PUT /p value=1', 'PUT /p value=2', 'PUT /p value=3', 'PUT /p value=4'],
-    told: [1, 3],
+    counts: [1, 3],
   },
   {
-    promise: 'waitIndex=0 waits for the next event',
+    title: 'waitIndex=0 waits for the next event',
     before: ['PUT /q value=1'],
     watch: ['/q?waitIndex=0'],
     after: ['PUT /q value=2'],
-    told: [1],
+    counts: [1],
   },
   {
-    promise: 'an expiry produces one event, even for a directory',
+    title: 'an expiry produces one event, even for a directory',
     before: ['PUT /r dir=true&ttl=1000', 'PUT /r/x value=1'],
     watch: ['/r', '/r/x', '/r?recursive=true', '/r/x?stream=true', '/?recursive=true'],
     // The time to live is shortened only once the watches are open.
     after: ['PUT /r?prevExist=true dir=true&refresh=true&ttl=1', 'EXPIRED /r'],
-    told: [1, 1, 1, 1, 1],
+    counts: [1, 1, 1, 1, 1],
   },
   {
-    promise: 'swaps and conditional deletes produce events',
+    title: 'swaps and conditional deletes produce events',
     before: ['PUT /s value=1'],
     watch: ['/s?stream=true'],
     after: ['PUT /s?prevValue=1 value=2', 'DELETE /s?prevValue=2'],
-    told: [3],
+    counts: [3],
   },
   {
-    promise: 'a file that becomes a directory is one event',
+    title: 'a file that becomes a directory is one event',
     before: ['PUT /t value=1'],
     watch: ['/t', '/t?recursive=true'],
     after: ['PUT /t dir=true'],
-    told: [1, 1],
+    counts: [1, 1],
   },
 ]
 
@@ -204,15 +204,18 @@ async function openAll(watched: Watched, index: number): Promise<WatchPair[]> {
 }
 
 for (const watched of CASES)
-  test(watched.promise, async () => {
+  test(watched.title, async () => {
     let index = 0
     for (const line of watched.before ?? []) index = await ask(line)
     if (index === 0) index = await ask('GET /?recursive=false')
     const watches = await openAll(watched, index)
     for (const line of watched.after) await settled(line)
     for (const [at, watch] of watches.entries()) {
+      // Both watches also agree while the last event is still on its way.
+      const count = () => [...watch.events.matchAll(/"action"/g)].length
+      await until(() => count() >= (watched.counts[at] ?? 0), { what: `the events of ${watch.target}` })
       assert.is(await watch.difference(), undefined)
-      assert.is([...watch.events.matchAll(/"action"/g)].length, watched.told[at], watch.target)
+      assert.is(count(), watched.counts[at], watch.target)
       watch.close()
     }
   })
