@@ -7,7 +7,7 @@ import { type Guest, publicKey } from '../../support/vm/guest.ts'
 import { scenario, shell, startIsolated, trace } from '../../support/vm/host.ts'
 import { LEAN_KERNEL } from '../../support/vm/page.ts'
 
-/** Measures the figure in docs/operations/os.md. The delay lets the agent release the memory that its startup needed. */
+/** Records the memory of an idle machine. The delay lets the agent release the memory that its startup needed. */
 async function traceIdleMemory(guest: Guest): Promise<void> {
   trace('the memory of an idle machine:')
   await guest.run(`sleep 90; free --mega; grep -E '^(Anon\\w+|Slab|Shmem):' /proc/meminfo
