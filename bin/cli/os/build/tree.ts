@@ -84,8 +84,9 @@ export function runInTree(tree: string, script: string, what: string, context: T
 /** One line for each package: its name, a tab and its version. */
 export async function listPackages(tree: string, context: ToolContext): Promise<string> {
   const debian = await runInTree(tree, 'dpkg-query --show', 'dpkg-query', context)
-  const versions =
-    "printf 'flotilla\\t'; flotilla --version; printf 'flotilla-node\\t'; /usr/lib/flotilla/node --version"
+  // The tree has no /proc, which the loader needs to find the private libraries of a Node.js from conda-forge.
+  const versions = `export LD_LIBRARY_PATH=/usr/lib/flotilla/lib
+printf 'flotilla\\t'; flotilla --version; printf 'flotilla-node\\t'; /usr/lib/flotilla/node --version`
   const flotilla = await runInTree(tree, versions, 'running Flotilla on Debian 13', context)
   const lines = `${debian}${flotilla}`.trim().split('\n')
   return `${lines.toSorted().join('\n')}\n`
