@@ -23,6 +23,7 @@ const SECRET = `${SECRETS}/${CA_ROTATION_SECRET}`
 const POLL_INTERVAL_MS = 200
 const REPORT_AFTER_MS = 5_000
 const MAX_SILENCE_MS = 30_000
+const MAX_UPDATE_ATTEMPTS = 10
 const USER_KUBECONFIG_NOTE =
   "users' kubeconfigs trust only the old CA: before you finish, add the new ca.crt to each (kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs)"
 
@@ -45,7 +46,21 @@ export async function finishCaRotation(
   session: Session,
   { force = false }: { readonly force?: boolean },
 ): Promise<void> {
-  const { api, out, signal } = session
+  // Servers record their progress in the same Secret, so conflicts are expected.
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await advanceToServing(session, force)
+      break
+    } catch (error) {
+      if (attempt === MAX_UPDATE_ATTEMPTS || !isApiError(error, 409)) throw error
+    }
+  }
+  await waitForStage(session, (now) => now === undefined)
+  await session.out.line('the old CA is no longer trusted')
+}
+
+/** Does nothing if the rotation is already in that stage or a later one. */
+async function advanceToServing(session: Session, force: boolean): Promise<void> {
   const secret = await secretOf(session)
   if (secret === undefined) throw new Error('no CA rotation is in progress; start one with: flotilla authority replace')
   const replacement = readCaRotation(secret)
@@ -53,17 +68,14 @@ export async function finishCaRotation(
     throw new Error(
       `not all servers trust the new CA yet: ${laggingServers(replacement).join(', ') || 'retry shortly'}`,
     )
-  if (replacement.stage === 'signing') {
-    const behind = (await machinesOf(session)).filter((machine) => !isRenewed(machine, replacement))
-    if (behind.length > 0 && !force)
-      throw new Error(
-        `${behind.map(({ metadata }) => metadata.name).join(', ')} still ${behind.length === 1 ? 'uses a certificate' : 'use certificates'} from the old CA: start the agent there and retry, or pass --force and join the machine again`,
-      )
-    const body = { ...secret, data: encodeCaRotation({ ...replacement, stage: 'serving' }) }
-    await api.request('PUT', SECRET, { body, signal })
-  }
-  await waitForStage(session, (now) => now === undefined)
-  await out.line('the old CA is no longer trusted')
+  if (replacement.stage !== 'signing') return
+  const behind = (await machinesOf(session)).filter((machine) => !isRenewed(machine, replacement))
+  if (behind.length > 0 && !force)
+    throw new Error(
+      `${behind.map(({ metadata }) => metadata.name).join(', ')} still ${behind.length === 1 ? 'uses a certificate' : 'use certificates'} from the old CA: start the agent there and retry, or pass --force and join the machine again`,
+    )
+  const body = { ...secret, data: encodeCaRotation({ ...replacement, stage: 'serving' }) }
+  await session.api.request('PUT', SECRET, { body, signal: session.signal })
 }
 
 export async function caRotationStatus(session: Session): Promise<void> {
