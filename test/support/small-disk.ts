@@ -20,6 +20,7 @@ export interface SmallDisk extends AsyncDisposable {
   /** Fills or frees all remaining space. */
   fill(): void
   free(): void
+  resize(mebibytes: number): Promise<void>
 }
 
 /** Fills by the largest pieces that still fit. */
@@ -49,7 +50,12 @@ function ballastIn(folder: string) {
 export async function smallTmpfs(mebibytes: number): Promise<SmallDisk> {
   const folder = tempDir()
   await must('mount', '-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'tmpfs', folder)
-  return { folder, ...ballastIn(folder), [Symbol.asyncDispose]: async () => void (await unmount(folder)) }
+  return {
+    folder,
+    ...ballastIn(folder),
+    resize: (size) => must('mount', '-o', `remount,size=${size}m`, folder),
+    [Symbol.asyncDispose]: async () => void (await unmount(folder)),
+  }
 }
 
 export interface FailingDisk extends AsyncDisposable {

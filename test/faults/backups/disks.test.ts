@@ -55,8 +55,8 @@ test('a small disk keeps its reserve and its last good backup, and backups resum
   assert.is(join(disk.folder, backupsIn(disk.folder).at(-1) ?? ''), lastSuccess?.file)
   assert.equal(readdirSync(disk.folder).sort(), backupsIn(disk.folder))
   await verifyAll(disk.folder, keyOf(server))
-  for (const { metadata } of (await server.admin.list(ConfigMap, IN)).items.slice(0, 18))
-    await server.admin.delete(ConfigMap, metadata.name, IN)
+  // Deleting the objects would not shrink the backup, because their history is kept.
+  await disk.resize(40)
   await untilStatus(server, (status) => !status.lastFailure, Date.now())
 })
 
