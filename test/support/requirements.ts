@@ -108,7 +108,10 @@ const PROBES = {
   prometheus: { holds: command('prometheus'), lacking: 'prometheus is not installed' },
   alertmanager: { holds: command('prometheus-alertmanager'), lacking: 'prometheus-alertmanager is not installed' },
   ntfy: { holds: command('ntfy'), lacking: 'ntfy is not installed' },
-  'kube-apiserver': { holds: command('kube-apiserver'), lacking: 'kube-apiserver is not installed' },
+  'kube-apiserver': {
+    holds: () => ['kube-apiserver', 'kube-controller-manager'].every((name) => commandPath(name) !== undefined),
+    lacking: 'needs kube-apiserver and kube-controller-manager',
+  },
   etcd: { holds: command('etcd'), lacking: 'etcd is not installed' },
   rsync: { holds: command('rsync'), lacking: 'rsync is not installed' },
   attr: { holds: command('setfattr'), lacking: 'setfattr (package attr) is not installed' },
