@@ -24,7 +24,11 @@ test('three hosts become servers despite a power cut, and a fourth becomes a mac
       what: `${pattern} on ${name}`,
       timeoutMs: 150_000,
     }).catch(async (cause) => {
-      throw new Error(await on(name, 'cat join.log; journalctl -o cat -n 40 -u "flotilla-*"'), { cause })
+      const state = await on(
+        name,
+        `${command}; flotilla get machines; cat join.log; journalctl -o cat -n 40 -u "flotilla-*"`,
+      )
+      throw new Error(`no ${pattern} on ${name}:\n${state}`, { cause })
     })
 
   await startJoin('one')
@@ -38,7 +42,7 @@ test('three hosts become servers despite a power cut, and a fourth becomes a mac
 
   assert.match(await on('four', join), /^ready: this host is machine four$/m)
   await printed('four', 'systemctl show -P ActiveState flotilla-bootstrap', /^inactive$/)
-  await printed('three', 'flotilla get machines --no-headers | grep -cw Ready', /^4$/)
+  await printed('three', 'flotilla get machines --no-headers | grep -cw True', /^4$/)
   assert.is(await on('four', 'find /var/lib/flotilla /etc/flotilla -name ca.key'), '')
   assert.is(await on('four', 'stat -c %a /etc/flotilla/bootstrap.env'), '600')
   for (const name of SERVERS) assert.not.match(await on(name, 'cat /etc/flotilla/server.env'), /CLUSTER_INIT/)
