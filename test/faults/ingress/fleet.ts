@@ -87,7 +87,7 @@ const PAUSE_MS = 20
 
 /**
  * Runs `change` while every machine gets GETs, without client retries, over kept-alive and new connections, and holds a
- * WebSocket to the unit. Returns the failed requests and cut WebSockets.
+ * WebSocket to the unit. Returns each distinct failure of a request or WebSocket, with its count.
  */
 export async function failuresDuring({ addresses }: IngressFleet, change: () => Promise<unknown>): Promise<string[]> {
   const failures: string[] = []
@@ -123,5 +123,7 @@ export async function failuresDuring({ addresses }: IngressFleet, change: () => 
     for (const socket of sockets) socket.terminate()
   }
   console.log(`${count} requests, ${failures.length} failures`)
-  return failures
+  return [...new Set(failures)].map(
+    (failure) => `${failure} (${failures.filter((each) => each === failure).length} times)`,
+  )
 }
