@@ -1,6 +1,6 @@
 /** Builds the message and annotations of a user action Event. */
 
-import type { ApiObject, Author, Change } from '../../crds/kind/kind.ts'
+import type { ApiObject, Author, Change, Kind } from '../../crds/kind/kind.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
 import { diffLines } from '../../lib/encoding/line-diff.ts'
@@ -90,4 +90,9 @@ function boundedText(lines: readonly string[]): string {
     kept.push(formatValue)
   }
   return kept.join('\n')
+}
+
+/** The resource's plural name with the capitals of its kind, such as "NetworkPolicies". */
+export function pluralKind({ kind, plural }: Pick<Kind, 'kind' | 'plural'>): string {
+  return [...plural].map((letter, index) => (kind[index]?.toLowerCase() === letter ? kind[index] : letter)).join('')
 }

@@ -35,7 +35,7 @@ import { StatusError } from '../registry/errors.ts'
 import { requireNamespace } from '../registry/namespaces.ts'
 import type { Registry } from '../registry/registry.ts'
 import { BurstAggregator, type BurstSummary } from './bursts.ts'
-import { buildUserEvent, describeChange } from './event-messages.ts'
+import { buildUserEvent, describeChange, pluralKind } from './event-messages.ts'
 import { classifyChange, type UserAction } from './user-actions.ts'
 
 /** The built-in kinds whose changes are recorded. */
@@ -138,8 +138,6 @@ function subjectOf({ before, after }: Change): ApiObject {
   if (object === undefined) throw new Error('the change has neither an old nor a new object')
   return object
 }
-
-const pluralKind = ({ kind }: Kind) => (kind.endsWith('y') ? `${kind.slice(0, -1)}ies` : `${kind}s`)
 
 const EVENT = Event as unknown as Kind
 

@@ -1,7 +1,12 @@
 /** The Events that record user actions, derived from the object before and after a write. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { changedLines, DIFF_ANNOTATION, describeChange } from '../../../../api-server/user-events/event-messages.ts'
+import {
+  changedLines,
+  DIFF_ANNOTATION,
+  describeChange,
+  pluralKind,
+} from '../../../../api-server/user-events/event-messages.ts'
 import { classifyChange } from '../../../../api-server/user-events/user-actions.ts'
 import { Deployment, Machine, Secret, Unit, UpdatePolicy } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
@@ -119,6 +124,20 @@ test('a diff lists the changed lines in order, for texts of any length', async (
   assert.is(changedLines(many('a'), many('b')).length, 6_000)
   const content = (word: string) => spec({ content: many(word) })
   assert.ok(Buffer.byteLength(await told(Unit, content('a'), content('b'))) < 4_096 + 100)
+})
+
+test('a summary uses the plural that the kind declares', () => {
+  const kinds = {
+    Unit: 'units',
+    Ingress: 'ingresses',
+    Endpoints: 'endpoints',
+    NetworkPolicy: 'networkpolicies',
+    Gateway: 'gateways',
+  }
+  assert.equal(
+    Object.entries(kinds).map(([kind, plural]) => pluralKind({ kind, plural })),
+    ['Units', 'Ingresses', 'Endpoints', 'NetworkPolicies', 'Gateways'],
+  )
 })
 
 test.run()
