@@ -47,8 +47,11 @@ export async function openConnections(endpoint: Endpoint, count: number): Promis
       endpoint.session ??= session
     })
     await once(socket, 'secureConnect')
-    socket.write('GET /livez HTTP/1.1\r\nhost: x\r\n\r\n')
+    const request = () => socket.write('GET /livez HTTP/1.1\r\nhost: x\r\n\r\n')
+    request()
     await once(socket, 'data')
+    // The server closes a connection after 75 idle seconds, and a busy host takes longer than that to open them all.
+    socket.setTimeout(45_000).on('timeout', request)
     return socket.resume()
   })
 }
