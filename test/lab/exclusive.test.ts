@@ -9,6 +9,7 @@ exclusiveRoundsSuite('exclusive units', {
     'agent stopped',
     'agent stopped while systemd reloads',
     'systemd reloads',
+    'systemd reloads repeatedly',
     'agent killed, then cut',
     'rebound by hand while cut off',
     'deleted and made anew while cut off',

@@ -47,10 +47,12 @@ export function systemdFence(bus: SystemdBus, times: FenceTimes): Fence {
     armed = [...before, name]
     const [job] = await bus.manager('StartTransientUnit', 'ssa(sv)a(sa(sv))', [name, 'replace', properties, NO_UNITS])
     const result = await bus.jobResult(String(job), scaledTimeout(JOB_TIMEOUT_MS))
+    // The job is still queued, for example behind a reload. The older timers and the watchdog remain until it runs.
+    if (result === '') throw new Error(`systemd has not started ${name} yet`)
     if (result !== 'done') {
       // The target must not be active without a timer.
       await stop(bus, [LEASE_TARGET])
-      throw new Error(`systemd did not start ${name}: ${result || 'no answer'}`)
+      throw new Error(`systemd did not start ${name}: ${result}`)
     }
     if (wants.length === 0) return
     await stop(bus, before)
@@ -136,6 +138,7 @@ async function open(bus: SystemdBus, uid: string): Promise<string | undefined> {
   )
   if (refused !== undefined) return refused
   const result = await bus.jobResult(String(job), scaledTimeout(JOB_TIMEOUT_MS))
+  if (result === '') return `systemd is busy and has not started ${gateOf(uid)} yet`
   return result === 'done' ? undefined : `the lease of this machine expired before the unit could start (${result})`
 }
 

@@ -54,15 +54,19 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     await reloaded(stage)
     await stage.faults.continueAgent(stage.holder)
   },
-  /** The lease stays valid throughout, so the unit must not be stopped. */
-  'systemd reloads': async (stage) => {
-    const invocation = () => stage.faults.inside(stage.holder, `systemctl show -P InvocationID ${UNIT}`)
-    const before = await invocation()
-    await reloadSlowly(stage)
-    await reloaded(stage)
-    await delay(stage.leaseMs / 2)
-    if ((await invocation()) !== before) throw new Error(`${UNIT} was stopped on a healthy machine`)
-  },
+  'systemd reloads': (stage) =>
+    expectSameRun(stage, async () => {
+      await reloadSlowly(stage)
+      await reloaded(stage)
+    }),
+  /** systemd accepts a job between two reloads, but runs it only when no request is waiting. */
+  'systemd reloads repeatedly': (stage) =>
+    expectSameRun(stage, async () => {
+      await installSlowGenerator(stage, stage.leaseMs / 3)
+      const reloads = 'for i in 1 2 3; do systemctl daemon-reload; done'
+      await stage.faults.inside(stage.holder, `${reloads} & ${reloads}; wait`)
+      await reloaded(stage)
+    }),
   'agent stopped for a while': async ({ faults, holder, random, leaseMs }) => {
     await faults.stopAgent(holder)
     await delay(random.next() * leaseMs * 1.5)
@@ -114,13 +118,30 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
 
 const GENERATOR = '/run/systemd/system-generators/slow'
 
-/** systemd handles no requests or timers while a generator runs. This one runs for 1.5 lease durations. */
-async function reloadSlowly({ faults, holder, leaseMs }: Stage): Promise<void> {
-  const generator = `#!/bin/sh\\ntouch /run/reloading; sleep ${(leaseMs * 1.5) / 1_000}; rm /run/reloading\\n`
+/** For faults that leave the lease valid, so that the unit must not be stopped. */
+async function expectSameRun({ faults, holder, leaseMs }: Stage, fault: () => Promise<void>): Promise<void> {
+  const invocation = () => faults.inside(holder, `systemctl show -P InvocationID ${UNIT}`)
+  const before = await invocation()
+  await fault()
+  await delay(leaseMs / 2)
+  if ((await invocation()) === before) return
+  const journal = await faults.inside(holder, 'journalctl --no-pager --output=short-precise --lines=60')
+  throw new Error(`${UNIT} was stopped on a healthy machine:\n${journal}`)
+}
+
+/** systemd handles no requests or timers while a generator runs. */
+async function installSlowGenerator({ faults, holder }: Stage, durationMs: number): Promise<void> {
+  const generator = `#!/bin/sh\\ntouch /run/reloading; sleep ${durationMs / 1_000}; rm /run/reloading\\n`
   await faults.inside(
     holder,
     `mkdir -p /run/systemd/system-generators && printf '${generator}' >${GENERATOR} && chmod +x ${GENERATOR}`,
   )
+}
+
+/** Starts a reload that takes 1.5 lease durations. */
+async function reloadSlowly(stage: Stage): Promise<void> {
+  const { faults, holder, leaseMs } = stage
+  await installSlowGenerator(stage, leaseMs * 1.5)
   await faults.inside(
     holder,
     'setsid systemctl daemon-reload >/dev/null 2>&1 & while [ ! -e /run/reloading ]; do sleep 0.01; done',
