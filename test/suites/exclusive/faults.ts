@@ -54,19 +54,17 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     await reloaded(stage)
     await stage.faults.continueAgent(stage.holder)
   },
-  'systemd reloads': (stage) =>
-    expectSameRun(stage, async () => {
-      await reloadSlowly(stage)
-      await reloaded(stage)
-    }),
+  'systemd reloads': keepsRunning(async (stage) => {
+    await reloadSlowly(stage)
+    await reloaded(stage)
+  }),
   /** systemd accepts a job between two reloads, but runs it only when no request is waiting. */
-  'systemd reloads repeatedly': (stage) =>
-    expectSameRun(stage, async () => {
-      await installSlowGenerator(stage, stage.leaseMs / 3)
-      const reloads = 'for i in 1 2 3; do systemctl daemon-reload; done'
-      await stage.faults.inside(stage.holder, `${reloads} & ${reloads}; wait`)
-      await reloaded(stage)
-    }),
+  'systemd reloads repeatedly': keepsRunning(async (stage) => {
+    await installSlowGenerator(stage, stage.leaseMs / 3)
+    const reloads = 'for i in 1 2 3; do systemctl daemon-reload; done'
+    await stage.faults.inside(stage.holder, `${reloads} & ${reloads}; wait`)
+    await reloaded(stage)
+  }),
   'agent stopped for a while': async ({ faults, holder, random, leaseMs }) => {
     await faults.stopAgent(holder)
     await delay(random.next() * leaseMs * 1.5)
@@ -118,15 +116,35 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
 
 const GENERATOR = '/run/systemd/system-generators/slow'
 
-/** For faults that leave the lease valid, so that the unit must not be stopped. */
-async function expectSameRun({ faults, holder, leaseMs }: Stage, fault: () => Promise<void>): Promise<void> {
-  const invocation = () => faults.inside(holder, `systemctl show -P InvocationID ${UNIT}`)
-  const before = await invocation()
-  await fault()
-  await delay(leaseMs / 2)
-  if ((await invocation()) === before) return
-  const journal = await faults.inside(holder, 'journalctl --no-pager --output=short-precise --lines=60')
-  throw new Error(`${UNIT} was stopped on a healthy machine:\n${journal}`)
+/** Wraps a fault that leaves the lease valid, so that the unit must not be stopped. */
+function keepsRunning(fault: Fault): Fault {
+  return async (stage) => {
+    const { holder, invocation } = await stableRun(stage)
+    await fault({ ...stage, holder })
+    await delay(stage.leaseMs / 2)
+    if ((await activeInvocation(stage, holder)) === invocation) return
+    const journal = await stage.faults.inside(holder, 'journalctl --no-pager --output=short-precise --lines=60')
+    throw new Error(`${UNIT} was stopped on a healthy machine:\n${journal}`)
+  }
+}
+
+/** Waits for a run that lasts a whole lease: the previous fault may stop the unit before its status shows it. */
+function stableRun(stage: Stage): Promise<{ holder: string; invocation: string }> {
+  const check = async () => {
+    const holder = await settled(stage.product, stage.faults, stage.machines)
+    const invocation = await activeInvocation(stage, holder)
+    await delay(stage.leaseMs)
+    return invocation !== '' && invocation === (await activeInvocation(stage, holder)) && { holder, invocation }
+  }
+  return until(check, { what: `a stable run of ${UNIT}`, timeoutMs: SETTLE_TIMEOUT_MS })
+}
+
+/** Returns '' unless the unit is active. */
+function activeInvocation({ faults }: Stage, machine: string): Promise<string> {
+  return faults.inside(
+    machine,
+    `if systemctl is-active --quiet ${UNIT}; then systemctl show -P InvocationID ${UNIT}; fi`,
+  )
 }
 
 /** systemd handles no requests or timers while a generator runs. */
