@@ -48,8 +48,9 @@ test('every server reaches the machine, also behind a load balancer and after a 
   await using third = await startProduct([...joinArguments(await admittedByToken(first)), ...listenOn(6443)])
   using _balancer = startBalancer(443)
   await shop.router.run(reject(PORTS.join()))
-  await using _home = await startJoinedAgent('home', { ...first, ...home, server: `${HOST}:6441` })
-  await using _shop = await startJoinedAgent('shop', { ...first, ...shop, server: `${HOST}:443` })
+  const { kubeconfig } = first
+  await using _home = await startJoinedAgent('home', { kubeconfig, ...home, server: `${HOST}:6441` })
+  await using _shop = await startJoinedAgent('shop', { kubeconfig, ...shop, server: `${HOST}:443` })
   const reachBoth = ({ admin }: typeof first) => Promise.all(['home', 'shop'].map((name) => waitForAgent(admin, name)))
   await Promise.all([first, second, third].map(reachBoth))
   await waitForReachability(first.admin, 'shop', 'Tunneled')
