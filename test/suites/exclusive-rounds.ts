@@ -4,6 +4,7 @@
  * decrease.
  */
 import * as assert from 'uvu/assert'
+import { hardwareUnits } from '../../bin/cli/update/host/boot-units.ts'
 import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
 import { findLabResources } from '../support/lab/traces.ts'
 import { type Product, startProduct } from '../support/product.ts'
@@ -40,6 +41,7 @@ export function exclusiveRoundsSuite(name: string, plan: ExclusiveRounds): void 
   test.before(async () => {
     const product = await startProduct(['up', '--machines', '3', '--lease-duration', `${plan.leaseSeconds}s`])
     bed = { product, faults: labFaults(product), random, leaseMs: plan.leaseSeconds * 1_000 }
+    await installHardwareUnits(bed.faults)
     await placeTicker(bed.faults, MACHINES)
     await createTicker(product)
   })
@@ -54,6 +56,15 @@ export function exclusiveRoundsSuite(name: string, plan: ExclusiveRounds): void 
   test(`the unit never runs twice at once in ${names.length} rounds of faults`, () => neverTwice(bed, names))
   test(`fencing tokens never decrease in ${plan.freezes} freezes`, () => neverFalling(bed, plan.freezes))
   test.run()
+}
+
+/** Real A/B hosts have these units in /etc, where they would override a fence unit of the same name. */
+async function installHardwareUnits({ inside }: LabFaults): Promise<void> {
+  for (const { name, content } of hardwareUnits) {
+    const encoded = Buffer.from(content).toString('base64')
+    const script = `echo ${encoded} | base64 -d | install -D -m 644 /dev/stdin /etc/systemd/system/${name}`
+    await Promise.all(MACHINES.map((machine) => inside(machine, script)))
+  }
 }
 
 async function neverTwice({ product, faults, random, leaseMs }: Bed, names: readonly string[]): Promise<void> {

@@ -17,7 +17,7 @@ export const LEASE_TARGET = 'flotilla-lease.target'
 /** One gate per unit UID, active while the unit is claimed under the current lease. */
 export const GATES = 'flotilla-claim@*.target'
 export const TIMERS = 'flotilla-fence@*.timer'
-export const WATCHDOG = 'flotilla-watchdog.service'
+export const WATCHDOG = 'flotilla-fence-watchdog.service'
 
 const FENCE_DROP_IN = 'zz-flotilla-fence.conf'
 export const SCRIPT = `${FENCE_DIR}/fence.sh`
