@@ -8,6 +8,7 @@ const MAX_BUNDLE_BYTES = 330e6
 
 /** QEMU emulates none of this hardware: Hyper-V, Xen, VMware's and VirtualBox's SCSI controllers, and that of clouds. */
 const DISK_DRIVERS = 'hv_vmbus hv_storvsc pci-hyperv xen-blkfront mptspi BusLogic virtio_mmio'.split(' ')
+const INITRAMFS_DRIVERS = [...DISK_DRIVERS, 'i6300esb']
 const OTHER_DRIVERS = [
   'hv_netvsc hv_utils hv_balloon hyperv-keyboard xen-netfront vmw_balloon',
   'ena gve idpf ionic iavf ixgbevf mana mlx4_en mlx5_core',
@@ -22,11 +23,11 @@ scenario('the default bundle is under 330 MB, and has the drivers for Hyper-V, X
   await shell(`cd ${directory}; unsquashfs -q -n -d bundle ${bundle}; unsquashfs -q -n -d root bundle/rootfs.img`)
   const inImage = (script: string) => shell(`chroot ${directory}/root sh -ec '${script}'`)
   const initramfs = await inImage('lsinitramfs /initrd.img')
-  for (const driver of [...DISK_DRIVERS, ...OTHER_DRIVERS]) {
+  for (const driver of [...INITRAMFS_DRIVERS, ...OTHER_DRIVERS]) {
     // This fails for a missing driver. modinfo also lists a dependency that was not installed.
     const modinfo = `modinfo -k $(ls /usr/lib/modules)`
     const files = await inImage(`${modinfo} -n ${driver} $(${modinfo} -F depends ${driver} | tr , " ")`)
-    if (DISK_DRIVERS.includes(driver))
+    if (INITRAMFS_DRIVERS.includes(driver))
       for (const file of files.trim().split('\n')) assert.match(initramfs, file.replace(/^.*\/kernel\/|\.xz$/g, ''))
   }
 })

@@ -31,12 +31,12 @@ const VIRTUAL_DRIVERS = [
 ]
 
 /** By default, the initramfs would also hold every network and file system driver. */
-const DISK_DRIVERS_HOOK = `#!/bin/sh
-# Adds the drivers for the disks of virtual machines.
+const DRIVERS_HOOK = `#!/bin/sh
+# Adds the drivers for the disks of virtual machines, and for the watchdog, so that systemd can arm it as it starts.
 [ "$1" != prereqs ] || exit 0
 . /usr/share/initramfs-tools/hook-functions
 auto_add_modules ata block scsi usb_storage
-manual_add_modules virtio_pci virtio_mmio sd_mod sr_mod =drivers/pci/controller =drivers/usb/host
+manual_add_modules virtio_pci virtio_mmio sd_mod sr_mod =drivers/pci/controller =drivers/usb/host =drivers/watchdog
 `
 
 /** The initramfs sources param.conf after each script, and opens /dev/console again for init. */
@@ -63,7 +63,7 @@ export function kernelOptions(kernel: ImageConfig['kernel']): string[] {
     ...PHYSICAL_DRIVERS.map((pattern) => `--dpkgopt=path-exclude=${pattern}`),
     ...VIRTUAL_DRIVERS.map((pattern) => `--dpkgopt=path-include=${pattern}`),
     addFile('/usr/share/initramfs-tools/conf.d/flotilla-os', 'MODULES=list\n'),
-    addFile('/usr/share/initramfs-tools/hooks/flotilla-disks', DISK_DRIVERS_HOOK),
+    addFile('/usr/share/initramfs-tools/hooks/flotilla-drivers', DRIVERS_HOOK),
   ]
 }
 
