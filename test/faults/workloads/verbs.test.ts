@@ -124,14 +124,18 @@ test('journal merges units and pods by time and follows a restart, and top lists
   await following.see(new RegExp(`${fresh?.metadata.name} c: pod starts`), SLOW)
   await following.see(new RegExp(`-- pod/default/${old?.metadata.name} is gone --`), SLOW)
   await following.interrupt()
-  const { stdout } = await flotilla(0, 'journal deploy/tick tick -n 8 -o json')
-  const lines = stdout
-    .trim()
-    .split('\n')
-    .map((line) => JSON.parse(line))
+  const readTicks = async () => {
+    const { stdout } = await flotilla(0, 'journal deploy/tick tick -n 8 -o json')
+    const newest = stdout
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line))
+    assert.equal([...new Set(newest.map(({ message }) => message))].toSorted(), ['pod', 'unit'])
+    return newest
+  }
+  const lines = await until(readTicks, { what: 'the ticks of both to follow the messages of the restart' })
   const times: number[] = lines.map(({ timestampUs }) => timestampUs)
   assert.equal(times, times.toSorted())
-  assert.equal(new Set(lines.map(({ message }) => message)), new Set(['pod', 'unit']))
   for (const { cursor, timestampUs } of lines.slice(-3)) {
     const after = await flotilla(0, `journal deploy/tick tick -o json --after-cursor ${cursor}`)
     for (const line of after.stdout.split('\n').filter(Boolean)) assert.ok(JSON.parse(line).timestampUs > timestampUs)
