@@ -62,7 +62,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   'systemd reloads repeatedly': keepsRunning(async (stage) => {
     await installSlowGenerator(stage, stage.leaseMs / 3)
     const reloads = 'for i in 1 2 3; do systemctl daemon-reload; done'
-    await stage.faults.inside(stage.holder, `${reloads} & ${reloads}; wait`)
+    await stage.faults.inside(stage.holder, `${reloads} & ${reloads}; wait`, { timeoutMs: CHANGE_TIMEOUT_MS })
     await reloaded(stage)
   }),
   'agent stopped for a while': async ({ faults, holder, random, leaseMs }) => {
