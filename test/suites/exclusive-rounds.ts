@@ -3,6 +3,7 @@
  * never run twice at once. A frozen machine cannot stop its unit in time, so there the fencing tokens must never
  * decrease.
  */
+import { dirname } from 'node:path'
 import * as assert from 'uvu/assert'
 import { hardwareUnits } from '../../bin/cli/update/host/boot-units.ts'
 import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
@@ -61,9 +62,9 @@ export function exclusiveRoundsSuite(name: string, plan: ExclusiveRounds): void 
 /** Real A/B hosts have these units in /etc, where they would override a fence unit of the same name. */
 async function installHardwareUnits({ inside }: LabFaults): Promise<void> {
   for (const { name, content } of hardwareUnits) {
-    const encoded = Buffer.from(content).toString('base64')
-    const script = `echo ${encoded} | base64 -d | install -D -m 644 /dev/stdin /etc/systemd/system/${name}`
-    await Promise.all(MACHINES.map((machine) => inside(machine, script)))
+    const path = `/etc/systemd/system/${name}`
+    const script = `mkdir -p ${dirname(path)} && cat >${path}`
+    await Promise.all(MACHINES.map((machine) => inside(machine, script, { input: content })))
   }
 }
 

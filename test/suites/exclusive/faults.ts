@@ -4,6 +4,7 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { Cut, LabFaults } from '../../support/lab/lab-faults.ts'
+import { createLabInspector } from '../../support/lab/lab-inspector.ts'
 import type { Product } from '../../support/product.ts'
 import type { Random } from '../../support/random.ts'
 import { until } from '../../support/until.ts'
@@ -134,26 +135,21 @@ function stableRun(stage: Stage): Promise<{ holder: string; invocation: string }
     const holder = await settled(stage.product, stage.faults, stage.machines)
     const invocation = await activeInvocation(stage, holder)
     await delay(stage.leaseMs)
-    return invocation !== '' && invocation === (await activeInvocation(stage, holder)) && { holder, invocation }
+    return invocation && invocation === (await activeInvocation(stage, holder)) ? { holder, invocation } : undefined
   }
   return until(check, { what: `a stable run of ${UNIT}`, timeoutMs: SETTLE_TIMEOUT_MS })
 }
 
-/** Returns '' unless the unit is active. */
-function activeInvocation({ faults }: Stage, machine: string): Promise<string> {
-  return faults.inside(
-    machine,
-    `if systemctl is-active --quiet ${UNIT}; then systemctl show -P InvocationID ${UNIT}; fi`,
-  )
+async function activeInvocation({ product, faults }: Stage, machine: string): Promise<string | undefined> {
+  const [run] = await createLabInspector(product, faults).runs(machine, UNIT)
+  return run?.invocation
 }
 
 /** systemd handles no requests or timers while a generator runs. */
 async function installSlowGenerator({ faults, holder }: Stage, durationMs: number): Promise<void> {
-  const generator = `#!/bin/sh\\ntouch /run/reloading; sleep ${durationMs / 1_000}; rm /run/reloading\\n`
-  await faults.inside(
-    holder,
-    `mkdir -p /run/systemd/system-generators && printf '${generator}' >${GENERATOR} && chmod +x ${GENERATOR}`,
-  )
+  const input = `#!/bin/sh\ntouch /run/reloading; sleep ${durationMs / 1_000}; rm /run/reloading\n`
+  const install = `mkdir -p /run/systemd/system-generators && cat >${GENERATOR} && chmod +x ${GENERATOR}`
+  await faults.inside(holder, install, { input })
 }
 
 /** Starts a reload that takes 1.5 lease durations. */

@@ -27,9 +27,8 @@ done
 type Inside = Pick<LabFaults, 'inside'>
 
 export async function placeTicker({ inside }: Inside, machines: readonly string[]): Promise<void> {
-  const script = Buffer.from(SCRIPT).toString('base64')
-  const place = `mkdir -p ${FOLDER} && echo ${script} | base64 -d >${FOLDER}/ticker.sh && touch ${FOLDER}/ticks`
-  await Promise.all(machines.map((machine) => inside(machine, place)))
+  const place = `mkdir -p ${FOLDER} && cat >${FOLDER}/ticker.sh && touch ${FOLDER}/ticks`
+  await Promise.all(machines.map((machine) => inside(machine, place, { input: SCRIPT })))
 }
 
 export async function forgetTicks({ inside }: Inside, machines: readonly string[]): Promise<void> {
