@@ -1,9 +1,14 @@
 /** Repeatedly kills the process that has one store open, under write load. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import type { Event, Store } from '../../../api-server/store/store.ts'
+import { storeDirectory } from '../../../api-server/store/embedded/embedded.ts'
+import { FIRST_REVISION_AT, SECTOR_BYTES } from '../../../api-server/store/embedded/log-batch.ts'
+import { logPath } from '../../../api-server/store/embedded/write-ahead-log.ts'
+import { RESTORE_GAP } from '../../../api-server/store/snapshot/file.ts'
+import { CompactedError, type Event, type Store } from '../../../api-server/store/store.ts'
 import { buildTestProgram } from '../../support/built-program.ts'
 import { within } from '../../support/within.ts'
 import { isPointer, MARKS, markOf, markRange, orderOf, WRITERS } from './marks.ts'
@@ -82,6 +87,24 @@ async function checkHistory(store: Store): Promise<void> {
   }
 }
 
+/**
+ * SIGKILL can end a write between two pages. The embedded store then drops that batch, keeps a copy of its log, and
+ * skips revisions, so it has no history. Returns whether that happened, and verifies that the log has such a batch.
+ */
+async function checkTornWrite(store: Store, place: string): Promise<boolean> {
+  const kept = store.revision - RESTORE_GAP
+  const copy = `${logPath(storeDirectory(place))}.damaged-after-${kept}`
+  if (!existsSync(copy)) return false
+  const next = Buffer.alloc(8)
+  next.writeBigUInt64BE(kept + 1n)
+  const log = readFileSync(copy)
+  const starts = Array.from({ length: log.length / SECTOR_BYTES }, (_, sector) => sector * SECTOR_BYTES)
+  const isTorn = starts.some((at) => log.subarray(at + FIRST_REVISION_AT, at + FIRST_REVISION_AT + 8).equals(next))
+  assert.ok(isTorn, `the store reported damage, but no batch begins at revision ${kept + 1n}`)
+  assert.instance(await store.list(markRange(0), { at: kept }).catch((error: unknown) => error), CompactedError)
+  return true
+}
+
 async function oneRound(program: string, place: string, round: number): Promise<number> {
   const victim = spawn(process.execPath, [program, place, String(round)], { stdio: ['ignore', 'pipe', 'inherit'] })
   const lines = await killedAfter(victim, ACKNOWLEDGED_AT_LEAST + (round % 50) * 20)
@@ -89,7 +112,7 @@ async function oneRound(program: string, place: string, round: number): Promise<
   const store = await openStoreAt(place)
   try {
     for (let writer = 0; writer < WRITERS; writer++) await checkWriter(store, writer, last.get(writer))
-    await checkHistory(store)
+    if (!(await checkTornWrite(store, place))) await checkHistory(store)
   } finally {
     await store[Symbol.asyncDispose]()
   }
