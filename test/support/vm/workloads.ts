@@ -77,24 +77,35 @@ export async function expectWorkloads(guest: Guest): Promise<void> {
   assert.is(await waitForWorkloads(guest), await guest.run('cat /var/first-pod'))
 }
 
+type UpdateStatus = NonNullable<NonNullable<Machine['status']>['update']>
+
 export async function updateStatus(guest: Guest) {
   return (await guest.get<Machine>('/apis/flotilla.dev/v1/machines/server')).status?.update
 }
 
-/** `version` is the one that the machine runs. Rejects as soon as the update ends in another way. */
-export async function waitForUpdate(guest: Guest, wanted: { readonly phase: string; readonly version: string }) {
+/** Waits until the update leaves the phase `previous`, or `isFinal` accepts its status. */
+function nextUpdatePhase(guest: Guest, previous: string | undefined, isFinal: (update: UpdateStatus) => boolean) {
   let shown = ''
-  const status = await guest.until(`${wanted.phase} on ${wanted.version}`, async () => {
+  return guest.until(`the update phase after ${previous ?? 'the start'}`, async () => {
     const update = await updateStatus(guest)
     const line = `${update?.phase} on ${update?.version}: ${update?.message ?? ''}`
     if (line !== shown) trace(line)
     shown = line
-    const isWanted = update?.phase === wanted.phase && update.version === wanted.version
-    const isOver =
-      ['Failed', 'FellBack'].includes(update?.phase ?? '') ||
-      (wanted.phase === 'FellBack' && update?.phase === 'Confirmed')
-    return isWanted || isOver ? update : undefined
+    return update && (update.phase !== previous || isFinal(update)) ? update : undefined
   })
+}
+
+/**
+ * `version` is the one that the machine runs. Rejects as soon as the update ends in another way. Each phase has its own
+ * time limit, because an emulated update takes almost half an hour.
+ */
+export async function waitForUpdate(guest: Guest, wanted: { readonly phase: string; readonly version: string }) {
+  const isFinal = ({ phase, version }: UpdateStatus) =>
+    (phase === wanted.phase && version === wanted.version) ||
+    ['Failed', 'FellBack'].includes(phase) ||
+    (wanted.phase === 'FellBack' && phase === 'Confirmed')
+  let status = await nextUpdatePhase(guest, undefined, isFinal)
+  while (!isFinal(status)) status = await nextUpdatePhase(guest, status.phase, isFinal)
   assert.equal({ phase: status.phase, version: status.version }, wanted, JSON.stringify(status))
   return status
 }
