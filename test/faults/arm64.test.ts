@@ -55,11 +55,12 @@ cd "$OUT" && dpkg-deb --extract flotilla_*_arm64.deb . && dpkg-deb --field floti
 })
 
 step('an agent runs a unit, and the server keeps it across a restart', async () => {
-  const options = { program: emulated(), dataDir: tempDir(), env: { FLOTILLA_LEASE_DURATION: '2m' }, timeoutMs }
+  const env = { FLOTILLA_LEASE_DURATION: '2m' }
+  const options = { program: emulated(), dataDir: tempDir(), env, timeoutMs, requestTimeoutMs: timeoutMs }
   await using server = await startProduct(['up', '--machines', '0', '--controllers', 'in-process'], options)
   const flags = ['--name', 'arm', '--driver', 'process', '--listen', '127.0.0.1:0', '--etcd-v2-listen', '']
   const argv = [...options.program, 'agent', '--kubeconfig', server.kubeconfig, '--data-dir', tempDir(), ...flags]
-  await using agent = await startProcess(argv, { env: options.env })
+  await using agent = await startProcess(argv, { env })
   const spec = { content: '[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n' }
   const { metadata } = await server.admin.create(Unit, { metadata: { name: 'once.service' }, spec })
   const state = async () => (await server.admin.get(Unit, 'once.service')).status?.systemd?.activeState

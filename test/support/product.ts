@@ -20,6 +20,8 @@ export interface ProductOptions {
   /** node and the bundle, where the process sees them elsewhere. */
   readonly program?: readonly string[]
   readonly timeoutMs?: number
+  /** Replaces the default timeout of the admin client's requests. */
+  readonly requestTimeoutMs?: number
 }
 
 export interface Product extends AsyncDisposable {
@@ -60,7 +62,8 @@ export async function startProduct(args: readonly string[], options: ProductOpti
     await running.stop('SIGINT', { timeoutMs: STOP_TIMEOUT_MS })
     throw error
   }
-  const admin = connect({ kubeconfigPath: kubeconfig })
+  const { requestTimeoutMs } = options
+  const admin = connect({ kubeconfigPath: kubeconfig, ...(requestTimeoutMs && { timeoutMs: requestTimeoutMs }) })
   let stopped: Promise<Exit> | undefined
   async function end(signal: NodeJS.Signals): Promise<Exit> {
     await admin.close()
