@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { runProcess, startProcess } from '../../support/process.ts'
 import { startProduct } from '../../support/product.ts'
-import { tempDir } from '../../support/temp-dir.ts'
+import { removeTempDirs, tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../..')
@@ -63,5 +63,8 @@ test('the package installs and runs from a git URL', async () => {
   await npm(folder, 'install', '--global', '--prefix', folder, `git+file://${ROOT}`)
   await runsAUnit(join(folder, 'bin/flotilla'))
 })
+
+// Deleting the installations takes seconds, which the runner would report as a leak if it happened at exit.
+test.after(removeTempDirs)
 
 test.run()
