@@ -135,7 +135,11 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     transfers,
   })
   const lease = { client, machineName: name, leaseDurationMs, log }
-  const beat = heartbeat({ ...lease, onRenewed: exclusive.renewed, onOutcome: membership.observe })
+  const onRenewed = (sentAtUs: number): Promise<void> => {
+    register.onLeaseRenewed()
+    return exclusive.renewed(sentAtUs)
+  }
+  const beat = heartbeat({ ...lease, onRenewed, onOutcome: membership.observe })
   const onState = reportTo(manager, 'ingress', register)
   const ingress = ingressRunnable({ ...options, network, events, traffic, onState })
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers]
@@ -259,17 +263,19 @@ function requestTrustedCAs(renewal: Renewal | undefined, { metadata }: Readonly<
 }
 
 async function createRegistrationAndUpdates(
-  { client, name, driver, dataDir, dockerSocket, renewal, serve, log }: AgentOptions,
+  options: AgentOptions,
   manager: SubsystemState,
   readMachineFacts: () => Promise<MachineFacts>,
 ): Promise<{ readonly register: Registration; readonly updates: MachineUpdates }> {
+  const { client, name, driver, dataDir, dockerSocket, renewal, serve, log } = options
+  const { leaseDurationMs = DEFAULT_LEASE_DURATION_MS } = options
   const { bootID = '' } = await readFacts({ hasSystemd: false })
   const onMachine = (machine: Readonly<Machine>): void => {
     requestTrustedCAs(renewal, machine)
     updates.onMachineChange(machine)
     serve?.reverseTunnels?.onMachineChange(machine)
   }
-  const register = registration({ client, machineName: name, log, readMachineFacts, onMachine })
+  const register = registration({ client, machineName: name, leaseDurationMs, log, readMachineFacts, onMachine })
   const onState = (state: UpdateState): void => {
     manager.update = state
     register.wake()

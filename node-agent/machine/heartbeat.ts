@@ -1,6 +1,6 @@
 /**
  * The machine's heartbeat: a Lease that is renewed four times per lease duration. Observers measure from when they saw
- * it change, so its timestamps are informational.
+ * it change, so only this machine relies on its timestamps.
  */
 import type { Logger } from 'pino'
 import { MACHINE_LEASES } from '../../crds/group.ts'
@@ -104,6 +104,24 @@ async function renew(options: HeartbeatOptions, signal: AbortSignal): Promise<vo
   } catch (error) {
     if (!isApiError(error, 404)) throw error
     await client.create(Lease, { metadata: { name: machineName }, spec: { ...spec, acquireTime: now } }, call)
+  }
+}
+
+/**
+ * Whether the server has stored a renewal from within the last lease duration. The Lease is read, because a renewal
+ * that timed out may still have been stored.
+ */
+export async function hasValidLease(
+  { client, machineName, leaseDurationMs }: Pick<HeartbeatOptions, 'client' | 'machineName' | 'leaseDurationMs'>,
+  signal: AbortSignal,
+): Promise<boolean> {
+  try {
+    const { spec } = await client.get(Lease, machineName, { namespace: MACHINE_LEASES, signal })
+    // The time is in the future if the clock was set back.
+    return Math.abs(Date.now() - Date.parse(spec?.renewTime ?? '')) < leaseDurationMs
+  } catch (error) {
+    if (isApiError(error, 404)) return false
+    throw error
   }
 }
 

@@ -1,6 +1,7 @@
 /**
  * Creates this machine's Machine and keeps its status current, also after another writer changed it, for example by
- * setting Ready to Unknown during an outage.
+ * setting Ready to Unknown during an outage. Ready is set only while the lease is valid; otherwise the lifecycle
+ * controller would set it to Unknown again, and the two would overwrite each other in a loop.
  */
 import type { Logger } from 'pino'
 import { MACHINE_LEASES } from '../../crds/group.ts'
@@ -9,11 +10,13 @@ import { Machine } from '../../crds/machine/machine.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { createWaker, type Waker } from '../waker.ts'
+import { hasValidLease } from './heartbeat.ts'
 import { type MachineFacts, statusChange } from './status.ts'
 
 /**
@@ -86,6 +89,7 @@ async function leaseVersion(
 interface RegistrationOptions {
   readonly client: ApiClient
   readonly machineName: string
+  readonly leaseDurationMs: number
   /** Reads the machine's state, once a minute and after `wake`. */
   readonly readMachineFacts: () => Promise<MachineFacts>
   /** Called whenever the Machine changes. */
@@ -96,6 +100,14 @@ interface RegistrationOptions {
 export interface Registration extends Runnable {
   /** Requests a status update. */
   readonly wake: () => void
+  /** Requests a status update if one is waiting for the lease. */
+  readonly onLeaseRenewed: () => void
+}
+
+interface RegistrationState {
+  readonly waker: Waker
+  /** The Machine as last read or written. */
+  known: Readonly<Machine> | undefined
 }
 
 const RESYNC_MS = 60_000
@@ -104,12 +116,21 @@ const RETRY_MS = 1_000
 const COALESCE_MS = 50
 
 export function registration(options: RegistrationOptions): Registration {
-  const waker = createWaker()
-  return { name: 'registration', wake: waker.wake, start: (signal) => run(options, waker, signal) }
+  const state: RegistrationState = { waker: createWaker(), known: undefined }
+  const { wake } = state.waker
+  const onLeaseRenewed = (): void => {
+    if (needsLease(state.known)) wake()
+  }
+  return { name: 'registration', wake, onLeaseRenewed, start: (signal) => run(options, state, signal) }
 }
 
-async function run(options: RegistrationOptions, waker: Waker, signal: AbortSignal): Promise<void> {
+function needsLease(machine: Readonly<Machine> | undefined): boolean {
+  return (findCondition(machine?.status?.conditions, 'Ready')?.status ?? 'Unknown') === 'Unknown'
+}
+
+async function run(options: RegistrationOptions, state: RegistrationState, signal: AbortSignal): Promise<void> {
   const { client, machineName, onMachine, log } = options
+  const { waker } = state
   const informer = createInformer({
     client,
     log,
@@ -122,8 +143,6 @@ async function run(options: RegistrationOptions, waker: Waker, signal: AbortSign
     },
   })
   const watching = informer.start(signal)
-  // Register without waiting for the watch, so that scheduling can begin sooner.
-  let known: Readonly<Machine> | undefined
   let lastLogged: string | undefined
   const reportError = (error: unknown): void => {
     const why = String(error)
@@ -131,40 +150,30 @@ async function run(options: RegistrationOptions, waker: Waker, signal: AbortSign
     lastLogged = why
   }
   while (!signal.aborted) {
-    const afterMs = await attempt(
-      async () => {
-        known = await register(options, newest(informer.get(machineName), known), signal)
-      },
-      reportError,
-      signal,
-    )
+    let afterMs = RETRY_MS
+    try {
+      // Register without waiting for the watch, so that scheduling can begin sooner.
+      state.known = newest(informer.get(machineName), state.known)
+      state.known = await register(options, state.known, signal)
+      if (!needsLease(state.known)) afterMs = RESYNC_MS
+    } catch (error) {
+      if (!signal.aborted) reportError(error)
+    }
     await waker.wait(afterMs, signal)
     await sleep(systemClock, COALESCE_MS, signal)
-    if (informer.get(machineName) === undefined) known = undefined
+    if (informer.get(machineName) === undefined) state.known = undefined
   }
   await watching
 }
 
-async function attempt(
-  work: () => Promise<void>,
-  reportError: (error: unknown) => void,
-  signal: AbortSignal,
-): Promise<number> {
-  try {
-    await work()
-    return RESYNC_MS
-  } catch (error) {
-    if (!signal.aborted) reportError(error)
-    return RETRY_MS
-  }
-}
-
 async function register(
-  { client, machineName, readMachineFacts, log }: RegistrationOptions,
+  options: RegistrationOptions,
   known: Readonly<Machine> | undefined,
   signal: AbortSignal,
 ): Promise<Readonly<Machine>> {
+  const { client, machineName, readMachineFacts, log } = options
   const [machine, facts] = await Promise.all([known ?? readOrCreate(client, machineName, signal), readMachineFacts()])
+  if (needsLease(machine) && !(await hasValidLease(options, signal))) return machine
   const status = statusChange(machine, facts, new Date())
   if (status === undefined) return machine
   log.info({ machine: machineName, fields: Object.keys(status) }, 'machine status changed')

@@ -11,6 +11,8 @@ import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { aborted } from '../../../lib/time/clock.ts'
+import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
+import { heartbeat } from '../../../node-agent/machine/heartbeat.ts'
 import { registration } from '../../../node-agent/machine/registration.ts'
 import { machineUpdates } from '../../../node-agent/update/index.ts'
 import type { Phase } from '../../../node-agent/update/plan.ts'
@@ -93,14 +95,9 @@ function boot(bootID: string): Boot {
     endpoint: undefined,
     update: state,
   })
-  const register = registration({
-    client: admin,
-    machineName: 'm1',
-    log,
-    readMachineFacts,
-    onMachine: updates.onMachineChange,
-  })
-  const running = group('agent', [register, updates]).start(stopping.signal)
+  const lease = { client: admin, machineName: 'm1', leaseDurationMs: DEFAULT_LEASE_DURATION_MS, log }
+  const register = registration({ ...lease, readMachineFacts, onMachine: updates.onMachineChange })
+  const running = group('agent', [heartbeat(lease), register, updates]).start(stopping.signal)
   const stop = async () => {
     stopping.abort()
     await running
