@@ -83,29 +83,30 @@ export async function updateStatus(guest: Guest) {
   return (await guest.get<Machine>('/apis/flotilla.dev/v1/machines/server')).status?.update
 }
 
-/** Waits until the update leaves the phase `previous`, or `isFinal` accepts its status. */
-function nextUpdatePhase(guest: Guest, previous: string | undefined, isFinal: (update: UpdateStatus) => boolean) {
-  let shown = ''
-  return guest.until(`the update phase after ${previous ?? 'the start'}`, async () => {
-    const update = await updateStatus(guest)
-    const line = `${update?.phase} on ${update?.version}: ${update?.message ?? ''}`
-    if (line !== shown) trace(line)
-    shown = line
-    return update && (update.phase !== previous || isFinal(update)) ? update : undefined
-  })
-}
-
 /**
- * `version` is the one that the machine runs. Rejects as soon as the update ends in another way. Each phase has its own
- * time limit, because an emulated update takes almost half an hour.
+ * `version` is the one that the machine runs. Rejects as soon as the update ends in another way. An emulated update takes
+ * almost half an hour, so the time limit restarts with each phase that was not seen before.
  */
 export async function waitForUpdate(guest: Guest, wanted: { readonly phase: string; readonly version: string }) {
   const isFinal = ({ phase, version }: UpdateStatus) =>
     (phase === wanted.phase && version === wanted.version) ||
     ['Failed', 'FellBack'].includes(phase) ||
     (wanted.phase === 'FellBack' && phase === 'Confirmed')
-  let status = await nextUpdatePhase(guest, undefined, isFinal)
-  while (!isFinal(status)) status = await nextUpdatePhase(guest, status.phase, isFinal)
+  const seen = new Set<string>()
+  let shown = ''
+  const nextPhase = () =>
+    guest.until(`${wanted.phase} on ${wanted.version}`, async () => {
+      const update = await updateStatus(guest)
+      const line = `${update?.phase} on ${update?.version}: ${update?.message ?? ''}`
+      if (line !== shown) trace(line)
+      shown = line
+      return update && (!seen.has(update.phase) || isFinal(update)) ? update : undefined
+    })
+  let status = await nextPhase()
+  while (!isFinal(status)) {
+    seen.add(status.phase)
+    status = await nextPhase()
+  }
   assert.equal({ phase: status.phase, version: status.version }, wanted, JSON.stringify(status))
   return status
 }
