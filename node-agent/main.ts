@@ -1,9 +1,7 @@
 /** The node agent: sends heartbeats, reports the Machine's status, and runs the units and pods scheduled to it. */
 import { join } from 'node:path'
-import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { AUTHORITIES_ANNOTATION } from '../crds/access/ca-rotation.ts'
-import type { MachineSockets } from '../crds/machine/listening-sockets.ts'
 import type { Machine } from '../crds/machine/machine.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import type { ApiClient } from '../lib/client/client.ts'
@@ -16,7 +14,6 @@ import packageFile from '../package.json' with { type: 'json' }
 import { backupsRunnable } from './backups/index.ts'
 import { cloudConfigWatch } from './cloud-config/record.ts'
 import { openCompatUnits } from './compat-units/index.ts'
-import type { DnsState } from './dns/name-servers.ts'
 import { type LegacySettings, legacyListeners } from './etcd-v2-forward/listeners.ts'
 import { ingressRunnable } from './ingress/index.ts'
 import { Traffic } from './ingress/traffic.ts'
@@ -26,12 +23,13 @@ import { heartbeat } from './machine/heartbeat.ts'
 import { createMembership } from './machine/membership.ts'
 import { type Registration, registration, waitUntilNameIsFree } from './machine/registration.ts'
 import { type MachineFacts, statusChange } from './machine/status.ts'
+import { initialSubsystemState, reportTo, type SubsystemState } from './machine/subsystem-state.ts'
 import { createLogLinks } from './monitoring/log-links.ts'
 import { createMachineNetwork, type MachineNetwork, type NetworkState } from './network/index.ts'
 import { createPolicies } from './network-policy/index.ts'
-import { type EngineState, idleEngineState } from './pods/engine.ts'
+import { idleEngineState } from './pods/engine.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
-import { hasContainer, type ObservedPod } from './pods/observed-pod.ts'
+import { hasContainer } from './pods/observed-pod.ts'
 import { openPressureMonitor, type PressureMonitor } from './pods/pressure/monitor.ts'
 import type { ActionEvent } from './server/action.ts'
 import { createDelegatedAccess } from './server/delegated-access.ts'
@@ -293,38 +291,6 @@ async function guardName(options: AgentOptions): Promise<void> {
   await waitUntilNameIsFree({ ...options, machineName, machineID, leaseDurationMs }, options.signal)
 }
 
-/** The latest state reported by the agent's subsystems. */
-interface SubsystemState {
-  driverError: string | undefined
-  hostAddress: string
-  /** Undefined if the fleet has no network. */
-  network: NetworkState | undefined
-  /** Undefined if there is nothing to report. */
-  dns: DnsState | undefined
-  ingress?: MachineFacts['ingress']
-  docker: EngineState
-  /** The pods as of the last Docker query. */
-  pods: readonly ObservedPod[]
-  /** Undefined until the first manifest is found. */
-  manifests: ManifestState | undefined
-  /** Undefined until the first update pass. */
-  update: UpdateState | undefined
-  /** Listening sockets outside units and pods; undefined until the first scan. */
-  listens: MachineSockets | undefined
-}
-
-function initialSubsystemState(): SubsystemState {
-  const initialState = { driverError: undefined, network: undefined, dns: undefined, manifests: undefined }
-  return {
-    ...initialState,
-    update: undefined,
-    listens: undefined,
-    hostAddress: '',
-    docker: idleEngineState(),
-    pods: [],
-  }
-}
-
 function openManifests(
   { name: machineName, dataDir, manifests: directory = join(dataDir, 'manifests'), log }: AgentOptions,
   manager: SubsystemState,
@@ -351,15 +317,6 @@ async function createNetwork(
     subsystems.pods.some(({ sandboxes }) => sandboxes.some((sandbox) => sandbox.address === address))
   const shared = { ...options, isPodAddress }
   return createMachineNetwork({ ...shared, machineName: options.name, machineID, onState })
-}
-
-/** Stores a subsystem's state, and updates the Machine if it changed. */
-function reportTo<K extends keyof SubsystemState>(manager: SubsystemState, field: K, register: Registration) {
-  return (state: SubsystemState[K]): void => {
-    const isChanged = !isDeepStrictEqual(state, manager[field])
-    manager[field] = state
-    if (isChanged) register.wake()
-  }
 }
 
 function createMachineFactsReader(
