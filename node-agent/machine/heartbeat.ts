@@ -109,20 +109,15 @@ async function renew(options: HeartbeatOptions, signal: AbortSignal): Promise<vo
 
 /**
  * Whether the server has stored a renewal from within the last lease duration. The Lease is read, because a renewal
- * that timed out may still have been stored.
+ * that timed out may still have been stored. False if it cannot be read; the heartbeat logs such errors.
  */
 export async function hasValidLease(
   { client, machineName, leaseDurationMs }: Pick<HeartbeatOptions, 'client' | 'machineName' | 'leaseDurationMs'>,
   signal: AbortSignal,
 ): Promise<boolean> {
-  try {
-    const { spec } = await client.get(Lease, machineName, { namespace: MACHINE_LEASES, signal })
-    // The time is in the future if the clock was set back.
-    return Math.abs(Date.now() - Date.parse(spec?.renewTime ?? '')) < leaseDurationMs
-  } catch (error) {
-    if (isApiError(error, 404)) return false
-    throw error
-  }
+  const lease = await client.get(Lease, machineName, { namespace: MACHINE_LEASES, signal }).catch(() => undefined)
+  // The time is in the future if the clock was set back.
+  return Math.abs(Date.now() - Date.parse(lease?.spec?.renewTime ?? '')) < leaseDurationMs
 }
 
 /** Kubernetes' MicroTime: always six digits. */

@@ -106,19 +106,23 @@ export interface Registration extends Runnable {
 
 interface RegistrationState {
   readonly waker: Waker
+  readonly renewal: Waker
   /** The Machine as last read or written. */
   known: Readonly<Machine> | undefined
 }
 
 const RESYNC_MS = 60_000
 const RETRY_MS = 1_000
+/** How long the first status waits for the first renewal, so that it normally includes Ready. */
+const FIRST_RENEWAL_MS = 1_000
 /** A service manager that restarts within this window causes one write instead of two. */
 const COALESCE_MS = 50
 
 export function registration(options: RegistrationOptions): Registration {
-  const state: RegistrationState = { waker: createWaker(), known: undefined }
+  const state: RegistrationState = { waker: createWaker(), renewal: createWaker(), known: undefined }
   const { wake } = state.waker
   const onLeaseRenewed = (): void => {
+    state.renewal.wake()
     if (needsLease(state.known)) wake()
   }
   return { name: 'registration', wake, onLeaseRenewed, start: (signal) => run(options, state, signal) }
@@ -143,6 +147,8 @@ async function run(options: RegistrationOptions, state: RegistrationState, signa
     },
   })
   const watching = informer.start(signal)
+  const firstRenewal = state.renewal.wait(FIRST_RENEWAL_MS, signal)
+  const checkLease = () => firstRenewal.then(() => hasValidLease(options, signal))
   let lastLogged: string | undefined
   const reportError = (error: unknown): void => {
     const why = String(error)
@@ -154,7 +160,7 @@ async function run(options: RegistrationOptions, state: RegistrationState, signa
     try {
       // Register without waiting for the watch, so that scheduling can begin sooner.
       state.known = newest(informer.get(machineName), state.known)
-      state.known = await register(options, state.known, signal)
+      state.known = await register(options, state.known, checkLease, signal)
       if (!needsLease(state.known)) afterMs = RESYNC_MS
     } catch (error) {
       if (!signal.aborted) reportError(error)
@@ -167,14 +173,18 @@ async function run(options: RegistrationOptions, state: RegistrationState, signa
 }
 
 async function register(
-  options: RegistrationOptions,
+  { client, machineName, readMachineFacts, log }: RegistrationOptions,
   known: Readonly<Machine> | undefined,
+  checkLease: () => Promise<boolean>,
   signal: AbortSignal,
 ): Promise<Readonly<Machine>> {
-  const { client, machineName, readMachineFacts, log } = options
-  const [machine, facts] = await Promise.all([known ?? readOrCreate(client, machineName, signal), readMachineFacts()])
-  if (needsLease(machine) && !(await hasValidLease(options, signal))) return machine
-  const status = statusChange(machine, facts, new Date())
+  const [machine, facts, isLeaseValid] = await Promise.all([
+    known ?? readOrCreate(client, machineName, signal),
+    readMachineFacts(),
+    needsLease(known) && checkLease(),
+  ])
+  const isAwaitingLease = needsLease(machine) && !isLeaseValid
+  const status = statusChange(machine, { ...facts, isAwaitingLease }, new Date())
   if (status === undefined) return machine
   log.info({ machine: machineName, fields: Object.keys(status) }, 'machine status changed')
   return await client.patch(Machine, machineName, { type: 'merge', subresource: 'status', body: { status }, signal })

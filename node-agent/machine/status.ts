@@ -34,6 +34,8 @@ export interface MachineFacts {
   readonly driver: UnitDriver['kind']
   /** Why the service manager is unreachable. */
   readonly driverError: string | undefined
+  /** Leaves the Ready condition as it is stored. */
+  readonly isAwaitingLease?: boolean
   /** Undefined if the fleet has no network. */
   readonly network?: NetworkState | undefined
   readonly dns?: DnsState | undefined
@@ -114,7 +116,17 @@ function allocatable(
 
 function conditionsOf(
   before: readonly Condition[] | undefined,
-  { driver, driverError: problem, network, dns, docker, manifests, ingress, pressure = [] }: MachineFacts,
+  {
+    driver,
+    driverError: problem,
+    network,
+    dns,
+    docker,
+    manifests,
+    ingress,
+    isAwaitingLease,
+    pressure = [],
+  }: MachineFacts,
   generation: number | undefined,
   now: Date,
 ): Condition[] {
@@ -126,7 +138,7 @@ function conditionsOf(
       : { status: 'False' as const, reason: 'DriverUnavailable', message: `cannot run units: ${problem}` }
   const reported = [systemd, ...pressure].reduce(
     (all, one) => setCondition(all, { ...one, ...about }, now),
-    setCondition(before, { type: 'Ready', ...about, ...ready }, now),
+    isAwaitingLease ? [...(before ?? [])] : setCondition(before, { type: 'Ready', ...about, ...ready }, now),
   )
   const replaced = [...OPTIONAL_CONDITIONS, docker && DOCKER_READY, ingress !== undefined && INGRESS_READY]
   const others = reported.filter(({ type }) => !replaced.includes(type))

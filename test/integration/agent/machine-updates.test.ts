@@ -97,7 +97,8 @@ function boot(bootID: string): Boot {
   })
   const lease = { client: admin, machineName: 'm1', leaseDurationMs: DEFAULT_LEASE_DURATION_MS, log }
   const register = registration({ ...lease, readMachineFacts, onMachine: updates.onMachineChange })
-  const running = group('agent', [heartbeat(lease), register, updates]).start(stopping.signal)
+  const beat = heartbeat({ ...lease, onRenewed: async () => register.onLeaseRenewed() })
+  const running = group('agent', [beat, register, updates]).start(stopping.signal)
   const stop = async () => {
     stopping.abort()
     await running

@@ -66,6 +66,7 @@ test('a new machine is Ready only after its first heartbeat', async () => {
   await using agent = startRegistration('new')
   await agent.retried()
   assert.is(await readyOf('new'), undefined)
+  assert.is((await admin.get(Machine, 'new')).status?.agentVersion, '1', 'the rest of the status does not wait')
   await using _heartbeat = start(heartbeat(optionsOf('new')))
   await becomesReady('new')
 })

@@ -7,6 +7,7 @@ import { machineIdentity } from '../../../bin/up/machines.ts'
 import { runControllers } from '../../../controllers/main.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
 import { runAgent } from '../../../node-agent/main.ts'
 import { openProcessDriver } from '../../../node-agent/units/process/driver.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -73,7 +74,9 @@ async function startMachine(server: ApiServer, admin: ApiClient, name: string): 
   const tls = { cert: identity.certificate, key: identity.key, ca: identity.ca }
   const serve = { host: '127.0.0.1', port: 0, tls }
   const running = runAgent({ client, name, driver, dataDir, serve, log, signal: stop.signal })
-  await until(async () => (await admin.get(Machine, name)).status?.agent, { what: `${name} to register` })
+  const isReady = async () =>
+    findCondition((await admin.get(Machine, name)).status?.conditions, 'Ready')?.status === 'True'
+  await until(isReady, { what: `${name} to be Ready` })
   let stopped: Promise<void> | undefined
   const end = async (): Promise<void> => {
     stop.abort()
