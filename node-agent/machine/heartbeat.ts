@@ -1,6 +1,6 @@
 /**
- * The machine's heartbeat: a Lease that is renewed four times per lease duration. Observers measure from when they saw
- * it change, so only this machine relies on its timestamps.
+ * The machine's heartbeat: a Lease that is renewed four times per lease duration. The controllers declare a machine lost
+ * by the time since they saw it change, not by its timestamps.
  */
 import type { Logger } from 'pino'
 import { MACHINE_LEASES } from '../../crds/group.ts'

@@ -100,7 +100,7 @@ interface RegistrationOptions {
 export interface Registration extends Runnable {
   /** Requests a status update. */
   readonly wake: () => void
-  /** Requests a status update if one is waiting for the lease. */
+  /** Ends the wait for the first renewal, and requests a status update if Ready is waiting for the lease. */
   readonly onLeaseRenewed: () => void
 }
 
