@@ -42,7 +42,9 @@ test('three etcd members form a cluster across a server crash, and a fourth is r
   const members: NewMember[] = []
   try {
     members.push(...(await startMembers(['m0', 'm1'], token)))
-    await until(async () => (await registered(token)) === 2, { what: 'two members registered' })
+    // etcd retries the wait for its peers, but exits if its registration is interrupted, even after the key is stored.
+    for (const member of members) await member.process.waitForLine(/found 2 peer\(s\), waiting for 1 more/)
+    assert.is(await registered(token), 2)
     const { host } = new URL(url())
     await server.admin.close()
     await server.process.crash()

@@ -21,7 +21,7 @@ async function startMember(name: string, url: string, [client, peer]: readonly [
   const [clientUrl, peerUrl] = [`http://127.0.0.1:${client}`, `http://127.0.0.1:${peer}`]
   const running = await startProcess([
     ...[commandPath('etcd') ?? 'etcd', '--name', name, '--data-dir', join(tempDir(), name), '--discovery', url],
-    ...['--listen-client-urls', clientUrl, '--advertise-client-urls', clientUrl, '--log-level', 'error'],
+    ...['--listen-client-urls', clientUrl, '--advertise-client-urls', clientUrl],
     ...[
       '--listen-peer-urls',
       peerUrl,
