@@ -8,9 +8,11 @@ import { type ApiClient, connect } from '../../lib/client/client.ts'
 import { etcdPid, joinServer, restartFromDataDir, startFirst } from '../support/managed-etcd.ts'
 import { flotilla, type Product } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
+import { scenario } from '../support/scenario.ts'
 import { until } from '../support/until.ts'
 
 const test = suiteOf('CA rotation with three servers', { needs: ['etcd'] })
+const step = scenario(test)
 const CALLERS = 2
 const IN = { namespace: 'kube-system' }
 let servers: Product[]
@@ -28,7 +30,7 @@ test.after(async () => {
 })
 
 const authorityOf = ({ dataDir }: Product) => readFileSync(join(dataDir, 'pki/ca.crt'), 'utf8')
-const authority = (step: string) => flotilla(['authority', step], { ...(servers[0] as Product), timeoutMs: 90_000 })
+const authority = (verb: string) => flotilla(['authority', verb], { ...(servers[0] as Product), timeoutMs: 90_000 })
 const pids = () => servers.map(({ dataDir }) => etcdPid(dataDir))
 
 /** Repeatedly increments a Lease through one server. */
@@ -41,7 +43,7 @@ async function write(client: ApiClient, name: string, signal: AbortSignal): Prom
   }
 }
 
-test('every etcd restarts twice between "replace" and "finish", and no write fails', async () => {
+step('every etcd restarts twice between "replace" and "finish", and no write fails', async () => {
   const stop = new AbortController()
   const clients = servers.map(({ dataDir }) => connect({ kubeconfigPath: join(dataDir, 'controllers.kubeconfig') }))
   const writing = Promise.all(
@@ -52,9 +54,9 @@ test('every etcd restarts twice between "replace" and "finish", and no write fai
   const [before, first] = [pids(), servers[0] as Product]
   const old = authorityOf(first)
   try {
-    for (const step of ['replace', 'finish']) {
+    for (const verb of ['replace', 'finish']) {
       const failed = writing.then(() => Promise.reject(new Error('the writers ended')))
-      const { code, stderr } = await Promise.race([authority(step), failed])
+      const { code, stderr } = await Promise.race([authority(verb), failed])
       assert.is(code, 0, stderr)
     }
   } finally {
@@ -67,7 +69,7 @@ test('every etcd restarts twice between "replace" and "finish", and no write fai
   for (const [at, pid] of pids().entries()) assert.is.not(pid, before[at])
 })
 
-test('an offline server blocks the CA rotation and catches up when it returns', async () => {
+step('an offline server blocks the next rotation and catches up when it returns', async () => {
   const [, second, third] = servers as [Product, Product, Product]
   await third.admin.close()
   await third.process.crash()
