@@ -65,6 +65,7 @@ function bridgeFilters(): boolean {
 }
 
 const command = (name: string) => () => commandPath(name) !== undefined
+const hasCommands = (names: readonly string[]) => names.every((name) => commandPath(name) !== undefined)
 
 export function faketimeLibrary(): string | undefined {
   return readdirSync('/usr/lib')
@@ -88,28 +89,28 @@ const PROBES = {
   conntrack: { holds: command('conntrack'), lacking: 'conntrack is not installed' },
   kmod: { holds: command('depmod'), lacking: 'kmod is not installed' },
   wireguard: {
-    holds: () => ['wg', 'wireguard-go', 'tcpdump'].every((name) => commandPath(name) !== undefined),
+    holds: () => hasCommands(['wg', 'wireguard-go', 'tcpdump']),
     lacking: 'needs wireguard-tools, wireguard-go and tcpdump',
   },
   nftables: { holds: bridgeFilters, lacking: 'nft (nftables) is not installed, or the kernel filters no bridges' },
   'loop devices': { holds: () => succeeds('losetup', '--find'), lacking: 'the kernel grants no loop devices' },
-  rauc: { holds: () => RAUC.every((name) => commandPath(name) !== undefined), lacking: `needs ${RAUC.join(', ')}` },
+  rauc: { holds: () => hasCommands(RAUC), lacking: `needs ${RAUC.join(', ')}` },
   'grub in qemu': {
-    holds: () => GRUB_IN_QEMU.every((name) => commandPath(name) !== undefined) && existsSync('/usr/lib/grub/i386-pc'),
+    holds: () => hasCommands(GRUB_IN_QEMU) && existsSync('/usr/lib/grub/i386-pc'),
     lacking: `needs grub-pc-bin, ${GRUB_IN_QEMU.join(', ')}`,
   },
   mmdebstrap: { holds: command('mmdebstrap'), lacking: 'mmdebstrap is not installed' },
   dpkg: { holds: command('dpkg-deb'), lacking: 'dpkg is not installed' },
   chromium: { holds: command('chromium'), lacking: 'chromium is not installed' },
   docker: {
-    holds: () => DOCKER.every((name) => commandPath(name) !== undefined),
+    holds: () => hasCommands(DOCKER),
     lacking: `needs ${DOCKER.join(', ')}`,
   },
   prometheus: { holds: command('prometheus'), lacking: 'prometheus is not installed' },
   alertmanager: { holds: command('prometheus-alertmanager'), lacking: 'prometheus-alertmanager is not installed' },
   ntfy: { holds: command('ntfy'), lacking: 'ntfy is not installed' },
   'kube-apiserver': {
-    holds: () => ['kube-apiserver', 'kube-controller-manager'].every((name) => commandPath(name) !== undefined),
+    holds: () => hasCommands(['kube-apiserver', 'kube-controller-manager']),
     lacking: 'needs kube-apiserver and kube-controller-manager',
   },
   etcd: { holds: command('etcd'), lacking: 'etcd is not installed' },
