@@ -27,13 +27,16 @@ const MAX_UPDATE_ATTEMPTS = 10
 const USER_KUBECONFIG_NOTE =
   "users' kubeconfigs trust only the old CA: before you finish, add the new ca.crt to each (kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs)"
 
-/** Resolves when the new CA signs certificates and both CAs are trusted. */
+/** Resolves when every server signs with the new CA, and has therefore rewritten the administrator's kubeconfig. */
 export async function rotateCa(session: Session): Promise<void> {
   const { api, out, signal } = session
+  const previous = await secretOf(session)
+  if (previous && hasReachedStage(readCaRotation(previous).stage, 'serving'))
+    throw new Error('the previous CA rotation is still finishing; retry when "flotilla authority status" shows none')
   const body = buildCaRotationSecret(NEW_CA_ROTATION)
   await api.request('POST', SECRETS, { body, signal }).catch(ignoreApiError(409))
-  const replacement = await waitForStage(session, (now) => now === undefined || hasReachedStage(now.stage, 'signing'))
-  if (replacement === undefined) return out.line('the old CA is no longer trusted')
+  const replacement = await waitForRotation(session, isSigningEverywhere)
+  if (typeof replacement === 'string') return reportEnd(session, replacement)
   await out.line(
     `CA ${replacement.authorities[0]} now signs certificates; the old CA is trusted until "flotilla authority finish"`,
   )
@@ -47,20 +50,33 @@ export async function finishCaRotation(
   { force = false }: { readonly force?: boolean },
 ): Promise<void> {
   // Servers record their progress in the same Secret, so conflicts are expected.
-  for (let attempt = 1; ; attempt++) {
+  let rotation: CaRotation | undefined
+  for (let attempt = 1; rotation === undefined; attempt++) {
     try {
-      await advanceToServing(session, force)
-      break
+      rotation = await advanceToServing(session, force)
     } catch (error) {
       if (attempt === MAX_UPDATE_ATTEMPTS || !isApiError(error, 409)) throw error
     }
   }
-  await waitForStage(session, (now) => now === undefined)
-  await session.out.line('the old CA is no longer trusted')
+  const end = await waitForRotation(session, () => false)
+  // A rejection shows that one server has switched, but says nothing about the others.
+  const isComplete = end === 'complete' || Object.keys(rotation.servers).length === 1
+  await reportEnd(session, isComplete ? 'complete' : 'rejected')
 }
 
-/** Does nothing if the rotation is already in that stage or a later one. */
-async function advanceToServing(session: Session, force: boolean): Promise<void> {
+/** `rejected`: the kubeconfig depends on the old CA, so the rest of the rotation cannot be observed. */
+type RotationEnd = 'complete' | 'rejected'
+
+async function reportEnd({ out }: Session, end: RotationEnd): Promise<void> {
+  if (end === 'complete') return out.line('the old CA is no longer trusted')
+  await out.line('the servers are dropping the old CA')
+  out.note(
+    "this kubeconfig depends on the old CA and no longer works; copy the new one from a server's data directory, then check with: flotilla authority status",
+  )
+}
+
+/** Does nothing if the rotation is already in that stage or a later one. Returns the state that it found. */
+async function advanceToServing(session: Session, force: boolean): Promise<CaRotation> {
   const secret = await secretOf(session)
   if (secret === undefined) throw new Error('no CA rotation is in progress; start one with: flotilla authority replace')
   const replacement = readCaRotation(secret)
@@ -68,7 +84,7 @@ async function advanceToServing(session: Session, force: boolean): Promise<void>
     throw new Error(
       `not all servers trust the new CA yet: ${laggingServers(replacement).join(', ') || 'retry shortly'}`,
     )
-  if (replacement.stage !== 'signing') return
+  if (replacement.stage !== 'signing') return replacement
   const behind = (await machinesOf(session)).filter((machine) => !isRenewed(machine, replacement))
   if (behind.length > 0 && !force)
     throw new Error(
@@ -76,6 +92,7 @@ async function advanceToServing(session: Session, force: boolean): Promise<void>
     )
   const body = { ...secret, data: encodeCaRotation({ ...replacement, stage: 'serving' }) }
   await session.api.request('PUT', SECRET, { body, signal: session.signal })
+  return replacement
 }
 
 export async function caRotationStatus(session: Session): Promise<void> {
@@ -125,32 +142,31 @@ const isRenewed = ({ status }: Machine, { authorities }: CaRotation): boolean =>
 const laggingServers = ({ servers, stage }: CaRotation): string[] =>
   Object.entries(servers).flatMap(([name, reached]) => (hasReachedStage(reached, stage) ? [] : name))
 
-/**
- * Polls until the rotation reaches a stage. Tolerates outages, because etcd restarts during a rotation. An
- * authentication failure means that the old CA has been dropped.
- */
-async function waitForStage(
+const isSigningEverywhere = ({ stage, servers }: CaRotation): boolean =>
+  [stage, ...Object.values(servers)].every((reached) => hasReachedStage(reached, 'signing'))
+
+/** Polls until `condition` holds or the rotation ends. Tolerates outages, because etcd restarts during a rotation. */
+async function waitForRotation(
   session: Session,
-  isThere: (now: CaRotation | undefined) => boolean,
-): Promise<CaRotation | undefined> {
-  const begunMs = performance.now()
-  let [reportAtMs, answeredMs] = [begunMs + REPORT_AFTER_MS, begunMs]
+  condition: (rotation: CaRotation) => boolean,
+): Promise<CaRotation | RotationEnd> {
+  const startedMs = performance.now()
+  let [reportAtMs, respondedMs] = [startedMs + REPORT_AFTER_MS, startedMs]
   for (;;) {
-    const answer = await secretOf(session).then(
-      (secret) => ({ now: secret && readCaRotation(secret) }),
+    const state = await secretOf(session).then(
+      (secret) => (secret ? readCaRotation(secret) : ('complete' as const)),
       (error: unknown) => {
-        if (isAuthenticationFailure(error) && isThere(undefined)) return { now: undefined }
-        if (performance.now() - answeredMs > MAX_SILENCE_MS || isApiError(error, 401, 403)) throw error
+        if (isAuthenticationFailure(error)) return 'rejected' as const
+        if (performance.now() - respondedMs > MAX_SILENCE_MS || isApiError(error, 403)) throw error
         return undefined
       },
     )
-    if (answer !== undefined) answeredMs = performance.now()
-    if (answer !== undefined && isThere(answer.now)) return answer.now
-    const now = answer?.now
-    if (now && performance.now() > reportAtMs) {
+    if (typeof state === 'string' || (state && condition(state))) return state
+    if (state) respondedMs = performance.now()
+    if (state && performance.now() > reportAtMs) {
       reportAtMs = Number.POSITIVE_INFINITY
       session.out.note(
-        `waiting for ${laggingServers(now).join(', ') || 'the servers'}; the rotation continues after Ctrl-C`,
+        `waiting for ${laggingServers(state).join(', ') || 'the servers'}; the rotation continues after Ctrl-C`,
       )
     }
     await delay(POLL_INTERVAL_MS, undefined, { signal: session.signal })
