@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Lease } from '../../crds/index.ts'
 import { type ApiClient, connect } from '../../lib/client/client.ts'
-import { etcdPid, joinServer, restartFromDataDir, startFirst } from '../support/managed-etcd.ts'
+import { crashServers, etcdPid, restartFromDataDir, startThreeServers } from '../support/managed-etcd.ts'
 import { flotilla, type Product } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { scenario } from '../support/scenario.ts'
@@ -18,16 +18,10 @@ const IN = { namespace: 'kube-system' }
 let servers: Product[]
 
 test.before(async () => {
-  const first = await startFirst()
-  servers = [first, ...(await Promise.all([1, 2].map(() => joinServer(first.kubeconfig))))]
+  servers = await startThreeServers()
 })
 
-test.after(async () => {
-  for (const { admin, process } of servers) {
-    await admin.close()
-    await process.crash()
-  }
-})
+test.after(() => crashServers(servers))
 
 const authorityOf = ({ dataDir }: Product) => readFileSync(join(dataDir, 'pki/ca.crt'), 'utf8')
 const authority = (verb: string) => flotilla(['authority', verb], { ...(servers[0] as Product), timeoutMs: 90_000 })

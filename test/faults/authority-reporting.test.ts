@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { CA_ROTATION_NAMESPACE, CA_ROTATION_SECRET, readCaRotation } from '../../crds/access/ca-rotation.ts'
 import { Secret } from '../../crds/index.ts'
-import { joinServer, startFirst } from '../support/managed-etcd.ts'
+import { crashServers, startThreeServers } from '../support/managed-etcd.ts'
 import type { Finished } from '../support/process.ts'
 import { flotilla, type Product } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
@@ -20,17 +20,11 @@ let servers: [Product, Product, Product]
 let finishing: Promise<Finished>
 
 test.before(async () => {
-  const first = await startFirst()
-  servers = [first, ...(await Promise.all([joinServer(first.kubeconfig), joinServer(first.kubeconfig)]))]
-  copyFileSync(first.kubeconfig, oldKubeconfig)
+  servers = await startThreeServers()
+  copyFileSync(servers[0].kubeconfig, oldKubeconfig)
 })
 
-test.after(async () => {
-  for (const { admin, process } of servers) {
-    await admin.close()
-    await process.crash()
-  }
-})
+test.after(() => crashServers(servers))
 
 const authority = (verb: string, kubeconfig = servers[0].kubeconfig) =>
   flotilla(['authority', verb], { kubeconfig, timeoutMs: 90_000 })

@@ -23,6 +23,18 @@ export const joinArguments = (kubeconfig: string): string[] => [...SERVER, '--jo
 export const joinServer = (kubeconfig: string, options: ProductOptions = {}): Promise<Product> =>
   startProduct(joinArguments(kubeconfig), options)
 
+export async function startThreeServers(): Promise<[Product, Product, Product]> {
+  const first = await startFirst()
+  return [first, ...(await Promise.all([joinServer(first.kubeconfig), joinServer(first.kubeconfig)]))]
+}
+
+export async function crashServers(servers: readonly Product[]): Promise<void> {
+  for (const { admin, process } of servers) {
+    await admin.close()
+    await process.crash()
+  }
+}
+
 /** Returns the kubeconfig that another host gets from the command printed by `flotilla token create --server`. */
 export async function admittedByToken(first: Product): Promise<string> {
   const { stdout: line } = await flotilla(['token', 'create', '--server', '--uses', '1'], first)
