@@ -23,7 +23,8 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { loadRepository, type Repository, recordTask } from '../../lib/restic/repository.ts'
 import { lowPriority, restic } from '../../lib/restic/run.ts'
 import { FIRST_PASS, listSnapshots, SERVER_SOURCE, type Snapshot } from '../../lib/restic/snapshots.ts'
-import { findExpired, nextRunMs } from './plan.ts'
+import { nextRunMs } from './plan.ts'
+import { findExpired } from './retention.ts'
 
 /** Marks a VolumeBackup that describes an existing snapshot, instead of requesting one. */
 export const IMPORTED = 'flotilla.dev/imported-snapshot'

@@ -2,11 +2,7 @@
  * The snapshots in the repository. Their tags describe them completely, so they can be found without the fleet's objects.
  * They contain absolute paths, because restic would otherwise lose the owner and mode of the top directory.
  */
-import { chmod, mkdir, realpath, rm, stat } from 'node:fs/promises'
-import { join } from 'node:path'
 import * as z from 'zod'
-import { type BackupSource, sourceKey } from '../../crds/backup/volume-backup.ts'
-import { runOrThrow } from '../os/command.ts'
 import type { Repository } from './repository.ts'
 import { type ResticOptions, restic } from './run.ts'
 
@@ -15,18 +11,29 @@ export const SERVER_SOURCE = 'server'
 /** The `method` tag of a first pass, which only speeds up the final one and is never restored. */
 export const FIRST_PASS = 'FirstPass'
 export const DUMP_FILE = 'dump'
+/** restic 0.14 reports no more digits of a new snapshot's ID. */
+export const SNAPSHOT_ID_LENGTH = 8
 
-export interface SnapshotTags {
+const TAG_PREFIX = 'flotilla.'
+
+const Tags = z.object({
   /** A `sourceKey`, or `SERVER_SOURCE`. */
-  readonly source?: string | undefined
+  source: z.string().optional(),
   /** A `BackupMethod`, or `FIRST_PASS`. */
-  readonly method?: string | undefined
-  /** A `ClaimTemplate` as JSON in base64url, because tags cannot contain commas. */
-  readonly claim?: string | undefined
-}
+  method: z.string().optional(),
+  /** An encoded `ClaimTemplate`. */
+  claim: z.string().optional(),
+  /** Identifies the data, and changes when a volume is recreated. Snapshots of release 0.3.0 have none. */
+  series: z.string().optional(),
+  /** Shared by the snapshots of one instant. A snapshot with this tag is valid only if a verdict confirms it. */
+  set: z.string().optional(),
+  /** An encoded `Verdict`. Such a snapshot has no other tag and no data. */
+  verdict: z.string().optional(),
+})
+export type SnapshotTags = Readonly<z.output<typeof Tags>>
 
 export interface Snapshot extends SnapshotTags {
-  /** The first 8 digits, which is all that restic 0.14 reports for a new snapshot. */
+  /** The first `SNAPSHOT_ID_LENGTH` digits. */
   readonly id: string
   readonly timeMs: number
   readonly hostname: string
@@ -43,65 +50,58 @@ const Listing = z.array(
   }),
 )
 
-const SYNC_TIMEOUT_MS = 600_000
-
 export function tagOptions(tags: SnapshotTags): string[] {
-  return Object.entries(tags).flatMap(([name, value]) => (value ? ['--tag', `flotilla.${name}=${value}`] : []))
+  return Object.entries(tags).flatMap(([name, value]) => (value ? ['--tag', `${TAG_PREFIX}${name}=${value}`] : []))
+}
+
+/** JSON in base64url, because tags cannot contain commas. */
+export function encodeTag(value: object): string {
+  return Buffer.from(JSON.stringify(value)).toString('base64url')
+}
+
+/** Undefined if the tag is absent or does not match the schema. */
+export function decodeTag<T>(schema: z.ZodType<T>, tag: string | undefined): T | undefined {
+  if (tag === undefined) return undefined
+  try {
+    return schema.parse(JSON.parse(Buffer.from(tag, 'base64url').toString()))
+  } catch {
+    return undefined // any client of the repository can write tags
+  }
 }
 
 /** Newest first. Takes no lock, so it works on a locked, full or read-only repository. */
-export async function listSnapshots(repository: Repository, options: ResticOptions): Promise<Snapshot[]> {
-  const listing = Listing.parse(
-    JSON.parse(await restic(repository, ['snapshots', '--json', '--no-lock'], options)) ?? [],
-  )
-  const snapshots = listing.map(({ id, time, hostname, paths, tags }) => {
-    const tag = (name: string) => tags?.find((one) => one.startsWith(`flotilla.${name}=`))?.split('=')[1]
-    const described = { source: tag('source'), method: tag('method'), claim: tag('claim') }
-    return { id: id.slice(0, 8), timeMs: Date.parse(time), hostname, paths: paths ?? [], ...described }
-  })
+export function listSnapshots(repository: Repository, options: ResticOptions): Promise<Snapshot[]> {
+  return querySnapshots(repository, [], options)
+}
+
+/** Downloads only this snapshot's description. Undefined if it does not exist. */
+export async function readSnapshot(
+  repository: Repository,
+  id: string,
+  options: ResticOptions,
+): Promise<Snapshot | undefined> {
+  if (!/^[0-9a-f]+$/.test(id)) return undefined
+  const [snapshot] = await querySnapshots(repository, [id], options)
+  return snapshot
+}
+
+async function querySnapshots(
+  repository: Repository,
+  ids: readonly string[],
+  options: ResticOptions,
+): Promise<Snapshot[]> {
+  const output = await restic(repository, ['snapshots', '--json', '--no-lock', ...ids], options)
+  const snapshots = Listing.parse(JSON.parse(output) ?? []).map(({ id, time, hostname, paths, tags }) => ({
+    id: id.slice(0, SNAPSHOT_ID_LENGTH),
+    timeMs: Date.parse(time),
+    hostname,
+    paths: paths ?? [],
+    ...parseTags(tags ?? []),
+  }))
   return snapshots.sort((a, b) => b.timeMs - a.timeMs)
 }
 
-export interface RestoreOptions extends Pick<ResticOptions, 'signal' | 'cacheDir' | 'onProgress'> {
-  readonly snapshotID: string
-  /** A snapshot of any other source is refused. */
-  readonly source: BackupSource
-  /** A scratch directory on the destination's file system. It is emptied first, and removed after a failure. */
-  readonly staging: string
-}
-
-/**
- * Restores, verifies and syncs a snapshot. Each `restored` is a directory inside `staging`, ready to be renamed.
- * `original` comes from the repository, so it must not be trusted as a destination.
- */
-export async function restoreSnapshot(
-  repository: Repository,
-  { snapshotID, source, staging, onProgress, ...options }: RestoreOptions,
-): Promise<{ readonly original: string; readonly restored: string }[]> {
-  const snapshot = (await listSnapshots(repository, options)).find(({ id }) => id === snapshotID)
-  if (snapshot?.source !== sourceKey(source) || snapshot.method === FIRST_PASS)
-    throw new Error(`the repository has no snapshot ${snapshotID} of ${sourceKey(source)}; choose another backup`)
-  await rm(staging, { recursive: true, force: true })
-  try {
-    await mkdir(staging, { recursive: true, mode: 0o700 })
-    const target = join(await realpath(staging), 'root')
-    const args = ['restore', snapshotID, '--no-lock', '--verify', '--target', target]
-    await restic(repository, args, { ...options, onProgress, onLine: () => {} })
-    const isDump = snapshot.method === 'Dump'
-    if (isDump) await chmod(target, 0o777)
-    const entries = (isDump ? ['/'] : snapshot.paths).map((original) => ({
-      original,
-      restored: join(target, original),
-    }))
-    for (const { original, restored } of entries) {
-      const real = await realpath(restored)
-      if (join(real, '/') !== join(restored, '/') || !real.startsWith(target) || !(await stat(real)).isDirectory())
-        throw new Error(`${original} is not a directory in snapshot ${snapshotID}; choose another backup`)
-    }
-    await runOrThrow('sync', ['-f', target], { timeoutMs: SYNC_TIMEOUT_MS, signal: options.signal })
-    return entries
-  } catch (error) {
-    await rm(staging, { recursive: true, force: true })
-    throw error
-  }
+function parseTags(tags: readonly string[]): SnapshotTags {
+  const entries = tags.filter((tag) => tag.startsWith(TAG_PREFIX)).map((tag) => tag.slice(TAG_PREFIX.length).split('='))
+  return Tags.parse(Object.fromEntries(entries))
 }

@@ -15,7 +15,8 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { listIfExists } from '../../lib/os/files.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { type ReceiverOptions, receive, stagingRoots } from './receive.ts'
+import { receive, stagingRoots } from './receive.ts'
+import type { ReceiverOptions } from './work.ts'
 
 interface Job {
   readonly phase: string | undefined

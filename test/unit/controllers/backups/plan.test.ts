@@ -1,6 +1,7 @@
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
-import { dueAtMs, findExpired } from '../../../../controllers/backups/plan.ts'
+import { dueAtMs } from '../../../../controllers/backups/plan.ts'
+import { findExpired } from '../../../../controllers/backups/retention.ts'
 import { type BackupPolicy, policyFor } from '../../../../crds/backup/backup-policy.ts'
 import { checkRepositoryUrl } from '../../../../crds/backup/backup-repository.ts'
 import { stateDirectories } from '../../../../crds/backup/state-directories.ts'

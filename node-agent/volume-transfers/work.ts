@@ -1,0 +1,39 @@
+import type { Logger } from 'pino'
+import type { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { TerminalError } from '../../lib/controller/controller.ts'
+import { createBackoff } from '../../lib/controller/queue.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import type { UnitDriver } from '../units/driver.ts'
+
+export interface ReceiverOptions {
+  readonly client: ApiClient
+  readonly machineName: string
+  readonly dataDir: string
+  readonly driver: Pick<UnitDriver, 'start' | 'stop' | 'observe'>
+  readonly log: Logger
+}
+
+export interface Work extends ReceiverOptions {
+  readonly transfer: Readonly<VolumeTransfer>
+  readonly onProgress: (bytes: number) => void
+  readonly signal: AbortSignal
+}
+
+/** The attempts span about 30 s, enough for the source's agent or the API server to restart. */
+const RETRY = { attempts: 12, firstMs: 100, maxMs: 5_000 }
+
+/** Retries a call until the server refuses it or the attempts are used up. */
+export async function withRetries<T>({ log, signal }: Work, call: () => Promise<T>): Promise<T> {
+  const backoff = createBackoff(RETRY)
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await call()
+    } catch (error) {
+      if (attempt === RETRY.attempts || error instanceof TerminalError || isApiError(error, 400, 404)) throw error
+      if (!(await sleep(systemClock, backoff.nextMs(), signal))) throw error
+      log.warn({ err: error, attempt }, 'retrying a volume transfer')
+    }
+  }
+}
