@@ -23,6 +23,10 @@ const Spec = z.strictObject({
     .boolean()
     .optional()
     .describe('If true, no scheduled backup starts and none is deleted. Manual backups and restores still work.'),
+  readOnly: z
+    .boolean()
+    .optional()
+    .describe('If true, nothing is written to the repository, and only restores work. Set when a server is restored.'),
   verifySchedule: z.string().default('0 3 * * 0').describe('When to verify the repository, in cron format and UTC.'),
   verifyDataPercent: z
     .int()

@@ -11,6 +11,7 @@ export const ClaimTemplate = z.strictObject({
   storageClassName: z.string().optional().describe('Name of the StorageClass.'),
   accessModes: z.array(z.string()).describe('Requested access modes.'),
   labels: StringMap.optional().describe('Labels of the claim.'),
+  annotations: StringMap.optional().describe('Annotations of the claim, except those that describe its volume.'),
 })
 
 export const BackupMethod = z.enum(['Freeze', 'Live', 'Dump'])
@@ -36,6 +37,10 @@ const Status = z.strictObject({
   completionTime: z.string().optional().describe('When the backup completed or failed.'),
   snapshotID: z.string().optional().describe('ID of the restic snapshot.'),
   snapshotTime: z.string().optional().describe('The backup contains everything that was written before this time.'),
+  series: z.string().optional().describe('Identifies the data. A recreated volume starts a new series.'),
+  setID: z.string().optional().describe('Shared by the backups that were taken together, at one instant.'),
+  setMembers: z.array(z.string()).optional().describe('Names of the claims in the set, or the name of the Unit.'),
+  warnings: z.array(z.string()).optional().describe('What the backup has left out, or why its pause was longer.'),
   rejectedSnapshotIDs: z.array(z.string()).optional().describe('Inconsistent snapshots, which will be deleted.'),
   totalBytes: z.number().optional().describe('Size of the files.'),
   pauseSeconds: z.number().optional().describe('How long the application was frozen.'),

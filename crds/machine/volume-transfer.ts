@@ -13,6 +13,15 @@ const Spec = z.strictObject({
   unitName: text(`Unit whose state directories are restored, instead of a claim. Only in ${UNIT_BACKUP_NAMESPACE}.`),
   backupName: text("VolumeBackup in this namespace to restore. If unset, the claim's own data is moved."),
   machineName: text("Machine that receives the data. Defaults to one that can run the claim's pods."),
+  revertTransferName: text('Finished transfer whose replaced data is put back, instead of a backup.'),
+  allowPartial: z.boolean().optional().describe('If true, a restore of a damaged backup keeps what is readable.'),
+  group: z
+    .strictObject({
+      name: z.string().min(1).max(253).describe('Shared by the transfers of the group, and not used again.'),
+      claimNames: z.array(z.string().min(1)).min(1).max(256).describe('The claimName of each transfer in the group.'),
+    })
+    .optional()
+    .describe('Transfers that go to one machine, and succeed or fail together. None starts until all exist.'),
   discardReplaced: z.boolean().optional().describe('If true, the volume that a restore has replaced is deleted.'),
 })
 
@@ -39,6 +48,7 @@ const Status = z.strictObject({
   machineName: text('Machine that receives the data.'),
   sourceMachine: text('Machine that the data is moved from.'),
   sourceVolume: text('PersistentVolume that is replaced.'),
+  hasReplacedData: z.boolean().optional().describe('Whether the data that the transfer has replaced is still kept.'),
   totalBytes: z.number().optional().describe('Estimated size of the data.'),
   pods: z.array(StoppedPod).optional().describe('Pods that are stopped for the switchover.'),
   progress: Progress.optional().describe('Reported by the machine that receives the data.'),

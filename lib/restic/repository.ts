@@ -30,11 +30,15 @@ type CredentialName = (typeof CREDENTIAL_VARIABLES)[number] | (typeof CREDENTIAL
 export interface Repository {
   readonly url: string
   readonly credentials: Readonly<Partial<Record<CredentialName, string | undefined>>>
+  /** If true, every command that would write to the repository, even a lock, is refused. */
+  readonly isReadOnly?: boolean | undefined
 }
 
 /** POST takes a `Repository` without its password, enables backups, and returns `{ key }`. */
 export const REPOSITORY_PATH = '/flotilla.dev/backup-repository'
 export const NOT_ENABLED = 'backups are not enabled; run "flotilla volume enable-backups --repository URL"'
+export const READ_ONLY =
+  'this fleet was restored from a backup and does not write to the repository; if the original fleet is gone, run "flotilla volume enable-backups"'
 
 /** A hash of the fleet's backup key. Machines get the password, but cannot decrypt the servers' backups with it. */
 export function repositoryPassword(backupKey: Uint8Array): string {

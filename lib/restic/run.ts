@@ -13,7 +13,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { runOrThrow, waitFor } from '../os/command.ts'
 import { readTextOrEmpty } from '../os/files.ts'
 import { tryKill } from '../os/signals.ts'
-import { prepareInvocation, type Repository, redact } from './repository.ts'
+import { prepareInvocation, READ_ONLY, type Repository, redact } from './repository.ts'
 
 export interface ResticOptions {
   readonly signal: AbortSignal
@@ -90,6 +90,7 @@ export function lowPriority(hasSystemd: boolean): string[] {
 /** Resolves with standard output. Removes stale locks, and waits briefly for others. Rejects with `ResticError`. */
 export async function restic(repository: Repository, args: readonly string[], options: ResticOptions): Promise<string> {
   const { signal } = options
+  if (repository.isReadOnly && !args.includes('--no-lock')) throw new ResticError('ReadOnly', READ_ONLY)
   const deadlineMs = performance.now() + LOCK_WAIT_MS
   for (let attempt = 0; ; attempt++) {
     const directory = await mkdtemp(join(tmpdir(), 'flotilla-restic-'))

@@ -60,6 +60,9 @@ spec:
                 suspend:
                   description: If true, no scheduled backup starts and none is deleted. Manual backups and restores still work.
                   type: boolean
+                readOnly:
+                  description: If true, nothing is written to the repository, and only restores work. Set when a server is restored.
+                  type: boolean
                 verifySchedule:
                   default: 0 3 * * 0
                   description: When to verify the repository, in cron format and UTC.

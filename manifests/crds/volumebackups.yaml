@@ -124,6 +124,11 @@ spec:
                       type: object
                       additionalProperties:
                         type: string
+                    annotations:
+                      description: Annotations of the claim, except those that describe its volume.
+                      type: object
+                      additionalProperties:
+                        type: string
                   required:
                     - storage
                     - accessModes
@@ -146,6 +151,22 @@ spec:
                 snapshotTime:
                   description: The backup contains everything that was written before this time.
                   type: string
+                series:
+                  description: Identifies the data. A recreated volume starts a new series.
+                  type: string
+                setID:
+                  description: Shared by the backups that were taken together, at one instant.
+                  type: string
+                setMembers:
+                  description: Names of the claims in the set, or the name of the Unit.
+                  type: array
+                  items:
+                    type: string
+                warnings:
+                  description: What the backup has left out, or why its pause was longer.
+                  type: array
+                  items:
+                    type: string
                 rejectedSnapshotIDs:
                   description: Inconsistent snapshots, which will be deleted.
                   type: array

@@ -80,6 +80,33 @@ spec:
                   description: Machine that receives the data. Defaults to one that can run the claim's pods.
                   type: string
                   minLength: 1
+                revertTransferName:
+                  description: Finished transfer whose replaced data is put back, instead of a backup.
+                  type: string
+                  minLength: 1
+                allowPartial:
+                  description: If true, a restore of a damaged backup keeps what is readable.
+                  type: boolean
+                group:
+                  description: Transfers that go to one machine, and succeed or fail together. None starts until all exist.
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                      description: Shared by the transfers of the group, and not used again.
+                    claimNames:
+                      minItems: 1
+                      maxItems: 256
+                      type: array
+                      items:
+                        type: string
+                        minLength: 1
+                      description: The claimName of each transfer in the group.
+                  required:
+                    - name
+                    - claimNames
                 discardReplaced:
                   description: If true, the volume that a restore has replaced is deleted.
                   type: boolean
@@ -117,6 +144,9 @@ spec:
                   description: PersistentVolume that is replaced.
                   type: string
                   minLength: 1
+                hasReplacedData:
+                  description: Whether the data that the transfer has replaced is still kept.
+                  type: boolean
                 totalBytes:
                   description: Estimated size of the data.
                   type: number
