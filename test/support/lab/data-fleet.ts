@@ -1,0 +1,89 @@
+/** A lab fleet with a backup repository, for the tests of backups, restores and moves. */
+import * as assert from 'uvu/assert'
+import { BackupPolicy, Namespace } from '../../../crds/index.ts'
+import { startRestServer } from '../backup-repository.ts'
+import { flotilla } from '../product.ts'
+import type { Requirement } from '../requirements.ts'
+import { tempDir } from '../temp-dir.ts'
+import { buildClaimPod, claimWorkloads, IDLE } from './claim-workloads.ts'
+import { type LabFleet, startLabFleet } from './lab-fleet.ts'
+
+export const DATA_REQUIREMENTS: readonly Requirement[] = [
+  'lab',
+  'nftables',
+  'docker',
+  'kubectl',
+  'restic',
+  'rclone',
+  'rsync',
+]
+export const SLOW = { timeoutMs: 120_000 }
+
+export type DataFleet = Awaited<ReturnType<typeof startDataFleet>>
+
+export const otherMachine = (machine: string) => (machine === 'm1' ? 'm2' : 'm1')
+
+/** The default policy is suspended, so that a volume has only the backups that its test takes or schedules. */
+export async function startDataFleet(machineCount = 2, flags: readonly string[] = ['--lease-duration', '30s']) {
+  const fleet = await startLabFleet(machineCount, flags)
+  const { admin } = fleet.product
+  const hostAddress = await fleet.on('m1', "getent hosts up.flotilla.internal | cut -d' ' -f1")
+  const storageDirectory = tempDir()
+  const storage = await startRestServer(hostAddress, storageDirectory)
+
+  /** Runs `flotilla`. `command` is split at spaces, and `rest` is appended as it is. */
+  const attempt = (command: string, ...rest: string[]) =>
+    flotilla([...command.split(' '), ...rest], { ...fleet.product, ...SLOW })
+  /** Like `attempt`, but expects success and returns both output streams. */
+  const run = async (command: string, ...rest: string[]) => {
+    const { code, stdout, stderr } = await attempt(command, ...rest)
+    assert.is(code, 0, `${command}: ${stdout}${stderr}`)
+    return stdout + stderr
+  }
+
+  await admin.create(BackupPolicy, { metadata: { name: 'default' }, spec: { claims: {}, units: {}, suspend: true } })
+  await run('volume enable-backups', ...storage.flags)
+  return {
+    ...fleet,
+    admin,
+    hostAddress,
+    storage,
+    repositoryDirectory: `${storageDirectory}/fleet`,
+    attempt,
+    run,
+    /** Returns the snapshot's ID. */
+    backUp: async (volume: string) => /snapshot (\w+)/.exec(await run(`volume backup ${volume}`))?.[1] ?? '',
+    startApplication: (namespace: string, claims: readonly string[] = ['data'], script = IDLE) =>
+      startApplication(fleet, namespace, claims, script),
+    [Symbol.asyncDispose]: async () => {
+      await fleet[Symbol.asyncDispose]()
+      await storage[Symbol.asyncDispose]()
+    },
+  }
+}
+
+/** Creates a namespace with the StatefulSet `app`, whose pod `app-0` mounts each claim at `/NAME`. */
+async function startApplication(fleet: LabFleet, namespace: string, claims: readonly string[], script: string) {
+  const { admin } = fleet.product
+  const workloads = claimWorkloads(admin, namespace)
+  await admin.create(Namespace, { metadata: { name: namespace } })
+  for (const claim of claims) await workloads.createClaim(claim)
+  await workloads.createSet('app', buildClaimPod(script, claims))
+  const pod = await workloads.readyPod('app-0')
+  return {
+    ...workloads,
+    pod,
+    machine: pod.spec.nodeName ?? '',
+    /** Runs a script in the pod, once it is ready. */
+    exec: async (command: string) => {
+      await workloads.readyPod('app-0')
+      const shell = ['/usr/bin/bash', '-ec', `export PATH=/usr/bin; ${command}`]
+      return (await fleet.kubectl('exec', '-n', namespace, 'app-0', '--', ...shell)).trim()
+    },
+    /** Runs a script in a claim's directory, on its machine. */
+    inVolume: async (command: string, claim = 'data') => {
+      const { machine, path } = await workloads.locate(claim)
+      return fleet.on(machine, `(cd ${path} || exit; ${command})`)
+    },
+  }
+}
