@@ -19,7 +19,7 @@ import { listObjects, patchWithRetry, readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
-import { moveVolumesOff } from '../volumes/transfers.ts'
+import { moveVolumesOff } from '../volumes/move.ts'
 
 export interface DrainOptions {
   readonly timeout: string

@@ -4,7 +4,7 @@ import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import type { Io } from '../terminal/io.ts'
 
 export function addTransferCommands(volume: Command, io: Io): void {
-  const load = () => import('./transfers.ts')
+  const load = () => import('./restore.ts')
   const add = (name: string, description: string, examples: readonly string[]): Command =>
     withExamples(withKubeconfig(volume.command(name).description(description)), examples).option(
       '-n, --namespace <name>',
@@ -36,5 +36,7 @@ export function addTransferCommands(volume: Command, io: Io): void {
   ])
     .argument('<claim...>', 'pvc/NAME')
     .requiredOption('--to <machine>', 'machine that receives the data')
-    .action((words, options) => runClient(io, options, async (session) => (await load()).move(session, words, options)))
+    .action((words, options) =>
+      runClient(io, options, async (session) => (await import('./move.ts')).move(session, words, options)),
+    )
 }

@@ -1,218 +1,141 @@
 /** Creates VolumeTransfers and reports their progress. A transfer continues after Ctrl-C. */
+import { randomUUID } from 'node:crypto'
 import { type BackupSource, backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
-import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import { isFinished, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import {
-  CLAIMS,
-  collectionPath,
-  NAMESPACES,
-  objectPath,
-  PODS,
-  TRANSFERS,
-  VOLUMES,
-} from '../../../lib/client/resources.ts'
+import { collectionPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { readObject, readObjectIfExists } from '../client/objects.ts'
+import { readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
-import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
-import { findBackup, list, parseSource } from './backups.ts'
-
-interface Options {
-  readonly namespace?: string
-  readonly to?: string
-  readonly at?: string
-  readonly as?: string
-}
+import { list } from './backups.ts'
 
 type Spec = VolumeTransfer['spec']
+/** The progress message of each phase. */
+type Steps = Readonly<Record<string, string>>
+export type Print = (line: string) => unknown
+
+export interface TransferRequest {
+  /** The claim or Unit that receives the data. */
+  readonly target: BackupSource
+  readonly spec: Pick<Spec, 'backupName' | 'revertTransferName' | 'machineName' | 'allowPartial'>
+}
 
 const POLL_MS = 250
 const BYTES_EVERY_MS = 4_000
 const NO_CONTROLLER_AFTER_MS = 5_000
-const STEPS: Readonly<Record<string, string>> = {
+const STEPS: Steps = {
   Stopping: 'stopping the pods that use it',
   Finishing: 'completing the copy',
   Switching: 'switching to the new copy',
 }
-
-function parseClaim({ api }: Session, word: string, { namespace = api.namespace }: Options): BackupSource {
-  const source = parseSource(word, namespace)
-  if (source.kind === 'Unit') throw new Error(`${word} is not a claim; use pvc/NAME`)
-  return source
+const UNIT_STEPS: Steps = { Stopping: 'stopping the unit' }
+const REVERT_STEPS: Steps = {
+  Copying: 'checking the replaced data',
+  Finishing: 'switching back',
+  Switching: 'switching back',
 }
 
-export async function move(session: Session, words: readonly string[], options: Options): Promise<number> {
-  const claims = [
-    ...new Map(words.map((word) => parseClaim(session, word, options)).map((one) => [sourceKey(one), one])).values(),
-  ]
-  for (const claim of claims) {
-    const group = await claimsMovingWith(session, claim)
-    if (group.some((one) => !claims.map(sourceKey).includes(sourceKey(one))))
-      throw new Error(
-        `a pod uses these claims together, so they must move together: flotilla volume move ${group.map(sourceKey).join(' ')} --to ${options.to}`,
-      )
-  }
-  return (await moveAll(session, claims, options.to, session.out.line)) ? 0 : 1
-}
-
-async function moveAll(
+/**
+ * Runs the transfers of one application: a Unit, or claims of one namespace, which succeed or fail together. Resolves
+ * with the finished transfers, or with undefined after it has printed the failure. Repeating a command follows the
+ * transfers that it has already created.
+ */
+export async function runTransfers(
   session: Session,
-  claims: readonly BackupSource[],
-  machineName: string | undefined,
+  requests: readonly TransferRequest[],
   print: Print,
-) {
-  const started: [BackupSource, VolumeTransfer][] = []
-  for (const claim of claims) started.push([claim, await start(session, claim, { claimName: claim.name, machineName })])
-  return (await Promise.all(started.map((each) => follow(session, ...each, print)))).every(Boolean)
+): Promise<VolumeTransfer[] | undefined> {
+  const all = await list<VolumeTransfer>(session, TRANSFERS, requests[0]?.target.namespace)
+  const running = requests.map((request) => all.find((one) => !isFinished(one) && isSameRequest(one, request)))
+  const claimNames = requests.map(({ target }) => target.name).toSorted()
+  const newGroup = requests.length > 1 ? { name: randomUUID(), claimNames } : undefined
+  const group = running.find(Boolean)?.spec.group ?? newGroup
+
+  const started: VolumeTransfer[] = []
+  for (const [index, request] of requests.entries())
+    started.push(running[index] ?? (await create(session, request, group)))
+  const finished = await Promise.all(started.map((transfer) => follow(session, transfer, print)))
+  return finished.every(({ status }) => status?.phase === 'Succeeded') ? finished : undefined
 }
 
-/** The claim, and the provisioned claims that pods tie to its machine. Pods that run elsewhere tie nothing. */
-async function claimsMovingWith(session: Session, claim: BackupSource): Promise<BackupSource[]> {
-  const pods = (await list<Pod>(session, PODS, claim.namespace)).filter((pod) => pod.spec.nodeName && !isTerminal(pod))
-  const claims = await list<PersistentVolumeClaim>(session, CLAIMS, claim.namespace)
-  // Users of a namespace may not read volumes, but provisioned ones have this prefix.
-  const isDirectory = (name: string) =>
-    claims.some(({ metadata, spec }) => metadata.name === name && spec.volumeName?.startsWith('pvc-'))
-  const names = new Set([claim.name])
-  for (const name of names)
-    for (const used of pods.map(({ spec }) => podSources(spec).claims))
-      if (used.includes(name)) for (const other of used.filter(isDirectory)) names.add(other)
-  return [...names].map((name) => ({ ...claim, name }))
+/** The claim or Unit that receives the data. */
+export function transferTarget({ metadata, spec }: Readonly<VolumeTransfer>): BackupSource {
+  const kind = spec.unitName ? 'Unit' : 'PersistentVolumeClaim'
+  return { kind, namespace: metadata.namespace ?? '', name: spec.unitName ?? spec.claimName ?? '' }
 }
 
-/** For `drain --move-volumes`. Moves the claims of one pod at a time, and returns false at the first failure. */
-export async function moveVolumesOff(session: Session, machine: string): Promise<boolean> {
-  const done = new Set<string>()
-  for (const volume of await list<PersistentVolume>(session, VOLUMES)) {
-    const { namespace = '', name = '' } = volume.spec.claimRef ?? {}
-    const claim: BackupSource = { kind: 'PersistentVolumeClaim', namespace, name }
-    if (directoryMachine(volume) !== machine || volume.status?.phase !== 'Bound' || done.has(sourceKey(claim))) continue
-    const object = await readObjectIfExists(session.api, CLAIMS, name, { namespace, signal: session.signal })
-    // An ephemeral claim is deleted with its pod.
-    if (!object || object.metadata.ownerReferences?.some(({ kind }) => kind === 'Pod')) continue
-    const group = await claimsMovingWith(session, claim)
-    if (!(await moveAll(session, group, undefined, session.out.note))) return false
-    for (const moved of group) done.add(sourceKey(moved))
-  }
-  return true
+export function describeOperation(spec: TransferRequest['spec']): { readonly noun: string; readonly done: string } {
+  if (spec.backupName) return { noun: 'restore', done: 'restored' }
+  if (spec.revertTransferName) return { noun: 'revert', done: 'reverted' }
+  return { noun: 'move', done: 'moved' }
 }
 
-export async function restore(session: Session, word: string, options: Options): Promise<number> {
-  const { api, out, signal } = session
-  const source = parseSource(word, options.namespace ?? api.namespace)
-  const { namespace } = source
-  const at = options.at === undefined ? undefined : new Date(parseSinceMs(options.at, Date.now()))
-  if (source.kind === 'Unit' && (options.as ?? options.to))
-    throw new Error('a unit is restored in place, on its machine; omit --as and --to')
-  if (options.as && (await readObjectIfExists(api, CLAIMS, options.as, { namespace, signal })))
-    throw new Error(`pvc/${options.as} already exists in the namespace ${namespace}; choose another name for --as`)
-  const isMissing = await readObject(api, NAMESPACES, namespace, { signal }).then(
-    () => false,
-    (error) => isApiError(error, 404),
-  )
-  if (isMissing) {
-    const body = { apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace } }
-    await api.request('POST', collectionPath(NAMESPACES), { body, signal })
-    await out.line(`namespace/${namespace} created`)
-  }
-  const backup = await findBackup(session, source, at)
-  const target = { ...source, name: options.as ?? source.name }
-  const subject = source.kind === 'Unit' ? { unitName: target.name } : { claimName: target.name }
-  const { snapshotTime, machineName } = backup.status ?? {}
-  await out.line(printable(`${sourceKey(target)}: restoring the backup of ${snapshotTime}, taken on ${machineName}`))
-  const transfer = await start(session, target, {
-    ...subject,
-    backupName: backup.metadata.name,
-    machineName: options.to,
-  })
-  const result = await follow(session, target, transfer, out.line)
-  if (result?.status?.sourceVolume)
-    out.note(`to delete the replaced data: flotilla volume discard ${sourceKey(target)}`)
-  return result ? 0 : 1
+function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferRequest): boolean {
+  const fields = ['backupName', 'revertTransferName', 'machineName', 'allowPartial'] as const
+  const hasSameTarget = sourceKey(transferTarget(transfer)) === sourceKey(target)
+  return hasSameTarget && fields.every((field) => transfer.spec[field] === spec[field])
 }
 
-export async function discard(session: Session, word: string, options: Options): Promise<void> {
-  const { api, out, signal } = session
-  const claim = parseClaim(session, word, options)
-  // A finished restore keeps its finalizer for as long as the replaced volume exists.
-  const restores = (await list<VolumeTransfer>(session, TRANSFERS, claim.namespace)).filter(
-    ({ metadata, spec, status }) =>
-      spec.claimName === claim.name &&
-      spec.backupName &&
-      status?.phase === 'Succeeded' &&
-      status.sourceVolume &&
-      metadata.finalizers?.length,
-  )
-  if (restores.length === 0) await out.line(`${sourceKey(claim)} has no replaced data`)
-  for (const { metadata, status } of restores) {
-    const patch = { body: { spec: { discardReplaced: true } }, contentType: 'application/merge-patch+json', signal }
-    await api.request('PATCH', objectPath(TRANSFERS, metadata.name, claim.namespace), patch)
-    await out.line(`persistentvolume/${status?.sourceVolume}, replaced at ${status?.phaseTime}, is marked for deletion`)
-  }
+async function create(
+  { api, signal }: Session,
+  { target, spec }: TransferRequest,
+  group: Spec['group'],
+): Promise<VolumeTransfer> {
+  const metadata = { generateName: `${describeOperation(spec).noun}-${backupNamePrefix(target)}` }
+  const subject = target.kind === 'Unit' ? { unitName: target.name } : { claimName: target.name }
+  const body = { apiVersion: 'flotilla.dev/v1', kind: TRANSFERS.kind, metadata, spec: { ...subject, ...spec, group } }
+  // An older server would drop the fields that it does not know, and take a revert for a move.
+  const query = { fieldValidation: 'Strict' }
+  const { value } = await api.request('POST', collectionPath(TRANSFERS, target.namespace), { body, query, signal })
+  return value as VolumeTransfer
 }
 
-/** Returns the same transfer if it is already in progress, so that repeating a command resumes its output. */
-async function start(session: Session, target: BackupSource, spec: Spec): Promise<VolumeTransfer> {
-  const fields = Object.keys(spec) as (keyof Spec)[]
-  const existing = (await list<VolumeTransfer>(session, TRANSFERS, target.namespace)).find(
-    (one) =>
-      !isFinished(one) &&
-      one.spec.backupName === spec.backupName &&
-      fields.every((field) => one.spec[field] === spec[field]),
-  )
-  if (existing) return existing
-  const metadata = { generateName: `${spec.backupName ? 'restore' : 'move'}-${backupNamePrefix(target)}` }
-  const body = { apiVersion: 'flotilla.dev/v1', kind: TRANSFERS.kind, metadata, spec }
-  const path = collectionPath(TRANSFERS, target.namespace)
-  return (await session.api.request('POST', path, { body, signal: session.signal })).value as VolumeTransfer
-}
-
-type Print = (line: string) => unknown
-
-/** Resolves with the transfer if it succeeds. */
-async function follow(session: Session, target: BackupSource, created: VolumeTransfer, print: Print) {
-  const { api, out, signal } = session
-  const { name, namespace } = created.metadata
-  const begunMs = performance.now()
-  let [transfer, shown, shownAtMs, shownPhase] = [created, '', 0, '']
+/** Prints the progress and the result, and resolves with the finished transfer. */
+async function follow(session: Session, created: VolumeTransfer, print: Print): Promise<VolumeTransfer> {
+  const label = sourceKey(transferTarget(created))
+  const startMs = performance.now()
+  let transfer = created
+  let shown = { text: '', phase: '', atMs: 0 }
   while (!isFinished(transfer)) {
-    const [nowMs, { phase = '' } = {}] = [performance.now(), transfer.status]
-    const text = phase
-      ? describe(transfer)
-      : nowMs - begunMs > NO_CONTROLLER_AFTER_MS
-        ? 'waiting for the controllers'
-        : ''
-    if (text !== shown && (phase !== shownPhase || nowMs - shownAtMs > BYTES_EVERY_MS)) {
-      await print(printable(`${sourceKey(target)}: ${text}`))
-      ;[shown, shownAtMs, shownPhase] = [text, nowMs, phase]
+    const nowMs = performance.now()
+    const phase = transfer.status?.phase ?? ''
+    const text = describeProgress(transfer, nowMs - startMs)
+    const isDue = phase !== shown.phase || nowMs - shown.atMs > BYTES_EVERY_MS
+    if (text !== shown.text && isDue) {
+      await print(printable(`${label}: ${text}`))
+      shown = { text, phase, atMs: nowMs }
     }
-    if (!(await sleep(systemClock, POLL_MS, signal)))
-      out.note(`the transfer continues; to cancel it: kubectl delete volumetransfer ${name} -n ${namespace}`)
-    signal.throwIfAborted()
-    const latest = await readObjectIfExists(api, TRANSFERS, name, { namespace, signal }).catch((error: unknown) => {
-      if (signal.aborted || !isTransientError(error)) throw error
-      return transfer
-    })
-    if (latest === undefined) throw new Error(`volumetransfer/${name} was deleted`)
-    transfer = latest as VolumeTransfer
+    transfer = await poll(session, transfer)
   }
-  const [verb, { phase, message } = {}] = [transfer.spec.backupName ? 'restored' : 'moved', transfer.status]
-  if (phase === 'Failed') return void out.note(printable(`error: ${sourceKey(target)} was not ${verb}: ${message}`))
-  await print(printable(`${sourceKey(target)} ${verb}: ${message}`))
+  const { done } = describeOperation(transfer.spec)
+  const { phase, message } = transfer.status ?? {}
+  if (phase === 'Failed') session.out.note(printable(`error: ${label} was not ${done}: ${message}`))
+  else await print(printable(`${label} ${done}: ${message}`))
   return transfer
 }
 
-function describe({ status = {} }: VolumeTransfer): string {
-  const { phase = '', machineName, totalBytes, progress, message } = status
+/** Resolves with the same version while the server is unavailable. */
+async function poll({ api, out, signal }: Session, transfer: VolumeTransfer): Promise<VolumeTransfer> {
+  const { name, namespace } = transfer.metadata
+  if (!(await sleep(systemClock, POLL_MS, signal)))
+    out.note(`the transfer continues; to cancel it: kubectl delete volumetransfer ${name} -n ${namespace}`)
+  signal.throwIfAborted()
+  const latest = await readObjectIfExists(api, TRANSFERS, name, { namespace, signal }).catch((error: unknown) => {
+    if (signal.aborted || !isTransientError(error)) throw error
+    return transfer
+  })
+  if (latest === undefined) throw new Error(`volumetransfer/${name} was deleted`)
+  return latest as VolumeTransfer
+}
+
+function describeProgress({ spec, status = {} }: VolumeTransfer, elapsedMs: number): string {
+  const { phase, machineName, totalBytes, progress, message } = status
+  if (phase === undefined) return elapsedMs > NO_CONTROLLER_AFTER_MS ? (message ?? 'waiting for the controllers') : ''
   const total = totalBytes ? ` of about ${formatBytes(totalBytes)}` : ''
-  const step =
-    STEPS[phase] ?? `copying to ${machineName}${progress?.bytes ? `: ${formatBytes(progress.bytes)}${total}` : ''}`
+  const copied = progress?.bytes ? `: ${formatBytes(progress.bytes)}${total}` : ''
+  const steps: Steps = { ...STEPS, ...(spec.unitName && UNIT_STEPS), ...(spec.revertTransferName && REVERT_STEPS) }
+  const step = steps[phase] ?? `copying to ${machineName}${copied}`
   return message ? `${step}: ${message}` : step
 }
