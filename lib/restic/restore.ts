@@ -2,53 +2,164 @@
 import { chmod, mkdir, realpath, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type BackupSource, sourceKey } from '../../crds/backup/volume-backup.ts'
-import { runOrThrow } from '../os/command.ts'
-import type { Repository } from './repository.ts'
-import { type ResticOptions, restic } from './run.ts'
-import { FIRST_PASS, readSnapshot } from './snapshots.ts'
+import { runOrThrow, waitFor } from '../os/command.ts'
+import { type Repository, redact } from './repository.ts'
+import { ResticError, type ResticOptions, restic } from './run.ts'
+import { FIRST_PASS, readSnapshot, type Snapshot } from './snapshots.ts'
 
-const SYNC_TIMEOUT_MS = 600_000
-
-export interface RestoreOptions extends Pick<ResticOptions, 'signal' | 'cacheDir' | 'onProgress'> {
+export interface RestoreOptions extends Pick<ResticOptions, 'signal' | 'onProgress'> {
   readonly snapshotID: string
   /** A snapshot of any other source is refused. */
   readonly source: BackupSource
   /** A scratch directory on the destination's file system. It is emptied first, and removed after a failure. */
   readonly staging: string
+  /** Defaults to an empty cache in `staging`, so that everything is read from the repository. */
+  readonly cacheDir?: string | undefined
+  /** If set, files that cannot be restored do not fail the restore, and this receives a description of them. */
+  readonly onPartial?: ((description: string) => void) | undefined
 }
 
-/**
- * Restores, verifies and syncs a snapshot. Each `restored` is a directory inside `staging`, ready to be renamed.
- * `original` comes from the repository, so it must not be trusted as a destination.
- */
-export async function restoreSnapshot(
-  repository: Repository,
-  { snapshotID, source, staging, onProgress, ...options }: RestoreOptions,
-): Promise<{ readonly original: string; readonly restored: string }[]> {
-  const snapshot = await readSnapshot(repository, snapshotID, options)
-  if (snapshot?.source !== sourceKey(source) || snapshot.method === FIRST_PASS)
-    throw new Error(`the repository has no snapshot ${snapshotID} of ${sourceKey(source)}; choose another backup`)
+export interface RestoredDirectory {
+  /** Comes from the repository, so it must not be trusted as a destination. */
+  readonly original: string
+  /** Inside `staging`, ready to be renamed. */
+  readonly restored: string
+}
+
+interface Download extends RestoreOptions {
+  readonly repository: Repository
+  readonly snapshot: Snapshot
+  readonly target: string
+  /** restic 0.15 and newer. */
+  readonly supportsSparse: boolean
+  /** restic 0.17 and newer download only what the target lacks. */
+  readonly supportsResume: boolean
+}
+
+const SYNC_TIMEOUT_MS = 600_000
+const DIG_TIMEOUT_MS = 6 * 3_600_000
+/** Longer than the retries of restic 0.14, after which it goes on with the other files. */
+const STALL_LIMIT_MS = 75_000
+const OUTAGE = { timeoutMs: 600_000, everyMs: 5_000, maxCount: 5 }
+const MAX_FAILED_PATHS = 10_000
+const MAX_NAMED_PATHS = 5
+const FILE_ERROR = 'ignoring error for '
+const OUTAGE_ERROR = /(?:dial|read|write) tcp|connection (?:lost|reset)|broken pipe|circuit breaker|\(50[234]\)/
+const FULL_DISK_ERROR = /no space left|quota exceeded/
+
+/** Restores, verifies and syncs a snapshot. */
+export async function restoreSnapshot(repository: Repository, options: RestoreOptions): Promise<RestoredDirectory[]> {
+  const { snapshotID, source, staging, signal, cacheDir = join(staging, 'cache') } = options
   await rm(staging, { recursive: true, force: true })
   try {
     await mkdir(staging, { recursive: true, mode: 0o700 })
+    const snapshot = await readSnapshot(repository, snapshotID, { signal, cacheDir })
+    if (snapshot?.source !== sourceKey(source) || snapshot.method === FIRST_PASS)
+      throw new Error(`the repository has no snapshot ${snapshotID} of ${sourceKey(source)}; choose another backup`)
+
     const target = join(await realpath(staging), 'root')
-    const args = ['restore', snapshotID, '--no-lock', '--verify', '--target', target]
-    await restic(repository, args, { ...options, onProgress, onLine: () => {} })
-    const isDump = snapshot.method === 'Dump'
-    if (isDump) await chmod(target, 0o777)
-    const entries = (isDump ? ['/'] : snapshot.paths).map((original) => ({
-      original,
-      restored: join(target, original),
-    }))
-    for (const { original, restored } of entries) {
-      const real = await realpath(restored)
-      if (join(real, '/') !== join(restored, '/') || !real.startsWith(target) || !(await stat(real)).isDirectory())
-        throw new Error(`${original} is not a directory in snapshot ${snapshotID}; choose another backup`)
-    }
-    await runOrThrow('sync', ['-f', target], { timeoutMs: SYNC_TIMEOUT_MS, signal: options.signal })
-    return entries
+    const help = await restic(repository, ['restore', '--no-lock', '--help'], { signal })
+    const features = { supportsSparse: help.includes('--sparse'), supportsResume: help.includes('--overwrite') }
+    await downloadThroughOutages({ ...options, ...features, repository, snapshot, cacheDir, target })
+    const directories = await findDirectories(snapshot, target)
+    if (!features.supportsSparse) await digHoles(target, join(staging, 'times'), signal)
+    await runOrThrow('sync', ['-f', target], { timeoutMs: SYNC_TIMEOUT_MS, signal })
+    return directories
   } catch (error) {
     await rm(staging, { recursive: true, force: true })
     throw error
   }
+}
+
+async function downloadThroughOutages(download: Download): Promise<void> {
+  const { repository, snapshotID, cacheDir, signal } = download
+  const probe = () => readSnapshot(repository, snapshotID, { signal, cacheDir }).catch(() => undefined)
+  for (let outages = 0; ; outages++) {
+    try {
+      return await downloadOnce(download)
+    } catch (error) {
+      if (!isOutage(error) || outages === OUTAGE.maxCount) throw error
+      await waitFor(probe, { ...OUTAGE, what: error.message, signal })
+    }
+    if (!download.supportsResume) await rm(download.target, { recursive: true, force: true })
+  }
+}
+
+function isOutage(error: unknown): error is ResticError {
+  if (!(error instanceof ResticError) || error.reason === 'Damaged') return false
+  return error.reason === 'Unreachable' || OUTAGE_ERROR.test(error.message)
+}
+
+/** restic goes on after it has failed on a file. That is useful only for a partial restore of damaged data. */
+async function downloadOnce(download: Download): Promise<void> {
+  const { repository, snapshot, target, cacheDir, signal, onProgress, onPartial } = download
+  const failedPaths = new Set<string>()
+  let hasTriedAllFiles = false
+  const onLine = (line: string): void => {
+    hasTriedAllFiles ||= /^Fatal: There were \d+ errors/.test(line)
+    if (!line.startsWith(FILE_ERROR)) return
+    const [absolutePath = '', ...causes] = line.slice(FILE_ERROR.length).split(': ')
+    const path = toDisplayPath(absolutePath, snapshot)
+    const error = classifyFileError(path, redact(causes.join(': '), repository))
+    if (error.reason !== 'Damaged' || !onPartial) throw error
+    if (failedPaths.size < MAX_FAILED_PATHS) failedPaths.add(path)
+  }
+  const sparse = download.supportsSparse ? ['--sparse'] : []
+  const args = ['restore', snapshot.id, '--no-lock', '--verify', ...sparse, '--target', target]
+  try {
+    await restic(repository, args, { signal, cacheDir, onProgress, onLine, stallLimitMs: STALL_LIMIT_MS })
+  } catch (error) {
+    const isFatal = !(error instanceof ResticError) || error instanceof FileError
+    if (isFatal || !hasTriedAllFiles || failedPaths.size === 0) throw error
+  }
+  if (failedPaths.size > 0) onPartial?.(describeFailedPaths([...failedPaths]))
+}
+
+class FileError extends ResticError {}
+
+function classifyFileError(path: string, cause: string): FileError {
+  if (FULL_DISK_ERROR.test(cause))
+    return new FileError('Full', 'the disk is full; free space there, or choose another machine')
+  if (OUTAGE_ERROR.test(cause)) return new FileError('Unreachable', `the repository is not reachable (${cause})`)
+  const advice = 'choose another backup, or get the other files with "flotilla volume restore --allow-partial"'
+  return new FileError('Damaged', `cannot restore ${JSON.stringify(path)} (${cause}); ${advice}`)
+}
+
+/** Relative to the volume, unless the snapshot has several directories. */
+function toDisplayPath(path: string, { paths }: Snapshot): string {
+  const prefix = `${paths[0]}/`
+  return paths.length === 1 && path.startsWith(prefix) ? path.slice(prefix.length) : path
+}
+
+function describeFailedPaths(paths: readonly string[]): string {
+  const named = paths.slice(0, MAX_NAMED_PATHS).map((path) => JSON.stringify(path))
+  const rest = paths.length > named.length ? ` and at least ${paths.length - named.length} more` : ''
+  return `the restore is partial; missing or damaged: ${named.join(', ')}${rest}`
+}
+
+async function findDirectories(snapshot: Snapshot, target: string): Promise<RestoredDirectory[]> {
+  if (snapshot.method === 'Dump') {
+    await chmod(target, 0o777)
+    return [{ original: '/', restored: target }]
+  }
+  const directories = snapshot.paths.map((original) => ({ original, restored: join(target, original) }))
+  for (const { original, restored } of directories) {
+    const real = await realpath(restored)
+    const isConfined = join(real, '/') === join(restored, '/') && real.startsWith(target)
+    if (!isConfined || !(await stat(real)).isDirectory())
+      throw new Error(`${original} is not a directory in snapshot ${snapshot.id}; choose another backup`)
+  }
+  return directories
+}
+
+/**
+ * Turns runs of zeros back into holes, where the file system supports that. `timesFile` carries each file's times across
+ * the change. Programs are skipped, because the change would drop their capabilities.
+ */
+async function digHoles(target: string, timesFile: string, signal: AbortSignal): Promise<void> {
+  const script =
+    'for file; do touch -r "$file" "$0"; fallocate -d "$file" 2>/dev/null || :; touch -r "$0" "$file"; done'
+  const largeFiles = ['-type', 'f', '-size', '+4M', '!', '-perm', '/6111']
+  const args = [target, ...largeFiles, '-exec', 'sh', '-ec', script, timesFile, '{}', '+']
+  await runOrThrow('find', args, { timeoutMs: DIG_TIMEOUT_MS, signal })
 }

@@ -21,8 +21,10 @@ export interface ResticOptions {
   readonly cacheDir?: string | undefined
   /** A command that runs restic, such as `lowPriority()`. */
   readonly prefix?: readonly string[]
-  /** Receives each line of both streams. Standard output is then not collected. */
+  /** Receives each line of both streams. Standard output is then not collected. If it throws, restic is stopped. */
   readonly onLine?: (line: string) => void
+  /** Replaces the default limits on the time without progress, and on the retries of one request. */
+  readonly stallLimitMs?: number
   /** Called every second with the number of bytes written so far. */
   readonly onProgress?: ((bytes: number) => void) | undefined
   /** For `backup`: runs when the repository is open and locked. restic reads no file until this resolves. */
@@ -79,6 +81,11 @@ const STOP_GRACE_MS = 3_000
 const MAX_OUTPUT_CHARS = 64 * 1024 * 1024
 const MAX_ERROR_LINES = 8
 
+/** The cache that an agent's backups and restores share. */
+export function resticCacheDir(dataDir: string): string {
+  return join(dataDir, 'agent', 'restic-cache')
+}
+
 /** A command prefix for low CPU and I/O weight. `nice` alone has no effect on processes in other cgroups. */
 export function lowPriority(hasSystemd: boolean): string[] {
   // With cgroup v1, a weight makes systemd take over that hierarchy and later delete Docker's cgroups in it.
@@ -127,7 +134,7 @@ async function runOnce(repository: Repository, args: readonly string[], director
   }
   const cancel = () => stop(signal.reason)
   signal.addEventListener('abort', cancel)
-  const output = monitor(child, options, () => stop(explain(repository, output.errors)))
+  const output = monitor(child, options, (cause) => stop(cause ?? explain(repository, output.errors)))
   child.stdin.on('error', () => {}) // the exit status reports the cause
   // restic reads its exclude file after it has opened the repository. As a FIFO, that file signals and holds it there.
   const drive = async (fifo: string): Promise<void> => {
@@ -155,21 +162,30 @@ async function runOnce(repository: Repository, args: readonly string[], director
 }
 
 /** Collects the output. Calls `giveUp` if it is too long, if one request keeps failing, or if no data moves. */
-function monitor(child: ChildProcessWithoutNullStreams, options: ResticOptions, giveUp: () => void) {
+function monitor(child: ChildProcessWithoutNullStreams, options: ResticOptions, giveUp: (cause?: unknown) => void) {
+  const retryLimitMs = options.stallLimitMs ?? RETRY_LIMIT_MS
+  const stallLimitMs = options.stallLimitMs ?? STALL.ms
   const output = { text: '', errors: [] as string[], isWaitingForCaller: false }
   const failingSince = new Map<string, number>()
+  const deliver = (line: string): void => {
+    try {
+      options.onLine?.(line)
+    } catch (error) {
+      giveUp(error)
+    }
+  }
   createInterface(child.stdout).on('line', (line) => {
-    if (options.onLine) options.onLine(line)
+    if (options.onLine) deliver(line)
     else if (output.text.length < MAX_OUTPUT_CHARS) output.text += `${line}\n`
     else giveUp()
   })
   createInterface(child.stderr).on('line', (line) => {
-    options.onLine?.(line)
+    deliver(line)
     output.errors = [...output.errors.slice(1 - MAX_ERROR_LINES), line.slice(0, 1_000)]
     const [request = '', retry] = line.split(' returned error, retrying')
     if (retry === undefined) return
     const sinceMs = failingSince.get(request) ?? performance.now()
-    if (STALE_LISTING.test(line) || performance.now() - sinceMs > RETRY_LIMIT_MS) giveUp()
+    if (STALE_LISTING.test(line) || performance.now() - sinceMs > retryLimitMs) giveUp()
     if (failingSince.size > 100) failingSince.clear()
     failingSince.set(request, sinceMs)
   })
@@ -180,8 +196,8 @@ function monitor(child: ChildProcessWithoutNullStreams, options: ResticOptions, 
     const awaitsInput = output.isWaitingForCaller && !child.stdin.writableNeedDrain
     if (awaitsInput || !(read + written - last.bytes < STALL.bytes))
       last = { bytes: read + written, atMs: performance.now() }
-    if (performance.now() - last.atMs < STALL.ms) return
-    output.errors.push(`no progress for ${STALL.ms / 1_000} s`)
+    if (performance.now() - last.atMs < stallLimitMs) return
+    output.errors.push(`no progress for ${stallLimitMs / 1_000} s`)
     giveUp()
   }, 1_000)
   child.once('close', () => clearInterval(timer))

@@ -1,42 +1,83 @@
 /** Fills a staging directory from a backup. */
-
-import { mkdir, realpath, rename, stat } from 'node:fs/promises'
+import { mkdir, realpath, rename, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { STATE_ROOT, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { sourceOf, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { listIfExists } from '../../lib/os/files.ts'
+import { listIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
 import { loadRepository } from '../../lib/restic/repository.ts'
-import { restoreSnapshot } from '../../lib/restic/restore.ts'
+import { type RestoredDirectory, restoreSnapshot } from '../../lib/restic/restore.ts'
+import { resticCacheDir } from '../../lib/restic/run.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { type Work, withRetries } from './work.ts'
 
-/** For a Unit, `data` gets one directory for each state directory, named after its URL-encoded destination. */
-export async function restoreBackup(staging: string, data: string, work: Work): Promise<void> {
+/**
+ * Creates `data`, unless an earlier call has. For a Unit, it gets one directory for each state directory, named after its
+ * URL-encoded destination. Resolves with a note if the restore is partial.
+ */
+export async function restoreBackup(staging: string, data: string, work: Work): Promise<string | undefined> {
+  const noteFile = join(staging, 'partial')
+  if (!(await statIfExists(data))) {
+    const { directory, note } = await download(join(staging, 'snapshot'), work)
+    await writeFile(noteFile, note, { flush: true })
+    await rename(directory, data)
+  }
+  return readTextOrEmpty(noteFile) || undefined
+}
+
+async function download(scratch: string, work: Work): Promise<{ directory: string; note: string }> {
   const { client, transfer, onProgress, signal } = work
-  const { backupName = '', unitName } = transfer.spec
+  const { backupName = '', unitName, allowPartial } = transfer.spec
   const call = { namespace: transfer.metadata.namespace ?? '', signal }
   const backup = await withRetries(work, () => client.get(VolumeBackup, backupName, call))
   const repository = await withRetries(work, () => loadRepository(client, signal))
-  const snapshot = { snapshotID: backup.status?.snapshotID ?? '', source: sourceOf(backup) }
-  const scratch = join(staging, 'snapshot')
-  const found = await restoreSnapshot(repository, { ...snapshot, staging: scratch, onProgress, signal })
-  if (!unitName) return rename(found[0]?.restored ?? '', data)
-  const arranged = join(scratch, '.arranged')
+  let note = ''
+  const onPartial = (description: string): void => {
+    note = description
+  }
+  const restored = await restoreSnapshot(repository, {
+    snapshotID: backup.status?.snapshotID ?? '',
+    source: sourceOf(backup),
+    staging: scratch,
+    cacheDir: resticCacheDir(work.dataDir),
+    onPartial: allowPartial ? onPartial : undefined,
+    onProgress,
+    signal,
+  })
+  if (!unitName) return { directory: restored[0]?.restored ?? '', note }
+
+  const unit = await withRetries(work, () => client.get(Unit, unitName, { signal }))
+  const directory = join(scratch, 'arranged')
+  await arrangeStateDirectories(restored, unit, backup.spec.source.name, directory)
+  return { directory, note }
+}
+
+/** `sourceName` differs from the unit's name if the backup is of another instance, and specifiers then expand to other paths. */
+async function arrangeStateDirectories(
+  restored: readonly RestoredDirectory[],
+  unit: Readonly<Unit>,
+  sourceName: string,
+  arranged: string,
+): Promise<void> {
   await mkdir(arranged)
-  const { dev } = await stat(staging)
-  for (const name of stateDirectories(await withRetries(work, () => client.get(Unit, unitName, { signal })))) {
+  const { dev } = await stat(arranged)
+  const formerNames = stateDirectories({ ...unit, spec: { ...unit.spec, unitName: sourceName } })
+  for (const [index, name] of stateDirectories(unit).entries()) {
     const path = join(STATE_ROOT, name)
     const destination = await realpath(path).catch(() => path)
-    const match = found.find(({ original }) =>
-      [path, destination, join(STATE_ROOT, 'private', name)].includes(original),
-    )
+    const candidates = [name, formerNames[index] ?? name].flatMap((one) => [
+      join(STATE_ROOT, one),
+      join(STATE_ROOT, 'private', one),
+    ])
+    const match = restored.find(({ original }) => original === destination || candidates.includes(original))
     if (match === undefined) continue
-    if (((await statIfExists(destination))?.dev ?? dev) !== dev)
+    const existing = await statIfExists(destination)
+    if (existing && existing.dev !== dev)
       throw new Error(`${path} cannot be replaced, because it is not on the file system of ${STATE_ROOT}`)
     await rename(match.restored, join(arranged, encodeURIComponent(destination)))
   }
-  if ((await listIfExists(arranged)).length === 0)
-    throw new Error('the backup has none of the state directories of the unit')
-  await rename(arranged, data)
+  if ((await listIfExists(arranged)).length === 0) {
+    const originals = restored.map(({ original }) => original).join(', ')
+    throw new Error(`the backup has none of the state directories of the unit; it has ${originals}`)
+  }
 }
