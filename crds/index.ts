@@ -2,6 +2,7 @@
 
 import { BackupPolicy } from './backup/backup-policy.ts'
 import { BackupRepository } from './backup/backup-repository.ts'
+import { RestoreTest } from './backup/restore-test.ts'
 import { VolumeBackup } from './backup/volume-backup.ts'
 import type { Kind } from './kind/kind.ts'
 import {
@@ -53,6 +54,7 @@ export const FLOTILLA_KINDS: readonly Kind[] = [
   BackupPolicy,
   VolumeBackup,
   VolumeTransfer,
+  RestoreTest,
   NotificationReceiver,
 ]
 export const CORE_KINDS: readonly Kind[] = [
@@ -91,4 +93,14 @@ export const KINDS: readonly Kind[] = [...CORE_KINDS, ...FLOTILLA_KINDS, ...METR
 
 export * from './kubernetes/index.ts'
 export { NodeMetrics, PodMetrics, UnitMetrics } from './machine/resource-metrics.ts'
-export { BackupPolicy, BackupRepository, Machine, Subnet, Unit, UpdatePolicy, VolumeBackup, VolumeTransfer }
+export {
+  BackupPolicy,
+  BackupRepository,
+  Machine,
+  RestoreTest,
+  Subnet,
+  Unit,
+  UpdatePolicy,
+  VolumeBackup,
+  VolumeTransfer,
+}

@@ -147,6 +147,7 @@ export const NAMESPACES = clusterScoped(builtIn('', 'Namespace', 'namespaces', '
 export const VOLUMES = clusterScoped(builtIn('', 'PersistentVolume', 'persistentvolumes', 'pv'))
 export const CLAIMS = builtIn('', 'PersistentVolumeClaim', 'persistentvolumeclaims', 'pvc')
 export const VOLUME_BACKUPS = builtIn('flotilla.dev', 'VolumeBackup', 'volumebackups')
+export const RESTORE_TESTS = builtIn('flotilla.dev', 'RestoreTest', 'restoretests')
 export const BACKUP_POLICIES = clusterScoped(builtIn('flotilla.dev', 'BackupPolicy', 'backuppolicies'))
 export const BACKUP_REPOSITORIES = clusterScoped(builtIn('flotilla.dev', 'BackupRepository', 'backuprepositories'))
 export const RECEIVERS = clusterScoped(builtIn('flotilla.dev', 'NotificationReceiver', 'notificationreceivers'))

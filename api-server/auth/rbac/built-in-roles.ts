@@ -89,6 +89,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(READ, FLOTILLA, 'units/log', 'units/scale', 'units/status-text', 'updatepolicies', 'updatepolicies/status'),
     rule(READ, FLOTILLA, 'backuppolicies', ...withStatus('backuprepositories', 'volumebackups')),
     rule(READ, FLOTILLA, ...withStatus('notificationreceivers', 'volumetransfers')),
+    rule(READ, FLOTILLA, ...withStatus('restoretests')),
     rule(READ, '', 'nodes', 'nodes/status'),
     rule(READ, 'networking.k8s.io', 'ingresses/log'),
     // The same Events as in the core group, the only one that Kubernetes' `view` role covers.
@@ -98,6 +99,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(WRITE, FLOTILLA, 'units'),
     rule(WRITE, FLOTILLA, 'volumebackups'),
     rule(WRITE, FLOTILLA, 'volumetransfers'),
+    rule(WRITE, FLOTILLA, 'restoretests'),
     rule(['patch', 'update'], FLOTILLA, 'units/scale'),
     rule(['create', 'get'], FLOTILLA, 'units/action', 'units/exec'),
   ],

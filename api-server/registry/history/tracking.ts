@@ -10,6 +10,7 @@ const UNTRACKED_RESOURCES: ReadonlySet<string> = new Set([
   'controllerrevisions.apps',
   'events',
   'leases.coordination.k8s.io',
+  'restoretests.flotilla.dev',
   'volumebackups.flotilla.dev',
   'volumetransfers.flotilla.dev',
 ])

@@ -1,0 +1,47 @@
+/** Queries over RestoreTests. Imports only types, so that the console can use it. */
+import type { RestoreTest } from './restore-test.ts'
+import type { BackupSource } from './volume-backup.ts'
+
+type Test = Readonly<RestoreTest>
+
+export function isTestFinished({ status }: Test): boolean {
+  return status?.phase === 'Completed' || status?.phase === 'Failed'
+}
+
+/** Whether a machine may be reading the repository for this test. */
+export function isTestAssigned(test: Test): boolean {
+  return test.status?.machineName !== undefined && !isTestFinished(test)
+}
+
+export function requestedSource({ metadata, spec }: Test): BackupSource {
+  return { ...spec.source, namespace: metadata.namespace ?? '' }
+}
+
+/** The requested source, and the other members of its backup's set. */
+export function testedSources(test: Test): BackupSource[] {
+  const source = requestedSource(test)
+  return test.status?.backups?.map(({ sourceName }) => ({ ...source, name: sourceName })) ?? [source]
+}
+
+/** In Unix milliseconds. Unlike the completion time, it does not depend on a machine's clock. */
+export function testTimeMs({ metadata, status }: Test): number {
+  return Date.parse(status?.startTime ?? metadata.creationTimestamp ?? '')
+}
+
+/** The tests that cover a source, newest first. */
+export function testHistory(tests: readonly Test[], source: BackupSource): Test[] {
+  const isSource = ({ kind, namespace, name }: BackupSource): boolean =>
+    kind === source.kind && namespace === source.namespace && name === source.name
+  return tests.filter((test) => testedSources(test).some(isSource)).sort((a, b) => testTimeMs(b) - testTimeMs(a))
+}
+
+/** When a restore test of the source last succeeded. */
+export function lastTestSuccessTime(tests: readonly Test[], source: BackupSource): string | undefined {
+  return testHistory(tests, source).find(({ status }) => status?.phase === 'Completed')?.status?.completionTime
+}
+
+/** The newest failure that no success has followed. A request that found no backup has tested nothing. */
+export function findUnresolvedFailure(tests: readonly Test[], source: BackupSource): Test | undefined {
+  const last = testHistory(tests, source).find((test) => isTestFinished(test) && test.status?.backups)
+  return last?.status?.phase === 'Failed' ? last : undefined
+}
