@@ -1,4 +1,4 @@
-/** VolumeTransfer: one move of a claim's data to another machine, or one restore of a backup. */
+/** VolumeTransfer: one move, restore or revert of a claim's data or a Unit's state. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { UNIT_BACKUP_NAMESPACE } from '../backup/volume-backup.ts'
@@ -6,13 +6,19 @@ import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
 
 const text = (description: string) => z.string().min(1).optional().describe(description)
-const COPY_PHASES = ['Copying', 'Finishing'] as const
+const list = (description: string) => z.array(z.string()).optional().describe(description)
+const AGENT_PHASES = ['Copying', 'Finishing', 'Switching'] as const
+
+/** From this `progress.version` on, an agent compares its copies, moves Units and reverts transfers. */
+export const TRANSFER_VERSION = 2
+/** How long a move keeps its source. */
+export const SOURCE_RETENTION_MS = 86_400_000
 
 const Spec = z.strictObject({
   claimName: text('PersistentVolumeClaim that receives the data. A restore creates it if it does not exist.'),
-  unitName: text(`Unit whose state directories are restored, instead of a claim. Only in ${UNIT_BACKUP_NAMESPACE}.`),
-  backupName: text("VolumeBackup in this namespace to restore. If unset, the claim's own data is moved."),
-  machineName: text("Machine that receives the data. Defaults to one that can run the claim's pods."),
+  unitName: text(`Unit whose state directories receive it, instead of a claim. Only in ${UNIT_BACKUP_NAMESPACE}.`),
+  backupName: text('VolumeBackup in this namespace to restore. If unset, the current data is moved.'),
+  machineName: text('Machine that receives the data. Defaults to one that can run the application.'),
   revertTransferName: text('Finished transfer whose replaced data is put back, instead of a backup.'),
   allowPartial: z.boolean().optional().describe('If true, a restore of a damaged backup keeps what is readable.'),
   group: z
@@ -22,7 +28,7 @@ const Spec = z.strictObject({
     })
     .optional()
     .describe('Transfers that go to one machine, and succeed or fail together. None starts until all exist.'),
-  discardReplaced: z.boolean().optional().describe('If true, the volume that a restore has replaced is deleted.'),
+  discardReplaced: z.boolean().optional().describe('If true, the data that the transfer has replaced is deleted.'),
 })
 
 const StoppedPod = z.strictObject({
@@ -32,9 +38,12 @@ const StoppedPod = z.strictObject({
 })
 
 const Progress = z.strictObject({
+  version: z.int().optional().describe('Version of the transfer protocol that the agent implements.'),
   bytes: z.number().optional().describe('Bytes that the current pass has copied.'),
-  completed: z.enum(COPY_PHASES).optional().describe('Last phase whose work the machine has completed.'),
-  note: text('Where the replaced state directories of a Unit are kept.'),
+  completed: z.enum(AGENT_PHASES).optional().describe('Last phase whose work the machine has completed.'),
+  compared: z.boolean().optional().describe('Whether the copy was compared with its source and is identical.'),
+  replacedState: z.enum(['Kept', 'Absent']).optional().describe("Whether a Unit's replaced state is on disk."),
+  note: text('Addition to the result, such as the files that a partial restore has left out.'),
   error: text('Why the machine has given up.'),
 })
 
@@ -48,6 +57,11 @@ const Status = z.strictObject({
   machineName: text('Machine that receives the data.'),
   sourceMachine: text('Machine that the data is moved from.'),
   sourceVolume: text('PersistentVolume that is replaced.'),
+  targetVolume: text('PersistentVolume that a revert binds again.'),
+  members: list('UIDs of the transfers that switch together. The others follow the phase of the first.'),
+  setID: text('Set of the backup that is restored.'),
+  units: list('Units that change machines: the named one, and those that MachineOf ties to it.'),
+  stateDirectories: list('State directories of the Units, relative to /var/lib.'),
   hasReplacedData: z.boolean().optional().describe('Whether the data that the transfer has replaced is still kept.'),
   totalBytes: z.number().optional().describe('Estimated size of the data.'),
   pods: z.array(StoppedPod).optional().describe('Pods that are stopped for the switchover.'),
@@ -60,7 +74,7 @@ export const VolumeTransfer = defineKind({
   plural: 'volumetransfers',
   scope: 'Namespaced',
   status: true,
-  description: "Moves a claim's data to another machine, or restores a backup. Deleting the object cancels it.",
+  description: 'Moves a volume to another machine, restores a backup, or reverts either. Deleting it cancels it.',
   selectableFields: ['status.machineName'],
   fields: { spec: Spec, status: Status.optional() },
   columns: [
@@ -82,14 +96,25 @@ export const TRANSFER_STREAM = { subresource: 'data', protocol: 'rsync' } as con
 
 function checkTransfer(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const fixedPart = ({ spec }: ApiObject) => ({ ...(spec as object), discardReplaced: undefined })
-  const { claimName, unitName, backupName, machineName } = object.spec as z.infer<typeof Spec>
+  const { claimName, unitName, backupName, revertTransferName, machineName, allowPartial, group } =
+    object.spec as z.infer<typeof Spec>
   const invalid = (message: string): Violation[] => [{ path: ['spec'], message }]
   if (previous && !isDeepStrictEqual(fixedPart(previous), fixedPart(object)))
     return invalid('only discardReplaced can be changed')
   if (!claimName === !unitName) return invalid('exactly one of claimName and unitName is required')
-  if (unitName && (!backupName || machineName || object.metadata.namespace !== UNIT_BACKUP_NAMESPACE))
-    return invalid(`unitName requires a backupName, no machineName, and the namespace ${UNIT_BACKUP_NAMESPACE}`)
+  if (unitName && object.metadata.namespace !== UNIT_BACKUP_NAMESPACE)
+    return invalid(`unitName requires the namespace ${UNIT_BACKUP_NAMESPACE}`)
+  if (unitName && backupName && machineName) return invalid('a Unit is restored on its own machine; omit machineName')
+  if (revertTransferName && (backupName || machineName))
+    return invalid('revertTransferName cannot be combined with backupName or machineName')
+  if (allowPartial && !backupName) return invalid('allowPartial requires a backupName')
+  if (group && !group.claimNames.includes(claimName ?? '')) return invalid('group.claimNames must include claimName')
   return []
+}
+
+export function transferOperation({ spec }: Readonly<VolumeTransfer>): 'Move' | 'Restore' | 'Revert' {
+  if (spec.backupName) return 'Restore'
+  return spec.revertTransferName ? 'Revert' : 'Move'
 }
 
 export function isFinished({ status }: Readonly<VolumeTransfer>): boolean {
@@ -97,9 +122,21 @@ export function isFinished({ status }: Readonly<VolumeTransfer>): boolean {
 }
 
 /** Whether the receiving machine has work to do in the current phase. */
-export function isAwaitingMachine({ status }: Readonly<VolumeTransfer>): boolean {
+export function isAwaitingMachine({ spec, status }: Readonly<VolumeTransfer>): boolean {
   const { phase, progress: { completed, error } = {} } = status ?? {}
-  return !error && (phase === 'Copying' ? !completed : phase === 'Finishing' && completed !== phase)
+  if (error || completed === phase) return false
+  if (phase === 'Copying') return completed === undefined
+  return phase === 'Finishing' || (phase === 'Switching' && spec.unitName !== undefined)
+}
+
+/** The machine that keeps the state that a Unit's transfer replaces. */
+export function replacedStateMachine({ status }: Readonly<VolumeTransfer>): string | undefined {
+  return status?.sourceMachine ?? status?.machineName
+}
+
+/** Appended to the name of a state directory that the transfer sets aside. */
+export function replacedStateSuffix({ metadata }: Readonly<VolumeTransfer>): string {
+  return `.replaced-${metadata.uid?.slice(0, 8)}`
 }
 
 /** The name of the PersistentVolume that the transfer creates, and of its directory. */
