@@ -3,8 +3,9 @@
  * verifies it. The last three need restic's exclusive lock, so they run only while no backup does.
  */
 import type { Logger } from 'pino'
-import { type BackupPolicy, DEFAULT_RETENTION, type Retention } from '../../crds/backup/backup-policy.ts'
+import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME, type RepositoryTask } from '../../crds/backup/backup-repository.ts'
+import { DEFAULT_RETENTION, type Retention } from '../../crds/backup/retention.ts'
 import {
   BackupMethod,
   type BackupSource,

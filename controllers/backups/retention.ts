@@ -1,5 +1,5 @@
 /** Decides which snapshots expire. Pure. */
-import type { Retention } from '../../crds/backup/backup-policy.ts'
+import type { Retention } from '../../crds/backup/retention.ts'
 
 const DAY_MS = 86_400_000
 /** Periods are in UTC, and weeks start on Monday. */

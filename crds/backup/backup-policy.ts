@@ -6,20 +6,11 @@ import { LabelSelector } from '../kind/metadata.ts'
 import { controllerOf } from '../kind/owners.ts'
 import { isTimeZone } from '../kubernetes/cron-schedule.ts'
 import { checkSchedule } from './backup-repository.ts'
+import { RestoreTestPolicy } from './restore-test.ts'
+import { DEFAULT_RETENTION, Retention } from './retention.ts'
 
 export const DEFAULT_POLICY = 'default'
 export const DEFAULT_MAX_PAUSE_SECONDS = 30
-
-const keep = (what: string) => z.int().min(0).optional().describe(`Number of ${what}.`)
-const Retention = z.strictObject({
-  keepLast: keep('most recent backups to keep'),
-  keepHourly: keep('hours for which to keep the last backup'),
-  keepDaily: keep('days for which to keep the last backup'),
-  keepWeekly: keep('weeks for which to keep the last backup'),
-  keepMonthly: keep('months for which to keep the last backup'),
-})
-export type Retention = z.output<typeof Retention>
-export const DEFAULT_RETENTION: Retention = { keepLast: 8, keepDaily: 7, keepWeekly: 4, keepMonthly: 6 }
 
 const Spec = z.strictObject({
   claims: z
@@ -37,7 +28,7 @@ const Spec = z.strictObject({
   timeZone: z.string().optional().describe('Time zone of the schedule. Defaults to UTC.'),
   suspend: z.boolean().optional().describe('If true, the selected volumes get no scheduled backups.'),
   retention: Retention.default(DEFAULT_RETENTION).describe(
-    'The backups to keep of each volume. A backup stays if any rule keeps it, and the newest always stays.',
+    'The backups to keep of each volume. A backup stays if any rule keeps it. A reduction takes effect after a day.',
   ),
   freeze: z
     .boolean()
@@ -57,6 +48,7 @@ const Spec = z.strictObject({
     })
     .optional()
     .describe('Saves the standard output of a command instead of the files. Nothing is frozen.'),
+  restoreTest: RestoreTestPolicy,
 })
 
 export const BackupPolicy = defineKind({
@@ -72,12 +64,22 @@ export const BackupPolicy = defineKind({
     { name: 'Age', type: 'date', jsonPath: '.metadata.creationTimestamp', description: 'Time since creation.' },
   ],
   check: (object) => {
-    const { claims, units, schedule, timeZone = 'UTC', freeze, dump } = object.spec as z.output<typeof Spec>
+    const {
+      claims,
+      units,
+      schedule,
+      timeZone = 'UTC',
+      freeze,
+      dump,
+      restoreTest,
+    } = object.spec as z.output<typeof Spec>
     const invalid = (field: string, message: string) => [{ path: ['spec', field], message }]
     if (!claims && !units) return invalid('claims', 'set claims, units or both; {} selects all')
     if (dump && freeze) return invalid('freeze', 'cannot be combined with dump')
     if (!isTimeZone(timeZone)) return invalid('timeZone', 'unknown time zone')
-    return checkSchedule('schedule', schedule, timeZone)
+    const violations = checkSchedule('schedule', schedule, timeZone)
+    if (restoreTest?.schedule === undefined) return violations
+    return [...violations, ...checkSchedule('restoreTest.schedule', restoreTest.schedule, timeZone)]
   },
 })
 export type BackupPolicy = ObjectOf<typeof BackupPolicy>

@@ -2,20 +2,36 @@ import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
 import { defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { parseSchedule } from '../kubernetes/cron-schedule.ts'
+import { TrackedRetention } from './retention.ts'
 
 export const REPOSITORY_NAME = 'default'
 /** Holds the repository's password and the credentials of its storage. */
 export const REPOSITORY_SECRET = { namespace: 'kube-system', name: 'flotilla-backup-repository' } as const
 
-const task = (description: string) =>
-  z
-    .strictObject({
-      lastAttemptTime: z.string().optional().describe('When the task last ran.'),
-      lastSuccessTime: z.string().optional().describe('When the task last succeeded.'),
-      error: z.string().optional().describe('Why the last attempt failed. Absent after a success.'),
-    })
-    .optional()
-    .describe(description)
+const Task = z.strictObject({
+  lastAttemptTime: z.string().optional().describe('When the task last ran.'),
+  lastSuccessTime: z.string().optional().describe('When the task last succeeded.'),
+  error: z.string().optional().describe('Why the last attempt failed. Absent after a success.'),
+})
+
+const RetentionTask = Task.extend({
+  sources: z.array(TrackedRetention).optional().describe('The retention that applies to each volume.'),
+})
+
+const Damage = z.strictObject({
+  message: z.string().describe('What restic has reported.'),
+  sinceTime: z.string().optional().describe('When the damage was first found.'),
+  subset: z.string().optional().describe('The part of the data that was being read, such as 3/20.'),
+})
+export type Damage = z.output<typeof Damage>
+
+const VerificationTask = Task.extend({
+  url: z.string().optional().describe('The location to which these results apply.'),
+  lastSubset: z.string().optional().describe('The part of the data that was last read without errors, such as 2/20.'),
+  damage: Damage.optional().describe(
+    'Present until the same part passes a verification. Nothing is deleted meanwhile.',
+  ),
+})
 
 const Spec = z.strictObject({
   url: z.string().max(2_048).describe('Location in the syntax of restic, starting with s3:, sftp: or rest:.'),
@@ -33,7 +49,9 @@ const Spec = z.strictObject({
     .min(0)
     .max(100)
     .default(5)
-    .describe('Share of the data that a verification downloads, chosen at random. The structure is always checked.'),
+    .describe(
+      'Share of the data that each verification reads in turn, rounded up to 1/N. 0 checks only the structure.',
+    ),
 })
 
 export const BackupRepository = defineKind({
@@ -47,10 +65,10 @@ export const BackupRepository = defineKind({
     spec: Spec,
     status: z
       .strictObject({
-        serverBackup: task('The upload of a backup of the control plane.'),
-        retention: task('Listing the snapshots and deleting expired ones.'),
-        prune: task('Freeing the space of deleted snapshots.'),
-        verification: task('The integrity check.'),
+        serverBackup: Task.optional().describe('The upload of a backup of the control plane.'),
+        retention: RetentionTask.optional().describe('Listing the snapshots and deleting expired ones.'),
+        prune: Task.optional().describe('Freeing the space of deleted snapshots.'),
+        verification: VerificationTask.optional().describe('The integrity check.'),
       })
       .optional(),
   },
@@ -77,10 +95,18 @@ export const BackupRepository = defineKind({
 export type BackupRepository = ObjectOf<typeof BackupRepository>
 export type RepositoryTask = keyof NonNullable<BackupRepository['status']>
 
+export function findDamage({ status }: Readonly<BackupRepository>): Damage | undefined {
+  const { damage, url, error, lastAttemptTime } = status?.verification ?? {}
+  if (damage || url !== undefined || !error?.includes('repository contains errors')) return damage
+  // Release 0.3.0 stores only the error of a random sample, so all data has to be read again.
+  return { message: error, sinceTime: lastAttemptTime, subset: '1/1' }
+}
+
 export function checkSchedule(field: string, text: string, timeZone?: string): Violation[] {
+  const path = ['spec', ...field.split('.')]
   const schedule = parseSchedule(text, timeZone)
-  if (typeof schedule === 'string') return [{ path: ['spec', field], message: schedule }]
-  return schedule.next(Date.now()) === undefined ? [{ path: ['spec', field], message: 'never fires' }] : []
+  if (typeof schedule === 'string') return [{ path, message: schedule }]
+  return schedule.next(Date.now()) === undefined ? [{ path, message: 'never fires' }] : []
 }
 
 /** Returns the error, which never quotes the URL. */

@@ -1,10 +1,12 @@
 import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
-import { defineKind, type Metadata, type ObjectOf } from '../kind/kind.ts'
+import { type ApiObject, defineKind, type Metadata, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
 
 /** Units have no namespace, so their backups are listed in one that tenants cannot access. */
 export const UNIT_BACKUP_NAMESPACE = 'kube-system'
+/** Marks a VolumeBackup that describes an existing snapshot, instead of requesting one. */
+export const IMPORTED = 'flotilla.dev/imported-snapshot'
 
 export const ClaimTemplate = z.strictObject({
   storage: z.string().describe('Requested size.'),
@@ -21,6 +23,14 @@ const Spec = z.strictObject({
     .strictObject({
       kind: z.enum(['PersistentVolumeClaim', 'Unit']).describe('Kind of the object.'),
       name: z.string().min(1).max(253).describe('Name of the object.'),
+      namespace: z
+        .string()
+        .min(1)
+        .max(63)
+        .optional()
+        .describe(
+          `The claim's namespace, if it was deleted. The controller lists such backups in ${UNIT_BACKUP_NAMESPACE}.`,
+        ),
     })
     .describe(`A claim in the same namespace, or a Unit if the namespace is ${UNIT_BACKUP_NAMESPACE}. Immutable.`),
 })
@@ -63,16 +73,24 @@ export const VolumeBackup = defineKind({
     { name: 'Snapshot', type: 'string', jsonPath: '.status.snapshotID', description: 'ID of the restic snapshot.' },
     { name: 'Message', type: 'string', jsonPath: '.status.message', description: 'Step or failure.', priority: 1 },
   ],
-  check: (object, previous) => {
-    const { source } = object.spec as z.output<typeof Spec>
-    const invalid = (message: string) => [{ path: ['spec', 'source'], message }]
-    const before = (previous?.spec as z.output<typeof Spec> | undefined)?.source ?? source
-    if (before.kind !== source.kind || before.name !== source.name) return invalid('field is immutable')
-    const isMisplaced = source.kind === 'Unit' && object.metadata.namespace !== UNIT_BACKUP_NAMESPACE
-    return isMisplaced ? invalid(`the backup of a Unit must be in the namespace ${UNIT_BACKUP_NAMESPACE}`) : []
-  },
+  check: checkSource,
 })
 export type VolumeBackup = ObjectOf<typeof VolumeBackup>
+
+function checkSource({ metadata, spec }: ApiObject, previous: ApiObject | undefined): Violation[] {
+  const { source } = spec as z.output<typeof Spec>
+  const invalid = (message: string): Violation[] => [{ path: ['spec', 'source'], message }]
+  const before = (previous?.spec as z.output<typeof Spec> | undefined)?.source ?? source
+  if (before.kind !== source.kind || before.name !== source.name || before.namespace !== source.namespace)
+    return invalid('field is immutable')
+  const isInSystemNamespace = metadata.namespace === UNIT_BACKUP_NAMESPACE
+  if (source.kind === 'Unit' && !isInSystemNamespace)
+    return invalid(`the backup of a Unit must be in the namespace ${UNIT_BACKUP_NAMESPACE}`)
+  const canBeMirror = isInSystemNamespace && source.kind !== 'Unit' && metadata.annotations?.[IMPORTED]
+  if (source.namespace !== undefined && !canBeMirror)
+    return invalid("namespace is set only by the controller; create the VolumeBackup in the claim's namespace")
+  return []
+}
 
 /** A claim or Unit, by name: its backups also belong to a later object of the same name. */
 export interface BackupSource {
@@ -83,7 +101,7 @@ export interface BackupSource {
 }
 
 export function sourceOf({ metadata, spec }: Readonly<VolumeBackup>): BackupSource {
-  return { ...spec.source, namespace: metadata.namespace ?? '' }
+  return { ...spec.source, namespace: spec.source.namespace ?? metadata.namespace ?? '' }
 }
 
 /** Takes the metadata of a claim or Unit. */

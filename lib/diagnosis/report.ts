@@ -146,3 +146,8 @@ export function listReadyEndpoints(slices: readonly Readonly<EndpointSlice>[]): 
 
 /** The name of a managed etcd member is its host's name with a random suffix. */
 export const hostOfMemberName = (name: string): string => name.replace(/-[0-9a-f]{6}$/, '')
+
+/** Such a problem puts data at risk, but says nothing about the health of a workload. */
+export function isBackupProblem({ object, cause }: Problem): boolean {
+  return object.kind === 'BackupRepository' || cause.reason.startsWith('Backup')
+}

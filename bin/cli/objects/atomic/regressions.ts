@@ -15,6 +15,7 @@ import {
   CONTROL_PLANE,
   type FleetReport,
   formatRef,
+  isBackupProblem,
   type ObjectRef,
 } from '../../../../lib/diagnosis/report.ts'
 import { hasSameContent, specOf } from '../../../../lib/history/content.ts'
@@ -52,7 +53,10 @@ interface Context {
 const MAX_REGRESSIONS = 10
 const CAPACITY_REASONS = new Set(['Unschedulable', 'FailedCreate'])
 
-const findingsOf = ({ problems, progressing }: FleetReport): Finding[] => [...problems, ...progressing]
+const findingsOf = ({ problems, progressing }: FleetReport): Finding[] => [
+  ...problems.filter((problem) => !isBackupProblem(problem)),
+  ...progressing,
+]
 
 /** Call it before the first write. `changes` may grow later. */
 export async function trackRegressions(client: Client, changes: readonly Change[]): Promise<Regressions> {
