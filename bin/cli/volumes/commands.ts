@@ -35,7 +35,7 @@ export function addVolumeCommands(program: Command, io: Io = processIo): void {
     .option('-n, --namespace <name>', 'namespace of the claims (default: all, unless a claim is named)')
     .addOption(json())
     .action((word, options) =>
-      runClient(io, options, async (session) => (await backups()).listVolumes(session, word, options)),
+      runClient(io, options, async (session) => (await import('./list.ts')).listVolumes(session, word, options)),
     )
   add('backup', 'back up a volume now, and wait for the result', [
     'flotilla volume backup pvc/data-db-0 -n shop',

@@ -1,68 +1,172 @@
 /** `flotilla volume restore`. */
-
-import { sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { setTimeout as delay } from 'node:timers/promises'
+import { isDump } from '../../../crds/backup/empty-backups.ts'
+import {
+  type BackupSource,
+  sourceFor,
+  sourceKey,
+  sourceOf,
+  type VolumeBackup,
+} from '../../../crds/backup/volume-backup.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import { CLAIMS, collectionPath, NAMESPACES, objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { CLAIMS, collectionPath, NAMESPACES, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
+import { DUMP_FILE } from '../../../lib/restic/snapshots.ts'
 import { readObject, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
-import { findBackup, list, parseSource } from './backups.ts'
-import { runTransfers } from './transfers.ts'
+import { CONTROLLER_WAIT_MS, list, listBackups, parseSource } from './backups.ts'
+import { BackupNotFoundError, type Choice, chooseBackup, findSet } from './choose-backup.ts'
+import { findGlobalInstances } from './lost-volumes.ts'
+import { noteReplacedData } from './replaced-data.ts'
+import { runTransfers, type TransferRequest } from './transfers.ts'
 
-interface Options {
+export interface RestoreOptions {
   readonly namespace?: string
   readonly to?: string
   readonly at?: string
+  readonly snapshot?: string
   readonly as?: string
+  readonly allowPartial?: boolean
+  readonly dryRun?: boolean
 }
 
-export async function restore(session: Session, word: string, options: Options): Promise<number> {
-  const { api, out, signal } = session
+type Backup = Readonly<VolumeBackup>
+
+interface Selection extends Choice {
+  /** The backups to restore, starting with the chosen one. */
+  readonly set: readonly Backup[]
+}
+
+const POLL_MS = 250
+
+export async function restore(session: Session, word: string, options: RestoreOptions): Promise<number> {
+  const { api, out } = session
   const source = parseSource(word, options.namespace ?? api.namespace)
-  const { namespace } = source
-  const at = options.at === undefined ? undefined : new Date(parseSinceMs(options.at, Date.now()))
-  if (source.kind === 'Unit' && (options.as ?? options.to))
-    throw new Error('a unit is restored in place, on its machine; omit --as and --to')
-  if (options.as && (await readObjectIfExists(api, CLAIMS, options.as, { namespace, signal })))
-    throw new Error(`pvc/${options.as} already exists in the namespace ${namespace}; choose another name for --as`)
-  const isMissing = await readObject(api, NAMESPACES, namespace, { signal }).then(
-    () => false,
-    (error) => isApiError(error, 404),
-  )
-  if (isMissing) {
-    const body = { apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace } }
-    await api.request('POST', collectionPath(NAMESPACES), { body, signal })
-    await out.line(`namespace/${namespace} created`)
+  const { backup, set, note } = await selectBackups(session, source, options)
+  if (note) out.note(printable(`warning: ${note}`))
+  const isUnitState = source.kind === 'Unit' && !isDump(backup)
+  const target = await (isUnitState ? findTargetUnit : findTargetClaim)(session, backup, options)
+  const results = await restoreSet(session, set, target, options)
+  if (results === undefined) return 1
+  if (options.dryRun) return 0
+
+  noteReplacedData(session, results)
+  if (isDump(backup)) out.note(`${sourceKey(target)} has the file "${DUMP_FILE}"; ${describeDumpDownload(backup)}`)
+  const { setMembers = [], snapshotTime } = backup.status ?? {}
+  for (const name of setMembers.filter((member) => !set.some(({ spec }) => spec.source.name === member))) {
+    const command = `flotilla volume restore ${sourceKey({ ...source, name })} --at ${snapshotTime} --as NAME`
+    out.note(printable(`to copy another claim of the application from the same instant: ${command}`))
   }
-  const backup = await findBackup(session, source, at)
-  const target = { ...source, name: options.as ?? source.name }
-  const { snapshotTime, machineName } = backup.status ?? {}
-  await out.line(printable(`${sourceKey(target)}: restoring the backup of ${snapshotTime}, taken on ${machineName}`))
-  const spec = { backupName: backup.metadata.name, machineName: options.to }
-  const [result] = (await runTransfers(session, [{ target, spec }], out.line)) ?? []
-  if (result?.status?.sourceVolume)
-    out.note(`to delete the replaced data: flotilla volume discard ${sourceKey(target)}`)
-  return result ? 0 : 1
+  return 0
 }
 
-export async function discard(session: Session, word: string, options: Options): Promise<void> {
-  const { api, out, signal } = session
-  const claim = parseSource(word, options.namespace ?? api.namespace)
-  // A finished restore keeps its finalizer for as long as the replaced volume exists.
-  const restores = (await list<VolumeTransfer>(session, TRANSFERS, claim.namespace)).filter(
-    ({ metadata, spec, status }) =>
-      spec.claimName === claim.name &&
-      spec.backupName &&
-      status?.phase === 'Succeeded' &&
-      status.sourceVolume &&
-      metadata.finalizers?.length,
-  )
-  if (restores.length === 0) await out.line(`${sourceKey(claim)} has no replaced data`)
-  for (const { metadata, status } of restores) {
-    const patch = { body: { spec: { discardReplaced: true } }, contentType: 'application/merge-patch+json', signal }
-    await api.request('PATCH', objectPath(TRANSFERS, metadata.name, claim.namespace), patch)
-    await out.line(`persistentvolume/${status?.sourceVolume}, replaced at ${status?.phaseTime}, is marked for deletion`)
+/** Restores the first backup into `target`, and the others into their own claims. Resolves with undefined on failure. */
+export async function restoreSet(
+  session: Session,
+  set: readonly Backup[],
+  target: BackupSource,
+  { to, allowPartial, dryRun }: RestoreOptions,
+): Promise<VolumeTransfer[] | undefined> {
+  const { out } = session
+  const requests: TransferRequest[] = []
+  for (const [index, backup] of set.entries()) {
+    const receiver = index === 0 ? target : sourceOf(backup)
+    const { snapshotTime, machineName, warnings = [] } = backup.status ?? {}
+    const action = dryRun ? 'would restore' : 'restoring'
+    await out.line(
+      printable(`${sourceKey(receiver)}: ${action} the backup of ${snapshotTime}, taken on ${machineName}`),
+    )
+    for (const warning of warnings) out.note(printable(`the backup has a warning: ${warning}`))
+    const spec = {
+      backupName: backup.metadata.name,
+      machineName: receiver.kind === 'Unit' ? undefined : to,
+      allowPartial,
+    }
+    requests.push({ target: receiver, spec })
   }
+  return dryRun ? [] : await runTransfers(session, requests, out.line)
+}
+
+/** Creates the namespace if it was deleted, and waits for the controllers to list the backups in it. */
+async function selectBackups(session: Session, source: BackupSource, options: RestoreOptions): Promise<Selection> {
+  const { out, signal } = session
+  const atMs = options.at === undefined ? undefined : parseSinceMs(options.at, Date.now())
+  if (atMs !== undefined) out.note(`looking for the last backup up to ${new Date(atMs).toISOString()}`)
+  const select = (backups: readonly Backup[]): Selection => {
+    const choice = chooseBackup(backups, source, { atMs, snapshot: options.snapshot })
+    return { ...choice, set: options.as ? [choice.backup] : findSet(backups, choice.backup) }
+  }
+  if (options.dryRun) return select(await listBackups(session, source.namespace))
+
+  const untilMs = performance.now() + CONTROLLER_WAIT_MS - (await ensureNamespace(session, source.namespace))
+  for (let attempt = 0; ; attempt++) {
+    try {
+      return select(await list(session, VOLUME_BACKUPS, source.namespace))
+    } catch (error) {
+      if (!(error instanceof BackupNotFoundError) || performance.now() >= untilMs) throw error
+    }
+    if (attempt === 0) out.note('the namespace is new; waiting for its backups to be read from the repository')
+    await delay(POLL_MS, undefined, { signal })
+  }
+}
+
+/** Resolves with the namespace's age in milliseconds, which is infinite if the caller may not read it. */
+async function ensureNamespace({ api, out, signal }: Session, name: string): Promise<number> {
+  try {
+    const { metadata } = await readObject(api, NAMESPACES, name, { signal })
+    if (metadata.deletionTimestamp) throw new Error(`namespace ${name} is being deleted; restore when it is gone`)
+    return Math.max(0, Date.now() - Date.parse(metadata.creationTimestamp ?? ''))
+  } catch (error) {
+    if (isApiError(error, 403)) return Number.POSITIVE_INFINITY
+    if (!isApiError(error, 404)) throw error
+  }
+  const body = { apiVersion: 'v1', kind: 'Namespace', metadata: { name } }
+  await api.request('POST', collectionPath(NAMESPACES), { body, signal }).catch(ignoreApiError(409))
+  await out.line(`namespace/${name} created`)
+  return 0
+}
+
+async function findTargetClaim(
+  { api, signal }: Session,
+  backup: Backup,
+  options: RestoreOptions,
+): Promise<BackupSource> {
+  const source = sourceOf(backup)
+  const { namespace } = source
+  const name = options.as?.replace(/^pvc\//, '')
+  if (name === undefined) {
+    if (!isDump(backup)) return source
+    const advice = `restore it into a new claim with --as NAME, or ${describeDumpDownload(backup)}`
+    throw new Error(`the backup is a dump, which cannot replace the files; ${advice}`)
+  }
+  if (await readObjectIfExists(api, CLAIMS, name, { namespace, signal }))
+    throw new Error(`pvc/${name} already exists in the namespace ${namespace}; choose another name for --as`)
+  return sourceFor({ namespace, name })
+}
+
+function describeDumpDownload({ status }: Backup): string {
+  return `to print it here, run: flotilla volume restic dump --no-lock ${status?.snapshotID} ${DUMP_FILE}`
+}
+
+/** The Unit that `--as` names, the instance of a Global unit on the machine that `--to` names, or the original. */
+async function findTargetUnit(session: Session, backup: Backup, { as, to }: RestoreOptions): Promise<BackupSource> {
+  const { api, signal } = session
+  const name = as?.replace(/^unit\//, '') ?? backup.spec.source.name
+  const unit = (await readObjectIfExists(api, UNITS, name, { signal })) as Unit | undefined
+  if (unit && (to === undefined || to === unit.status?.machineName)) return sourceFor({ name })
+
+  const instances = as ? [] : findGlobalInstances(backup, await list<Unit>(session, UNITS))
+  const chosen = instances.find(({ spec }) => spec.machineName === to)
+  if (chosen) return sourceFor(chosen.metadata)
+  const machines = instances.map(({ spec }) => spec.machineName).join(', ')
+  if (machines)
+    throw new Error(`choose the machine that receives the state with --to; the Global unit runs on ${machines}`)
+  if (unit)
+    throw new Error(
+      `a Unit is restored on its own machine; omit --to, then run "flotilla volume move unit/${name} --to ${to}"`,
+    )
+  throw new Error(`unit/${name} does not exist; apply it first, or name an existing Unit with --as`)
 }

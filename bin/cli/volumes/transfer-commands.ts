@@ -1,42 +1,71 @@
-/** `flotilla volume move`, `restore` and `discard`. */
-import type { Command } from 'commander'
-import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
+/** `flotilla volume restore`, `revert`, `discard` and `move`. */
+import { type Command, Option } from 'commander'
+import { runClient, type Session, withExamples, withKubeconfig } from '../client/session.ts'
 import type { Io } from '../terminal/io.ts'
+import type { RestoreOptions } from './restore.ts'
 
 export function addTransferCommands(volume: Command, io: Io): void {
-  const load = () => import('./restore.ts')
+  const replacedData = () => import('./replaced-data.ts')
   const add = (name: string, description: string, examples: readonly string[]): Command =>
     withExamples(withKubeconfig(volume.command(name).description(description)), examples).option(
       '-n, --namespace <name>',
       'namespace of the claim',
     )
-  add('restore', 'replace the data of a claim or unit with a backup; the replaced data is kept', [
+  add('restore', "replace the data of a unit, or of a claim and its pod's other claims; the replaced data is kept", [
     'flotilla volume restore pvc/data-db-0 -n shop',
     'flotilla volume restore pvc/data-db-0 --at 2h --as old-data',
-    'flotilla volume restore unit/registry.service',
+    'flotilla volume restore unit/registry.service --snapshot 4f9c01d2',
+    'flotilla volume restore --all --dry-run',
   ])
-    .argument('<source>', 'pvc/NAME or unit/NAME')
+    .argument('[source]', 'pvc/NAME or unit/NAME')
     .option(
       '--at <time>',
-      'use the last backup before this time, such as "2026-03-01 14:00" or 2h (default: the newest)',
+      'use the last backup before this time, such as 2h, "2026-03-01 14:00" (local time) or 2026-03-01T13:00:00Z',
     )
-    .option('--as <name>', 'restore into a new claim, and leave the original unchanged')
-    .option('--to <machine>', "machine for the data (default: the claim's own, if it is ready)")
+    .addOption(new Option('--snapshot <id>', 'use the backup with this ID (default: the newest)').conflicts('at'))
+    .option('--as <name>', 'restore into a new claim or another unit, and leave the original unchanged')
+    .option('--to <machine>', "machine for the data (default: the volume's own, if it is ready)")
+    .addOption(
+      new Option('--all', 'restore every volume whose machine was removed or whose directory is missing').conflicts([
+        'at',
+        'snapshot',
+        'as',
+        'to',
+      ]),
+    )
+    .option('--allow-partial', 'if the backup is damaged, restore the files that can be read')
+    .option('--dry-run', 'only print the backups that would be restored')
+    .action((word, options) => runClient(io, options, (session) => runRestore(session, word, options)))
+  add('revert', 'switch back to the data that the last restore or move has replaced', [
+    'flotilla volume revert pvc/data-db-0',
+  ])
+    .argument('<volume>', 'pvc/NAME or unit/NAME')
     .action((word, options) =>
-      runClient(io, options, async (session) => (await load()).restore(session, word, options)),
+      runClient(io, options, async (session) => (await replacedData()).revert(session, word, options)),
     )
-  add('discard', 'delete the data that restores of a claim have replaced', ['flotilla volume discard pvc/data-db-0'])
-    .argument('<claim>', 'pvc/NAME')
+  add('discard', 'delete the data that restores and moves have replaced', ['flotilla volume discard pvc/data-db-0'])
+    .argument('<volume>', 'pvc/NAME or unit/NAME')
     .action((word, options) =>
-      runClient(io, options, async (session) => (await load()).discard(session, word, options)),
+      runClient(io, options, async (session) => (await replacedData()).discard(session, word, options)),
     )
-  add('move', 'move claims to another machine; their pods stop only for the final pass', [
+  add('move', 'move claims or a unit to another machine; the application stops only for the final pass', [
     'flotilla volume move pvc/data-db-0 --to m2',
     'flotilla volume move pvc/data pvc/logs --to m2      the claims of one pod move together',
+    'flotilla volume move unit/registry.service --to m2',
   ])
-    .argument('<claim...>', 'pvc/NAME')
+    .argument('<volume...>', 'pvc/NAME or unit/NAME')
     .requiredOption('--to <machine>', 'machine that receives the data')
     .action((words, options) =>
       runClient(io, options, async (session) => (await import('./move.ts')).move(session, words, options)),
     )
+}
+
+async function runRestore(
+  session: Session,
+  word: string | undefined,
+  options: RestoreOptions & { readonly all?: boolean },
+): Promise<number> {
+  if (word !== undefined && !options.all) return (await import('./restore.ts')).restore(session, word, options)
+  if (word === undefined && options.all) return (await import('./restore-all.ts')).restoreAll(session, options)
+  throw new Error('name one volume, such as pvc/NAME or unit/NAME, or pass --all')
 }

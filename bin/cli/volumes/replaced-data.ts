@@ -1,0 +1,82 @@
+/** `flotilla volume revert` and `discard`: the commands for the data that a transfer has replaced. */
+import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { replacedStateMachine, transferOperation, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import type { Session } from '../client/session.ts'
+import { list, parseSource } from './backups.ts'
+import { runTransfers, transferTarget } from './transfers.ts'
+
+interface Options {
+  readonly namespace?: string
+}
+
+export async function revert(session: Session, word: string, options: Options): Promise<number> {
+  const { api, out } = session
+  const target = parseSource(word, options.namespace ?? api.namespace)
+  const key = sourceKey(target)
+  const transfers = await listWithReplacedData(session, target)
+  const newest = transfers.find((transfer) => affects(target, transfer) && !transfer.spec.discardReplaced)
+  if (newest === undefined)
+    throw new Error(`${key} has no replaced data to switch back to; "flotilla volume list ${key}" shows its backups`)
+
+  const operation = transferOperation(newest).toLowerCase()
+  await out.line(`${key}: switching back to the data from before the ${operation} at ${newest.status?.phaseTime}`)
+  const requests = findMembers(newest, transfers).map((member) => ({
+    target: transferTarget(member),
+    spec: { revertTransferName: member.metadata.name },
+  }))
+  const results = await runTransfers(session, requests, out.line)
+  if (results === undefined) return 1
+  noteReplacedData(session, results)
+  return 0
+}
+
+export async function discard(session: Session, word: string, options: Options): Promise<void> {
+  const { api, out, signal } = session
+  const target = parseSource(word, options.namespace ?? api.namespace)
+  const transfers = await listWithReplacedData(session, target)
+  const own = transfers.filter((transfer) => affects(target, transfer))
+  if (own.length === 0) await out.line(`${sourceKey(target)} has no replaced data`)
+  for (const transfer of own) {
+    const patch = { body: { spec: { discardReplaced: true } }, contentType: 'application/merge-patch+json', signal }
+    await api.request('PATCH', objectPath(TRANSFERS, transfer.metadata.name, target.namespace), patch)
+    const { sourceVolume, phaseTime } = transfer.status ?? {}
+    const data = sourceVolume ? `persistentvolume/${sourceVolume}` : `the state on ${replacedStateMachine(transfer)}`
+    await out.line(`${data}, replaced at ${phaseTime}, is marked for deletion`)
+  }
+
+  const members = own.flatMap((transfer) => findMembers(transfer, transfers))
+  const remaining = members.filter((member) => !own.includes(member) && !member.spec.discardReplaced)
+  for (const key of new Set(remaining.map((member) => sourceKey(transferTarget(member)))))
+    out.note(`the application has more replaced data: flotilla volume discard ${key}`)
+}
+
+/** Prints the commands for the data that the transfers of one application have replaced. */
+export function noteReplacedData({ out }: Session, transfers: readonly VolumeTransfer[]): void {
+  const keys = transfers.filter(hasReplacedData).map((transfer) => sourceKey(transferTarget(transfer)))
+  if (keys.length > 0) out.note(`to switch back: flotilla volume revert ${keys[0]}`)
+  for (const key of keys) out.note(`to delete the replaced data: flotilla volume discard ${key}`)
+}
+
+/** Of the target's namespace, newest first. */
+async function listWithReplacedData(session: Session, { namespace }: BackupSource): Promise<VolumeTransfer[]> {
+  const transfers = await list<VolumeTransfer>(session, TRANSFERS, namespace)
+  const finishedMs = ({ status }: VolumeTransfer): number => Date.parse(status?.phaseTime ?? '')
+  return transfers.filter(hasReplacedData).sort((a, b) => finishedMs(b) - finishedMs(a))
+}
+
+/** The controllers of release 0.3.0 show this only by keeping their finalizer. */
+function hasReplacedData({ metadata, status }: VolumeTransfer): boolean {
+  if (status?.phase !== 'Succeeded') return false
+  return status.hasReplacedData ?? Boolean(status.sourceVolume && metadata.finalizers?.length)
+}
+
+function affects(target: BackupSource, { spec, status }: VolumeTransfer): boolean {
+  if (target.kind !== 'Unit') return spec.claimName === target.name
+  return spec.unitName === target.name || (status?.units ?? []).includes(target.name)
+}
+
+/** The transfer, and those that switched together with it. */
+function findMembers(transfer: VolumeTransfer, all: readonly VolumeTransfer[]): VolumeTransfer[] {
+  return all.filter((other) => other === transfer || transfer.status?.members?.includes(other.metadata.uid ?? ''))
+}
