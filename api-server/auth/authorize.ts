@@ -7,6 +7,7 @@
  * would let one machine control another.
  */
 import { BOOTSTRAPPERS_GROUP } from '../../crds/access/bootstrap-token.ts'
+import { changesOnlyTestResult } from '../../crds/backup/restore-test.ts'
 import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/machine/volume-directories.ts'
 import { changesOnlyProgress, TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
 import { API_SERVER_USER, CONTROLLERS_USER, type Identity, MASTERS_GROUP, machineOf } from './identity.ts'
@@ -60,12 +61,13 @@ export interface ConditionSubject {
         readonly machineName?: string | undefined
         readonly nodeName?: string | undefined
         readonly serviceAccountName?: string | undefined
+        readonly unitName?: string | undefined
         readonly parent?: string | undefined
         readonly cidr?: string | undefined
         readonly persistentVolumeReclaimPolicy?: string | undefined
       }
     | undefined
-  readonly status?: { readonly machineName?: string | undefined; readonly phase?: string | undefined } | undefined
+  readonly status?: Readonly<Partial<Record<'machineName' | 'sourceMachine' | 'phase', string | undefined>>> | undefined
 }
 
 export function authorize(identity: Identity, attributes: Attributes): Decision {
@@ -100,9 +102,11 @@ export function meetsCondition(identity: Identity, condition: Condition, object:
   const { metadata, spec, status } = object
   if (machine === undefined) return false
   if (condition === 'holds-pod') return spec?.nodeName === machine
-  if (condition === 'holds-backup')
+  if (condition === 'holds-backup' || condition === 'runs-test')
     return status?.machineName === machine && (status.phase === 'Pending' || status.phase === 'Running')
-  if (condition === 'receives-transfer') return status?.machineName === machine
+  // The source of a Unit's move reports that it has set the state aside.
+  if (condition === 'receives-transfer')
+    return status?.machineName === machine || (spec?.unitName !== undefined && status?.sourceMachine === machine)
   if (condition === 'own-mirror') return isMirrorOn(machine, object)
   // A machine may only confirm a requested deletion, or delete its own mirror pod.
   if (condition === 'ends-pod')
@@ -130,6 +134,7 @@ export function isTransitionAllowed(
 ): boolean {
   if (condition === 'holds-volume') return changesOnlyDirectoryState(current, next)
   if (condition === 'receives-transfer') return changesOnlyProgress(current, next)
+  if (condition === 'runs-test') return changesOnlyTestResult(current.status, next.status)
   if (condition === 'own-mirror') return isAllowedMirror(machineOf(identity) ?? '', next)
   if (condition !== 'own-subnet') return true
   const isCalledRight = next !== current || next.metadata?.name === next.spec?.cidr?.replace('/', '-')
@@ -198,6 +203,7 @@ type Condition =
   | 'holds-volume'
   | 'ends-volume'
   | 'receives-transfer'
+  | 'runs-test'
   | 'own-mirror'
   | 'own-name'
   | 'own-subnet'
@@ -318,6 +324,7 @@ function machineRole(name: string): Role {
   const lease = { groups: ['coordination.k8s.io'], resources: ['leases'], subresources: OBJECT }
   const ownLease = { ...lease, namespaces: [MACHINE_LEASES] }
   const change = ['update', 'patch']
+  const ownStatus = { verbs: change, groups: [FLOTILLA], subresources: ['status'] }
   const transfer = { groups: [FLOTILLA], resources: ['volumetransfers'], condition: 'receives-transfer' } as const
   return {
     resources: [
@@ -328,14 +335,9 @@ function machineRole(name: string): Role {
       { verbs: READ, groups: ['networking.k8s.io'], resources: ['ingresses', 'ingressclasses'], subresources: OBJECT },
       { verbs: READ, groups: ['node.k8s.io'], resources: ['runtimeclasses'], subresources: OBJECT },
       { verbs: change, groups: [FLOTILLA], resources: ['machines'], subresources: ['', 'status'], names: [name] },
-      { verbs: change, groups: [FLOTILLA], resources: ['units'], subresources: ['status'], condition: 'holds-unit' },
-      {
-        verbs: change,
-        groups: [FLOTILLA],
-        resources: ['volumebackups'],
-        subresources: ['status'],
-        condition: 'holds-backup',
-      },
+      { ...ownStatus, resources: ['units'], condition: 'holds-unit' },
+      { ...ownStatus, resources: ['volumebackups'], condition: 'holds-backup' },
+      { ...ownStatus, resources: ['restoretests'], condition: 'runs-test' },
       { verbs: READ, groups: [''], resources: ['pods', 'services'], subresources: OBJECT },
       { verbs: change, groups: [''], resources: ['pods'], subresources: ['status'], condition: 'holds-pod' },
       { verbs: ['delete'], groups: [''], resources: ['pods'], subresources: OBJECT, condition: 'ends-pod' },

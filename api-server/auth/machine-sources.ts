@@ -4,6 +4,8 @@
  * ServiceAccounts. Mirrors grant nothing, because machines create them. An authorized watch is not rechecked.
  */
 import { REPOSITORY_SECRET } from '../../crds/backup/backup-repository.ts'
+import type { RestoreTest } from '../../crds/backup/restore-test.ts'
+import { isTestFinished } from '../../crds/backup/restore-test-history.ts'
 import { podSources } from '../../crds/kubernetes/pod/sources.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { type Attributes, ownsUnit } from './authorize.ts'
@@ -12,6 +14,7 @@ import { IngressSecrets } from './ingress-secrets.ts'
 import { referencedSecrets, SOURCES_NAMESPACE, type UnitWithSources } from './unit-sources.ts'
 
 const READ = new Set(['get', 'list', 'watch'])
+const REPOSITORY_REFERENCE = `${REPOSITORY_SECRET.namespace}/secrets/${REPOSITORY_SECRET.name}`
 
 export interface PodWithSources {
   readonly metadata: {
@@ -44,13 +47,7 @@ export class MachineSources {
   putPod(key: string, { metadata, spec = {} }: PodWithSources): void {
     this.remove(key)
     if (spec.nodeName === undefined || isMirror({ metadata })) return
-    const { configMaps, secrets, claims } = podSources(spec, metadata.name)
-    const named = [
-      ...configMaps.map((name) => `configmaps/${name}`),
-      ...secrets.map((name) => `secrets/${name}`),
-      ...claims.map((name) => `persistentvolumeclaims/${name}`),
-      `serviceaccounts/token/${spec.serviceAccountName || 'default'}`,
-    ]
+    const named = [...namedByPod(spec, metadata.name), `serviceaccounts/token/${spec.serviceAccountName || 'default'}`]
     const inNamespace = named.map((one) => `${metadata.namespace}/${one}`)
     this.#setReferences(key, inNamespace, { spec: { machineName: spec.nodeName } })
   }
@@ -58,10 +55,16 @@ export class MachineSources {
   /** Lets a machine read the repository's Secret while it runs a backup or restore. `key` must include the kind. */
   putRepositoryUser(key: string, machineName: string | undefined): void {
     if (machineName === undefined) this.remove(key)
-    else
-      this.#setReferences(key, [`${REPOSITORY_SECRET.namespace}/secrets/${REPOSITORY_SECRET.name}`], {
-        spec: { machineName },
-      })
+    else this.#setReferences(key, [REPOSITORY_REFERENCE], { spec: { machineName } })
+  }
+
+  /** While a machine runs a test, it can read the repository's Secret and the objects of the test's pod, but gets no token. */
+  putRestoreTest(key: string, test: Readonly<RestoreTest>): void {
+    this.remove(key)
+    const { machineName, pod } = test.status ?? {}
+    if (machineName === undefined || isTestFinished(test)) return
+    const named = namedByPod(pod?.spec).map((one) => `${test.metadata.namespace}/${one}`)
+    this.#setReferences(key, [REPOSITORY_REFERENCE, ...named], { spec: { machineName } })
   }
 
   remove(key: string): void {
@@ -100,6 +103,15 @@ export class MachineSources {
       this.#consumers.set(source, consumers.set(key, where))
     }
   }
+}
+
+function namedByPod(spec: unknown, podName?: string): string[] {
+  const { configMaps, secrets, claims } = podSources(spec, podName)
+  return [
+    ...configMaps.map((name) => `configmaps/${name}`),
+    ...secrets.map((name) => `secrets/${name}`),
+    ...claims.map((name) => `persistentvolumeclaims/${name}`),
+  ]
 }
 
 function namedByUnit(unit: UnitWithSources): string[] {

@@ -6,7 +6,16 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { isFinished, VolumeBackup } from '../../crds/backup/volume-backup.ts'
-import { ClusterRole, ClusterRoleBinding, Pod, Role, RoleBinding, Unit, VolumeTransfer } from '../../crds/index.ts'
+import {
+  ClusterRole,
+  ClusterRoleBinding,
+  Pod,
+  RestoreTest,
+  Role,
+  RoleBinding,
+  Unit,
+  VolumeTransfer,
+} from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
 import { DONE } from '../../lib/controller/controller.ts'
@@ -169,6 +178,10 @@ function liveSources(feed: Feed): MachineSources {
       sources.putRepositoryUser(`restore ${entry.key}`, isDownloading ? status.machineName : undefined)
     },
     remove: ({ key }) => sources.remove(`restore ${key}`),
+  })
+  follow(feed.cache(RestoreTest), {
+    put: (entry) => sources.putRestoreTest(`test ${entry.key}`, objectOf(entry) as RestoreTest),
+    remove: ({ key }) => sources.remove(`test ${key}`),
   })
   follow(feed.cache(Ingress), {
     put: (entry) => sources.ingressSecrets.setIngress(entry.key, objectOf(entry) as builtIn.Ingress),

@@ -10,9 +10,8 @@ export const MAX_OUTPUT_CHARS = 4_096
 const Settings = z.strictObject({
   command: z
     .array(z.string())
-    .min(1)
     .optional()
-    .describe("Runs on the restored copy, in the application's image and without a network. Must exit with 0."),
+    .describe("Runs on the restored copy, in the application's image and without a network. [] runs nothing."),
   container: z.string().optional().describe('Container for the command. Defaults to the first that mounts the claim.'),
   timeoutSeconds: z
     .int()

@@ -19,6 +19,7 @@ import { fleetObjectGuard } from '../../auth/fleet-objects.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, type Credential, type Identity } from '../../auth/identity.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import { serviceAccountGroups, serviceAccountOf } from '../../auth/rbac/policy.ts'
+import { restoreTestGuard } from '../../auth/restore-tests.ts'
 import { checkSecretAccess } from '../../auth/unit-sources.ts'
 import { machineRejection } from '../../pki/rejected-machines.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
@@ -83,6 +84,7 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
         escalationGuard(authorizer, identity, target),
         unitSecretGuard(authorizer, identity, target, refuse),
         unitRestoreGuard(authorizer, identity, attributes, refuse),
+        restoreTestGuard(authorizer, identity, attributes, refuse),
         userEventGuard({ registry, authorizer, identity }, verb, target, refuse),
       ].filter((guard) => guard !== undefined)
       if (guards.length === 0) return undefined
