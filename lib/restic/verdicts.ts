@@ -20,6 +20,8 @@ export type Confirmation = z.output<typeof Confirmation>
 export const Verdict = z.object({
   /** All snapshots of one set. */
   confirmed: z.array(Confirmation).optional(),
+  /** Names of the set's claims or Unit, by which a set that has lost a snapshot is recognized. */
+  members: z.array(z.string()).optional(),
   /** IDs of snapshots that must never be restored. */
   rejected: z.array(z.string()).optional(),
 })
