@@ -112,7 +112,7 @@ Architecture: $arch
 Maintainer: Flotilla <flotilla@example.invalid>
 Installed-Size: $(du -sk "$root/usr" | cut -f1)
 Depends: libc6 (>= 2.34), libstdc++6 (>= 11), systemd (>= 249), dbus${libnode:+, $libnode}
-Recommends: iproute2, nftables, conntrack, wireguard-tools, wireguard-go, haproxy, restic, rsync, openssh-client, ca-certificates, docker.io | docker-ce
+Recommends: iproute2, nftables, conntrack, wireguard-tools, wireguard-go, haproxy, restic, rsync, attr, openssh-client, ca-certificates, docker.io | docker-ce
 Suggests: etcd-server
 Flotilla-Store-Formats: embedded=$(store_format embedded/format.ts) etcd=$(store_format etcd/layout.ts)
 Section: admin

@@ -1,8 +1,6 @@
 /** The upgrade request with which an API server asks an agent for a TCP connection to a workload on its machine. */
 
 export const TUNNEL_PATH = '/tunnel'
-/** Followed by a volume's name: a connection to an rsync daemon that serves its directory. */
-export const VOLUME_PATH = '/volumes/'
 export const TUNNEL_PROTOCOL = 'tcp.flotilla.dev'
 
 /** It contains no address: the agent looks that up itself, so no API object can direct a tunnel to another host. */

@@ -11,7 +11,7 @@ import type { ApiObject, Kind, Metadata, ObjectOf } from '../../crds/kind/kind.t
 import { ServiceAccount } from '../../crds/kubernetes/index.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { type Credentials, type CredentialsSource, createCredentials } from './credentials.ts'
-import { createTransport, type Query, type Transport } from './transport.ts'
+import { createTransport, type Query, queryString, type Transport } from './transport.ts'
 import { type WatchOptions, watchOnce } from './watch.ts'
 
 export interface CallOptions {
@@ -125,6 +125,7 @@ export interface IssuedToken {
 
 export interface UpgradeOptions extends WriteOptions {
   readonly protocol: string
+  readonly query?: Query
 }
 
 export interface ApiClient extends ApiReader, ApiWriter {
@@ -195,7 +196,7 @@ export function connect(options: ConnectOptions): ApiClient {
         ...o,
         body: scale,
       }),
-    upgrade: (kind, name, o) => upgrade(objectPath(kind, name, o), o.protocol, o.signal),
+    upgrade: (kind, name, o) => upgrade(objectPath(kind, name, o) + queryString(o.query), o.protocol, o.signal),
     reconnect: credentials.reconnect,
     close: () => credentials.close(),
   }

@@ -13,9 +13,10 @@ import type { Duplex } from 'node:stream'
 import type { TLSSocket } from 'node:tls'
 import type { Logger } from 'pino'
 import { checkUnitName } from '../../crds/unit/unit-name.ts'
+import { MOVE_SOURCE_PATH } from '../../lib/agent-api/move-source.ts'
 import { type LoadSeries, STATS_HISTORY } from '../../lib/agent-api/stats-history.ts'
 import { MONITORING_PATHS, STATS_SUMMARY } from '../../lib/agent-api/stats-summary.ts'
-import { TUNNEL_PATH, VOLUME_PATH } from '../../lib/agent-api/tunnel.ts'
+import { TUNNEL_PATH } from '../../lib/agent-api/tunnel.ts'
 import { withoutQuery } from '../../lib/http/query.ts'
 import { closeOnCertificateExpiry, isPeerCertificateExpired, listenError } from '../../lib/http/serve.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
@@ -27,7 +28,7 @@ import { renderMetrics } from '../monitoring/index.ts'
 import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { MachineStats } from '../stats/index.ts'
 import type { UnitDriver } from '../units/driver.ts'
-import { serveVolume } from '../volume-transfers/rsync.ts'
+import { serveMoveSource } from '../volume-transfers/copy/source.ts'
 import { type ActionEvent, type ActionSubject, checkInstalled, handleAction, parseAction } from './action.ts'
 import type { DelegatedAccess, Denial } from './delegated-access.ts'
 import { acceptExec } from './exec.ts'
@@ -217,7 +218,8 @@ async function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, e
       )
     else if (sessions.open > limit) refuseUpgrade(socket, ...tooMany(limit))
     else if (isTunnel) await acceptTunnel(request, socket, head, pods?.() ?? [], () => ownAddress(endpoint))
-    else if (dataDir && request.url?.startsWith(VOLUME_PATH)) await serveVolume(request, socket, dataDir)
+    else if (dataDir && request.url?.startsWith(`${MOVE_SOURCE_PATH}?`))
+      await serveMoveSource(request, socket, { dataDir, driver })
     else {
       const inContainer = containers.upgradeHandler(new URL(request.url ?? '/', 'https://agent'))
       await (inContainer?.(request, socket, head) ?? acceptExec(request, socket, head, driver.kind))

@@ -14,10 +14,11 @@ import { Machine, Pod, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import type { Machine as MachineObject } from '../../../crds/machine/machine.ts'
-import { isAwaitingMachine, TRANSFER_STREAM, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { TRANSFER_STREAM, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit as UnitObject } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
-import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery, VOLUME_PATH } from '../../../lib/agent-api/tunnel.ts'
+import { MOVE_SOURCE_PATH, sourceQuery } from '../../../lib/agent-api/move-source.ts'
+import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery } from '../../../lib/agent-api/tunnel.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { readResponseBody, readTruncatedText } from '../../../lib/http/response-body.ts'
@@ -35,6 +36,7 @@ import { createRelatedLookup } from '../../registry/related-objects.ts'
 import { CACHE_CONTROL } from '../reply.ts'
 import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
 import { sendLogOverSocket } from './log-socket.ts'
+import { agentTooOld, resolveMoveSource } from './move-source.ts'
 import { containerPath } from './pod-streams.ts'
 
 const CONNECT_TIMEOUT_MS = 5_000
@@ -186,6 +188,13 @@ export function createAgentProxy(
       const headers = Object.fromEntries(
         Object.entries(request.headers).filter(([name]) => isUpgradeHeader(name)),
       ) as Record<string, string>
+      if (target.kind === VolumeTransfer) {
+        const { machine, request: source } = resolveMoveSource(registry, target, query)
+        const outgoing = dial({ machine, path: MOVE_SOURCE_PATH, method: 'GET', headers }, sourceQuery(source))
+        return upgrade(outgoing, socket, head).catch((error: unknown) => {
+          throw isUnknownPath(error) ? agentTooOld(machine) : error
+        })
+      }
       const route = { ...routeOf(registry, target, query), method: request.method ?? 'GET', headers }
       return upgrade(dial(route, query), socket, head)
     },
@@ -204,12 +213,7 @@ function isUpgradeHeader(name: string): boolean {
 function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchParams): AgentTarget {
   const { kind, namespace, name = '', subresource = '' } = target
   if (kind === Machine) return { machine: name, path: `/${subresource}`, headers: {} }
-  if (kind === VolumeTransfer) {
-    const transfer = objectOf(registry.get({ kind, namespace, name })) as Readonly<VolumeTransfer>
-    const { phase, sourceMachine: machine, sourceVolume } = transfer.status ?? {}
-    if (!machine || !isAwaitingMachine(transfer)) throw unavailable(`volumetransfer "${name}" is not copying a volume`)
-    return { machine, path: `${VOLUME_PATH}${sourceVolume}${phase === 'Finishing' ? '/final' : ''}`, headers: {} }
-  }
+  if (kind === VolumeTransfer) throw badRequest('Upgrade request required')
   if (kind === Ingress) {
     const { uid } = objectOf(registry.get({ kind, namespace, name })).metadata
     return { machine: query.get('machine') ?? '', path: `/ingresses/${uid}/log`, headers: {} }
@@ -307,6 +311,10 @@ async function readAgentError(incoming: IncomingMessage): Promise<Error> {
   return unavailable(`the agent refused the connection with ${incoming.statusCode}`)
 }
 
+function isUnknownPath(error: unknown): boolean {
+  return error instanceof StatusError && error.status.code === 404
+}
+
 interface Upgraded {
   readonly incoming: IncomingMessage
   readonly remote: Socket
@@ -332,8 +340,7 @@ async function openTunnel(outgoing: Outgoing, signal: AbortSignal): Promise<Sock
     if (head.length > 0) remote.unshift(head)
     return remote
   } catch (error) {
-    const isUnknownPath = error instanceof StatusError && error.status.code === 404
-    throw isUnknownPath ? unavailable('its agent is too old to forward connections; upgrade it') : error
+    throw isUnknownPath(error) ? unavailable('its agent is too old to forward connections; upgrade it') : error
   } finally {
     signal.removeEventListener('abort', cancel)
   }

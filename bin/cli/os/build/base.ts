@@ -16,7 +16,7 @@ const KEPT_ARCHIVES = 4
 const PACKAGES = [
   'systemd-sysv systemd-resolved systemd-timesyncd systemd-repart udev dbus libpam-systemd libnss-myhostname kmod',
   'apparmor openssh-server sudo curl ca-certificates procps less e2fsprogs dosfstools zstd libstdc++6 netbase tzdata',
-  'iproute2 nftables conntrack haproxy nfs-common rsync docker.io docker-cli etcd-server etcd-client kubectl',
+  'iproute2 nftables conntrack haproxy nfs-common rsync attr docker.io docker-cli etcd-server etcd-client kubectl',
   'rauc rauc-service grub-common grub-pc-bin grub-efi-amd64-bin',
   'restic openssh-client',
   'wireguard-tools wireguard-go',
