@@ -28,6 +28,10 @@ export interface ListOptions extends ObjectOptions {
   /** '0' accepts any cached version; absent means the newest. */
   readonly resourceVersion?: string
 }
+export interface CreateOptions extends ObjectOptions {
+  /** Applies validation and admission, and stores nothing. */
+  readonly isDryRun?: boolean
+}
 export interface WriteOptions extends ObjectOptions {
   readonly subresource?: string
 }
@@ -66,7 +70,7 @@ export interface ApiReader {
   watch<K extends Kind>(kind: K, options: ListOptions & WatchOptions): Promise<void>
 }
 export interface ApiWriter {
-  create<K extends Kind>(kind: K, object: Draft<K>, options?: ObjectOptions): Promise<ObjectOf<K>>
+  create<K extends Kind>(kind: K, object: Draft<K>, options?: CreateOptions): Promise<ObjectOf<K>>
   /** Posts to an action subresource, such as `binding` or `eviction`. */
   post(kind: Kind, name: string, options: PostOptions): Promise<void>
   /** Replaces the object. Fails with 409 if metadata.resourceVersion is stale. */
@@ -169,6 +173,7 @@ export function connect(options: ConnectOptions): ApiClient {
     create: (kind, object, o) =>
       request('POST', collectionPath(kind, { ...object.metadata, ...o }), {
         ...o,
+        ...(o?.isDryRun && { query: { dryRun: 'All' } }),
         body: { apiVersion: kind.apiVersion, kind: kind.kind, ...object },
       }),
     post: (kind, name, { subresource, body, ...o }) =>
