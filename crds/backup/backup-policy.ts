@@ -7,7 +7,7 @@ import { controllerOf } from '../kind/owners.ts'
 import { isTimeZone } from '../kubernetes/cron-schedule.ts'
 import { checkSchedule } from './backup-repository.ts'
 import { RestoreTestPolicy } from './restore-test.ts'
-import { DEFAULT_RETENTION, Retention } from './retention.ts'
+import { DEFAULT_RETENTION, KEEP_ALL, Retention } from './retention.ts'
 
 export const DEFAULT_POLICY = 'default'
 export const DEFAULT_MAX_PAUSE_SECONDS = 30
@@ -26,7 +26,10 @@ const Spec = z.strictObject({
     .describe('The Units whose StateDirectory= to back up. {} selects all.'),
   schedule: z.string().default('0 */6 * * *').describe('When to back up, in the format of a CronJob.'),
   timeZone: z.string().optional().describe('Time zone of the schedule. Defaults to UTC.'),
-  suspend: z.boolean().optional().describe('If true, the selected volumes get no scheduled backups.'),
+  suspend: z
+    .boolean()
+    .optional()
+    .describe('If true, the selected volumes get no scheduled backups, except with another claim of their pod.'),
   retention: Retention.default(DEFAULT_RETENTION).describe(
     'The backups to keep of each volume. A backup stays if any rule keeps it. A reduction takes effect after a day.',
   ),
@@ -101,4 +104,17 @@ export function policyFor(
       return rule && (rule.namespaces?.includes(namespace ?? '') ?? true) && selects(rule.selector ?? {}, labels)
     })
     .sort((a, b) => (rank(a) < rank(b) ? -1 : 1))[0]
+}
+
+/** Takes the metadata of a claim or Unit. One that is deleted or has no policy keeps all its backups. */
+export function volumeRetention(
+  policies: readonly Readonly<BackupPolicy>[],
+  metadata: Readonly<Metadata> | undefined,
+): Retention {
+  if (metadata === undefined) return KEEP_ALL
+  return policyFor(policies, metadata)?.spec.retention ?? KEEP_ALL
+}
+
+export function serverRetention(policies: readonly Readonly<BackupPolicy>[]): Retention {
+  return policies.find(({ metadata }) => metadata.name === DEFAULT_POLICY)?.spec.retention ?? DEFAULT_RETENTION
 }

@@ -14,6 +14,10 @@ const Task = z.strictObject({
   error: z.string().optional().describe('Why the last attempt failed. Absent after a success.'),
 })
 
+const ServerBackupTask = Task.extend({
+  warning: z.string().optional().describe('Why the backup key needs attention.'),
+})
+
 const RetentionTask = Task.extend({
   sources: z.array(TrackedRetention).optional().describe('The retention that applies to each volume.'),
 })
@@ -65,7 +69,7 @@ export const BackupRepository = defineKind({
     spec: Spec,
     status: z
       .strictObject({
-        serverBackup: Task.optional().describe('The upload of a backup of the control plane.'),
+        serverBackup: ServerBackupTask.optional().describe('The upload of a backup of the control plane.'),
         retention: RetentionTask.optional().describe('Listing the snapshots and deleting expired ones.'),
         prune: Task.optional().describe('Freeing the space of deleted snapshots.'),
         verification: VerificationTask.optional().describe('The integrity check.'),

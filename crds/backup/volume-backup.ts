@@ -51,6 +51,17 @@ const Status = z.strictObject({
   setID: z.string().optional().describe('Shared by the backups that were taken together, at one instant.'),
   setMembers: z.array(z.string()).optional().describe('Names of the claims in the set, or the name of the Unit.'),
   warnings: z.array(z.string()).optional().describe('What the backup has left out, or why its pause was longer.'),
+  group: z
+    .strictObject({
+      id: z.string().describe('Becomes the setID.'),
+      backupNames: z.array(z.string()).describe('VolumeBackups in this namespace, including this one.'),
+    })
+    .optional()
+    .describe('The backups that the machine is to take in one pause.'),
+  exceededPauseSeconds: z
+    .number()
+    .optional()
+    .describe('The maxPauseSeconds that a failed backup reached. It delays the next one.'),
   rejectedSnapshotIDs: z.array(z.string()).optional().describe('Inconsistent snapshots, which will be deleted.'),
   totalBytes: z.number().optional().describe('Size of the files.'),
   pauseSeconds: z.number().optional().describe('How long the application was frozen.'),
@@ -117,6 +128,15 @@ export function sourceKey({ kind, namespace, name }: BackupSource): string {
   return kind === 'Unit' ? `unit/${name}` : `pvc/${namespace}/${name}`
 }
 
+export function parseSourceKey(key: string): BackupSource | undefined {
+  const [, namespace, name] = /^(?:unit|pvc\/([^/]+))\/([^/]+)$/.exec(key) ?? []
+  return name === undefined ? undefined : sourceFor({ namespace, name })
+}
+
+export function backupSourceKey(backup: Readonly<VolumeBackup>): string {
+  return sourceKey(sourceOf(backup))
+}
+
 export function isFinished({ status }: Readonly<VolumeBackup>): boolean {
   return status?.phase === 'Completed' || status?.phase === 'Failed'
 }
@@ -128,7 +148,7 @@ export function backupTimeMs({ metadata, status }: Readonly<VolumeBackup>): numb
 
 /** Newest first. */
 export function backupsOf(backups: readonly Readonly<VolumeBackup>[], source: BackupSource): Readonly<VolumeBackup>[] {
-  const own = backups.filter((backup) => sourceKey(sourceOf(backup)) === sourceKey(source))
+  const own = backups.filter((backup) => backupSourceKey(backup) === sourceKey(source))
   return own.sort((a, b) => backupTimeMs(b) - backupTimeMs(a))
 }
 

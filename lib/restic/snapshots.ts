@@ -35,6 +35,10 @@ export type SnapshotTags = Readonly<z.output<typeof Tags>>
 export interface Snapshot extends SnapshotTags {
   /** The first `SNAPSHOT_ID_LENGTH` digits. */
   readonly id: string
+  /** The ID before a command such as `restic copy` or `restic tag` changed it. */
+  readonly originalID?: string | undefined
+  /** Whether `restic repair` or `restic rewrite` has removed data from it. */
+  readonly isRewritten?: boolean | undefined
   readonly timeMs: number
   readonly hostname: string
   readonly paths: readonly string[]
@@ -43,6 +47,7 @@ export interface Snapshot extends SnapshotTags {
 const Listing = z.array(
   z.object({
     id: z.string(),
+    original: z.string().nullish(),
     time: z.string(),
     hostname: z.string().default(''),
     paths: z.array(z.string()).nullish(),
@@ -91,8 +96,10 @@ async function querySnapshots(
   options: ResticOptions,
 ): Promise<Snapshot[]> {
   const output = await restic(repository, ['snapshots', '--json', '--no-lock', ...ids], options)
-  const snapshots = Listing.parse(JSON.parse(output) ?? []).map(({ id, time, hostname, paths, tags }) => ({
+  const snapshots = Listing.parse(JSON.parse(output) ?? []).map(({ id, original, time, hostname, paths, tags }) => ({
     id: id.slice(0, SNAPSHOT_ID_LENGTH),
+    originalID: original?.slice(0, SNAPSHOT_ID_LENGTH),
+    isRewritten: tags?.some((tag) => tag === 'repaired' || tag === 'rewrite'),
     timeMs: Date.parse(time),
     hostname,
     paths: paths ?? [],

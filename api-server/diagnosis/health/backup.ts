@@ -1,10 +1,13 @@
-/** Failed, overdue and missing backups. They never make a claim or workload unhealthy, so they cannot fail a rollout. */
+/** Failed, overdue, empty and missing backups. They never make a workload unhealthy, so they cannot fail a rollout. */
 import { nextRunMs } from '../../../controllers/backups/plan.ts'
 import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
+import { acceptEmptyCommand, findSuddenlyEmpty, isDump } from '../../../crds/backup/empty-backups.ts'
 import { stateDirectories } from '../../../crds/backup/state-directories.ts'
 import {
   type BackupSource,
+  backupNamePrefix,
+  backupSourceKey,
   backupsOf,
   backupTimeMs,
   isFinished,
@@ -18,91 +21,151 @@ import { age } from '../../../crds/kind/age.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
-import type { Assessment, Notice, Problem } from '../../../lib/diagnosis/report.ts'
+import type { Assessment, Cause, Notice, Problem } from '../../../lib/diagnosis/report.ts'
+import { formatBytes } from '../../../lib/util/quantities.ts'
 import type { Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
+import { assessRepository, findRepositoryNotices, findRepositoryProblems } from './backup-repository.ts'
 import { isMachineReady } from './machine.ts'
-import { HEALTHY, isOfKind, toBriefAssessment, toObjectRef } from './result.ts'
+import { isOfKind, toObjectRef } from './result.ts'
 
 const MAX_DELAY_MS = 3_600_000
 const MARGIN_MS = 60_000
-const TASKS = {
-  serverBackup: ['ServerBackupFailed', "has not received the server's backup"],
-  retention: ['RetentionFailed', 'cannot delete expired backups'],
-  prune: ['PruneFailed', 'cannot free its unused space'],
-  verification: ['VerificationFailed', 'has failed its verification'],
-} as const
 
-const bySource: Indexer = (handle, source) => [sourceKey(sourceOf(source.read(handle) as VolumeBackup))]
-const byState: Indexer = (handle, source) =>
+type Backup = Readonly<VolumeBackup>
+type Finding = Pick<Cause, 'reason' | 'message' | 'since'>
+
+/** The backups of one claim or Unit. */
+interface History {
+  readonly subject: PartialObject
+  readonly source: BackupSource
+  /** Newest first. */
+  readonly all: readonly Backup[]
+  /** The newest completed backup. */
+  readonly latest: Backup | undefined
+  /** Set if `latest` is suddenly empty. */
+  readonly lastWithData: Backup | undefined
+}
+
+export const bySource: Indexer = (handle, source) => [backupSourceKey(source.read(handle) as VolumeBackup)]
+export const byState: Indexer = (handle, source) =>
   source.contains(handle, 'StateDirectory') && stateDirectories(source.read(handle) as Unit)[0] ? ['stateful'] : []
 
-function problem(subject: PartialObject, summary: string, reason: string, message: string, since?: string): Problem {
-  const object = toObjectRef(subject)
-  return { object, summary, cause: { object, reason, message, since, inputs: [] }, affected: 1 }
+export async function checkBackups(view: View): Promise<{ problems: Problem[]; notices: Notice[] }> {
+  const repository = findRepository(view)
+  const problems = repository ? findRepositoryProblems(repository) : []
+  const notices = repository ? findRepositoryNotices(repository) : []
+  const candidates = [...view.list(PersistentVolumeClaim), ...(await view.listGroup<Unit>(Unit, byState, 'stateful'))]
+  for (const subject of candidates.filter(needsBackups)) {
+    const history = await readHistory(subject, view)
+    if (history === undefined) continue
+    const object = toObjectRef(subject)
+    const summary = describeState(history, view)
+    const findings = checkHistory(history, view)
+    for (const finding of findings)
+      problems.push({ object, summary, cause: { ...finding, object, inputs: [] }, affected: 1 })
+    if (findings.length === 0) notices.push(...findNotices(history, view).map((message) => ({ object, message })))
+  }
+  return { problems, notices }
+}
+
+function findRepository(view: View): Readonly<BackupRepository> | undefined {
+  return view.get<BackupRepository>(BackupRepository, undefined, REPOSITORY_NAME)
+}
+
+function findVolume(subject: PartialObject, view: View): Readonly<PersistentVolume> | undefined {
+  const { volumeName = '' } = (subject as PersistentVolumeClaim).spec
+  return view.get<PersistentVolume>(PersistentVolume, undefined, volumeName)
+}
+
+/** False for ephemeral claims, and until there is data. */
+function needsBackups(subject: PartialObject): boolean {
+  if (isOfKind(subject, Unit)) return Boolean((subject as Unit).status?.machineName)
+  return (subject as PersistentVolumeClaim).status?.phase === 'Bound' && controllerOf(subject.metadata)?.kind !== 'Pod'
+}
+
+function isStoredElsewhere(subject: PartialObject, view: View): boolean {
+  const volume = findVolume(subject, view)
+  return volume !== undefined && !directoryMachine(volume) && !volume.spec.local && !volume.spec.hostPath
 }
 
 /** Undefined if the caller may not see the backups. */
-async function checkSubject(subject: PartialObject, view: View) {
+async function readHistory(subject: PartialObject, view: View): Promise<History | undefined> {
   const source = sourceFor(subject.metadata)
   if (!view.canList(VolumeBackup, source.namespace)) return undefined
   const all = backupsOf(await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source)), source)
-  const [last, completed] = [all.find(isFinished)?.status, all.find(({ status }) => status?.phase === 'Completed')]
-  const time = completed?.status?.snapshotTime
-  const state = completed ? `was last backed up ${age(time, view.now)} ago, at ${time}` : 'has no backup'
-  const result = (found?: Problem) => ({ source, completed, state, problem: found })
-  const repository = view.get<BackupRepository>(BackupRepository, undefined, REPOSITORY_NAME)
-  if (view.canList(BackupRepository) && (!repository || repository.spec.suspend)) return result()
-  if (last?.phase === 'Failed')
-    return result(problem(subject, state, 'BackupFailed', `the backup failed: ${last.message}`, last.completionTime))
-  const { spec } = policyFor(view.list<BackupPolicy>(BackupPolicy), subject.metadata) ?? {}
-  if (!completed || !spec || spec.suspend || all.some(({ status }) => status?.phase === 'Running')) return result()
-  const dueMs = nextRunMs(spec.schedule, backupTimeMs(completed), spec.timeZone)
-  const limitMs = Math.min(nextRunMs(spec.schedule, dueMs, spec.timeZone), dueMs + MAX_DELAY_MS) + MARGIN_MS
-  if (view.now.getTime() < limitMs) return result()
-  const message = `the next backup is overdue; run "flotilla volume backup ${sourceKey(source)}" to see why`
-  return result(problem(subject, state, 'BackupOverdue', message, new Date(dueMs).toISOString()))
+  const completed = all.filter(({ status }) => status?.phase === 'Completed')
+  const [latest] = completed
+  const lastWithData = latest ? findSuddenlyEmpty(completed).get(latest) : undefined
+  return { subject, source, all, latest, lastWithData }
 }
 
-function checkRepository(repository: Readonly<BackupRepository>): Problem[] {
-  return Object.entries(TASKS).flatMap(([task, [reason, summary]]) => {
-    const { error, lastAttemptTime } = repository.status?.[task as keyof typeof TASKS] ?? {}
-    return error ? problem(repository, summary, reason, `it ${summary}: ${error}`, lastAttemptTime) : []
-  })
+function describeState({ latest }: History, view: View): string {
+  const time = latest?.status?.snapshotTime
+  return latest ? `was last backed up ${age(time, view.now)} ago, at ${time}` : 'has no backup'
 }
 
-function assessRepository(repository: Readonly<BackupRepository>, view: View): Assessment {
-  const [{ cause } = { cause: undefined }] = checkRepository(repository)
-  const verified = repository.status?.verification?.lastSuccessTime
-  const verdict = verified ? `was verified ${age(verified, view.now)} ago` : 'has not been verified yet'
-  const next = ['flotilla volume restic check', 'after a repair, to retry now: flotilla volume enable-backups']
-  return toBriefAssessment(repository, verdict, cause ? { health: 'failed', cause } : HEALTHY, next)
-}
-
-export async function checkBackups(view: View): Promise<{ problems: Problem[]; notices: Notice[] }> {
-  const [problems, notices]: [Problem[], Notice[]] = [[], []]
-  const repository = view.get<BackupRepository>(BackupRepository, undefined, REPOSITORY_NAME)
-  if (repository?.spec.suspend)
-    notices.push({
-      object: toObjectRef(repository),
-      message: 'is suspended; resume with "flotilla volume enable-backups"',
-    })
-  else if (repository) problems.push(...checkRepository(repository))
-  const claims = view
-    .list<PersistentVolumeClaim>(PersistentVolumeClaim)
-    .filter(({ metadata, status }) => status?.phase === 'Bound' && controllerOf(metadata)?.kind !== 'Pod')
-  const units = (await view.listGroup<Unit>(Unit, byState, 'stateful')).filter(({ status }) => status?.machineName)
-  for (const subject of [...claims, ...units]) {
-    const result = await checkSubject(subject, view)
-    const next =
-      repository || !view.canList(BackupRepository)
-        ? `backup ${sourceKey(sourceFor(subject.metadata))}`
-        : 'enable-backups'
-    if (result?.problem) problems.push(result.problem)
-    else if (result && !result.completed)
-      notices.push({ object: toObjectRef(subject), message: `has no backup; run "flotilla volume ${next}"` })
+function checkHistory(history: History, view: View): Finding[] {
+  const repository = findRepository(view)
+  if (repository === undefined && view.canList(BackupRepository)) return []
+  const findings = [checkEmpty(history)]
+  if (!repository?.spec.suspend && !repository?.spec.readOnly) {
+    const policy = policyFor(view.list<BackupPolicy>(BackupPolicy), history.subject.metadata)
+    if (policy === undefined) findings.push(checkUnselected(history, view), checkFailure(history))
+    else findings.push(checkFailure(history) ?? checkSchedule(history, policy, view))
   }
-  return { problems, notices }
+  return findings.filter((finding) => finding !== undefined)
+}
+
+function checkEmpty({ latest, lastWithData }: History): Finding | undefined {
+  if (latest === undefined || lastWithData === undefined) return undefined
+  const { totalBytes, snapshotTime, snapshotID } = lastWithData.status ?? {}
+  const earlierSize = totalBytes === undefined ? 'is kept' : `has ${formatBytes(totalBytes)}`
+  const message = [
+    `its backup is suddenly empty (${formatBytes(latest.status?.totalBytes ?? 0)}), while that of ${snapshotTime} ${earlierSize}`,
+    `if data was lost, run "${restoreCommand(lastWithData)} --snapshot ${snapshotID}"`,
+    `otherwise run "${acceptEmptyCommand(latest)}"`,
+  ].join('; ')
+  return { reason: 'BackupEmpty', message }
+}
+
+function checkUnselected({ subject }: History, view: View): Finding | undefined {
+  if (!view.canList(BackupPolicy) || !needsBackups(subject) || isStoredElsewhere(subject, view)) return undefined
+  const message =
+    'no BackupPolicy selects it, so it is not backed up; add it to a policy, or to one with "suspend: true" if it needs no backups'
+  return { reason: 'BackupPolicyMissing', message }
+}
+
+function checkFailure({ all }: History): Finding | undefined {
+  const { phase, message, completionTime } = all.find(isFinished)?.status ?? {}
+  if (phase !== 'Failed') return undefined
+  return { reason: 'BackupFailed', message: `the backup failed: ${message}`, since: completionTime }
+}
+
+function checkSchedule(
+  { source, all, latest }: History,
+  { spec }: Readonly<BackupPolicy>,
+  view: View,
+): Finding | undefined {
+  if (latest === undefined || spec.suspend || all.some(({ status }) => status?.phase === 'Running')) return undefined
+  const dueMs = nextRunMs(spec.schedule, backupTimeMs(latest), spec.timeZone)
+  const limitMs = Math.min(nextRunMs(spec.schedule, dueMs, spec.timeZone), dueMs + MAX_DELAY_MS) + MARGIN_MS
+  if (view.now.getTime() < limitMs) return undefined
+  const message = `the next backup is overdue; run "flotilla volume backup ${sourceKey(source)}" to see why`
+  return { reason: 'BackupOverdue', message, since: new Date(dueMs).toISOString() }
+}
+
+function findNotices(history: History, view: View): string[] {
+  const { subject, source, latest } = history
+  if (isStoredElsewhere(subject, view))
+    return ['has no backup, because it is not stored on a machine; back it up on its server']
+  if (findRepository(view) === undefined && view.canList(BackupRepository))
+    return [`${latest ? 'is no longer backed up' : 'has no backup'}; run "flotilla volume enable-backups"`]
+  return latest ? describeWarnings(history) : [`has no backup; run "flotilla volume backup ${sourceKey(source)}"`]
+}
+
+function describeWarnings({ latest }: History): string[] {
+  return (latest?.status?.warnings ?? []).map((warning) => `its last backup has a warning: ${warning}`)
 }
 
 /** Adds the age of the last backup to an explanation, and the restore command if the data is out of reach. */
@@ -111,22 +174,24 @@ export async function explainBackups(object: PartialObject, assessment: Assessme
   const { object: culprit, reason = '' } = assessment.cause ?? {}
   const blamed = culprit?.kind === Pod.kind ? view.get<Pod>(Pod, culprit.namespace, culprit.name) : undefined
   const pod = isOfKind(object, Pod) ? (object as Pod) : blamed
-  const subjects = pod ? claimsOf(pod, view) : [object].filter(hasData)
-  const [because, next] = [[...assessment.because], [...assessment.next]]
-  for (const subject of subjects) {
-    const { source, state, completed, problem: found } = (await checkSubject(subject, view)) ?? {}
-    const isLost =
-      /^Machine|NodeLost/.test(reason) || pod?.status?.reason === 'NodeLost' || isOutOfReach(subject, completed, view)
-    if (!source || !(isLost || (subject === object && (completed || found)))) continue
-    because.push(`${sourceKey(source)} ${state}`, ...(found ? [found.cause.message] : []))
-    if (isLost && completed) next.push(`to continue from that backup: ${restoreCommand(source)}`)
+  const isMachineLost = /^Machine|NodeLost/.test(reason) || pod?.status?.reason === 'NodeLost'
+  const because = [...assessment.because]
+  const next = [...assessment.next]
+  for (const subject of pod ? findClaims(pod, view) : [object].filter(hasData)) {
+    const history = await readHistory(subject, view)
+    if (history === undefined) continue
+    const { source, latest } = history
+    const messages = [...checkHistory(history, view).map(({ message }) => message), ...describeWarnings(history)]
+    const isLost = isMachineLost || isOutOfReach(subject, latest, view)
+    const isNotable = subject === object && (latest !== undefined || messages.length > 0)
+    if (isLost || isNotable) because.push(`${sourceKey(source)} ${describeState(history, view)}`, ...messages)
+    if (isLost) next.push(...suggestRestore(history))
   }
   return { ...assessment, because, next }
 }
 
 function isOutOfReach(subject: PartialObject, backup: Readonly<VolumeBackup> | undefined, view: View): boolean {
-  const { volumeName = '' } = (subject as PersistentVolumeClaim).spec
-  const volume = view.get<PersistentVolume>(PersistentVolume, undefined, volumeName)
+  const volume = findVolume(subject, view)
   if (volume && directoryState(volume) === 'Missing') return true
   const name = (volume && directoryMachine(volume)) ?? backup?.status?.machineName
   if (name === undefined || !view.canGet(Machine, undefined, name)) return false
@@ -134,11 +199,22 @@ function isOutOfReach(subject: PartialObject, backup: Readonly<VolumeBackup> | u
   return machine === undefined || !isMachineReady(machine)
 }
 
-function restoreCommand({ kind, namespace, name }: BackupSource): string {
-  return `flotilla volume restore ${kind === 'Unit' ? `unit/${name}` : `pvc/${name} -n ${namespace}`}`
+function suggestRestore({ latest, lastWithData }: History): string[] {
+  // The finding about an empty backup has its own command.
+  if (latest === undefined || lastWithData) return []
+  const purpose = isDump(latest) ? 'to get that dump in a new claim' : 'to continue from that backup'
+  return [`${purpose}: ${restoreCommand(latest)}`]
 }
 
-function claimsOf({ metadata, spec }: Readonly<Pod>, view: View): PartialObject[] {
+/** A dump cannot replace the files from which it was taken, so it is restored to a new claim. */
+function restoreCommand(backup: Backup): string {
+  const source = sourceOf(backup)
+  const target = source.kind === 'Unit' ? `unit/${source.name}` : `pvc/${source.name} -n ${source.namespace}`
+  const command = `flotilla volume restore ${target}`
+  return isDump(backup) ? `${command} --as ${backupNamePrefix(source)}dump` : command
+}
+
+function findClaims({ metadata, spec }: Readonly<Pod>, view: View): PartialObject[] {
   const { claims } = podSources(spec, metadata.name)
   return claims.flatMap((name) => view.get(PersistentVolumeClaim, metadata.namespace, name) ?? [])
 }
