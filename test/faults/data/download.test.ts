@@ -1,0 +1,112 @@
+// deadline: 400 s
+/** The download of a restore, with real restic and a storage that is watched, damaged or interrupted. */
+import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { createServer, request } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { type RestoreOptions, restoreSnapshot } from '../../../lib/restic/restore.ts'
+import { restic } from '../../../lib/restic/run.ts'
+import { listSnapshots, tagOptions } from '../../../lib/restic/snapshots.ts'
+import { startRestServer } from '../../support/backup-repository.ts'
+import { describeTree } from '../../support/changing-tree.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+
+const test = suiteOf('downloading a snapshot', { needs: ['restic', 'rclone'] })
+const { signal } = new AbortController()
+const source = sourceFor({ namespace: 'shop', name: 'data' })
+const sh = (script: string, cwd: string) => execFileSync('bash', ['-ec', script], { cwd, encoding: 'utf8' })
+
+/** Backs up the files that `script` creates. All requests pass through a proxy. */
+async function backUp(script: string) {
+  const directory = tempDir()
+  const storageDirectory = tempDir()
+  const storage = await startRestServer('127.0.0.1', storageDirectory)
+  const { port } = new URL(storage.url.replace('rest:', ''))
+  const traffic = { requests: 0, isUnavailable: (_path: string): boolean => false }
+  const proxy = createServer((incoming, response) => {
+    const { url: path = '', method, headers } = incoming
+    traffic.requests++
+    if (traffic.isUnavailable(path)) return void response.writeHead(503).end()
+    const forwarded = request({ host: '127.0.0.1', port, path, method, headers, agent: false }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
+    )
+    incoming.pipe(forwarded.on('error', () => response.destroy()))
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  const url = storage.url.replace(`:${port}/`, `:${(proxy.address() as AddressInfo).port}/`)
+  const repository = { url, credentials: { ...storage.env, RESTIC_PASSWORD: 'the-password' } }
+
+  sh(script, directory)
+  await restic(repository, ['init'], { signal })
+  await restic(repository, ['backup', directory, ...tagOptions({ source: sourceKey(source) })], { signal })
+  const snapshotID = (await listSnapshots(repository, { signal }))[0]?.id ?? ''
+  return {
+    directory,
+    traffic,
+    largestPack: join(storageDirectory, sh('ls -S fleet/data/*/* | head -n 1', storageDirectory).trim()),
+    restoreByHand: () =>
+      restic(repository, ['restore', snapshotID, '--no-lock', '--target', tempDir()], { signal, cacheDir: tempDir() }),
+    restore: async (options: Partial<RestoreOptions> = {}) => {
+      const [entry] = await restoreSnapshot(repository, { snapshotID, source, staging: tempDir(), signal, ...options })
+      return entry?.restored ?? ''
+    },
+    [Symbol.asyncDispose]: async () => {
+      proxy.close().closeAllConnections()
+      await storage[Symbol.asyncDispose]()
+    },
+  }
+}
+
+test('holes stay holes, and the file keeps its content and time', async () => {
+  await using backup = await backUp('echo head >disk; truncate -s 60M disk; echo tail >>disk; touch -d @1.5 disk')
+  const restored = await backup.restore()
+  assert.is(await describeTree(restored), await describeTree(backup.directory))
+  const usedKiB = Number.parseInt(sh('du -k disk', restored), 10)
+  assert.ok(usedKiB < 6_000, `${usedKiB} KiB`)
+})
+
+test('a restore makes at most twice the requests of restic by hand', async () => {
+  await using backup = await backUp('mkdir $(seq 300); for name in *; do echo $name >$name/file; done')
+  const countRequests = async (work: () => Promise<unknown>) => {
+    backup.traffic.requests = 0
+    await work()
+    return backup.traffic.requests
+  }
+  const byHand = await countRequests(backup.restoreByHand)
+  const ours = await countRequests(backup.restore)
+  assert.ok(ours <= 2 * byHand, `${ours} requests, and ${byHand} by hand`)
+})
+
+test('damage fails a restore, and a partial one delivers the other files and names the damaged one', async () => {
+  await using backup = await backUp('for name in a b c d; do head -c 300000 /dev/urandom >$name; done')
+  sh(`printf damaged | dd of=${backup.largestPack} bs=1 seek=1000 conv=notrunc status=none`, '/')
+  const staging = tempDir()
+  assert.match(await backup.restore({ staging }).catch(String), /cannot restore "[a-d]" .*--allow-partial/)
+  assert.not.ok(existsSync(staging))
+
+  const notes: string[] = []
+  const restored = await backup.restore({ onPartial: (note) => notes.push(note) })
+  const different = sh(`for name in *; do cmp -s $name ${restored}/$name || echo $name; done`, backup.directory).trim()
+  assert.equal(notes, [`the restore is partial; missing or damaged: "${different}"`])
+})
+
+test('a restore outlasts an outage that ends its first attempt, and does not take it for damage', async () => {
+  await using backup = await backUp('head -c 300000 /dev/urandom >orders')
+  let state = 'before'
+  backup.traffic.isUnavailable = (path) => {
+    if (state === 'before' && path.endsWith(backup.largestPack.slice(-64))) state = 'outage'
+    // Only a new restic process reads the configuration.
+    if (state === 'outage' && path.endsWith('/config')) state = 'after'
+    return state === 'outage'
+  }
+  const restored = await backup.restore({ onPartial: assert.unreachable })
+  assert.is(state, 'after')
+  assert.is(await describeTree(restored), await describeTree(backup.directory))
+})
+
+test.run()

@@ -1,0 +1,113 @@
+// deadline: 600 s
+/** Everything that is backed up can be restored. */
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { BackupPolicy } from '../../../crds/index.ts'
+import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
+import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
+import { runProcess } from '../../support/process.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+
+const test = suiteOf('restores', { needs: [...DATA_REQUIREMENTS, 'helm'] })
+let fleet: DataFleet
+
+test.before(async () => {
+  fleet = await startDataFleet()
+})
+test.after(() => fleet?.[Symbol.asyncDispose]())
+
+const serviceWithState = (directory: string) => ['ExecStart=/bin/sleep infinity', `StateDirectory=${directory}`]
+
+test('a deleted namespace stays in the list, and a snapshot ID restores all claims from that instant', async () => {
+  const app = await fleet.startApplication('gone', ['data', 'wal'])
+  await app.exec('echo first | tee /data/f /wal/f')
+  const id = await fleet.backUp('pvc/gone/data')
+  await app.exec('echo second | tee /data/f /wal/f')
+  await fleet.backUp('pvc/gone/wal')
+  await fleet.kubectl('delete', 'namespace', 'gone', '--wait=false')
+  const isListed = async () =>
+    !(await fleet.kubectl('get', 'namespaces')).includes('gone') &&
+    /pvc\/gone\/data +Deleted .* 2 /.test(await fleet.run('volume list'))
+  await until(isListed, { what: 'the backups of the deleted namespace', ...SLOW })
+  assert.match(await fleet.run('volume list pvc/gone/data'), id)
+
+  await fleet.run(`volume restore pvc/gone/data --snapshot ${id}`)
+  await app.createSet('app', buildClaimPod(IDLE, ['data', 'wal']))
+  assert.is(await app.exec('cat /data/f /wal/f'), 'first\nfirst')
+})
+
+test('Helm adopts a restored claim', async () => {
+  const chart = tempDir()
+  const claimSpec = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } }
+  const files = {
+    'Chart.yaml': { apiVersion: 'v2', name: 'shop', version: '1.0.0' },
+    'templates/claim.yaml': {
+      apiVersion: 'v1',
+      kind: 'PersistentVolumeClaim',
+      metadata: { name: 'data' },
+      spec: claimSpec,
+    },
+    'templates/pod.yaml': {
+      apiVersion: 'v1',
+      kind: 'Pod',
+      metadata: { name: 'shop' },
+      spec: buildClaimPod(IDLE, ['data']),
+    },
+  }
+  mkdirSync(join(chart, 'templates'))
+  for (const [name, content] of Object.entries(files))
+    writeFileSync(join(chart, name), JSON.stringify(content, null, 2))
+  const helm = async (...args: string[]) => {
+    const { code, stderr } = await runProcess(
+      ['helm', ...args, '--wait', '--kubeconfig', fleet.product.kubeconfig],
+      SLOW,
+    )
+    assert.is(code, 0, stderr)
+  }
+  const exec = (script: string) => fleet.kubectl('exec', 'shop', '--', '/usr/bin/bash', '-c', script)
+
+  await helm('install', 'shop', chart)
+  await exec('echo rows >/data/orders')
+  await fleet.backUp('pvc/data')
+  await helm('uninstall', 'shop')
+  await fleet.run('volume restore pvc/data')
+  await helm('install', 'shop', chart)
+  assert.match(await exec('/usr/bin/cat /data/orders'), 'rows')
+})
+
+test("a Unit's dump is restored into a claim, or printed by the command that the error names", async () => {
+  const labels = { backup: 'dump' }
+  const spec = { units: { selector: { matchLabels: labels } }, suspend: true, dump: { command: ['echo', 'rows'] } }
+  await fleet.admin.create(BackupPolicy, { metadata: { name: 'dumps' }, spec })
+  await fleet.apply({ 'dumped.service': { service: serviceWithState('dumped'), labels } })
+  await fleet.activeOn('dumped.service')
+  await fleet.backUp('unit/dumped.service')
+
+  const { stderr } = await fleet.attempt('volume restore unit/dumped.service')
+  const printed = await fleet.attempt(/run: flotilla (.+)/.exec(stderr)?.[1] ?? stderr)
+  assert.is(printed.stdout, 'rows\n', printed.stderr)
+  await fleet.run('volume restore unit/dumped.service --as dump')
+  const { machine, path } = await claimWorkloads(fleet.admin, 'kube-system').locate('dump')
+  assert.is(await fleet.on(machine, `cat ${path}/dump`), 'rows')
+})
+
+test('the state of a Global unit is restored on the machine that takes its place', async () => {
+  await fleet.label('m1', 'role=edge')
+  await fleet.apply({
+    'edge.service': { service: serviceWithState('edge'), xFleet: ['Global=true', 'MachineMetadata=role=edge'] },
+  })
+  await fleet.activeOn('edge.m1.service')
+  await fleet.on('m1', 'echo rows >/var/lib/edge/orders')
+  await fleet.backUp('unit/edge.m1.service')
+  await fleet.label('m1', 'role-')
+  await fleet.label('m2', 'role=edge')
+  await fleet.activeOn('edge.m2.service')
+
+  await fleet.run('volume restore unit/edge.m1.service --to m2')
+  assert.is(await fleet.on('m2', 'cat /var/lib/edge/orders'), 'rows')
+})
+
+test.run()
