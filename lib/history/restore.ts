@@ -122,11 +122,17 @@ const RECREATION_NOTES: ReadonlyMap<string, string> = new Map([
 function recreationNotes(earlier: ApiObject): string[] {
   const { ownerReferences = [] } = earlier.metadata
   const owners = ownerReferences.map(({ kind, name }) => `${kind} ${name}`).join(', ')
+  const isClaim = typeKeyOf(earlier) === 'v1 PersistentVolumeClaim'
   return [
     'The object has a new UID. Its status, its finalizers and the objects that it owned are not restored.',
     owners && `It is no longer owned by ${owners}.`,
-    typeKeyOf(earlier) === 'v1 PersistentVolumeClaim' ? claimNote(earlier) : RECREATION_NOTES.get(typeKeyOf(earlier)),
+    ...(isClaim ? [claimNote(earlier), backupNote(earlier)] : [RECREATION_NOTES.get(typeKeyOf(earlier))]),
   ].flatMap((note) => note || [])
+}
+
+function backupNote({ metadata }: ApiObject): string {
+  const claim = `pvc/${metadata.name} -n ${metadata.namespace}`
+  return `If the claim has backups, "flotilla volume list ${claim}" lists them, and "flotilla volume restore ${claim}" restores its data.`
 }
 
 function claimNote(claim: ApiObject): string {

@@ -299,6 +299,7 @@ test('deleted Jobs, pods and claims are recreated without the fields tied to the
   assert.equal(Object.values(recreated.spec.selector.matchLabels), [recreated.metadata.uid])
   assert.is((await admin.get(claim)).spec.volumeName, undefined)
   assert.match(notes.join(), 'Volume data is not restored: the claim gets an empty volume')
+  assert.match(notes.join(), 'flotilla volume restore pvc/')
 })
 
 test('undo does not erase a released volume by restoring its reclaim policy', async () => {
