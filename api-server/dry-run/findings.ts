@@ -99,7 +99,9 @@ export async function findData(fleet: SimulatedFleet, from: string): Promise<Fin
   const backups = fleet.list(VolumeBackup)
   const sources = [...volumes, ...states].map((object): Finding => {
     const time = completedBackups(backups, sourceFor(object))[0]?.status?.snapshotTime
-    return { effect: time ? 'backedUp' : 'onlyCopy', object, from, message: time && `last backed up at ${time}` }
+    const notes = [object.kind === 'Unit' && 'its state stays behind', time && `last backed up at ${time}`]
+    const message = notes.filter(Boolean).join('; ') || undefined
+    return { effect: time ? 'backedUp' : 'onlyCopy', object, from, message }
   })
   return [...sources, ...hostPaths]
 }

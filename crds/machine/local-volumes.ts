@@ -3,7 +3,7 @@ import type { PersistentVolume, Pod } from '../kubernetes/index.ts'
 import { volumeClaimName } from '../kubernetes/pod/sources.ts'
 import type { Machine } from './machine.ts'
 import { isReachableFrom } from './volume-affinity.ts'
-import { directoryMachine, isToBeRemoved } from './volume-directories.ts'
+import { directoryMachine, isToBeRemoved, REPLACED_BY } from './volume-directories.ts'
 
 export interface LocalVolume {
   readonly name: string
@@ -30,10 +30,16 @@ export async function findLocalVolumes(
     ),
   )
   const isHere = (volume: Readonly<PersistentVolume>) => {
+    if (isReplaced(volume)) return false
     if (!hasPath(volume)) return directoryMachine(volume) === machine.metadata.name && !isToBeRemoved(volume)
     return isPinned(volume) ? isReachableFrom(volume, machine) : used.has(claimOf(volume))
   }
   return volumes.filter(isHere).map((volume) => ({ name: volume.metadata.name, claim: claimOf(volume) }))
+}
+
+/** The kept source of a move, or the data that a restore has replaced. Its claim uses another volume. */
+function isReplaced({ metadata, status }: Readonly<PersistentVolume>): boolean {
+  return status?.phase === 'Released' && metadata.annotations?.[REPLACED_BY] !== undefined
 }
 
 /** The volumes that a container of the pod mounts for writing. */

@@ -2,13 +2,14 @@
 
 import type { Rejection } from '../../../controllers/scheduler/rules/rule.ts'
 import type { Diagnosis, MachineVerdict } from '../../../controllers/scheduler/simulate.ts'
+import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
 import { age } from '../../../crds/kind/age.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoredSettings } from '../../../crds/unit/ignored-settings.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
-import { isParent } from '../../../crds/unit/unit-set.ts'
+import { isBoundByOwner, isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Explanation } from '../../../lib/diagnosis/report.ts'
 
@@ -33,9 +34,18 @@ const SCHEDULER_GRACE_MS = 10_000
 export function explainUnit(snapshot: UnitSnapshot): Explanation {
   for (const step of STEPS) {
     const found = step(snapshot)
-    if (found) return withIgnoredSettings(found, snapshot.unit)
+    if (found) return withIgnoredSettings(withStateLocation(found, snapshot.unit), snapshot.unit)
   }
   return { verdict: 'its agent has not reported yet', tone: 'warn', because: [], next: [watchCommand(snapshot)] }
+}
+
+function withStateLocation(explanation: Explanation, unit: Readonly<Unit>): Explanation {
+  const paths = stateDirectories(unit).map((name) => `${STATE_ROOT}/${name}`)
+  if (paths.length === 0 || isBoundByOwner(unit)) return explanation
+  const note =
+    `its state (${paths.join(', ')}) stays behind if a plain drain or a failover changes its machine; ` +
+    '"flotilla volume move" and "flotilla drain --move-volumes" move it too'
+  return { ...explanation, because: [...explanation.because, note] }
 }
 
 function deleted({ unit }: UnitSnapshot): Explanation | undefined {

@@ -123,7 +123,7 @@ function addMachine(program: Command, io: Io): void {
   )
     .argument('<machine>', 'machine name')
     .option('--timeout <duration>', 'how long to wait for the drain; 0 means no limit', '5m')
-    .option('--move-volumes', 'first move its persistent volumes to other machines; --timeout does not limit this')
+    .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout does not limit this')
     .option('--force', 'skip the drain, for a machine that is permanently gone')
     .action((name, options) =>
       runClient(io, options, async (session) =>

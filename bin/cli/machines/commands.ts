@@ -20,7 +20,7 @@ function addDrain(program: Command, io: Io): void {
     .argument('<machine>', 'machine name')
     .option('--timeout <duration>', 'how long to wait for the drain; 0 means no limit', '0')
     .option('--parallel <count>', 'maximum number of units to move at once (default: 4)')
-    .option('--move-volumes', 'first move its persistent volumes to other machines; --timeout does not limit this')
+    .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout does not limit this')
     .option('--dry-run', 'print where the workloads would go; exit with 1 if one would be down or blocked')
     .addOption(jsonOutput())
     .action((machine, options) =>

@@ -5,13 +5,11 @@
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
-import type { PersistentVolume, Pod } from '../../../crds/kubernetes/index.ts'
 import { DRAIN_TAINT, DRAINED, drainTaint, isDraining, withoutDrain } from '../../../crds/machine/drain.ts'
-import { findLocalVolumes, type LocalVolume } from '../../../crds/machine/local-volumes.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { MACHINES, objectPath, PODS, type ResourceType, UNITS, VOLUMES } from '../../../lib/client/resources.ts'
+import { MACHINES, objectPath, UNITS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
@@ -20,12 +18,15 @@ import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
 import { moveVolumesOff } from '../volumes/move.ts'
+import { warnOfLocalData } from './local-data.ts'
 
 export interface DrainOptions {
   readonly timeout: string
   readonly parallel?: string
   readonly output?: string
   readonly moveVolumes?: boolean | undefined
+  /** The machine is deleted afterward. */
+  readonly isRemoval?: boolean
 }
 
 type Spec = NonNullable<Machine['spec']>
@@ -39,16 +40,14 @@ export async function drain(session: Session, word: string, options: DrainOption
   const { out, signal } = session
   const name = machineNameOf(word)
   const [timeoutMs, parallel] = [parseDurationMs(options.timeout), parallelOf(options.parallel)]
-  if (options.moveVolumes && !(await moveVolumes(session, name))) return 1
+  if (options.moveVolumes && !(await moveVolumes(session, name, options))) return 1
   const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
   const progress = createDrainProgress(session, name, options.output !== 'json')
-  const volumes = await volumesOnlyOn(session, name)
+  const localData = await warnOfLocalData(session, name)
   try {
-    warnOfVolumes(session, name, volumes)
     await progress.begin(() => change(session, name, drainPatch(parallel)))
     const isDone = await follow(session, progress, endMs)
-    if (options.output === 'json')
-      await out.line(JSON.stringify({ ...progress.result(), ...(volumes?.length && { volumes }) }, null, 4))
+    if (options.output === 'json') await out.line(JSON.stringify({ ...progress.result(), ...localData }, null, 4))
     if (isDone) return 0
     out.note(`error: ${name} is not drained after ${options.timeout}: ${progress.result().message}`)
     out.note(drainContinuesNote(name))
@@ -59,29 +58,15 @@ export async function drain(session: Session, word: string, options: DrainOption
   }
 }
 
-/** Runs before the drain, so that the pods keep running while their data is copied. */
-async function moveVolumes(session: Session, name: string): Promise<boolean> {
+/** Runs before the drain, so that the workloads keep running while their data is copied. */
+async function moveVolumes(session: Session, name: string, { isRemoval = false }: DrainOptions): Promise<boolean> {
   await change(session, name, cordonPatch)
-  if (await moveVolumesOff(session, name)) return true
+  if (await moveVolumesOff(session, name, isRemoval)) return true
   session.out.note(`${name} is cordoned and not drained; repeat the command, or run: flotilla uncordon ${name}`)
   return false
 }
 
 const cordonPatch: Change = ({ spec }) => (spec?.unschedulable ? undefined : { unschedulable: true })
-
-function warnOfVolumes({ out }: Session, machine: string, volumes: readonly LocalVolume[] | undefined): void {
-  if (volumes === undefined)
-    out.note(`warning: you may not list PersistentVolumes; ${machine} may store the only copy of some`)
-  if (!volumes?.length) return
-  out.note(
-    `warning: ${machine} stores the only copy of these volumes. They do not move, and their pods cannot run elsewhere:`,
-  )
-  for (const { name, claim } of volumes)
-    out.note(printable(`  persistentvolume/${name}${claim ? ` (claim ${claim})` : ''}`))
-  out.note(
-    `copy their data before you erase ${machine} or run "apt purge flotilla" on it; --move-volumes moves provisioned volumes`,
-  )
-}
 
 function drainContinuesNote(name: string): string {
   return `the drain of ${name} continues; to cancel it: flotilla uncordon ${name}`
@@ -140,11 +125,11 @@ export async function removeMachine(
   const { api, out, signal } = session
   const name = machineNameOf(word)
   if (force && moveVolumes) throw new Error('--force skips the drain, so it cannot be combined with --move-volumes')
-  if (!force && (await drain(session, name, { timeout, moveVolumes })) !== 0) {
+  if (!force && (await drain(session, name, { timeout, moveVolumes, isRemoval: true })) !== 0) {
     if (!moveVolumes) out.note(`to remove it anyway, with its workloads: flotilla machine remove ${name} --force`)
     return 1
   }
-  if (force) warnOfVolumes(session, name, await volumesOnlyOn(session, name))
+  if (force) await warnOfLocalData(session, name)
   await api.request('DELETE', objectPath(MACHINES, name), { signal })
   const lease = `/apis/coordination.k8s.io/v1/namespaces/${MACHINE_LEASES}/leases/${name}`
   await api.request('DELETE', lease, { signal }).catch(ignoreApiError(404))
@@ -286,28 +271,6 @@ async function readUnitMachine({ api, signal }: Session, name: string): Promise<
     return unit.spec.machineName ?? ''
   } catch (error) {
     if (isApiError(error, 404)) return undefined
-    throw error
-  }
-}
-
-// Finds the volumes that depend on one machine.
-
-/** The volumes whose only copy is on this machine. Undefined if the user may not list volumes. */
-async function volumesOnlyOn(
-  { api, signal }: Pick<Session, 'api' | 'signal'>,
-  name: string,
-): Promise<LocalVolume[] | undefined> {
-  const list = async <T>(type: ResourceType, fieldSelector?: string) =>
-    (await listObjects(api, type, { fieldSelector, signal })).items as unknown as readonly T[]
-  try {
-    const [machine = { metadata: { name } } as Machine] = await list<Machine>(
-      MACHINES,
-      fieldEquals('metadata.name', name),
-    )
-    const listPods = () => list<Pod>(PODS, fieldEquals('spec.nodeName', name))
-    return await findLocalVolumes(machine, await list<PersistentVolume>(VOLUMES), listPods)
-  } catch (error) {
-    if (isApiError(error, 403)) return undefined
     throw error
   }
 }

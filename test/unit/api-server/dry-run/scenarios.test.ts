@@ -157,6 +157,7 @@ const FAILURES: [what: string, objects: object[], expected: string[], reason?: s
     'the state of a unit',
     [runningUnit('a.service', 'm1', { content: '[Service]\nStateDirectory=a\n' })],
     ['a.service moves m2', 'a.service onlyCopy'],
+    'its state stays behind',
   ],
   [
     'Services and Ingresses',
