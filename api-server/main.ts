@@ -17,7 +17,7 @@ import { CONTROLLERS_USER } from './auth/identity.ts'
 import { type KubeconfigContent, renderKubeconfig, writeKubeconfig } from './auth/kubeconfig.ts'
 import { createIdTokens, type IdTokens, type OidcOptions } from './auth/oidc/id-tokens.ts'
 import { type BackupSchedule, startBackups } from './backups/index.ts'
-import { createRepositoryManager } from './backups/repository.ts'
+import { RepositoryManager } from './backups/repository.ts'
 import { createDiagnosisService } from './diagnosis/diagnosis-service.ts'
 import { createLazyPredictor } from './dry-run/index.ts'
 import { type OldCaClients, trackOldCaClients } from './http/filters/old-ca-clients.ts'
@@ -74,6 +74,8 @@ export interface ApiServerOptions extends LegacyApiOptions, ServiceRangeOptions 
   readonly audit?: Partial<AuditOptions> | false
   /** Enables scheduled backups. */
   readonly backups?: BackupSchedule | undefined
+  /** The operator's own key for the backup repository. */
+  readonly backupKeyFile?: string | undefined
   /** The participants of a CA rotation, if the servers manage their own etcd. */
   readonly servers?: RotationParticipants
   /** An already opened PKI. Defaults to the one in the data directory. */
@@ -137,8 +139,8 @@ async function startComponents(
   running.webhooks.dialer = backends.dialer
   const issuers = createIssuers(options, pki)
   const audit = await openAudit(options, cleanups)
-  const backupDeps = { dataDir, store, registry: running.registry, pki, log }
-  const repository = createRepositoryManager(backupDeps, options.backups?.intervalMs)
+  const backupDeps = { dataDir, store, registry: running.registry, pki, log, keyFile: options.backupKeyFile }
+  const repository = new RepositoryManager(backupDeps, options.backups?.intervalMs)
   const services = {
     ...createServices(options, running, audit, metrics, issuers),
     secretKeys: store.secretKeys,
@@ -173,7 +175,8 @@ async function startComponents(
   const servers = options.servers ?? rotationParticipantsOf(running.registry, advertise, url)
   cleanups.push(startCaRotation({ ...running, pki, servers, oldClients: serving.oldClients.lastSeen, log }))
   const backups = startBackups(options.backups, backupDeps)
-  cleanups.push(backups.stop, startInBackground(repository.run))
+  cleanups.push(backups.stop)
+  cleanups.push(startInBackground((signal) => repository.run(signal)))
   cleanups.push(startNotifications({ ...running, ...backends, diagnosis: services.diagnosis, name: servers.own, log }))
   metrics.addBackups(backups.samples)
   await writeEndpoints(dataDir, { api: url, etcdV2: listeners.etcdV2Url, fleetV1: listeners.fleetV1Url })

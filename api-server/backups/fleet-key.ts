@@ -6,56 +6,73 @@ import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import type { Logger } from 'pino'
-import * as z from 'zod'
 import { writeDurable } from '../../lib/os/durable-file.ts'
-import { derivedBytes } from '../../lib/pki/derived-key.ts'
-import { decrypt, encrypt, KEY_BYTES } from '../store/encryption/value.ts'
-import type { Store } from '../store/store.ts'
+import { KEY_BYTES } from '../store/encryption/value.ts'
+import { prefixRange, type Revision, type Store } from '../store/store.ts'
 import { fleetKeyFile, parseKey } from './key-files.ts'
-
-const RECORD = '/backup/key'
-const PURPOSE = 'flotilla backup key'
-
-/** One wrapped copy per CA, in base64. */
-const KeyRecord = z.object({ copies: z.array(z.string()) })
+import { FLEET_KEY_RECORD, type FleetKeys, isWrappedFor, unwrapKeys, wrapKeys } from './key-record.ts'
 
 export interface FleetKeyDeps {
   readonly dataDir: string
-  readonly store: Pick<Store, 'get' | 'txn'>
+  readonly store: Pick<Store, 'get' | 'txn' | 'watch'>
   readonly pki: { authorityKeys(): readonly string[] }
   readonly log: Logger
 }
 
+export function generateKey(): Buffer {
+  return Buffer.from(randomBytes(KEY_BYTES).toString('base64'))
+}
+
 /** Returns the fleet's key, and creates it if neither the store nor this server has one. */
 export async function ensureFleetKey(deps: FleetKeyDeps, signal: AbortSignal): Promise<Buffer> {
+  const { current } = await updateFleetKeys(deps, signal, (keys) => keys)
+  return current
+}
+
+/** Stores the result of `change`, which may run several times, and brings this server's key file up to date. */
+export async function updateFleetKeys(
+  deps: FleetKeyDeps,
+  signal: AbortSignal,
+  change: (keys: FleetKeys) => FleetKeys,
+): Promise<FleetKeys> {
   const { store, pki, log } = deps
   const path = fleetKeyFile(deps.dataDir)
   for (;;) {
-    const { kv } = await store.get(RECORD, { signal })
-    const authorityKeys = pki.authorityKeys()
-    const shared = unwrap(kv?.value, authorityKeys)
     const local = await readLocalKey(path)
-    const key = shared.key ?? local ?? Buffer.from(randomBytes(KEY_BYTES).toString('base64'))
-    if (!shared.isCurrent) {
-      const compare = [{ key: RECORD, modified: kv?.modified ?? 0n }]
-      const operations = [{ do: 'put', key: RECORD, value: wrap(key, authorityKeys) } as const]
+    const { kv } = await store.get(FLEET_KEY_RECORD, { signal })
+    const authorityKeys = pki.authorityKeys()
+    const existing = unwrapKeys(kv?.value, authorityKeys) ?? (local && { current: local, retired: [] })
+    const keys = change(existing ?? { current: generateKey(), retired: [] })
+    if (keys !== existing || !isWrappedFor(kv?.value, authorityKeys)) {
+      const compare = [{ key: FLEET_KEY_RECORD, modified: kv?.modified ?? 0n }]
+      const operations = [{ do: 'put', key: FLEET_KEY_RECORD, value: wrapKeys(keys, authorityKeys) } as const]
       const result = await store.txn({ compare, operations }, { signal }).catch((err: unknown) => {
         // A store that refuses writes must still be backed up, but never with a key that other servers may not adopt.
-        if ((shared.key ?? local) === undefined) throw err
+        if (keys !== existing) throw err
         log.warn({ err }, 'failed to store the backup key for the other servers, will retry')
       })
       if (result?.ok === false) continue
     }
-    if (!local?.equals(key)) await saveKey(path, key, local, log)
-    return key
+    if (!local?.equals(keys.current)) await saveKey(path, keys.current, local, log)
+    return keys
   }
 }
 
-/** Keeps an existing key wrapped for the current CAs, so that servers that join later can read it. */
-export async function rewrapFleetKey(deps: FleetKeyDeps, signal: AbortSignal): Promise<void> {
-  const { kv } = await deps.store.get(RECORD, { signal })
-  const isShared = unwrap(kv?.value, deps.pki.authorityKeys()).key !== undefined
-  if (isShared || existsSync(fleetKeyFile(deps.dataDir))) await ensureFleetKey(deps, signal)
+export async function readFleetKeys({ store, pki }: FleetKeyDeps, signal: AbortSignal): Promise<FleetKeys | undefined> {
+  const { kv } = await store.get(FLEET_KEY_RECORD, { signal })
+  return unwrapKeys(kv?.value, pki.authorityKeys())
+}
+
+/** Keeps an existing key wrapped for the current CAs, so that servers that join later can read it, and returns it. */
+export async function rewrapFleetKey(deps: FleetKeyDeps, signal: AbortSignal): Promise<Buffer | undefined> {
+  const exists = existsSync(fleetKeyFile(deps.dataDir)) || (await readFleetKeys(deps, signal)) !== undefined
+  return exists ? ensureFleetKey(deps, signal) : undefined
+}
+
+/** Resolves when any server changes the keys after the revision, or when `signal` aborts. */
+export async function waitForKeyChange({ store }: FleetKeyDeps, after: Revision, signal: AbortSignal): Promise<void> {
+  for await (const events of store.watch(prefixRange(FLEET_KEY_RECORD), { after, signal }))
+    if (events.length > 0) return
 }
 
 /** Undefined if the file is missing or holds no key. */
@@ -78,26 +95,4 @@ async function saveKey(path: string, key: Buffer, previous: Buffer | undefined, 
     log.warn({ keyFile: path, previous: kept }, "replaced this server's backup key with the fleet's key")
   }
   await writeDurable(path, asFile(key), 0o600)
-}
-
-const wrappingKey = (authorityKey: string) => derivedBytes(authorityKey, PURPOSE, KEY_BYTES)
-
-function wrap(key: Buffer, authorityKeys: readonly string[]): Buffer {
-  const copies = authorityKeys.map((one) => encrypt(wrappingKey(one), key, RECORD).toString('base64'))
-  return Buffer.from(JSON.stringify({ copies }))
-}
-
-/** `key` is undefined if the record is absent or belongs to another CA. `isCurrent`: it is wrapped for exactly these. */
-function unwrap(value: Uint8Array | undefined, authorityKeys: readonly string[]) {
-  const copies = copiesIn(value).map((copy) => Buffer.from(copy, 'base64'))
-  const opened = authorityKeys.flatMap((one) => copies.flatMap((copy) => decrypt(wrappingKey(one), copy, RECORD) ?? []))
-  return { key: opened[0], isCurrent: opened.length === authorityKeys.length && opened.length === copies.length }
-}
-
-function copiesIn(value: Uint8Array | undefined): string[] {
-  try {
-    return KeyRecord.parse(JSON.parse(Buffer.from(value ?? []).toString())).copies
-  } catch {
-    return [] // an absent or damaged record is written again
-  }
 }

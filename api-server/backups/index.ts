@@ -15,7 +15,7 @@ import { ignoreStatus } from '../registry/errors.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import type { Store } from '../store/store.ts'
 import { BackupDirectory, ensureServerId, readServerId } from './directory.ts'
-import { ensureFleetKey, rewrapFleetKey } from './fleet-key.ts'
+import { ensureFleetKey, rewrapFleetKey, waitForKeyChange } from './fleet-key.ts'
 import { fleetKeyFile, readKeyFile } from './key-files.ts'
 import { type BackupFile, type Disk, dueInMs } from './plan.ts'
 import {
@@ -84,15 +84,23 @@ export function startBackups(
     while (!signal.aborted) {
       wakeUp = new AbortController()
       await scheduler?.backUpIfDue()
+      const { revision } = deps.store
       const isReported = await withDeadline(signal, CALL_TIMEOUT_MS, async (call) => {
         await scheduler?.report()
         const self = { serverId: await readServerId(deps.dataDir), isEnabled: scheduler !== undefined }
         await deleteStaleLeases(deps.registry, self, Date.now())
-        await rewrapFleetKey(deps, call)
+        const fleetKey = await rewrapFleetKey(deps, call)
+        await scheduler?.checkKey(fleetKey)
         return true
       }).catch(logRetry('publish the backup status'))
       const reportInMs = isReported ? REPORT_EVERY_MS : REPORT_RETRY_MS
+      const watching = waitForKeyChange(deps, revision, wakeUp.signal).then(
+        () => wakeUp.abort(),
+        logRetry('watch the backup key'),
+      )
       await sleep(systemClock, Math.min(reportInMs, scheduler?.dueInMs() ?? reportInMs), wakeUp.signal)
+      wakeUp.abort()
+      await watching
     }
   }
   const running = run()
@@ -112,8 +120,9 @@ class Scheduler {
   readonly #deps: BackupDeps
   readonly #signal: AbortSignal
   #last: BackupFile | undefined
-  /** The CA keys in `#last`. Undefined if it has another store or CA. */
+  /** The CA keys in `#last`. Undefined if it has another store, CA or backup key. */
   #authorityKeys: readonly string[] | undefined
+  #secret: Buffer | undefined
   #hasReadDirectory = false
   #failure: { readonly atMs: number; readonly count: number; readonly message: string } | undefined
   #failures = 0
@@ -135,6 +144,14 @@ class Scheduler {
   /** A backup with an earlier CA does not count, because machines would not trust a server restored from it. */
   #succeededAtMs(): number | undefined {
     return isDeepStrictEqual(this.#authorityKeys, this.#deps.pki.authorityKeys()) ? this.#last?.takenAtMs : undefined
+  }
+
+  /** Makes a backup due if the key has been replaced since the last one. */
+  async checkKey(fleetKey: Buffer | undefined): Promise<void> {
+    const { keyFile } = this.#schedule
+    // The next backup reports an unreadable file.
+    const secret = keyFile === undefined ? fleetKey : await readKeyFile(keyFile).catch(() => undefined)
+    if (secret && !this.#secret?.equals(secret)) this.#authorityKeys = undefined
   }
 
   async idle(): Promise<void> {
@@ -175,11 +192,13 @@ class Scheduler {
       const found = await findLastBackup(job)
       this.#hasReadDirectory = true
       this.#last = found?.file
+      this.#secret = secret
       this.#authorityKeys = found?.isCurrent ? authorityKeys : undefined
       if (dueInMs({ succeededAtMs: this.#succeededAtMs() }, intervalMs, Date.now()) > 0) return
     }
     const file = await takeBackup(job)
     this.#last = file
+    this.#secret = secret
     this.#authorityKeys = authorityKeys
     log.info({ file: file.path, bytes: file.bytes, keyFile: this.#keyFile }, 'wrote and verified a scheduled backup')
     await applyRetention(job, file, retention).catch((err: unknown) =>

@@ -1,152 +1,209 @@
-/**
- * Sets up the backup repository, and uploads the server's backups to it. They are encrypted with the fleet's key before
- * restic gets them, because machines know the repository's password.
- */
-import { createReadStream } from 'node:fs'
-import { rm } from 'node:fs/promises'
-import { join } from 'node:path'
-import type { Writable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import { BackupRepository, REPOSITORY_NAME, REPOSITORY_SECRET } from '../../crds/backup/backup-repository.ts'
+/** Sets up the backup repository, replaces its key, and decides when to upload a backup of the server. */
+import { BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repository.ts'
 import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
-import type { ApiObject } from '../../crds/kind/kind.ts'
-import { Secret } from '../../crds/kubernetes/index.ts'
+import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { createSerializer } from '../../lib/os/command.ts'
-import { type Repository, recordTask, repositoryOf, repositoryPassword } from '../../lib/restic/repository.ts'
-import { ResticError, restic } from '../../lib/restic/run.ts'
-import { SERVER_SOURCE, tagOptions } from '../../lib/restic/snapshots.ts'
+import { NOT_ENABLED, READ_ONLY, type Repository, recordTask, withKey } from '../../lib/restic/repository.ts'
+import { restic } from '../../lib/restic/run.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
-import { objectOf } from '../registry/entry.ts'
-import { mergePatch } from '../registry/patch/merge.ts'
-import type { ObjectLocation } from '../registry/registry.ts'
-import { BackupDirectory } from './directory.ts'
-import { ensureFleetKey } from './fleet-key.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
+import { readFleetKeys } from './fleet-key.ts'
 import type { BackupDeps } from './index.ts'
-import { takeBackup } from './take.ts'
+import { readKeyFile } from './key-files.ts'
+import type { FleetKeys } from './key-record.ts'
+import {
+  adoptKeyFile,
+  beginRotation,
+  findKeyWarning,
+  finishRotation,
+  prepareRepository,
+  type RotationDeps,
+  removeRetiredPasswords,
+  switchKey,
+} from './key-rotation.ts'
+import {
+  findRepositoryObject,
+  patchRepositoryStatus,
+  readRepository,
+  retryFailedTasks,
+  saveRepository,
+} from './repository-objects.ts'
+import { haveVolumesChanged, uploadServerBackup } from './upload.ts'
 
-export interface RepositoryManager {
-  /** Checks or creates the repository, stores its settings and uploads a backup. Returns the fleet's key. */
-  enable(repository: Repository): Promise<string>
-  run(signal: AbortSignal): Promise<void>
+export interface KeyResult {
+  readonly key: Buffer
+  readonly warning?: string | undefined
 }
 
-const REPOSITORY: ObjectLocation = { kind: BackupRepository, namespace: undefined, name: REPOSITORY_NAME }
-const SECRET: ObjectLocation = { kind: Secret, ...REPOSITORY_SECRET }
+const DEFAULT_INTERVAL_MS = 6 * 3_600_000
 const TIMEOUT_MS = 3_600_000
+const READ_TIMEOUT_MS = 10_000
 const POLL_MS = 60_000
 const RETRY_MS = 300_000
-/** Batches the volume backups that finish together. */
+/** Batches the volume backups and transfers that finish together. */
 const DEBOUNCE_MS = 2_000
 
-export function createRepositoryManager(deps: BackupDeps, intervalMs = 6 * 3_600_000): RepositoryManager {
-  const { registry, pki, log } = deps
-  const serialize = createSerializer()
-  const stopping = new AbortController()
-  const read = (place: ObjectLocation) => {
-    const entry = registry.find(place)
-    return entry && objectOf(entry)
+export class RepositoryManager {
+  readonly #deps: BackupDeps & RotationDeps
+  readonly #intervalMs: number
+  readonly #serialize = createSerializer()
+  readonly #stopping = new AbortController()
+  #uploadedCaHash: string
+  /** The warning that this server last published. */
+  #warning: string | undefined
+  #hasPublished = false
+
+  constructor(deps: BackupDeps & RotationDeps, intervalMs = DEFAULT_INTERVAL_MS) {
+    this.#deps = deps
+    this.#intervalMs = intervalMs
+    this.#uploadedCaHash = deps.pki.caHash
   }
-  const patch = (place: ObjectLocation, body: object, subresource?: 'status') =>
-    registry.update(place, (current: ApiObject) => mergePatch(current, body) as ApiObject, subresource)
-  let uploadedCa = pki.caHash
-  const uploadAndRecord = (repository: Repository, signal: AbortSignal) => {
-    const work = async () => {
-      const { caHash } = pki
-      await upload(repository, deps, signal)
-      uploadedCa = caHash
-    }
-    return recordTask('serverBackup', signal, work, (body) => patch(REPOSITORY, body, 'status'))
+
+  /** Checks or creates the repository, stores its settings, resumes backups and uploads one of the server. */
+  enable(location: Repository): Promise<KeyResult> {
+    return this.#exclusively(async (signal) => {
+      const wasEnabled = findRepositoryObject(this.#deps.registry) !== undefined
+      const before = await adoptKeyFile(this.#deps, signal)
+      const keys = await this.#activate(location, before, { suspend: false, readOnly: false }, signal)
+      const key = keys.current
+      try {
+        await this.#retireKeys(keys, signal)
+      } catch (error) {
+        return { key, warning: errorMessage(error) }
+      }
+      const hasChanged = wasEnabled && !key.equals(before.current)
+      return { key, warning: hasChanged ? 'the backup key has changed; replace your copy of it' : undefined }
+    })
   }
-  const uploadIfDue = async (signal: AbortSignal) => {
-    const object = read(REPOSITORY) as BackupRepository | undefined
-    if (object === undefined) return DONE
-    const { lastAttemptTime = '', error } = object.status?.serverBackup ?? {}
-    const statuses = [...registry.feed.cache(VolumeBackup).entries.from('')].map(
-      (entry) => (objectOf(entry) as VolumeBackup).status,
+
+  /** Stores another location or other credentials of an existing repository. Writes nothing to it. */
+  reconfigure(location: Repository): Promise<KeyResult> {
+    return this.#exclusively(async (signal) => {
+      const { registry } = this.#deps
+      const { RESTIC_PASSWORD } = readRepository(registry).credentials
+      const repository = { ...location, credentials: { ...location.credentials, RESTIC_PASSWORD } }
+      const result = await this.readKey()
+      await restic(repository, ['cat', 'config', '--no-lock'], { signal })
+      await saveRepository(registry, repository, {})
+      await retryFailedTasks(registry)
+      return result
+    })
+  }
+
+  /** The key of the repository or, without one, of this server's scheduled backups. Changes nothing. */
+  readKey(): Promise<KeyResult> {
+    return withDeadline(this.#stopping.signal, READ_TIMEOUT_MS, async (signal) => {
+      const { registry, keyFile } = this.#deps
+      if (keyFile !== undefined && !findRepositoryObject(registry)) return { key: await readKeyFile(keyFile) }
+      const keys = await readFleetKeys(this.#deps, signal)
+      if (keys === undefined) throw new Error(NOT_ENABLED)
+      return { key: keys.current, warning: await findKeyWarning(this.#deps, signal) }
+    })
+  }
+
+  /** Returns the new key, so that the operator has it before any backup depends on it. */
+  beginRotation(): Promise<KeyResult> {
+    return this.#exclusively(async (signal) => {
+      if (findRepositoryObject(this.#deps.registry)?.spec.readOnly) throw new Error(READ_ONLY)
+      return { key: await beginRotation(this.#deps, signal) }
+    })
+  }
+
+  completeRotation(): Promise<KeyResult> {
+    return this.#exclusively(async (signal) => {
+      const { registry } = this.#deps
+      const keys = await readFleetKeys(this.#deps, signal)
+      if (keys?.next === undefined) throw new Error('no key is being replaced; run "flotilla volume rotate-key"')
+      if (findRepositoryObject(registry)) {
+        await this.#retireKeys(await this.#activate(readRepository(registry), keys, {}, signal), signal)
+      } else {
+        await switchKey(keys.next, this.#deps, signal)
+        await finishRotation(keys.next, this.#deps, signal)
+      }
+      return { key: keys.next }
+    })
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { registry, log } = this.#deps
+    const reconcile: Reconcile = (_, attempt) =>
+      this.#serialize(async () => {
+        const object = findRepositoryObject(registry)
+        if (object === undefined) return DONE
+        if (this.#isUploadDue(object, Date.now())) await this.#upload(attempt.signal)
+        await this.#publishWarning(attempt.signal)
+        return { requeueAfterMs: Math.min(POLL_MS, this.#intervalMs) }
+      })
+    const controller = createController({ name: 'server-backup-upload', reconcile, timeoutMs: TIMEOUT_MS, log })
+    const watcher = { deliver: () => controller.enqueueAfter(REPOSITORY_NAME, DEBOUNCE_MS) }
+    const subscriptions = [BackupRepository, VolumeBackup, VolumeTransfer].map((kind) =>
+      registry.feed.cache(kind).watchers.add(watcher, undefined),
     )
-    // A restored fleet should know the workloads and claims of the newest volume backups.
-    const isBehind =
-      statuses.some(
-        (status) =>
-          status?.phase === 'Completed' &&
-          (status.completionTime ?? '') > lastAttemptTime &&
-          Date.parse(status.completionTime ?? '') <= Date.now(),
-      ) && !statuses.some((status) => status?.phase === 'Running')
-    const isDue = !(Date.now() - Date.parse(lastAttemptTime) < (error ? RETRY_MS : intervalMs))
-    if (!object.spec.suspend && (isDue || isBehind || (!error && uploadedCa !== pki.caHash)))
-      await uploadAndRecord(repositoryOf(object, read(SECRET)), signal)
-    return { requeueAfterMs: Math.min(POLL_MS, intervalMs) }
+    controller.enqueue(REPOSITORY_NAME)
+    signal.addEventListener('abort', () => this.#stopping.abort(), { once: true })
+    await controller.start(signal)
+    for (const unsubscribe of subscriptions) unsubscribe()
   }
-  const reconcile: Reconcile = (_, { signal }) => serialize(() => uploadIfDue(signal))
-  const controller = createController({ name: 'server-backup-upload', reconcile, timeoutMs: TIMEOUT_MS, log })
-  const put = (place: ObjectLocation, change: (current?: ApiObject) => object) => {
-    const { kind, namespace, name } = place
-    const created = {
-      apiVersion: kind.apiVersion,
-      kind: kind.kind,
-      metadata: { name, ...(namespace && { namespace }) },
+
+  #exclusively<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    return this.#serialize(() => withDeadline(this.#stopping.signal, TIMEOUT_MS, work))
+  }
+
+  /** Switches the fleet to the location and to the newest of the keys, and uploads a backup. */
+  async #activate(
+    location: Repository,
+    keys: FleetKeys,
+    settings: Partial<BackupRepository['spec']>,
+    signal: AbortSignal,
+  ): Promise<FleetKeys> {
+    const { registry } = this.#deps
+    await prepareRepository(location, keys, signal)
+    const switched = await switchKey(keys.next ?? keys.current, this.#deps, signal)
+    await saveRepository(registry, withKey(location, switched.current), settings)
+    await retryFailedTasks(registry)
+    if (await this.#upload(signal)) return switched
+    const { error } = findRepositoryObject(registry)?.status?.serverBackup ?? {}
+    throw new Error(`the settings are saved, but the server's backup failed: ${error}`)
+  }
+
+  async #retireKeys(keys: FleetKeys, signal: AbortSignal): Promise<void> {
+    const { registry } = this.#deps
+    await removeRetiredPasswords(readRepository(registry), keys, signal)
+    await finishRotation(keys.current, this.#deps, signal)
+    await patchRepositoryStatus(registry, { status: { serverBackup: { warning: null } } })
+  }
+
+  #isUploadDue({ spec, status }: BackupRepository, nowMs: number): boolean {
+    if (spec.suspend || spec.readOnly) return false
+    const { lastAttemptTime = '', error } = status?.serverBackup ?? {}
+    const attemptedMs = Date.parse(lastAttemptTime) || 0
+    if (nowMs - attemptedMs >= (error ? RETRY_MS : this.#intervalMs)) return true
+    if (!error && this.#uploadedCaHash !== this.#deps.pki.caHash) return true
+    return haveVolumesChanged(this.#deps.registry, attemptedMs, nowMs)
+  }
+
+  /** Records the outcome in the status, and returns whether the upload succeeded. */
+  #upload(signal: AbortSignal): Promise<boolean> {
+    const { registry, pki } = this.#deps
+    const upload = async (): Promise<void> => {
+      const { caHash } = pki
+      await uploadServerBackup(readRepository(registry), this.#deps, signal)
+      this.#uploadedCaHash = caHash
     }
-    if (!registry.find(place)) return registry.create(kind, namespace, { ...created, ...change() })
-    return registry.update(place, (current: ApiObject) => ({ ...current, ...change(current) }), undefined)
+    return recordTask('serverBackup', signal, upload, (patch) => patchRepositoryStatus(registry, patch))
   }
-  return {
-    enable: ({ url, credentials }) =>
-      withDeadline(stopping.signal, TIMEOUT_MS, async (signal) => {
-        const key = await ensureFleetKey(deps, signal)
-        const repository = { url, credentials: { ...credentials, RESTIC_PASSWORD: repositoryPassword(key) } }
-        await openOrCreate(repository, signal)
-        const data = Object.entries(repository.credentials).map(([name, value]) => [
-          name,
-          Buffer.from(value ?? '').toString('base64'),
-        ])
-        const isUploaded = await serialize(async () => {
-          await put(SECRET, () => ({ data: Object.fromEntries(data) }))
-          await put(REPOSITORY, (current) => ({ spec: { ...(current?.spec as object), url, suspend: false } }))
-          // Makes failed tasks due again.
-          const failed = Object.entries(read(REPOSITORY)?.status ?? {}).filter(([, task]) => task.error)
-          const status = Object.fromEntries(
-            failed.map(([name]) => [name, { lastAttemptTime: new Date(0).toISOString() }]),
-          )
-          await patch(REPOSITORY, { status }, 'status')
-          return await uploadAndRecord(repository, signal)
-        })
-        const { error } = (read(REPOSITORY) as BackupRepository).status?.serverBackup ?? {}
-        if (!isUploaded) throw new Error(`the settings are saved, but the server's backup failed: ${error}`)
-        return key.toString()
-      }),
-    run: async (signal) => {
-      const watcher = { deliver: () => controller.enqueueAfter(REPOSITORY_NAME, DEBOUNCE_MS) }
-      const unwatch = [BackupRepository, VolumeBackup].map((kind) =>
-        registry.feed.cache(kind).watchers.add(watcher, undefined),
-      )
-      controller.enqueue(REPOSITORY_NAME)
-      await controller.start(signal)
-      stopping.abort()
-      for (const stop of unwatch) stop()
-    },
-  }
-}
 
-/** `cat` takes a lock, which also proves that the storage accepts writes. */
-async function openOrCreate(repository: Repository, signal: AbortSignal): Promise<void> {
-  await restic(repository, ['cat', 'config'], { signal }).catch((error: unknown) => {
-    if (!(error instanceof ResticError && error.reason === 'Missing')) throw error
-    return restic(repository, ['init'], { signal })
-  })
-}
-
-async function upload(repository: Repository, deps: BackupDeps, signal: AbortSignal): Promise<void> {
-  const directory = new BackupDirectory(join(deps.dataDir, 'backup-upload'), '')
-  const clean = () => rm(directory.path, { recursive: true, force: true })
-  try {
-    await clean()
-    await directory.prepare()
-    const { path } = await takeBackup({ ...deps, directory, secret: await ensureFleetKey(deps, signal), signal })
-    const feed = (input: Writable) => pipeline(createReadStream(path), input, { end: false })
-    const args = ['backup', '--stdin', '--stdin-filename', SERVER_SOURCE, ...tagOptions({ source: SERVER_SOURCE })]
-    await restic(repository, args, { signal, feed, onLine: () => {} })
-  } finally {
-    await clean()
+  /** Servers may have different key files, so each replaces only its own warning. */
+  async #publishWarning(signal: AbortSignal): Promise<void> {
+    const { registry } = this.#deps
+    const published = findRepositoryObject(registry)?.status?.serverBackup?.warning
+    const warning = await findKeyWarning(this.#deps, signal)
+    // After a restart, any warning may be this server's. Another server would publish its own again.
+    const isOwn = !this.#hasPublished || published === undefined || published === this.#warning
+    if (isOwn && warning !== published)
+      await patchRepositoryStatus(registry, { status: { serverBackup: { warning: warning ?? null } } })
+    this.#warning = warning
+    this.#hasPublished = true
   }
 }

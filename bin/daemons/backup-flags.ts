@@ -34,7 +34,7 @@ export const backupOptions = () => [
   ).env('FLOTILLA_BACKUP_DIR'),
   new Option(
     '--backup-key-file <file>',
-    'encrypt scheduled backups with this key (default: the generated pki/backup.key in the data directory)',
+    'encrypt scheduled backups and the repository with this key (default: the generated pki/backup.key in the data directory)',
   ).env('FLOTILLA_BACKUP_KEY_FILE'),
 ]
 

@@ -69,6 +69,7 @@ async function serve(flags: ServerFlags): Promise<void> {
       fleetListen: fleetListen(flags),
       etcdV2,
       backups,
+      backupKeyFile: flags.backupKeyFile || undefined,
       ...(await resolveOidcFlags(flags)),
       ...resolveAuditFlags(flags),
       ...(etcd && { etcd }),

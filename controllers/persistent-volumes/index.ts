@@ -5,7 +5,7 @@
 import type { Logger } from 'pino'
 import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { DIRECTORY_PROVISIONER, directoryMachine } from '../../crds/machine/volume-directories.ts'
+import { DIRECTORY_PROVISIONER, directoryMachine, supersededBy } from '../../crds/machine/volume-directories.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, distinctChanges, type Informer, keyOf } from '../../lib/client/informer.ts'
@@ -17,6 +17,7 @@ import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { createEphemeralClaims, hasEphemeralVolume } from './ephemeral.ts'
 import { bindingOf, claimGroupOf, claimKeyOf, isDelayed, isUnclaimed, volumesAvailableTo } from './matching.ts'
 import { type Consumer, claimReference, DEFAULT_CLASS, firstMachine, planClaim, planVolume } from './plan.ts'
+import { reconcileSuperseded } from './superseded.ts'
 
 export interface PersistentVolumesOptions {
   readonly client: ApiReader & Pick<ApiWriter, 'create' | 'delete' | 'patch'>
@@ -58,6 +59,7 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
     log,
     workers: 4,
   })
+  const superseded = createController({ name: 'superseded volumes', reconcile: reconcileSuperseded(options), log })
   const enqueueBoundTo = (volume: string) => {
     for (const claim of claims.inGroup(bindingOf, volume)) ofClaims.enqueue(keyOf(claim))
   }
@@ -69,6 +71,7 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
     const volume = volumes.get(name)
     const claim = volume && claimKeyOf(volume)
     if (claim) ofClaims.enqueue(claim)
+    if (volume && supersededBy(volume)) superseded.enqueue(name)
     const wasAvailable = available.delete(name)
     if (volume && isUnclaimed(volume)) available.add(name)
     if (wasAvailable || available.has(name)) pending()
@@ -105,7 +108,8 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
       for (const unsubscribe of unsubscribes) unsubscribe()
     },
   }
-  return group('persistent-volumes', [classes, ofClaims, ofVolumes, ephemeral, following, createOwnClass(options)])
+  const controllers = [ofClaims, ofVolumes, superseded, ephemeral]
+  return group('persistent-volumes', [classes, ...controllers, following, createOwnClass(options)])
 }
 
 function createOwnClass({ client, log }: PersistentVolumesOptions): Runnable {

@@ -94,7 +94,7 @@ export function planClaim(observed: ObservedClaim): ClaimStep | undefined {
   if (volume && volume.spec.claimRef?.uid === metadata.uid) return keepBound(claim, volume)
   const refusal = volume ? whyNotBindable(volume, claim) : 'it does not exist'
   if (volume && refusal === undefined) return { do: 'take', volume }
-  const message = `cannot bind volume ${spec.volumeName}: ${refusal}. Create a matching volume of that name, or delete the claim`
+  const message = `cannot bind volume ${spec.volumeName}: ${refusal}. Create a matching volume of that name, or restore a backup: flotilla volume restore pvc/${keyOf(claim)}`
   if (status?.phase !== 'Bound') return wait(warning('FailedBinding', message))
   return { do: 'report', status: { ...status, phase: 'Lost' }, event: warning('ClaimLost', message) }
 }
@@ -279,7 +279,7 @@ export function planVolume({ volume, claim, hasMachine }: ObservedVolume): Volum
 
 function problemOf(volume: Volume, isStranded: boolean): { reason: string; message: string } | undefined {
   if (isStranded) {
-    const message = `machine ${directoryMachine(volume)} stored the only copy and was removed; join it again under that name, or delete the claim`
+    const message = `machine ${directoryMachine(volume)} stored the only copy and was removed; join it again under that name, or restore a backup: flotilla volume restore pvc/${claimKeyOf(volume) ?? 'NAME'}`
     return { reason: 'MachineRemoved', message }
   }
   return directoryState(volume) === 'Missing'

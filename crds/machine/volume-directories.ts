@@ -18,6 +18,16 @@ export const HELD_BY = 'flotilla.dev/held-by'
 export const REPLACED_BY = 'flotilla.dev/replaced-by'
 /** Claim annotation: its previous volume. A write that sets it may change the otherwise immutable `volumeName`. */
 export const REPLACED_VOLUME = 'flotilla.dev/replaced-volume'
+/** Volume annotation, `REVISION@TIME`: the server was restored at that time, from a backup of that store revision. */
+export const RESTORED_FROM = 'flotilla.dev/restored-from'
+/** Volume annotation, `VOLUME@MACHINE`: the volume that replaced it after that backup was taken. */
+export const SUPERSEDED_BY = 'flotilla.dev/superseded-by'
+
+export interface Successor {
+  readonly name: string
+  /** Undefined for a volume that Flotilla did not provision, or that was deleted before the agent saw it. */
+  readonly machine?: string | undefined
+}
 
 export type DirectoryState = 'Pending' | 'Created' | 'Missing' | 'Removed'
 
@@ -44,6 +54,28 @@ export function heldBy({ metadata }: Annotated): string | undefined {
   return metadata?.annotations?.[HELD_BY]
 }
 
+export function restoredRevision({ metadata }: Annotated): bigint | undefined {
+  const digits = /^\d{1,20}/.exec(metadata?.annotations?.[RESTORED_FROM] ?? '')?.[0]
+  return digits === undefined ? undefined : BigInt(digits)
+}
+
+/** Only a volume of a restored server can be superseded. */
+export function supersededBy(volume: Annotated): Successor | undefined {
+  const [name, machine] = volume.metadata?.annotations?.[SUPERSEDED_BY]?.split('@') ?? []
+  return name && restoredRevision(volume) !== undefined ? { name, machine } : undefined
+}
+
+export function formatSuccessor({ name, machine }: Successor): string {
+  return machine === undefined ? name : `${name}@${machine}`
+}
+
+export function describeSuperseded(volumeName: string, { name, machine = 'MACHINE' }: Successor): string {
+  return (
+    `volume ${volumeName} was replaced by ${name} after the server's backup was taken. If its claim is not rebound ` +
+    `within a minute, run: kubectl annotate --overwrite pv ${volumeName} ${SUPERSEDED_BY}=${name}@${machine}`
+  )
+}
+
 /** Of a volume or a claim. Undefined until it has been measured. */
 export function usedBytes({ metadata }: Annotated): number | undefined {
   const bytes = Number(metadata?.annotations?.[USED_BYTES])
@@ -65,13 +97,13 @@ interface Annotated {
   readonly metadata?: { readonly annotations?: Record<string, string> } | undefined
 }
 
-/** Whether a write changes nothing but the directory's state and size, which are all that a machine may change. */
+/** Whether a write changes nothing but the directory's state, size and successor, which a machine may change. */
 export function changesOnlyDirectoryState(current: Annotated, next: Annotated): boolean {
   const rest = ({ metadata, ...object }: Annotated) => ({
     ...object,
     metadata: {
       ...metadata,
-      annotations: { ...metadata?.annotations, [DIRECTORY_STATE]: '', [USED_BYTES]: '' },
+      annotations: { ...metadata?.annotations, [DIRECTORY_STATE]: '', [USED_BYTES]: '', [SUPERSEDED_BY]: '' },
       managedFields: undefined,
       resourceVersion: undefined,
     },

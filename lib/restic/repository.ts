@@ -1,6 +1,7 @@
 /** The location and credentials of the backup repository, and how they reach restic without appearing in arguments. */
 import { createHash } from 'node:crypto'
-import { writeFile } from 'node:fs/promises'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import {
   BackupRepository,
@@ -16,16 +17,22 @@ import type { ApiReader } from '../client/client.ts'
 import { toolEnv } from '../os/command.ts'
 import { errorMessage } from '../util/errors.ts'
 
-/** The variables of restic that may be set in the Secret. */
-export const CREDENTIAL_VARIABLES = [
+export const S3_VARIABLES = [
   'AWS_ACCESS_KEY_ID',
   'AWS_SECRET_ACCESS_KEY',
+  'AWS_SESSION_TOKEN',
   'AWS_DEFAULT_REGION',
-  'RESTIC_REST_USERNAME',
-  'RESTIC_REST_PASSWORD',
 ] as const
-export const CREDENTIAL_FILES = ['ssh-privatekey', 'known_hosts', 'ca.crt'] as const
-type CredentialName = (typeof CREDENTIAL_VARIABLES)[number] | (typeof CREDENTIAL_FILES)[number] | 'RESTIC_PASSWORD'
+export const REST_VARIABLES = ['RESTIC_REST_USERNAME', 'RESTIC_REST_PASSWORD'] as const
+export const PROXY_VARIABLES = ['HTTP_PROXY', 'HTTPS_PROXY', 'NO_PROXY'] as const
+const CREDENTIAL_VARIABLES = [...S3_VARIABLES, ...REST_VARIABLES, ...PROXY_VARIABLES] as const
+const CREDENTIAL_FILES = ['ssh-privatekey', 'known_hosts', 'ca.crt'] as const
+/** The keys of the Secret that the operator provides. `options` has one extended option of restic per line. */
+export const CREDENTIAL_NAMES = [...CREDENTIAL_VARIABLES, ...CREDENTIAL_FILES, 'options'] as const
+type CredentialName = (typeof CREDENTIAL_NAMES)[number] | 'RESTIC_PASSWORD'
+
+/** Excludes `sftp.command` and `sftp.args`, which would run a program on every machine. */
+const EXTENDED_OPTION = /^(?:(?:s3|rest)\.[a-z0-9-]+|sftp\.connections)=[\w.-]+$/
 
 export interface Repository {
   readonly url: string
@@ -34,8 +41,20 @@ export interface Repository {
   readonly isReadOnly?: boolean | undefined
 }
 
-/** POST takes a `Repository` without its password, enables backups, and returns `{ key }`. */
+/** The response of the three paths below. */
+export interface KeyResponse {
+  readonly key: string
+  /** The key is not a line of text, and was encoded. */
+  readonly isBase64?: boolean
+  readonly warning?: string | undefined
+}
+
+/** POST takes a `Repository` without its password and enables backups. With `resume: false`, it only stores it. */
 export const REPOSITORY_PATH = '/flotilla.dev/backup-repository'
+/** POST begins a rotation, and returns the new key. */
+export const NEXT_KEY_PATH = `${REPOSITORY_PATH}/next-key`
+/** GET returns the backup key. POST replaces it with the next one. */
+export const KEY_PATH = `${REPOSITORY_PATH}/key`
 export const NOT_ENABLED = 'backups are not enabled; run "flotilla volume enable-backups --repository URL"'
 export const READ_ONLY =
   'this fleet was restored from a backup and does not write to the repository; if the original fleet is gone, run "flotilla volume enable-backups"'
@@ -45,20 +64,32 @@ export function repositoryPassword(backupKey: Uint8Array): string {
   return createHash('sha256').update('restic:').update(backupKey).digest('hex')
 }
 
+export function withKey(repository: Repository, backupKey: Uint8Array): Repository {
+  return { ...repository, credentials: { ...repository.credentials, RESTIC_PASSWORD: repositoryPassword(backupKey) } }
+}
+
+/** The `data` of the repository's Secret. */
+export function encodeCredentials({ credentials }: Repository): Record<string, string> {
+  const data: Record<string, string> = {}
+  for (const [name, value] of Object.entries(credentials)) if (value) data[name] = Buffer.from(value).toString('base64')
+  return data
+}
+
 /** Throws if either object is missing. */
-export function repositoryOf(object: unknown, secret: unknown): Repository {
+export function parseRepository(object: unknown, secret: unknown): Repository {
   if (!object || !secret) throw new Error(NOT_ENABLED)
   const entries = Object.entries((secret as Secret).data ?? {})
   const credentials = Object.fromEntries(
     entries.map(([name, value]) => [name, Buffer.from(value, 'base64').toString()]),
   )
-  return { url: (object as BackupRepository).spec.url, credentials }
+  const { url, readOnly } = (object as BackupRepository).spec
+  return { url, credentials, isReadOnly: readOnly }
 }
 
 export async function loadRepository(client: ApiReader, signal: AbortSignal): Promise<Repository> {
   const { name, namespace } = REPOSITORY_SECRET
   const object = await client.get(BackupRepository, REPOSITORY_NAME, { signal }).catch(ignoreApiError(404))
-  return repositoryOf(object, await client.get(Secret, name, { namespace, signal }).catch(ignoreApiError(404)))
+  return parseRepository(object, await client.get(Secret, name, { namespace, signal }).catch(ignoreApiError(404)))
 }
 
 /** Throws unless the URL is valid and has the credentials that its kind of storage needs. */
@@ -70,10 +101,27 @@ export function checkRepository({ url, credentials }: Repository): void {
     throw new Error('S3 needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --credentials-file')
   if (url.startsWith('sftp:') && !(credentials['ssh-privatekey'] && credentials.known_hosts))
     throw new Error('SFTP needs --ssh-key, and --known-hosts with the verified output of ssh-keyscan')
+  const [storage] = url.split(':')
+  for (const option of extendedOptions(credentials))
+    if (!EXTENDED_OPTION.test(option) || !option.startsWith(`${storage}.`))
+      throw new Error(`the restic option "${option}" is not supported here; expected one like ${storage}.connections=2`)
+}
+
+function extendedOptions({ options = '' }: Repository['credentials']): string[] {
+  return options.split('\n').filter((line) => line !== '')
+}
+
+/** Passes a private directory to `use`, and removes it afterwards. */
+export async function withScratchDirectory<T>(use: (directory: string) => Promise<T>): Promise<T> {
+  const directory = await mkdtemp(join(tmpdir(), 'flotilla-restic-'))
+  return await use(directory).finally(() => rm(directory, { recursive: true, force: true }))
 }
 
 /** Returns restic's environment and options. Writes keys into `directory`, which must be private. */
-export async function prepareInvocation(repository: Repository, directory: string) {
+export async function prepareInvocation(
+  repository: Repository,
+  directory: string,
+): Promise<{ env: NodeJS.ProcessEnv; options: string[] }> {
   checkRepository(repository)
   const { url, credentials } = repository
   const env: NodeJS.ProcessEnv = { ...toolEnv, PATH: `${process.env.PATH ?? '/usr/bin'}:${toolEnv.PATH}` }
@@ -85,6 +133,7 @@ export async function prepareInvocation(repository: Repository, directory: strin
   const login = user && url.startsWith('rest:') ? `${encodeURIComponent(user)}:${encodeURIComponent(password)}@` : ''
   env.RESTIC_REPOSITORY = url.replace('://', `://${login}`)
   const options = credentials['ca.crt'] ? ['--cacert', join(directory, 'ca.crt')] : []
+  for (const option of extendedOptions(credentials)) options.push('-o', option)
   const sftp = parseSftpUrl(url)
   if (sftp) {
     const files = `-F none -i ${directory}/ssh-privatekey -o UserKnownHostsFile=${directory}/known_hosts`
@@ -96,8 +145,10 @@ export async function prepareInvocation(repository: Repository, directory: strin
 
 /** Removes the credentials from restic's output. */
 export function redact(text: string, { credentials }: Repository): string {
-  const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, RESTIC_REST_PASSWORD, RESTIC_PASSWORD } = credentials
-  return [AWS_SECRET_ACCESS_KEY, AWS_ACCESS_KEY_ID, RESTIC_REST_PASSWORD, RESTIC_PASSWORD].reduce<string>(
+  const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN, RESTIC_REST_PASSWORD, RESTIC_PASSWORD } =
+    credentials
+  const secrets = [AWS_SESSION_TOKEN, AWS_SECRET_ACCESS_KEY, AWS_ACCESS_KEY_ID, RESTIC_REST_PASSWORD, RESTIC_PASSWORD]
+  return secrets.reduce<string>(
     // Replacing a very short value would garble the message, and thereby reveal the value.
     (rest, secret) => (secret && secret.length > 5 ? rest.replaceAll(secret, '***') : rest),
     text.replace(/\/\/[^\s/@]{1,512}@/g, '//'),

@@ -8,10 +8,12 @@ import {
 } from '../../../controllers/persistent-volumes/matching.ts'
 import { Machine, PersistentVolume, type PersistentVolumeClaim, StorageClass } from '../../../crds/index.ts'
 import {
+  describeSuperseded,
   directoryMachine,
   directoryState,
   PROVISIONER_ANNOTATION,
   REPLACED_BY,
+  supersededBy,
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
@@ -35,6 +37,8 @@ export function checkVolume(volume: Readonly<PersistentVolume>, view: View): Hea
   // A restore has replaced it, typically because its machine or directory was lost.
   if (phase === 'Released' && volume.metadata.annotations?.[REPLACED_BY]) return HEALTHY
   if (phase === 'Failed') return failed(volume, 'VolumeFailed', message)
+  const successor = supersededBy(volume)
+  if (successor) return failed(volume, 'VolumeSuperseded', describeSuperseded(volume.metadata.name, successor))
   if (directoryState(volume) === 'Missing')
     return failed(volume, 'DirectoryMissing', `its directory is missing on ${machine}`, { machine, inputs: [] })
   if (machine !== undefined && view.canGet(Machine, undefined, machine) && !view.get(Machine, undefined, machine))

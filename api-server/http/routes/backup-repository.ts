@@ -1,9 +1,15 @@
-/** `POST /flotilla.dev/backup-repository` enables backups. It returns the fleet's backup key, so only `system:masters` may. */
+/** Configures the backup repository and its key. Every route returns that key, so only `system:masters` may call them. */
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
-import { CREDENTIAL_FILES, CREDENTIAL_VARIABLES, REPOSITORY_PATH } from '../../../lib/restic/repository.ts'
+import {
+  CREDENTIAL_NAMES,
+  KEY_PATH,
+  type KeyResponse,
+  NEXT_KEY_PATH,
+  REPOSITORY_PATH,
+} from '../../../lib/restic/repository.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import type { RepositoryManager } from '../../backups/repository.ts'
+import type { KeyResult, RepositoryManager } from '../../backups/repository.ts'
 import { badRequest } from '../../registry/errors.ts'
 import { decodeBody } from '../body.ts'
 import type { Access } from '../filters/access.ts'
@@ -11,28 +17,50 @@ import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 import { requireMaster } from './control-plane.ts'
 
+type Body = Parameters<typeof decodeBody>[0]
+
 const Request = z.strictObject({
   url: z.string().max(2_048),
-  credentials: z.partialRecord(z.enum([...CREDENTIAL_VARIABLES, ...CREDENTIAL_FILES]), z.string()),
+  credentials: z.partialRecord(z.enum(CREDENTIAL_NAMES), z.string()),
+  resume: z.boolean().default(true),
 })
 
 export async function backupRepositoryRoutes(
   app: FastifyInstance,
-  { manager, access }: { readonly manager: Pick<RepositoryManager, 'enable'>; readonly access: Access },
-) {
-  addRoute(app, {
-    method: 'POST',
-    url: REPOSITORY_PATH,
-    isAdministrative: true,
-    authorize: ({ path, raw, record }) => {
-      requireMaster(access.caller(raw), path)
-      record.isLongRunning = true
-    },
-    serve: async ({ body }, reply) => {
-      const { data } = Request.safeParse((await decodeBody(body, 'application/json', 'BackupRepository')).value)
-      if (data === undefined) throw badRequest('the body must have the fields "url" and "credentials"')
-      const key = await manager.enable(data).catch((error: unknown) => Promise.reject(badRequest(errorMessage(error))))
-      sendBytes(reply, 200, JSON.stringify({ key }), { 'cache-control': 'no-store' })
-    },
+  { manager, access }: { readonly manager: RepositoryManager; readonly access: Access },
+): Promise<void> {
+  const add = (method: 'GET' | 'POST', url: string, handle: (body: Body) => Promise<KeyResult>): void =>
+    addRoute(app, {
+      method,
+      url,
+      isAdministrative: true,
+      authorize: ({ path, raw, record }) => {
+        requireMaster(access.caller(raw), path)
+        record.isLongRunning = true
+      },
+      serve: async ({ body }, reply) => {
+        const result = await handle(body)
+        sendBytes(reply, 200, JSON.stringify(encodeResult(result)), { 'cache-control': 'no-store' })
+      },
+    })
+
+  add('POST', REPOSITORY_PATH, async (body) => {
+    const { data } = Request.safeParse((await decodeBody(body, 'application/json', 'BackupRepository')).value)
+    if (data === undefined) throw badRequest('the body must have the fields "url" and "credentials"')
+    const { resume, ...location } = data
+    return (resume ? manager.enable(location) : manager.reconfigure(location)).catch(refuse)
   })
+  add('GET', KEY_PATH, () => manager.readKey().catch(refuse))
+  add('POST', NEXT_KEY_PATH, () => manager.beginRotation().catch(refuse))
+  add('POST', KEY_PATH, () => manager.completeRotation().catch(refuse))
+}
+
+function refuse(error: unknown): never {
+  throw badRequest(errorMessage(error))
+}
+
+/** An operator's key file may have any bytes. */
+function encodeResult({ key, warning }: KeyResult): KeyResponse {
+  const isBase64 = /[^ -~]/.test(key.toString('latin1'))
+  return { key: key.toString(isBase64 ? 'base64' : 'latin1'), isBase64, warning }
 }

@@ -71,7 +71,7 @@ export interface Services {
   readonly audit: AuditLog | undefined
   readonly checks: readonly HealthCheck[]
   readonly secretKeys: SecretKeyManager
-  readonly repository: Pick<RepositoryManager, 'enable'>
+  readonly repository: RepositoryManager
   /** Undefined unless the server manages its own etcd. */
   readonly controlPlane?: ControlPlane | undefined
 }

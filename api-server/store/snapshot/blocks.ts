@@ -138,7 +138,7 @@ async function readBlock(
   const bytes = await cursor.take(length)
   const plain = seal.open(place, bytes, await cursor.take(seal.sealBytes))
   if (plain !== undefined) return plain
-  if (salt !== undefined) throw new SnapshotError('the key is not the one that the backup was encrypted with')
+  if (salt !== undefined) throw new WrongKeyError('the key is not the one that the backup was encrypted with')
   throw corruptBackupError(`the checksum of block ${place.index} does not match`)
 }
 
@@ -266,6 +266,8 @@ function deriveKey(secret: Uint8Array, salt: Uint8Array): Promise<Buffer> {
 
 /** The file is corrupt, truncated, not a backup, or from a newer release. */
 export class SnapshotError extends Error {}
+
+export class WrongKeyError extends SnapshotError {}
 
 /** Reads exact byte counts from a stream of chunks. */
 export class Cursor {

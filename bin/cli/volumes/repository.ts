@@ -1,94 +1,77 @@
-/** The commands that configure the backup repository or access it directly. */
+/** The commands that configure the backup repository and its key, or access it directly. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { BackupPolicy, DEFAULT_POLICY } from '../../../crds/backup/backup-policy.ts'
 import { REPOSITORY_NAME, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { BACKUP_POLICIES, BACKUP_REPOSITORIES, collectionPath } from '../../../lib/client/resources.ts'
-import { decodeText } from '../../../lib/encoding/text-encoding.ts'
 import {
-  CREDENTIAL_VARIABLES,
-  checkRepository,
+  KEY_PATH,
+  type KeyResponse,
+  NEXT_KEY_PATH,
+  parseRepository,
   prepareInvocation,
+  READ_ONLY,
   REPOSITORY_PATH,
   type Repository,
-  repositoryOf,
-  repositoryPassword,
+  withScratchDirectory,
 } from '../../../lib/restic/repository.ts'
-import { restic } from '../../../lib/restic/run.ts'
-import { listSnapshots, SERVER_SOURCE } from '../../../lib/restic/snapshots.ts'
-import { listObjects, patchWithRetry, readObjectIfExists } from '../client/objects.ts'
-import type { CommandContext, Session } from '../client/session.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { listObjects, patchWithRetry, readObject, readObjectIfExists } from '../client/objects.ts'
+import type { Session } from '../client/session.ts'
 import { SECRETS } from '../ingress/objects.ts'
-import { describeFileError } from '../terminal/failure.ts'
+import { type RepositoryFlags, readRepositoryFlags } from './credentials.ts'
 
-export type RepositoryFlags = Readonly<
-  Partial<Record<'repository' | 'credentialsFile' | 'sshKey' | 'knownHosts' | 'cacert', string>>
->
-
-const ENABLE_TIMEOUT_MS = 600_000
-
-/** Credentials come from files and the environment, never from arguments. */
-async function readRepository(url: string, flags: RepositoryFlags, env: CommandContext['env']): Promise<Repository> {
-  const read = async (path: string | undefined) => {
-    const fail = (cause: unknown) => Promise.reject(new Error(`cannot read ${path}: ${describeFileError(cause)}`))
-    return path && decodeText(await readFile(path).catch(fail)).replaceAll('\r\n', '\n')
-  }
-  const variables = { ...env }
-  for (const line of (await read(flags.credentialsFile))?.split('\n') ?? []) {
-    const [name = '', ...value] = line
-      .trim()
-      .replace(/^export /, '')
-      .split('=')
-    variables[name.trim().toUpperCase()] = value
-      .join('=')
-      .trim()
-      .replace(/^(["'])(.*)\1$/, '$2')
-  }
-  const names = CREDENTIAL_VARIABLES.filter((name) => url.startsWith(name.startsWith('AWS') ? 's3:' : 'rest:'))
-  const files = {
-    'ssh-privatekey': await read(flags.sshKey),
-    known_hosts: await read(flags.knownHosts),
-    'ca.crt': await read(flags.cacert),
-  }
-  const repository = {
-    url,
-    credentials: { ...Object.fromEntries(names.map((name) => [name, variables[name]])), ...files },
-  }
-  checkRepository(repository)
-  return repository
+interface EnableFlags extends RepositoryFlags {
+  readonly resume: boolean
+  readonly defaultPolicy: boolean
 }
 
-async function storedRepository({ api, signal }: Session): Promise<Repository> {
-  const { name, namespace } = REPOSITORY_SECRET
-  const object = await readObjectIfExists(api, BACKUP_REPOSITORIES, REPOSITORY_NAME, { signal })
-  return repositoryOf(object, await readObjectIfExists(api, SECRETS, name, { namespace, signal }))
-}
+const REQUEST_TIMEOUT_MS = 600_000
+/** Repository annotation: the default policy was created or declined, so its absence is deliberate. */
+const DEFAULT_POLICY_OFFERED = 'flotilla.dev/default-policy-offered'
+/** The restic commands that write nothing when they are given `--no-lock`. */
+const READING_COMMANDS = 'cat check diff dump find help list ls mount restore snapshots stats version'.split(' ')
 
-export async function enableBackups(session: Session, flags: RepositoryFlags): Promise<void> {
-  const { api, io, out, signal } = session
-  const isPartial = !flags.repository && (flags.credentialsFile ?? flags.sshKey ?? flags.knownHosts ?? flags.cacert)
-  if (isPartial) throw new Error('new credentials need --repository URL')
-  const repository = flags.repository
-    ? await readRepository(flags.repository, flags, io.env)
-    : await storedRepository(session)
-  out.note(`checking ${repository.url} and uploading a backup of the server`)
-  const body = { ...repository, credentials: { ...repository.credentials, RESTIC_PASSWORD: undefined } }
-  const { value } = await api.request('POST', REPOSITORY_PATH, { body, timeoutMs: ENABLE_TIMEOUT_MS, signal })
-  await out.line(`Backups go to ${repository.url}, which has a backup of the server now.`)
-  if ((await listObjects(api, BACKUP_POLICIES, { signal })).items.length === 0) {
-    const { apiVersion, kind } = BackupPolicy
-    const policy = { apiVersion, kind, metadata: { name: DEFAULT_POLICY }, spec: { claims: {}, units: {} } }
-    await api.request('POST', collectionPath(BACKUP_POLICIES), { body: policy, signal }).catch(ignoreApiError(409))
-    await out.line('Created backuppolicy/default: all claims and Units are backed up now, and then every 6 hours.')
+export async function enableBackups(session: Session, flags: EnableFlags): Promise<void> {
+  const { io, out } = session
+  const given = await readRepositoryFlags(flags, { env: io.env, note: (text) => out.note(text) })
+  const { url, credentials } = given ?? (await readStoredRepository(session))
+  const location = { url, credentials: { ...credentials, RESTIC_PASSWORD: undefined } }
+  if (credentials.AWS_SESSION_TOKEN)
+    out.note('warning: AWS_SESSION_TOKEN is not renewed; run this command with a new one before it expires')
+  if (!flags.resume) {
+    await requestKey(session, 'POST', REPOSITORY_PATH, { ...location, resume: false })
+    await out.line(`The fleet uses ${url} now. If it was suspended or read-only, it still is.`)
+    return
   }
+  out.note(`checking ${url} and uploading a backup of the server`)
+  const response = await requestKey(session, 'POST', REPOSITORY_PATH, location)
+  await out.line(`Backups go to ${url}, which has a backup of the server now.`)
+  if (flags.defaultPolicy) await ensureDefaultPolicy(session)
+  const patch = { metadata: { annotations: { [DEFAULT_POLICY_OFFERED]: 'true' } } }
+  await patchWithRetry(session, BACKUP_REPOSITORIES, REPOSITORY_NAME, () => ({ patch }))
   await out.line(
-    'Keep this key outside the fleet, with the URL and its credentials. Nothing can be restored without it:',
+    'Keep this key outside the fleet, with the URL and its credentials. Nothing can be restored without it:\n',
   )
-  await out.line(`\n${(value as { key: string }).key}`)
+  await printKey(session, response)
+}
+
+async function ensureDefaultPolicy({ api, out, signal }: Session): Promise<void> {
+  const { items: policies } = await listObjects(api, BACKUP_POLICIES, { signal })
+  if (policies.some(({ metadata }) => metadata.name === DEFAULT_POLICY)) return
+  const repository = await readObject(api, BACKUP_REPOSITORIES, REPOSITORY_NAME, { signal })
+  if (policies.length > 0 && repository.metadata.annotations?.[DEFAULT_POLICY_OFFERED]) {
+    await out.line(
+      'backuppolicy/default was removed and is not recreated; "flotilla status" lists data without a policy.',
+    )
+    return
+  }
+  const { apiVersion, kind } = BackupPolicy
+  const policy = { apiVersion, kind, metadata: { name: DEFAULT_POLICY }, spec: { claims: {}, units: {} } }
+  await api.request('POST', collectionPath(BACKUP_POLICIES), { body: policy, signal }).catch(ignoreApiError(409))
+  const covered = policies.length > 0 ? 'all claims and Units without another policy' : 'all claims and Units'
+  await out.line(`Created backuppolicy/default: ${covered} are backed up now, and then every 6 hours.`)
 }
 
 export async function disableBackups(session: Session): Promise<void> {
@@ -96,10 +79,44 @@ export async function disableBackups(session: Session): Promise<void> {
   await session.out.line('Scheduled backups and retention are suspended. Resume with "flotilla volume enable-backups".')
 }
 
-export async function runRestic(session: Session, args: readonly string[]): Promise<number> {
-  const repository = await storedRepository(session)
+export async function showKey(session: Session): Promise<void> {
+  await printKey(session, await requestKey(session, 'GET', KEY_PATH))
+}
+
+/** Standard output has only the new key. It is printed first, in case the server is lost during the rotation. */
+export async function rotateKey(session: Session): Promise<void> {
+  const { api, out, signal } = session
+  const repository = await readObjectIfExists(api, BACKUP_REPOSITORIES, REPOSITORY_NAME, { signal })
+  const next = await requestKey(session, 'POST', NEXT_KEY_PATH, {})
+  out.note('Keep this new key outside the fleet:')
+  await printKey(session, next)
+  const completed = await requestKey(session, 'POST', KEY_PATH, {}).catch((cause: unknown) => {
+    throw new Error(`${errorMessage(cause)}\nThe rotation is unfinished. Keep both keys, and run this command again.`, {
+      cause,
+    })
+  })
+  if (completed.key !== next.key) throw new Error('another rotation has replaced this key; run "flotilla volume key"')
+  out.note('The key is replaced. Backup files that were written before still need the old one.')
+  if (repository === undefined) return
+  out.note(
+    "The old key no longer opens the repository, but anyone who has opened it may have kept restic's master key.\n" +
+      'To protect future backups from them, run: flotilla volume enable-backups --repository NEW-URL',
+  )
+}
+
+export async function runRestic(
+  session: Session,
+  args: readonly string[],
+  { allowWrites }: { readonly allowWrites?: boolean },
+): Promise<number> {
+  const repository = await readStoredRepository(session)
+  const isReadOnly = repository.isReadOnly && !allowWrites
+  const command = args.find((arg) => !arg.startsWith('-')) ?? 'help'
+  if (isReadOnly && !READING_COMMANDS.includes(command))
+    throw new Error(`${READ_ONLY}. To run only this command, use "flotilla volume restic --allow-writes ${command}"`)
   return await withScratchDirectory(async (directory) => {
     const { env, options } = await prepareInvocation(repository, directory)
+    if (isReadOnly) options.push('--no-lock')
     const child = spawn('restic', ['--no-cache', ...options, ...args], { env, stdio: 'inherit' })
     const [code] = await once(child, 'exit').catch(() =>
       Promise.reject(new Error('restic is not installed on this host')),
@@ -108,30 +125,29 @@ export async function runRestic(session: Session, args: readonly string[]): Prom
   })
 }
 
-/** Downloads a server's backup, given `latest` or a snapshot ID, and passes the temporary file to `use`. */
-export async function withServerBackup(
-  snapshotID: string,
-  flags: RepositoryFlags & { readonly key: Uint8Array },
-  { env, signal, note }: CommandContext,
-  use: (file: string) => Promise<void>,
-): Promise<void> {
-  const { url, credentials } = await readRepository(flags.repository ?? '', flags, env)
-  const repository = { url, credentials: { ...credentials, RESTIC_PASSWORD: repositoryPassword(flags.key) } }
-  const all = (await listSnapshots(repository, { signal })).filter(({ source }) => source === SERVER_SOURCE)
-  const describe = ({ id, timeMs }: (typeof all)[number]) => `${id} of ${new Date(timeMs).toISOString()}`
-  const snapshot = all.find(({ id }) => snapshotID === 'latest' || snapshotID.startsWith(id))
-  if (!snapshot)
-    throw new Error(
-      `the repository has no server backup "${snapshotID}"; it has: ${all.map(describe).join(', ') || 'none'}`,
-    )
-  note(`downloading the server backup ${describe(snapshot)}`)
-  await withScratchDirectory(async (directory) => {
-    await restic(repository, ['restore', snapshot.id, '--no-lock', '--target', directory], { signal })
-    await use(join(directory, SERVER_SOURCE))
-  })
+async function readStoredRepository({ api, signal }: Session): Promise<Repository> {
+  const { name, namespace } = REPOSITORY_SECRET
+  const object = await readObjectIfExists(api, BACKUP_REPOSITORIES, REPOSITORY_NAME, { signal })
+  return parseRepository(object, await readObjectIfExists(api, SECRETS, name, { namespace, signal }))
 }
 
-async function withScratchDirectory<T>(use: (directory: string) => Promise<T>): Promise<T> {
-  const directory = await mkdtemp(join(tmpdir(), 'flotilla-restic-'))
-  return await use(directory).finally(() => rm(directory, { recursive: true, force: true }))
+async function requestKey(
+  { api, signal }: Session,
+  method: 'GET' | 'POST',
+  path: string,
+  body?: object,
+): Promise<KeyResponse> {
+  try {
+    const { value } = await api.request(method, path, { body, timeoutMs: REQUEST_TIMEOUT_MS, signal })
+    return value as KeyResponse
+  } catch (cause) {
+    if (isApiError(cause, 404)) throw new Error('the server is too old for this command; upgrade it', { cause })
+    throw cause
+  }
+}
+
+async function printKey({ out }: Session, { key, isBase64, warning }: KeyResponse): Promise<void> {
+  if (warning) out.note(`warning: ${warning}`)
+  if (isBase64) out.note('warning: the key is not a line of text; decode it with "base64 -d" before you use it')
+  await out.line(key)
 }

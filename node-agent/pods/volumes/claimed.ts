@@ -4,7 +4,12 @@ import { PersistentVolume, type PersistentVolumeClaim, type Pod } from '../../..
 import { volumeClaimName } from '../../../crds/kubernetes/pod/sources.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../../crds/machine/volume-affinity.ts'
-import { directoryMachine, directoryState, heldBy } from '../../../crds/machine/volume-directories.ts'
+import {
+  describeSuperseded,
+  directoryMachine,
+  directoryState,
+  heldBy,
+} from '../../../crds/machine/volume-directories.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import type { Source } from '../../../lib/controller/controller.ts'
 import { group } from '../../../lib/controller/runnable.ts'
@@ -71,12 +76,17 @@ export function watchClaimedVolumes(options: Options): ClaimedVolumes {
       if (volume === undefined || volume.spec.claimRef?.uid !== claim.metadata.uid) {
         const message =
           claim.status?.phase === 'Lost'
-            ? `persistentvolumeclaim "${name}" has lost its volume ${volumeName}; recreate the volume or delete the claim`
+            ? `persistentvolumeclaim "${name}" has lost its volume ${volumeName}; recreate the volume, or restore a backup: flotilla volume restore pvc/${claim.metadata.namespace}/${name}`
             : `persistentvolumeclaim "${name}" is not bound to a volume yet`
         throw new ContainerError('FailedMount', message, () => volumes.get(volumeName) !== volume)
       }
       if (heldBy(volume)) {
         const message = `persistentvolumeclaim "${name}" is being moved or restored`
+        throw new ContainerError('FailedMount', message, () => volumes.get(volumeName) !== volume)
+      }
+      const successor = await directories.findSuccessor(volume)
+      if (successor) {
+        const message = describeSuperseded(volumeName, successor)
         throw new ContainerError('FailedMount', message, () => volumes.get(volumeName) !== volume)
       }
       if (accessModes.includes('ReadWriteOncePod')) exclusive.take(pod, claim)

@@ -14,8 +14,13 @@ import {
   type DirectoryState,
   directoryMachine,
   directoryState,
+  formatSuccessor,
   isToBeRemoved,
   mayContainData,
+  RESTORED_FROM,
+  SUPERSEDED_BY,
+  type Successor,
+  supersededBy,
   USED_BYTES,
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
@@ -33,6 +38,7 @@ import { abbreviateList } from '../../../lib/util/text.ts'
 import { directoryBytes } from '../pressure/usage.ts'
 import { ContainerError } from '../start-failure.ts'
 import { ensureHostPath, statIfExists } from './host-path.ts'
+import { createVolumeRecords, type VolumeRecord, type VolumeRecords } from './records.ts'
 
 type Volume = Readonly<PersistentVolume>
 
@@ -48,6 +54,8 @@ export interface DirectoriesOptions {
 export interface Directories extends Runnable {
   /** Whether this machine has ever stored a volume. */
   exist(): boolean
+  /** The volume that has replaced this one without the knowledge of a restored server. */
+  findSuccessor(volume: Volume): Promise<Successor | undefined>
   /** The directory of a provisioned volume. Creates it only if `isNew`, and rejects if it is missing otherwise. */
   pathOf(volume: Volume, isNew: boolean): Promise<string>
   /** The path of a hostPath volume. Without a `type`, it is created only on its first use on this machine. */
@@ -73,7 +81,12 @@ const claimsOf = ({ dataDir }: DirectoriesOptions) => join(dataDir, 'agent', 'vo
 export function createDirectories(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Directories {
   const { log, machineName } = options
   const root = rootOf(options)
-  const checks = createController({ name: 'volume directories', reconcile: checkVolume(volumes, options), log })
+  const records = createVolumeRecords(volumes, options.dataDir, log)
+  const checks = createController({
+    name: 'volume directories',
+    reconcile: checkVolume(volumes, records, options),
+    log,
+  })
   const sweeps = createController({ name: 'orphaned directories', reconcile: sweep(volumes, options), log })
   const sizes = createController({
     name: 'volume sizes',
@@ -90,7 +103,7 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
         else if (volume && directoryMachine(volume) === machineName) {
           checks.enqueue(name)
           if (previous === undefined) sizes.enqueueAfter(name, FIRST_MEASURE_MS)
-        }
+        } else if (volume && directoryMachine(volume) === undefined) checks.enqueue(name)
       }
       const unsubscribe = volumes.subscribe(onChange)
       for (const { metadata } of volumes.list()) onChange(metadata.name)
@@ -103,6 +116,7 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
   return {
     ...group('volume directories', [checks, sweeps, sizes, following]),
     exist: () => existsSync(root),
+    findSuccessor: async (volume) => (await records.sync(volume.metadata.name))?.successor ?? supersededBy(volume),
     pathOf: async (volume, isNew) => {
       const { name } = volume.metadata
       const path = join(root, name)
@@ -128,9 +142,10 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
   }
 }
 
-function missing({ metadata }: Volume, path: string, machine: string): string {
+function missing({ metadata, spec: { claimRef } }: Volume, path: string, machine: string): string {
   return (
-    `the directory of volume ${metadata.name} is missing on machine ${machine}. Restore ${path} from a backup, ` +
+    `the directory of volume ${metadata.name} is missing on machine ${machine}. Restore ${path} from a backup ` +
+    `(flotilla volume restore pvc/${claimRef?.namespace}/${claimRef?.name}), ` +
     `or, to continue with an empty volume, run there: mkdir -p -m 777 ${path}`
   )
 }
@@ -168,15 +183,40 @@ async function noteClaim({ metadata, spec: { claimRef } }: Volume, options: Dire
   await writeFile(file, claim)
 }
 
-function checkVolume(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Reconcile {
+/** Reports a volume that was moved, restored or reverted after the backup from which the server was restored. */
+async function reportOutdated(volume: Volume, { successor }: VolumeRecord, options: DirectoriesOptions): Promise<void> {
+  const { metadata, status } = volume
+  if (successor && status?.phase === 'Bound' && !supersededBy(volume))
+    await annotate(volume, { [SUPERSEDED_BY]: formatSuccessor(successor) }, options)
+  if (!isToBeRemoved(volume)) return
+  const message =
+    "the directory is kept, because it was in use after the server's backup was taken. " +
+    `To delete it, run: kubectl annotate pv ${metadata.name} ${RESTORED_FROM}-`
+  const subject = { apiVersion: 'v1', kind: 'PersistentVolume', metadata }
+  options.events.record(subject, { type: 'Warning', reason: 'VolumeFailedDelete', message })
+}
+
+function checkVolume(
+  volumes: Informer<PersistentVolume>,
+  records: VolumeRecords,
+  options: DirectoriesOptions,
+): Reconcile {
   const { client, machineName, events, log } = options
   return async ({ name }, { signal }) => {
     const volume = volumes.get(name)
+    const newerRecord = await records.sync(name)
+    // A change during the wait has queued another check.
+    if (volume !== volumes.get(name)) return DONE
     if (volume === undefined || directoryMachine(volume) !== machineName) return DONE
+    if (newerRecord) {
+      await reportOutdated(volume, newerRecord, options)
+      return { requeueAfterMs: CHECK_MS }
+    }
     const path = join(rootOf(options), name)
     if (isToBeRemoved(volume)) {
       await rm(path, { recursive: true, force: true })
       await rm(join(claimsOf(options), name), { force: true })
+      await records.forget(name)
       await record(volume, 'Removed', options)
       const { uid = '' } = volume.metadata
       await writeUnlessChanged(() => client.delete(PersistentVolume, name, { uid, signal }))
@@ -225,6 +265,7 @@ function sweep(volumes: Informer<PersistentVolume>, options: DirectoriesOptions)
     if (orphans.length > 0) {
       const message =
         `no PersistentVolume refers to these directories in ${root}: ${abbreviateList(orphans, MAX_NAMES)}. ` +
+        'After a restore of the server, they may have the newest data. ' +
         'Create a local PersistentVolume to use one again, or delete it to free the space'
       log.warn({ orphans }, message)
       const { metadata } = await client.get(Machine, machineName, { signal })

@@ -1,17 +1,30 @@
 /** `flotilla restore`: restores a backup into the store of a stopped server. */
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { migratedStoreDirectory, storeDirectory } from '../../../../api-server/store/embedded/embedded.ts'
+import {
+  migratedStoreDirectory,
+  readEmbeddedStore,
+  storeDirectory,
+} from '../../../../api-server/store/embedded/embedded.ts'
 import { acquireLock } from '../../../../api-server/store/embedded/owner-lock.ts'
 import { restoreSnapshot } from '../../../../api-server/store/embedded/restore.ts'
 import { restoreIntoEtcd } from '../../../../api-server/store/etcd/restore.ts'
-import { type Progress, type RestoreOptions, verifySnapshot } from '../../../../api-server/store/snapshot/file.ts'
-import type { StoredFile } from '../../../../api-server/store/store.ts'
+import { WrongKeyError } from '../../../../api-server/store/snapshot/blocks.ts'
+import {
+  type Progress,
+  type RestoreOptions,
+  type VerifiedSnapshot,
+  verifySnapshot,
+} from '../../../../api-server/store/snapshot/file.ts'
+import type { KeyValue, StoredFile } from '../../../../api-server/store/store.ts'
 import { DATA_DIR, isInstalled } from '../../../../lib/os/installation.ts'
+import { withScratchDirectory } from '../../../../lib/restic/repository.ts'
 import { type EtcdFlags, resolveEtcdFlags } from '../../../daemons/etcd-flags.ts'
 import type { CommandContext } from '../../client/session.ts'
-import { type RepositoryFlags, withServerBackup } from '../../volumes/repository.ts'
+import { type RepositoryFlags, readRepositoryFlags } from '../../volumes/credentials.ts'
+import { type DownloadedBackup, downloadServerBackup } from './download.ts'
 import { hasManagedEtcd, type ManagedEtcdFlags, restoreManagedEtcd } from './managed-etcd.ts'
+import { Safeguards } from './safeguards.ts'
 import { checkPki, createKeyRewrapper, PASSPHRASE_VARIABLE, readBackupKey, writePki } from './secrets.ts'
 
 export interface RestoreFlags extends EtcdFlags, ManagedEtcdFlags, RepositoryFlags {
@@ -23,20 +36,26 @@ export interface RestoreFlags extends EtcdFlags, ManagedEtcdFlags, RepositoryFla
 }
 
 export async function restore(file: string, flags: RestoreFlags, context: CommandContext): Promise<void> {
-  if (flags.repository === undefined) return await restoreFile(file, flags, context)
+  const location = await readRepositoryFlags(flags, context)
+  if (location === undefined) return await restoreFile(file, flags, context)
   const key = await readBackupKey(flags.decryptWith, context.env)
   if (!key) throw new Error('--repository needs --decrypt-with FILE, with the key that "volume enable-backups" printed')
-  await withServerBackup(file, { ...flags, key }, context, (downloaded) => restoreFile(downloaded, flags, context))
+  await withScratchDirectory(async (directory) => {
+    const request = { location, key: Buffer.from(key), snapshotID: file, directory }
+    const download = await downloadServerBackup(request, context)
+    await restoreFile(download.file, flags, context, download)
+  })
 }
 
 async function restoreFile(
   file: string,
   flags: RestoreFlags,
   { env, signal, print, note }: CommandContext,
+  download?: DownloadedBackup,
 ): Promise<void> {
   const target = await targetOf(flags, note)
   if (!existsSync(file)) throw new Error(`there is no file ${file}`)
-  const secret = await readBackupKey(flags.decryptWith, env)
+  const secret = download?.secret ?? (await readBackupKey(flags.decryptWith, env))
   const { dataDir, force = false } = flags
   const options = { signal, force, ...(secret && { secret }) }
   const verified = await verify(file, options)
@@ -49,9 +68,14 @@ async function restoreFile(
   }
   // Checked first, because restoring Secrets creates a CA if there is none.
   const hadPki = dataDir !== undefined && existsSync(join(dataDir, 'pki'))
-  const rewrap = dataDir && verified.hasSecretKeys ? { transform: await createKeyRewrapper(dataDir, storedFiles) } : {}
+  const rewrap = dataDir && verified.hasSecretKeys ? await createKeyRewrapper(dataDir, storedFiles) : undefined
+  const safeguards = (await isMigration(verified, flags)) ? undefined : new Safeguards(verified, download, new Date())
+  const transform = (item: KeyValue): KeyValue => {
+    const safe = safeguards?.apply(item) ?? item
+    return rewrap?.(safe) ?? safe
+  }
   const done = await inPlace(flags, note, () =>
-    target.run(file, { ...options, ...rewrap, verified, onFiles, onProgress: createProgressReporter(note) }),
+    target.run(file, { ...options, transform, verified, onFiles, onProgress: createProgressReporter(note) }),
   ).catch((error: unknown) => {
     // A new CA would conflict with the keys of the next backup.
     if (dataDir && !hadPki && storedFiles.length === 0) rmSync(join(dataDir, 'pki'), { recursive: true, force: true })
@@ -60,6 +84,24 @@ async function restoreFile(
   const pki = storedFiles.length > 0 && dataDir !== undefined
   const summary = { into: target.into, revision: String(done.revision), keys: done.keys, encrypted: isEncrypted, pki }
   await print(flags.output === 'json' ? JSON.stringify(summary) : formatRestoreSummary(summary, flags, hadPki))
+  if (safeguards?.repositoryUrl)
+    note(
+      `backups are read-only: this fleet can restore from ${safeguards.repositoryUrl}, but writes nothing there\n` +
+        'once it has replaced the original fleet and has its volumes, run "flotilla volume enable-backups"',
+    )
+}
+
+/** Whether the backup is the present content of the embedded store that etcd replaces. */
+async function isMigration(backup: VerifiedSnapshot, { store, dataDir, repository }: RestoreFlags): Promise<boolean> {
+  if (store !== 'etcd' || !dataDir || repository) return false
+  try {
+    await using embedded = await readEmbeddedStore(dataDir, () => {})
+    const content = await embedded.readAll()
+    content.release?.()
+    return content.store === backup.store && content.revision === backup.revision
+  } catch {
+    return false // the store is absent or unreadable
+  }
 }
 
 /** When restoring into etcd, moves any embedded store aside. */
@@ -84,7 +126,7 @@ async function verify(file: string, options: RestoreOptions) {
     const hint = `pass --decrypt-with KEYFILE, or set the passphrase in ${PASSPHRASE_VARIABLE}`
     if (error.message.includes('is encrypted'))
       throw new Error(`${error.message}: ${hint}. ${scheduled}`, { cause: error })
-    if (error.message.includes('the key is not')) throw new Error(`${error.message}. ${scheduled}`, { cause: error })
+    if (error instanceof WrongKeyError) throw new Error(`${error.message}. ${scheduled}`, { cause: error })
     throw error
   }
 }

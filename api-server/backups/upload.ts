@@ -1,0 +1,51 @@
+/**
+ * Uploads the server's backups to the repository. They are encrypted with the fleet's key before restic gets them,
+ * because machines know the repository's password.
+ */
+import { createReadStream } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Writable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
+import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import type { Repository } from '../../lib/restic/repository.ts'
+import { restic } from '../../lib/restic/run.ts'
+import { SERVER_SOURCE, tagOptions } from '../../lib/restic/snapshots.ts'
+import { objectOf } from '../registry/entry.ts'
+import type { Registry } from '../registry/registry.ts'
+import { BackupDirectory } from './directory.ts'
+import { ensureFleetKey } from './fleet-key.ts'
+import type { BackupDeps } from './index.ts'
+import { takeBackup } from './take.ts'
+
+export async function uploadServerBackup(repository: Repository, deps: BackupDeps, signal: AbortSignal): Promise<void> {
+  const directory = new BackupDirectory(join(deps.dataDir, 'backup-upload'), '')
+  const clean = () => rm(directory.path, { recursive: true, force: true })
+  try {
+    await clean()
+    await directory.prepare()
+    const { path } = await takeBackup({ ...deps, directory, secret: await ensureFleetKey(deps, signal), signal })
+    const feed = (input: Writable) => pipeline(createReadStream(path), input, { end: false })
+    const args = ['backup', '--stdin', '--stdin-filename', SERVER_SOURCE, ...tagOptions({ source: SERVER_SOURCE })]
+    await restic(repository, args, { signal, feed, onLine: () => {} })
+  } finally {
+    await clean()
+  }
+}
+
+/** A restored fleet must know where each volume is, and should know the claims of the newest volume backups. */
+export function haveVolumesChanged(registry: Registry, sinceMs: number, nowMs: number): boolean {
+  // A time from a clock that is ahead would cause one upload after another.
+  const isNew = (time = ''): boolean => Date.parse(time) > sinceMs && Date.parse(time) <= nowMs
+  const transfers = listObjects<VolumeTransfer>(registry, VolumeTransfer)
+  if (transfers.some(({ status }) => status?.phase === 'Succeeded' && isNew(status.phaseTime))) return true
+  const backups = listObjects<VolumeBackup>(registry, VolumeBackup)
+  if (backups.some(({ status }) => status?.phase === 'Running')) return false
+  return backups.some(({ status }) => status?.phase === 'Completed' && isNew(status.completionTime))
+}
+
+function listObjects<T>(registry: Registry, kind: Kind): T[] {
+  return [...registry.feed.cache(kind).entries.from('')].map((entry) => objectOf(entry) as T)
+}
