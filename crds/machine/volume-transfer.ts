@@ -13,6 +13,10 @@ const AGENT_PHASES = ['Copying', 'Finishing', 'Switching'] as const
 export const TRANSFER_VERSION = 2
 /** How long a move keeps its source. */
 export const SOURCE_RETENTION_MS = 86_400_000
+/** Volume annotation: the time at which the source of a move is deleted. */
+export const KEEP_UNTIL = 'flotilla.dev/keep-until'
+/** Volume annotation: the reclaim policy that a replaced volume gets back in a revert. */
+export const PREVIOUS_RECLAIM_POLICY = 'flotilla.dev/previous-reclaim-policy'
 
 const Spec = z.strictObject({
   claimName: text('PersistentVolumeClaim that receives the data. A restore creates it if it does not exist.'),
@@ -140,7 +144,7 @@ export function replacedStateSuffix({ metadata }: Readonly<VolumeTransfer>): str
 }
 
 /** The name of the PersistentVolume that the transfer creates, and of its directory. */
-export function newVolumeName({ metadata }: Readonly<VolumeTransfer>): string {
+export function newVolumeName({ metadata }: { readonly metadata: { readonly uid?: string | undefined } }): string {
   return `pvc-${metadata.uid}`
 }
 

@@ -1,5 +1,6 @@
 /** The Units of this machine: those scheduled to it and its static Units. */
 import { isMirror } from '../../crds/machine/mirror.ts'
+import { heldBy } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { type BoundObjects, boundObjects, uidOf } from '../bound-objects.ts'
 import type { StaticObjectSource } from '../static/index.ts'
@@ -33,6 +34,11 @@ export function createBoundUnits(
     return now.unit
   }
   return { ...bound, list: () => [...bound.list().filter((unit) => !isMirror(unit)), ...own.list().map(shown)] }
+}
+
+/** A unit that a VolumeTransfer holds is removed from its machine, so that not even a timer can start it. */
+export function effectiveDesiredState(unit: Readonly<Unit>): Unit['spec']['desiredState'] {
+  return heldBy(unit) ? 'inactive' : unit.spec.desiredState
 }
 
 export function unitNameOf(unit: Readonly<Unit>): string {

@@ -15,7 +15,7 @@ import { backoffMs } from '../../lib/controller/queue.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { ObjectCache } from '../object-cache.ts'
 import type { AgentState } from './agent-state.ts'
-import { type BoundUnits, unitNameOf } from './bound-units.ts'
+import { type BoundUnits, effectiveDesiredState, unitNameOf } from './bound-units.ts'
 import { type Exclusive, isExclusive } from './exclusive.ts'
 import type { Action } from './plan.ts'
 
@@ -99,8 +99,8 @@ export function createClaims(deps: ClaimsDeps): Claims {
 }
 
 function isPlainlyClaimable(unit: Readonly<Unit>): boolean {
-  const { metadata, spec, status } = unit
-  const isWanted = spec.desiredState !== 'inactive' && metadata.deletionTimestamp === undefined
+  const { metadata, status } = unit
+  const isWanted = effectiveDesiredState(unit) !== 'inactive' && metadata.deletionTimestamp === undefined
   return isWanted && !status?.machineName && !isExclusive(unit) && !isMirror(unit) && !isTemplate(unitNameOf(unit))
 }
 

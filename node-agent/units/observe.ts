@@ -6,7 +6,7 @@ import { isTemplate } from '../../crds/unit/unit-name.ts'
 import { contentHash, restartHash } from '../../lib/workloads/unit-hash.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { AgentState } from './agent-state.ts'
-import { unitNameOf } from './bound-units.ts'
+import { effectiveDesiredState, unitNameOf } from './bound-units.ts'
 import type { UnitDriver } from './driver.ts'
 import { type Exclusive, isExclusive } from './exclusive.ts'
 import type { DesiredUnit, Observation } from './plan.ts'
@@ -154,7 +154,7 @@ function readUnit(
   copy: Readonly<Unit> | undefined,
   { online, machineName, sources, exclusive, isWaiting }: ObserveInput,
 ): DesiredUnit {
-  const { content, desiredState } = unit.spec
+  const { content } = unit.spec
   // Templates are installed, never started.
   const isForOthers = isTemplate(unitNameOf(unit))
   const isFenced = isExclusive(unit)
@@ -167,7 +167,7 @@ function readUnit(
     hash: restartHash(unit),
     ...(missing === undefined ? { file, filesHash: filesHash(file) } : { file: undefined, filesHash: undefined }),
     contentHash: contentHash(content),
-    desiredState: isForOthers ? ('loaded' as const) : desiredState,
+    desiredState: isForOthers ? ('loaded' as const) : effectiveDesiredState(unit),
     generation: unit.metadata.generation,
     createdAt: unit.metadata.creationTimestamp ?? '',
     holder: online && !isForOthers ? (unit.status?.machineName ?? '') : machineName,

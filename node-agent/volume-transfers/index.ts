@@ -5,6 +5,7 @@ import {
   isAwaitingMachine,
   isFinished,
   newVolumeName,
+  TRANSFER_VERSION,
   type TransferProgress,
   VolumeTransfer,
 } from '../../crds/machine/volume-transfer.ts'
@@ -15,8 +16,11 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { listIfExists } from '../../lib/os/files.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { receive, stagingRoots } from './receive.ts'
-import type { ReceiverOptions } from './work.ts'
+import { receiveClaim, removeUnusedCopy } from './receive-claim.ts'
+import { receiveUnit } from './receive-unit.ts'
+import { createReplacedState } from './replaced-state.ts'
+import { stagingRoots } from './staging.ts'
+import { REMOVAL_TIMEOUT_MS, type ReceiverOptions, reportProgress } from './work.ts'
 
 interface Job {
   readonly phase: string | undefined
@@ -25,8 +29,6 @@ interface Job {
 }
 
 const REPORT_MS = 2_000
-/** Removing a partial copy takes as long as it has files. */
-const RECONCILE_TIMEOUT_MS = 1_800_000
 
 export function createVolumeReceiver(options: ReceiverOptions): Runnable & Source {
   const { client, machineName, log } = options
@@ -39,7 +41,7 @@ export function createVolumeReceiver(options: ReceiverOptions): Runnable & Sourc
     await settled
     jobs.delete(name)
   }
-  const reconcile: Reconcile = async () => {
+  const reconcile: Reconcile = async (_, { signal }) => {
     const unfinished = new Map(transfers.list().flatMap((one) => (isFinished(one) ? [] : [[newVolumeName(one), one]])))
     for (const [name, job] of jobs) if (unfinished.get(name)?.status?.phase !== job.phase) await stop(name, job)
     for (const [name, transfer] of unfinished) {
@@ -47,12 +49,10 @@ export function createVolumeReceiver(options: ReceiverOptions): Runnable & Sourc
       const stopping = new AbortController()
       jobs.set(name, { phase: transfer.status?.phase, stopping, settled: runJob(transfer, options, stopping.signal) })
     }
-    for (const root of Object.values(stagingRoots(options)))
-      for (const name of await listIfExists(root).catch(() => []))
-        if (!unfinished.has(name)) await rm(join(root, name), { recursive: true, force: true })
+    await removeStaging(unfinished, options, signal)
     return DONE
   }
-  const controller = createController({ name: 'volume transfers', reconcile, timeoutMs: RECONCILE_TIMEOUT_MS, log })
+  const controller = createController({ name: 'volume transfers', reconcile, timeoutMs: REMOVAL_TIMEOUT_MS, log })
   const trigger = createTrigger('volume transfer changes', [transfers], () => controller.enqueue('all'))
   return {
     name: 'volume transfers',
@@ -60,11 +60,26 @@ export function createVolumeReceiver(options: ReceiverOptions): Runnable & Sourc
     // It has no `ready`, because the agent must start without the API server.
     start: async (signal) => {
       try {
-        await group('volume transfers', [transfers, controller, trigger]).start(signal)
+        await group('volume transfers', [transfers, controller, trigger, createReplacedState(options)]).start(signal)
       } finally {
         for (const [name, job] of jobs) await stop(name, job)
       }
     },
+  }
+}
+
+/** Removes what is left of the transfers that have finished or were deleted. */
+async function removeStaging(
+  unfinished: ReadonlyMap<string, unknown>,
+  options: ReceiverOptions,
+  signal: AbortSignal,
+): Promise<void> {
+  for (const root of Object.values(stagingRoots(options))) {
+    for (const name of await listIfExists(root).catch(() => [])) {
+      if (unfinished.has(name)) continue
+      await removeUnusedCopy(name, options, signal)
+      await rm(join(root, name), { recursive: true, force: true })
+    }
   }
 }
 
@@ -74,24 +89,21 @@ async function runJob(
   options: ReceiverOptions,
   signal: AbortSignal,
 ): Promise<void> {
-  const { name, namespace = '', uid } = transfer.metadata
-  const report = (progress: TransferProgress): Promise<boolean> => {
-    const body = { metadata: { uid }, status: { progress } }
-    return options.client
-      .patch(VolumeTransfer, name, { namespace, subresource: 'status', type: 'merge', body, signal })
-      .then(
-        () => true,
-        () => false,
-      )
-  }
+  const report = (progress: TransferProgress): Promise<boolean> =>
+    reportProgress({ ...options, transfer, signal }, { ...progress, version: TRANSFER_VERSION }).then(
+      () => true,
+      () => false,
+    )
   let bytes = 0
   const onProgress = (copied: number): void => {
     bytes = copied
   }
   void report({ bytes })
   const timer = setInterval(() => report({ bytes }), REPORT_MS)
+  const receive = transfer.spec.unitName ? receiveUnit : receiveClaim
+  const completed = transfer.status?.phase as TransferProgress['completed']
   const outcome = await receive({ ...options, transfer, onProgress, signal }).then(
-    (note): TransferProgress => ({ completed: transfer.status?.phase === 'Copying' ? 'Copying' : 'Finishing', note }),
+    (progress): TransferProgress => ({ ...progress, completed }),
     (error: unknown) => ({ error: errorMessage(error) }),
   )
   clearInterval(timer)

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { type TransferProgress, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { TerminalError } from '../../lib/controller/controller.ts'
@@ -11,7 +11,7 @@ export interface ReceiverOptions {
   readonly client: ApiClient
   readonly machineName: string
   readonly dataDir: string
-  readonly driver: Pick<UnitDriver, 'start' | 'stop' | 'observe'>
+  readonly driver: Pick<UnitDriver, 'start' | 'stop' | 'restart' | 'observe'>
   readonly log: Logger
 }
 
@@ -21,6 +21,8 @@ export interface Work extends ReceiverOptions {
   readonly signal: AbortSignal
 }
 
+/** Removing a directory takes as long as it has files. */
+export const REMOVAL_TIMEOUT_MS = 1_800_000
 /** The attempts span about 30 s, enough for the source's agent or the API server to restart. */
 const RETRY = { attempts: 12, firstMs: 100, maxMs: 5_000 }
 
@@ -36,4 +38,14 @@ export async function withRetries<T>({ log, signal }: Work, call: () => Promise<
       log.warn({ err: error, attempt }, 'retrying a volume transfer')
     }
   }
+}
+
+/** Fields that `progress` omits keep their values. */
+export async function reportProgress(
+  { client, transfer, signal }: Pick<Work, 'client' | 'transfer' | 'signal'>,
+  progress: TransferProgress,
+): Promise<void> {
+  const { name, namespace = '', uid } = transfer.metadata
+  const body = { metadata: { uid }, status: { progress } }
+  await client.patch(VolumeTransfer, name, { namespace, subresource: 'status', type: 'merge', body, signal })
 }

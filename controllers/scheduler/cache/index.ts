@@ -4,6 +4,7 @@
  * conditional on the version that was decided on, so any later version is authoritative.
  */
 import type { Machine } from '../../../crds/machine/machine.ts'
+import { heldBy } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { SCHEDULED } from '../../../crds/unit/unit-conditions.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
@@ -261,11 +262,14 @@ export function isActiveUnit({ spec }: Readonly<Unit>): boolean {
   return spec.desiredState !== 'inactive'
 }
 
-/** Whether the scheduler owns the unit's binding. An instance of a Global unit is bound by its owner. */
+/**
+ * Whether the scheduler owns the unit's binding. An instance of a Global unit is bound by its owner, and a
+ * held unit by its VolumeTransfer.
+ */
 function isBoundByScheduler(unit: Readonly<Unit>): boolean {
   const { metadata, spec } = unit
   if (metadata.deletionTimestamp || !isActiveUnit(unit) || !spec.machineName) return false
-  return !isBoundByOwner(unit) && !isParent(unit)
+  return !isBoundByOwner(unit) && !isParent(unit) && !heldBy(unit)
 }
 
 function findInconsistency(

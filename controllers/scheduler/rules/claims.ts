@@ -68,7 +68,7 @@ function refusalOf(
   return {
     reason: `the volume of ${claim} is on another machine`,
     isOther: true,
-    fix: 'bring that machine back, or delete the claim with its data',
+    fix: `run "flotilla volume move pvc/${name} --to ${host.name}"; if that machine is down, bring it back or run "flotilla volume restore pvc/${name}"`,
   }
 }
 

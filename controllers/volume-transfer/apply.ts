@@ -1,0 +1,135 @@
+/** Carries out the steps of VolumeTransfers. */
+import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
+import { HELD_BY } from '../../crds/machine/volume-directories.ts'
+import {
+  isFinished,
+  newVolumeName,
+  type TransferStatus,
+  transferOperation,
+  VolumeTransfer,
+} from '../../crds/machine/volume-transfer.ts'
+import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import type { ControllerDeps } from '../../lib/controller/controller.ts'
+import { directoryFor } from '../persistent-volumes/plan.ts'
+import { boundVolume, isMachineReady, type Observed, type Transfer, targetVolumeName } from './observed.ts'
+import type { Step } from './steps.ts'
+
+export interface Context extends Pick<ControllerDeps, 'events'> {
+  readonly client: ApiReader & ApiWriter
+  readonly observed: Observed
+  readonly call: { readonly namespace: string; readonly signal: AbortSignal }
+}
+
+export async function apply(step: Step, context: Context): Promise<unknown> {
+  const { client, call } = context
+  switch (step.do) {
+    case 'patch': {
+      const { name, resourceVersion } = step.object.metadata
+      const body = { ...step.patch, metadata: { ...step.patch.metadata, resourceVersion } }
+      return client.patch(step.kind, name, { ...call, type: 'merge', body })
+    }
+    case 'delete': {
+      const { name, uid = '' } = step.object.metadata
+      return client.delete(step.kind, name, { ...call, uid })
+    }
+    case 'report':
+      return writeStatus(step.transfer, step.status, context)
+    case 'stop':
+      return Promise.all(step.pods.map((pod) => stopPod(pod, step.leader, context)))
+    case 'create claim':
+      return createClaim(step.transfer, step.leader, context)
+    case 'create volume':
+      return createVolume(step.transfer, context)
+    case 'recreate pods':
+      return recreatePods(step.transfer, context)
+    case 'wait':
+      return undefined
+  }
+}
+
+async function writeStatus(transfer: Transfer, change: TransferStatus, context: Context): Promise<void> {
+  const { client, events, observed, call } = context
+  const { name, resourceVersion } = transfer.metadata
+  const status = { ...(change.phase && { phaseTime: observed.now.toISOString(), message: null }), ...change }
+  const body = { metadata: { resourceVersion }, status }
+  const written = await client.patch(VolumeTransfer, name, { ...call, type: 'merge', subresource: 'status', body })
+  if (!change.phase || !isFinished(written)) return
+  const reason = `${transferOperation(transfer)}${change.phase}`
+  const type = change.phase === 'Failed' ? 'Warning' : 'Normal'
+  const subject = observed.getClaim(transfer.spec.claimName) ?? observed.getUnit(transfer.spec.unitName) ?? transfer
+  events.record(subject, { type, reason, message: change.message ?? '' })
+}
+
+/**
+ * A move respects disruption budgets. A restore or revert must not wait for a lost machine: a pod that still runs there
+ * can write only to the replaced volume.
+ */
+async function stopPod({ metadata, spec }: Readonly<Pod>, leader: Transfer, context: Context): Promise<void> {
+  const { client, observed, call } = context
+  const { name, uid = '' } = metadata
+  if (transferOperation(leader) !== 'Move') {
+    const force = isMachineReady(spec.nodeName, observed) ? {} : { graceSeconds: 0 }
+    return client.delete(Pod, name, { ...call, uid, ...force })
+  }
+  const eviction = { apiVersion: 'policy/v1', kind: 'Eviction', deleteOptions: { preconditions: { uid } } }
+  const body = { ...eviction, metadata: { name, namespace: call.namespace } }
+  await client.post(Pod, name, { ...call, subresource: 'eviction', body }).catch(async (error: unknown) => {
+    if (!isApiError(error, 429)) throw error
+    if (!leader.status?.message) await writeStatus(leader, { message: `pod ${name}: ${error.message}` }, context)
+  })
+}
+
+/** The claim names its future volume, so that it does not get an empty one. */
+async function createClaim(transfer: Transfer, leader: Transfer, context: Context): Promise<void> {
+  const { client, call } = context
+  const { claimName: name = '', backupName = '' } = transfer.spec
+  const backup = await client.get(VolumeBackup, backupName, call).catch(ignoreApiError(404))
+  const template = backup?.status?.claim
+  const { storage = '1Gi', accessModes = ['ReadWriteOnce'], storageClassName, labels = {} } = template ?? {}
+  // Annotations tell Helm and other tools that the claim is theirs, which a copy is not.
+  const annotations = backup?.spec.source.name === name ? template?.annotations : undefined
+  const draft = {
+    metadata: { name, labels, ...(annotations && { annotations }) },
+    spec: { accessModes, storageClassName, resources: { requests: { storage } }, volumeName: newVolumeName(transfer) },
+  }
+  await client.create(PersistentVolumeClaim, draft, call).catch(async (error: unknown) => {
+    if (!isApiError(error, 400, 403, 422)) throw error
+    await writeStatus(leader, { phase: 'Failed', message: error.message }, context)
+  })
+}
+
+/** The volume is held until all claims of the group have been rebound. */
+async function createVolume(transfer: Transfer, { client, observed, call }: Context): Promise<void> {
+  const claim = observed.getClaim(transfer.spec.claimName)
+  if (claim === undefined) return
+  const { items } = await client.list(StorageClass, call)
+  const reclaimPolicy =
+    boundVolume(claim.metadata.name, observed)?.spec.persistentVolumeReclaimPolicy ??
+    items.find(({ metadata }) => metadata.name === claim.spec.storageClassName)?.reclaimPolicy ??
+    'Retain'
+  const machine = transfer.status?.machineName ?? ''
+  const draft = directoryFor(claim, { name: targetVolumeName(transfer), machine, reclaimPolicy, state: 'Created' })
+  const annotations = { ...draft.metadata.annotations, [HELD_BY]: transfer.metadata.uid ?? '' }
+  await client.create(PersistentVolume, { ...draft, metadata: { ...draft.metadata, annotations } }, call)
+}
+
+/** Recreates the pods that have no controller. One that is still terminating is left for a later pass. */
+async function recreatePods(transfer: Transfer, context: Context): Promise<void> {
+  const { client, events, call } = context
+  const recorded = transfer.status?.pods ?? []
+  const pods: typeof recorded = []
+  for (const entry of recorded) {
+    const { name, manifest } = entry
+    if (manifest === undefined) continue
+    const existing = await client.get(Pod, name, call).catch(ignoreApiError(404))
+    if (existing?.metadata.deletionTimestamp) pods.push(entry)
+    if (existing) continue
+    await client.create(Pod, JSON.parse(manifest), call).catch((error: unknown) => {
+      if (!isApiError(error, 400, 403, 422)) throw error
+      events.record(transfer, { type: 'Warning', reason: 'FailedCreate', message: `${error.message}: ${manifest}` })
+    })
+  }
+  if (pods.length < recorded.length) await writeStatus(transfer, { pods }, context)
+}

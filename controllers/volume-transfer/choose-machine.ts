@@ -1,0 +1,46 @@
+/** Picks the machine that receives a transfer. Pure. */
+import { hasMachine, type Observed } from './observed.ts'
+
+export type Placement = { readonly machineName: string } | Refusal
+
+export interface Refusal {
+  readonly refusal: string
+  /** Transfers of further claims would resolve it. */
+  readonly lacksMembers?: boolean
+}
+
+interface Choice {
+  readonly requested: string | undefined
+  readonly excluded: string | undefined
+  /** In order of preference. */
+  readonly preferred?: readonly (string | undefined)[]
+  readonly check: (machineName: string) => Refusal | undefined
+}
+
+/** The requested machine, else the first preferred one that is suitable, else the one with the fewest workloads. */
+export function chooseMachine({ requested, excluded, preferred = [], check }: Choice, observed: Observed): Placement {
+  if (requested && !hasMachine(requested, observed))
+    return { refusal: `machine ${requested} does not exist; run "flotilla get machines"` }
+  if (requested) return check(requested) ?? { machineName: requested }
+
+  const names = sortByLoad(observed).filter((name) => name !== excluded)
+  const refusals: Refusal[] = []
+  for (const machineName of new Set([...preferred, ...names])) {
+    if (machineName === undefined || !names.includes(machineName)) continue
+    const refusal = check(machineName)
+    if (refusal === undefined) return { machineName }
+    refusals.push(refusal)
+  }
+  const reasons = new Set(refusals.map(({ refusal }) => refusal))
+  return {
+    refusal: [...reasons].join('; ') || 'the fleet has no other machine',
+    lacksMembers: refusals.some(({ lacksMembers }) => lacksMembers),
+  }
+}
+
+function sortByLoad({ machines, listScheduled }: Observed): string[] {
+  const counts = new Map<string | undefined, number>()
+  const load = (name: string | undefined): number => counts.get(name) ?? 0
+  for (const { spec } of listScheduled()) counts.set(spec.machineName, load(spec.machineName) + 1)
+  return machines.map(({ metadata }) => metadata.name).sort((a, b) => load(a) - load(b) || a.localeCompare(b))
+}

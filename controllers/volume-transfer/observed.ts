@@ -1,0 +1,85 @@
+/** The state from which transfers are planned, and queries on it. Pure. */
+import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
+import { directoryState } from '../../crds/machine/volume-directories.ts'
+import { newVolumeName, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { isReady } from '../../lib/update/reboot-membership.ts'
+import type { ClaimScope } from '../../lib/workloads/claim-groups.ts'
+
+export type Transfer = Readonly<VolumeTransfer>
+export type Volume = Readonly<PersistentVolume>
+/** Transfers that switch together. The first is the leader, whose phase the others follow. */
+export type Members = readonly [Transfer, ...Transfer[]]
+
+/** Namespaced objects are those in the namespace of the transfer that is planned. */
+export interface Observed {
+  readonly transfers: readonly Transfer[]
+  readonly machines: readonly Readonly<Machine>[]
+  /** Has only the backups of transfers that await admission. */
+  readonly getBackup: (name: string | undefined) => Readonly<VolumeBackup> | undefined
+  readonly getClaim: (name: string | undefined) => Readonly<PersistentVolumeClaim> | undefined
+  readonly getVolume: (name: string | undefined) => Volume | undefined
+  readonly getUnit: (name: string | undefined) => Readonly<Unit> | undefined
+  readonly listClaimPods: (claimName: string | undefined) => readonly Readonly<Pod>[]
+  readonly listUnits: () => readonly Readonly<Unit>[]
+  /** All units and pods, as the scheduler sees them. */
+  readonly listScheduled: () => readonly Readonly<Unit>[]
+  readonly getClaimScope: () => ClaimScope
+  readonly now: Date
+}
+
+export function hasMachine(name: string | undefined, { machines }: Observed): boolean {
+  return machines.some((machine) => machine.metadata.name === name)
+}
+
+export function isMachineReady(name: string | undefined, { machines }: Observed): boolean {
+  return machines.some((machine) => machine.metadata.name === name && isReady(machine))
+}
+
+/** The volume that a claim is bound to. A claim can name any volume, so the volume must name the claim too. */
+export function boundVolume(claimName: string | undefined, { getClaim, getVolume }: Observed): Volume | undefined {
+  const claim = getClaim(claimName)
+  const volume = getVolume(claim?.spec.volumeName)
+  return volume?.spec.claimRef?.uid === claim?.metadata.uid ? volume : undefined
+}
+
+/** Whether no ready machine has the volume's data. */
+export function isLost(volume: Volume, { machines }: Observed): boolean {
+  const isReachable = machines.some((machine) => isReady(machine) && isReachableFrom(volume, machine))
+  return !isReachable || directoryState(volume) === 'Missing'
+}
+
+/** The volume that the transfer has replaced, unless it has been discarded or bound again. */
+export function keptVolume(transfer: Transfer | undefined, { getVolume }: Observed): Volume | undefined {
+  const volume = getVolume(transfer?.status?.sourceVolume)
+  if (volume === undefined || volume.metadata.deletionTimestamp) return undefined
+  const { claimRef, persistentVolumeReclaimPolicy } = volume.spec
+  return claimRef?.uid === transfer?.metadata.uid && persistentVolumeReclaimPolicy === 'Retain' ? volume : undefined
+}
+
+/** The volume that the claim is bound to after the transfer. */
+export function targetVolumeName(transfer: Transfer): string {
+  return transfer.status?.targetVolume ?? newVolumeName(transfer)
+}
+
+export function findTransfer(uid: string | undefined, { transfers }: Observed): Transfer | undefined {
+  return transfers.find(({ metadata }) => metadata.uid === uid)
+}
+
+export function findReverted({ spec }: Transfer, { transfers }: Observed): Transfer | undefined {
+  return transfers.find(({ metadata }) => metadata.name === spec.revertTransferName)
+}
+
+/** The UIDs of the transfer's group, leader first. Undefined until the leader has been admitted. */
+export function findMemberUids({ metadata, status }: Transfer, { transfers }: Observed): string[] | undefined {
+  const { uid = '' } = metadata
+  if (status?.phase) return status.members ?? [uid]
+  return transfers.find((other) => other.status?.members?.includes(uid))?.status?.members
+}
+
+export function phaseAgeMs({ metadata, status }: Transfer, { now }: Observed): number {
+  return now.getTime() - Date.parse(status?.phaseTime ?? metadata.creationTimestamp ?? '')
+}

@@ -1,0 +1,165 @@
+/** Finds a machine on which an application can run with all of its volumes after a group of transfers. Pure. */
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
+import { directoryMachine } from '../../crds/machine/volume-directories.ts'
+import { isFinished, transferOperation } from '../../crds/machine/volume-transfer.ts'
+import { type ClaimGroup, type ClaimUser, findClaimGroup } from '../../lib/workloads/claim-groups.ts'
+import { asUnits } from '../scheduler/pods.ts'
+import { podAffinity } from '../scheduler/rules/pod-affinity.ts'
+import { podSpread } from '../scheduler/rules/pod-spread.ts'
+import { diagnose } from '../scheduler/simulate.ts'
+import { chooseMachine, type Placement, type Refusal } from './choose-machine.ts'
+import { describeRival } from './failures.ts'
+import {
+  boundVolume,
+  findReverted,
+  isLost,
+  isMachineReady,
+  keptVolume,
+  type Members,
+  type Observed,
+  phaseAgeMs,
+  type Transfer,
+  type Volume,
+} from './observed.ts'
+
+const INTER_POD_RULES = [podAffinity.name, podSpread.name]
+/** Stands in for the pods of a claim that has none. */
+const ANY_POD = { metadata: { name: '', namespace: '' }, spec: { containers: [] } } as unknown as ClaimUser
+
+/** The claims that must be on one machine with these, and their users. Network storage ties no pods together. */
+export function findApplication(claimNames: readonly string[], observed: Observed): ClaimGroup {
+  const scope = observed.getClaimScope()
+  const isLocal = (name: string): boolean => {
+    const volume = boundVolume(name, observed)
+    return volume === undefined || volume.spec.nodeAffinity?.required !== undefined
+  }
+  const names: string[] = []
+  const users: ClaimUser[] = []
+  for (const name of claimNames) {
+    if (names.includes(name)) continue
+    const group = findClaimGroup(name, scope, isLocal)
+    names.push(...group.claimNames)
+    users.push(...group.users)
+  }
+  return { claimNames: names, users }
+}
+
+export function placeClaims(members: Members, observed: Observed): Placement {
+  const [requested, conflicting] = new Set(members.flatMap((member) => requiredMachine(member, observed) ?? []))
+  if (conflicting) return { refusal: `the claims must go to one machine, not to ${requested} and ${conflicting}` }
+
+  const claimNames = members.map(({ spec }) => spec.claimName ?? '')
+  const application = findApplication(claimNames, observed)
+  const staying = application.claimNames.filter((name) => !claimNames.includes(name))
+  const homes = new Set(claimNames.flatMap((name) => claimMachine(name, observed) ?? []))
+  const [home] = homes.size === 1 ? homes : []
+  const unsuitable = findUnsuitableMachines(application.users, requested !== undefined, observed)
+  const check = (machine: string): Refusal | undefined => {
+    const refusal =
+      findUnreachableRevert(members, machine, observed) ?? findDivergingTransfer(staying, machine, observed)
+    // Data that stays where it is strands no pod, even on a cordoned machine.
+    if (refusal || (machine === home && isMachineReady(home, observed))) return refusal
+    return findSplit(staying, machine, observed) ?? unsuitable.get(machine)
+  }
+  const isMove = members.every((member) => transferOperation(member) === 'Move')
+  const preferred = [
+    ...staying.map((name) => claimMachine(name, observed)),
+    ...homes,
+    ...findSetMachines(members[0], observed),
+  ]
+  return chooseMachine({ requested, excluded: isMove ? home : undefined, preferred, check }, observed)
+}
+
+function requiredMachine(transfer: Transfer, observed: Observed): string | undefined {
+  const kept = keptVolume(findReverted(transfer, observed), observed)
+  return kept ? directoryMachine(kept) : transfer.spec.machineName
+}
+
+function claimMachine(claimName: string, observed: Observed): string | undefined {
+  const volume = boundVolume(claimName, observed)
+  return volume && directoryMachine(volume)
+}
+
+/** Where the other backups of the set were restored, newest first. No pod ties their claims together yet. */
+function findSetMachines({ spec }: Transfer, observed: Observed): (string | undefined)[] {
+  const backup = observed.getBackup(spec.backupName)
+  const { setID, setMembers = [] } = backup?.status ?? {}
+  if (setID === undefined) return []
+  const originals = backup?.spec.source.name === spec.claimName ? setMembers : []
+  const restores = observed.transfers
+    .filter(({ status }) => status?.setID === setID && status.phase !== 'Failed')
+    .sort((a, b) => phaseAgeMs(a, observed) - phaseAgeMs(b, observed))
+  return [
+    ...originals.map((name) => claimMachine(name, observed)),
+    ...restores.map(({ status }) => status?.machineName),
+  ]
+}
+
+function isOnMachine(volume: Volume, machineName: string, { machines }: Observed): boolean {
+  return machines.some((machine) => machine.metadata.name === machineName && isReachableFrom(volume, machine))
+}
+
+function findUnreachableRevert(members: Members, machine: string, observed: Observed): Refusal | undefined {
+  const kept = members.flatMap((member) => keptVolume(findReverted(member, observed), observed) ?? [])
+  const isReachable = kept.every((volume) => isOnMachine(volume, machine, observed))
+  return isReachable ? undefined : { refusal: `the replaced data is not on ${machine}` }
+}
+
+function findDivergingTransfer(staying: readonly string[], machine: string, observed: Observed): Refusal | undefined {
+  const diverging = observed.transfers
+    .filter((other) => !isFinished(other) && staying.includes(other.spec.claimName ?? ''))
+    .find(({ status }) => status?.machineName && status.machineName !== machine)
+  return diverging && { refusal: describeRival(diverging) }
+}
+
+/** A lost volume holds nothing back: its own restore follows the others. */
+function findSplit(staying: readonly string[], machine: string, observed: Observed): Refusal | undefined {
+  const leftBehind = staying.filter((name) => {
+    const volume = boundVolume(name, observed)
+    return volume && !isLost(volume, observed) && !isOnMachine(volume, machine, observed)
+  })
+  if (leftBehind.length === 0) return undefined
+  const fixed = leftBehind.find((name) => claimMachine(name, observed) === undefined)
+  if (fixed) {
+    const advice = 'back that claim up and restore it, which gives it a volume that can be moved'
+    return { refusal: `its pods also use pvc/${fixed}, whose volume is tied to its machine; ${advice}` }
+  }
+  const names = leftBehind.map((name) => `pvc/${name}`).join(' ')
+  return { refusal: `its pods also use ${names}, which would stay behind; transfer them together`, lacksMembers: true }
+}
+
+/** Why the users cannot run on a machine, by its name. */
+function findUnsuitableMachines(
+  users: readonly ClaimUser[],
+  isRequested: boolean,
+  observed: Observed,
+): Map<string, Refusal> {
+  const cluster = { machines: observed.machines, units: observed.listScheduled(), now: observed.now }
+  const pinned = users.find(({ workload, spec }) => workload && spec.nodeName)?.spec.nodeName
+  const refusals = new Map<string, Refusal>()
+  for (const user of users.length > 0 ? users : [ANY_POD]) {
+    const subject = user === ANY_POD ? '' : ` for pod ${user.metadata.name}`
+    const isRelevant = (rule: string): boolean => {
+      // Pods that nothing describes yet may tolerate the taints of a machine that the user has chosen.
+      if (user === ANY_POD) return !isRequested || rule === 'ready'
+      // These rules would compare a template with the application's own pods, which are about to leave their machine.
+      return !(user.workload && users.length > 1 && INTER_POD_RULES.includes(rule))
+    }
+    const [unit] = asUnits([asPendingPod(user)])
+    const diagnosis = unit && diagnose(unit, cluster)
+    for (const { machine, refusals: rejections } of diagnosis?.machines ?? []) {
+      const rejection = rejections.find(({ rule }) => isRelevant(rule))
+      const reason = pinned && pinned !== machine ? `its template sets nodeName ${pinned}` : rejection?.reason
+      if (reason && !refusals.has(machine))
+        refusals.set(machine, { refusal: `${machine} is unsuitable${subject}: ${reason}` })
+    }
+  }
+  return refusals
+}
+
+function asPendingPod({ metadata, spec }: ClaimUser): Pod {
+  const { deletionTimestamp: _, ...activeMetadata } = metadata
+  const unbound = { ...spec, nodeName: '', schedulerName: undefined, schedulingGates: [] }
+  return { apiVersion: 'v1', kind: 'Pod', metadata: activeMetadata, spec: unbound }
+}

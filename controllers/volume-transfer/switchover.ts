@@ -1,0 +1,90 @@
+/**
+ * Rebinds the claims of a group. Pure. It cannot fail or be canceled. The old and the new volumes stay held until every
+ * claim has been rebound, so no pod starts on a mix of them.
+ */
+import { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
+import { HELD_BY, heldBy, REPLACED_BY, REPLACED_VOLUME } from '../../crds/machine/volume-directories.ts'
+import {
+  KEEP_UNTIL,
+  PREVIOUS_RECLAIM_POLICY,
+  SOURCE_RETENTION_MS,
+  transferOperation,
+} from '../../crds/machine/volume-transfer.ts'
+import { claimReference } from '../persistent-volumes/plan.ts'
+import { keptVolume, type Members, type Observed, type Transfer, targetVolumeName } from './observed.ts'
+import { endHold, firstStep, patch, report, type Step, WAIT } from './steps.ts'
+import { holdClaims, recreatePods, stopPods } from './stop-pods.ts'
+
+/** Each stage is completed for all members before the next begins. */
+const STAGES = [provideVolume, rebindClaim, releaseReplaced, restoreReclaimPolicy, endClaimHold, recreatePods]
+
+export function switchOver(members: Members, observed: Observed): Step {
+  return (
+    // A claim that had no volume can get an empty one, and a pod, until it is rebound.
+    holdClaims(members, observed) ??
+    stopPods(members, observed) ??
+    firstStep(STAGES, (stage) => firstStep(members, (member) => stage(member, observed))) ??
+    reportSwitched(members[0], observed)
+  )
+}
+
+function provideVolume(transfer: Transfer, observed: Observed): Step | undefined {
+  const claim = observed.getClaim(transfer.spec.claimName)
+  if (claim === undefined) return undefined
+  const volume = observed.getVolume(targetVolumeName(transfer))
+  if (volume === undefined) return { do: 'create volume', transfer }
+  if (volume.spec.claimRef?.uid === claim.metadata.uid) return undefined
+  const annotations = { [REPLACED_BY]: null, [KEEP_UNTIL]: null }
+  return patch(PersistentVolume, volume, { metadata: { annotations }, spec: { claimRef: claimReference(claim) } })
+}
+
+function rebindClaim(transfer: Transfer, observed: Observed): Step | undefined {
+  const claim = observed.getClaim(transfer.spec.claimName)
+  const volumeName = targetVolumeName(transfer)
+  if (claim === undefined || claim.spec.volumeName === volumeName) return undefined
+  const metadata = { annotations: { [REPLACED_VOLUME]: claim.spec.volumeName } }
+  return patch(PersistentVolumeClaim, claim, { metadata, spec: { volumeName } })
+}
+
+/** With the transfer's UID in its claimRef, the binder releases the volume and gives it to no other claim. */
+function releaseReplaced(transfer: Transfer, observed: Observed): Step | undefined {
+  const claim = observed.getClaim(transfer.spec.claimName)
+  const volume = observed.getVolume(transfer.status?.sourceVolume)
+  if (volume === undefined || volume.spec.claimRef?.uid !== claim?.metadata.uid) return undefined
+  const expiry = new Date(observed.now.getTime() + SOURCE_RETENTION_MS)
+  const annotations = {
+    [HELD_BY]: null,
+    [REPLACED_BY]: targetVolumeName(transfer),
+    [KEEP_UNTIL]: transferOperation(transfer) === 'Move' ? expiry.toISOString() : null,
+    [PREVIOUS_RECLAIM_POLICY]: volume.spec.persistentVolumeReclaimPolicy,
+  }
+  const spec = { claimRef: { uid: transfer.metadata.uid }, persistentVolumeReclaimPolicy: 'Retain' }
+  return patch(PersistentVolume, volume, { metadata: { annotations }, spec })
+}
+
+/** Waits for the binder, because the agent removes a volume that is Released and has the policy Delete. */
+function restoreReclaimPolicy({ spec, status }: Transfer, observed: Observed): Step | undefined {
+  const volume = observed.getVolume(status?.targetVolume)
+  const policy = volume?.metadata.annotations?.[PREVIOUS_RECLAIM_POLICY]
+  if (!volume || !policy || !observed.getClaim(spec.claimName)) return undefined
+  if (volume.status?.phase !== 'Bound') return WAIT
+  const metadata = { annotations: { [PREVIOUS_RECLAIM_POLICY]: null } }
+  return patch(PersistentVolume, volume, { metadata, spec: { persistentVolumeReclaimPolicy: policy } })
+}
+
+export function endClaimHold(transfer: Transfer, observed: Observed): Step | undefined {
+  const claim = observed.getClaim(transfer.spec.claimName)
+  const volume = observed.getVolume(claim?.spec.volumeName)
+  return volume && heldBy(volume) === transfer.metadata.uid ? endHold(PersistentVolume, volume) : undefined
+}
+
+export function reportSwitched(transfer: Transfer, observed: Observed): Step {
+  const { machineName, sourceMachine, sourceVolume, progress } = transfer.status ?? {}
+  const hasReplacedData = keptVolume(transfer, observed) !== undefined
+  const parts = [`the data is on ${machineName}`]
+  if (progress?.note) parts.push(progress.note)
+  if (hasReplacedData && sourceMachine) parts.push(`the source on ${sourceMachine} is kept for a day`)
+  else if (hasReplacedData) parts.push(`the replaced data is kept in persistentvolume/${sourceVolume}`)
+  if (observed.getClaim(transfer.spec.claimName) === undefined) parts.push('the claim was deleted meanwhile')
+  return report(transfer, { phase: 'Succeeded', message: parts.join('; '), hasReplacedData })
+}

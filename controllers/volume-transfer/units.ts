@@ -1,0 +1,123 @@
+/**
+ * Plans the phases of a Unit's transfer. Pure.
+ *
+ * Units that change machines are held: their agent stops, uninstalls and releases them, and no other claims them. The
+ * transfer can fail until the target reports that the state is in place. Only then does the source set its state aside.
+ */
+import { stateDirectories } from '../../crds/backup/state-directories.ts'
+import { heldBy } from '../../crds/machine/volume-directories.ts'
+import {
+  isAwaitingMachine,
+  replacedStateMachine,
+  replacedStateSuffix,
+  transferOperation,
+} from '../../crds/machine/volume-transfer.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { CANCELED, findMachineFailure } from './failures.ts'
+import { hasMachine, isMachineReady, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
+import { endHold, fail, firstStep, hold, patch, report, type Step, WAIT } from './steps.ts'
+
+const STOP_TIMEOUT_MS = 600_000
+/** How long the source may take to set its state aside, and the target to claim the units. */
+const HANDOVER_TIMEOUT_MS = 60_000
+
+export function planUnit(transfer: Transfer, observed: Observed): Step {
+  return transfer.status?.sourceMachine ? planRelocation(transfer, observed) : planInPlace(transfer, observed)
+}
+
+/** The agent stops and starts the unit itself, in Finishing, which therefore cannot be canceled. */
+function planInPlace(transfer: Transfer, observed: Observed): Step {
+  const { unitName } = transfer.spec
+  const { phase, machineName, progress } = transfer.status ?? {}
+  if (phase === 'Finishing') {
+    if (progress?.error) return fail(transfer, `${machineName}: ${progress.error}`)
+    if (!hasMachine(machineName, observed)) return fail(transfer, `${machineName} was removed`)
+    if (isAwaitingMachine(transfer)) return WAIT
+    const hasReplacedData = hasReplacedState(transfer, observed)
+    const message = progress?.note ?? `the data is on ${machineName}`
+    return report(transfer, { phase: 'Succeeded', message, hasReplacedData })
+  }
+  const failure = transfer.metadata.deletionTimestamp ? CANCELED : findMachineFailure(transfer, observed)
+  if (failure) return fail(transfer, failure)
+  if (observed.getUnit(unitName)?.status?.machineName !== machineName)
+    return fail(transfer, `unit/${unitName} has left ${machineName}`)
+  return isAwaitingMachine(transfer) ? WAIT : report(transfer, { phase: 'Finishing' })
+}
+
+function planRelocation(transfer: Transfer, observed: Observed): Step {
+  const { phase, progress, sourceMachine } = transfer.status ?? {}
+  if (phase === 'Switching' && progress?.completed === phase) return handOver(transfer, observed)
+  if (transfer.metadata.deletionTimestamp && phase !== 'Switching') return fail(transfer, CANCELED)
+  const failure = findMachineFailure(transfer, observed) ?? findUnitFailure(transfer, observed)
+  if (failure) return fail(transfer, failure)
+  if (isAwaitingMachine(transfer)) return WAIT
+  if (phase === 'Finishing') return report(transfer, { phase: 'Switching' })
+
+  const units = listMovingUnits(transfer, observed)
+  // Followers are last, so a timer or socket stops before its service.
+  const unheld = units.findLast((unit) => heldBy(unit) !== transfer.metadata.uid)
+  if (unheld) return hold(Unit, unheld, transfer)
+  if (phase === 'Copying') return report(transfer, { phase: 'Stopping' })
+  const running = units.find(({ status }) => status?.machineName)
+  if (running === undefined) return report(transfer, { phase: 'Finishing' })
+  if (phaseAgeMs(transfer, observed) < STOP_TIMEOUT_MS) return WAIT
+  return fail(transfer, `unit/${running.metadata.name} did not stop on ${sourceMachine}`)
+}
+
+function listMovingUnits({ status }: Transfer, { getUnit }: Observed): Readonly<Unit>[] {
+  return (status?.units ?? []).flatMap((name) => getUnit(name) ?? [])
+}
+
+function findUnitFailure({ metadata, status }: Transfer, observed: Observed): string | undefined {
+  const { phase, sourceMachine, units = [], stateDirectories: copied = [] } = status ?? {}
+  const isCopied = (directory: string): boolean => copied.some((parent) => `${directory}/`.startsWith(`${parent}/`))
+  for (const name of units) {
+    const unit = observed.getUnit(name)
+    if (unit === undefined || unit.metadata.deletionTimestamp) return `unit/${name} was deleted`
+    const isHeld = heldBy(unit) === metadata.uid
+    if (!isHeld && unit.spec.machineName !== sourceMachine) return `unit/${name} has left ${sourceMachine}`
+    const hasLostHold = !isHeld && phase !== 'Copying'
+    if (hasLostHold || !stateDirectories(unit).every(isCopied)) return `unit/${name} was changed meanwhile; try again`
+  }
+  return undefined
+}
+
+function handOver(transfer: Transfer, observed: Observed): Step {
+  const { machineName, sourceMachine, progress } = transfer.status ?? {}
+  const mayWait = phaseAgeMs(transfer, observed) < HANDOVER_TIMEOUT_MS
+  if (mayWait && progress?.replacedState === undefined && isMachineReady(sourceMachine, observed)) return WAIT
+  // Without the hold, the units would fail over to a machine that lacks their state.
+  if (hasMachine(machineName, observed) && !isMachineReady(machineName, observed)) return WAIT
+  const resuming = resumeUnits(transfer, machineName, observed)
+  if (resuming) return resuming
+  const absent = listMovingUnits(transfer, observed).find(({ status }) => status?.machineName !== machineName)
+  if (mayWait && absent) return WAIT
+
+  const parts = [`the data is on ${machineName}`, describeSource(transfer)]
+  if (progress?.note) parts.push(progress.note)
+  if (absent) parts.push(`the unit is not there yet: run "flotilla why unit/${absent.metadata.name}"`)
+  const hasReplacedData = hasReplacedState(transfer, observed)
+  return report(transfer, { phase: 'Succeeded', message: parts.join('; '), hasReplacedData })
+}
+
+function describeSource(transfer: Transfer): string {
+  const { sourceMachine, progress } = transfer.status ?? {}
+  if (progress?.replacedState !== 'Kept') return `nothing was set aside or deleted on ${sourceMachine}`
+  const duration = transferOperation(transfer) === 'Move' ? ' for a day' : ''
+  return `the state on ${sourceMachine} is kept${duration}, with the suffix ${replacedStateSuffix(transfer)}`
+}
+
+/** Binds all held units before it ends a hold, so that the scheduler never sees them apart. */
+export function resumeUnits(transfer: Transfer, machineName: string | undefined, observed: Observed): Step | undefined {
+  const held = listMovingUnits(transfer, observed).filter((unit) => heldBy(unit) === transfer.metadata.uid)
+  const misplaced = held.find(({ spec }) => spec.desiredState !== 'inactive' && spec.machineName !== machineName)
+  if (misplaced && isMachineReady(machineName, observed)) return patch(Unit, misplaced, { spec: { machineName } })
+  return firstStep(held, (unit) => endHold(Unit, unit))
+}
+
+export function hasReplacedState(transfer: Transfer, observed: Observed): boolean {
+  if (!hasMachine(replacedStateMachine(transfer), observed)) return false
+  const state = transfer.status?.progress?.replacedState
+  // An agent of release 0.3.0 keeps the state that a restore replaces, but does not report it.
+  return state === undefined ? transferOperation(transfer) === 'Restore' : state === 'Kept'
+}

@@ -1,0 +1,51 @@
+/** Prepares the directory that a claim is switched to. Every step can be repeated after a crash. */
+import { rename, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { PersistentVolume } from '../../crds/kubernetes/index.ts'
+import { directoryMachine } from '../../crds/machine/volume-directories.ts'
+import { newVolumeName, type TransferProgress, transferOperation } from '../../crds/machine/volume-transfer.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
+import { syncDirectory } from '../../lib/os/durable-file.ts'
+import { statIfExists } from '../pods/volumes/host-path.ts'
+import { hasVolumeRecord } from '../pods/volumes/records.ts'
+import { fillStaging, stagedData } from './staging.ts'
+import { type ReceiverOptions, type Work, withRetries } from './work.ts'
+
+function volumePath({ dataDir }: ReceiverOptions, name: string): string {
+  return join(dataDir, 'agent', 'volumes', name)
+}
+
+/** Does the work of the transfer's phase. A copy gets its final name once it is complete, compared and durable. */
+export async function receiveClaim(work: Work): Promise<TransferProgress> {
+  const { transfer } = work
+  const operation = transferOperation(transfer)
+  if (operation === 'Revert') return checkKeptVolume(work)
+  const destination = volumePath(work, newVolumeName(transfer))
+  if (await statIfExists(destination)) return { compared: operation === 'Move' }
+  const progress = await fillStaging(work)
+  if (transfer.status?.phase === 'Finishing') {
+    await rename(stagedData(work), destination)
+    await syncDirectory(dirname(destination))
+  }
+  return progress
+}
+
+async function checkKeptVolume(work: Work): Promise<TransferProgress> {
+  const { client, transfer, signal } = work
+  const name = transfer.status?.targetVolume ?? ''
+  const volume = await withRetries(work, () => client.get(PersistentVolume, name, { signal }))
+  const path = directoryMachine(volume) ? volumePath(work, name) : (volume.spec.local ?? volume.spec.hostPath)?.path
+  if (path && !(await statIfExists(path))) throw new Error(`${path} is missing; restore a backup instead`)
+  return {}
+}
+
+/**
+ * Removes the complete copy of a transfer that is over, as after another member of its group has failed. A copy that has
+ * ever had a volume stays: a server that was restored from a backup may not know that it is the only one.
+ */
+export async function removeUnusedCopy(name: string, options: ReceiverOptions, signal: AbortSignal): Promise<void> {
+  const path = volumePath(options, name)
+  if (!(await statIfExists(path)) || (await hasVolumeRecord(options.dataDir, name))) return
+  const volume = await options.client.get(PersistentVolume, name, { signal }).catch(ignoreApiError(404))
+  if (volume === undefined) await rm(path, { recursive: true, force: true })
+}

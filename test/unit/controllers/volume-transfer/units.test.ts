@@ -1,0 +1,63 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { plan as schedule } from '../../../../controllers/scheduler/plan.ts'
+import { Machine, Unit, VolumeTransfer } from '../../../../crds/index.ts'
+import { INSTANCE_OF } from '../../../../crds/unit/unit-set.ts'
+import { Simulation } from './simulation.ts'
+
+const test = suite('transfers of Units')
+const MOVE = { unitName: 'db.service', machineName: 'm2' }
+
+function addUnit(fleet: Simulation, name: string, directory: string, spec: object = {}): void {
+  const content = `[Service]\nStateDirectory=${directory}\n`
+  fleet.put(Unit, name, { spec: { content, desiredState: 'launched', machineName: 'm1', ...spec } })
+}
+
+const GLOBAL_INSTANCE = { metadata: { annotations: { [INSTANCE_OF]: 'x' } }, spec: { placement: { global: true } } }
+const REFUSALS: Record<string, (fleet: Simulation) => unknown> = {
+  'has no StateDirectory=': (fleet) => addUnit(fleet, 'db.service', ''),
+  'each instance': (fleet) => addUnit(fleet, 'db.service', 'db', { replicas: 2 }),
+  'flotilla load': (fleet) => addUnit(fleet, 'db.service', 'db', { desiredState: 'inactive' }),
+  'not machine 1234': (fleet) => addUnit(fleet, 'db.service', 'db', { placement: { machineID: '12345678' } }),
+  'a Global unit cannot leave': (fleet) => fleet.put(Unit, 'db.service', GLOBAL_INSTANCE),
+  'also uses /var/lib/db/logs on m1': (fleet) => addUnit(fleet, 'other.service', 'db/logs'),
+  'also uses /var/lib/db on m2': (fleet) => addUnit(fleet, 'other.service', 'db', { machineName: 'm2' }),
+  'not on a machine that is ready': (fleet) => fleet.setReady('m1', false),
+}
+
+for (const [message, prepare] of Object.entries(REFUSALS))
+  test(`refuses: ${message}`, async () => {
+    const fleet = new Simulation()
+    addUnit(fleet, 'db.service', 'db')
+    prepare(fleet)
+    await fleet.run()
+    const status = await fleet.transfer('t', MOVE)
+    assert.is(status.phase, 'Failed')
+    assert.match(status.message ?? '', message)
+  })
+
+test('units that are tied together run only where their state is, whenever the move is canceled', async () => {
+  const outcomes = new Set<string>()
+  for (let faultStep = 0; faultStep < 25; faultStep++) {
+    const fleet = new Simulation()
+    addUnit(fleet, 'db.service', 'db', { placement: { machineOf: ['log.service'] } })
+    addUnit(fleet, 'log.service', 'log', { placement: { machineOf: ['db.service'] } })
+    fleet.put(Machine, 'm1', { spec: { unschedulable: true } })
+    await fleet.run()
+    fleet.put(VolumeTransfer, 't', { spec: MOVE })
+    const listHolders = () => fleet.list(Unit).flatMap(({ status }) => status?.machineName || [])
+    let stateMachine = 'm1'
+    await fleet.run((step) => {
+      if (step === faultStep) fleet.delete(VolumeTransfer, 't')
+      const { phase, progress, stateDirectories } = fleet.status('t')
+      if (progress?.completed === 'Switching') stateMachine = 'm2'
+      if (phase === 'Finishing') assert.equal([listHolders(), stateDirectories?.toSorted()], [[], ['db', 'log']])
+      for (const holder of listHolders()) assert.is(holder, stateMachine)
+      assert.equal(schedule({ machines: fleet.list(Machine), units: fleet.list(Unit), assumed: new Map() }), [])
+    }, faultStep)
+    outcomes.add(listHolders().join())
+  }
+  assert.equal([...outcomes], ['m1,m1', 'm2,m2'])
+})
+
+test.run()
