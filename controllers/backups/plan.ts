@@ -1,16 +1,40 @@
 /** The decisions about backups: where and when one is taken. Pure. */
-import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
+import { createHash } from 'node:crypto'
+import { type BackupPolicy, DEFAULT_MAX_PAUSE_SECONDS } from '../../crds/backup/backup-policy.ts'
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
-import { type BackupStatus, backupTimeMs, isFinished, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import {
+  type BackupStatus,
+  backupNamePrefix,
+  backupTimeMs,
+  isFinished,
+  sourceFor,
+  type VolumeBackup,
+} from '../../crds/backup/volume-backup.ts'
+import type { Metadata } from '../../crds/kind/kind.ts'
 import { parseSchedule } from '../../crds/kubernetes/cron-schedule.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
-import { directoryMachine, directoryState, heldBy } from '../../crds/machine/volume-directories.ts'
+import {
+  directoryMachine,
+  directoryState,
+  heldBy,
+  REPLACED_VOLUME,
+  USED_BYTES,
+} from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 
 /** The machine and volume of a backup, or why it cannot be taken. */
 export type Location = BackupStatus | string
+
+export const BEING_TRANSFERRED = 'the volume is being moved or restored'
+
+/** They describe the claim's current volume, and would mislead the binder about a restored one. */
+const BINDING_PREFIXES = ['pv.kubernetes.io/', 'volume.kubernetes.io/', 'volume.beta.kubernetes.io/']
+const BINDING_KEYS = [REPLACED_VOLUME, USED_BYTES]
+/** Annotations are stored in a tag, which every listing of the repository downloads. */
+const MAX_ANNOTATION_BYTES = 8 * 1024
+const HOUR_MS = 3_600_000
 
 export function locateUnit(unit: Readonly<Unit>): Location {
   if (stateDirectories(unit).length === 0)
@@ -27,7 +51,7 @@ export function locateClaim(
 ): Location {
   if (!volume || volume.spec.claimRef?.uid !== metadata.uid || directoryState(volume) === 'Pending')
     return 'the claim has no data yet'
-  if (heldBy(volume)) return 'the volume is being moved or restored'
+  if (heldBy(volume)) return BEING_TRANSFERRED
   let machineName = directoryMachine(volume)
   if (machineName === undefined) {
     if (!volume.spec.local && !volume.spec.hostPath)
@@ -42,8 +66,56 @@ export function locateClaim(
     storageClassName,
     accessModes,
     labels: metadata.labels,
+    annotations: selectAnnotations(metadata.annotations),
   }
   return { machineName, volumeName: volume.metadata.name, claim }
+}
+
+/** The annotations that a restored claim gets. If they are too large, the largest are left out. */
+export function selectAnnotations(annotations: Metadata['annotations'] = {}): Record<string, string> | undefined {
+  const size = (entry: readonly string[]): number => Buffer.byteLength(JSON.stringify(entry))
+  const candidates = Object.entries(annotations)
+    .filter(([key]) => !BINDING_KEYS.includes(key) && !BINDING_PREFIXES.some((prefix) => key.startsWith(prefix)))
+    .sort((a, b) => size(a) - size(b))
+  let bytes = 0
+  const selected = candidates.filter((entry) => {
+    bytes += size(entry)
+    return bytes <= MAX_ANNOTATION_BYTES
+  })
+  return selected.length > 0 ? Object.fromEntries(selected) : undefined
+}
+
+/** The name depends only on the arguments, so a stale cache cannot cause a second backup for the same `occasion`. */
+export function draftBackup(
+  subject: Readonly<Metadata>,
+  occasion: string,
+): { metadata: { name: string; namespace: string }; spec: VolumeBackup['spec'] } {
+  const source = sourceFor(subject)
+  const suffix = createHash('sha256').update(`${subject.uid} ${occasion}`).digest('hex').slice(0, 8)
+  return {
+    metadata: { namespace: source.namespace, name: backupNamePrefix(source) + suffix },
+    spec: { source: { kind: source.kind, name: source.name } },
+  }
+}
+
+/** Also true without a policy. */
+export function usesPause(policy: Readonly<BackupPolicy> | undefined): boolean {
+  return !policy?.spec.dump && policy?.spec.freeze !== false
+}
+
+/**
+ * A backup that has reached the pause limit would stall the application again, so the next one waits for 6, 12 and then
+ * 24 hours, unless the policy has been corrected. Takes the source's backups, newest first.
+ */
+export function pauseBackoffEndMs(
+  policy: Readonly<BackupPolicy> | undefined,
+  backups: readonly Readonly<VolumeBackup>[],
+): number {
+  const limit = policy?.spec.maxPauseSeconds ?? DEFAULT_MAX_PAUSE_SECONDS
+  const [last] = backups
+  const stalls = [...backups, undefined].findIndex((backup) => (backup?.status?.exceededPauseSeconds ?? 0) < limit)
+  if (last === undefined || stalls === 0 || !usesPause(policy)) return 0
+  return backupTimeMs(last) + Math.min(6 * 2 ** (stalls - 1), 24) * HOUR_MS
 }
 
 export function nextRunMs(schedule: string, afterMs: number, timeZone?: string): number {

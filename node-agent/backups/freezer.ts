@@ -13,18 +13,16 @@ export interface FreezeOptions {
   /** Paths of `cgroup.freeze` (v2) or `freezer.state` (v1). */
   readonly files: readonly string[]
   readonly limitMs: number
-  /** Killed before a forced thaw, so that it cannot save data that is changing again. */
-  readonly readerPid: number
   readonly recordFile: string
   /** If true, the watchdog leaves the agent's cgroup, which systemd empties when the agent exits. */
   readonly hasSystemd: boolean
 }
 
-const WATCHDOG = `limit=$1 reader=$2; shift 2; files=("$@")
+const WATCHDOG = `limit=$1; shift; files=("$@")
 put() { for f in "\${files[@]}"; do if [[ $f == *.state ]]; then echo $1; else echo $2; fi >"$f"; done; }
-trap '[[ $answer == done ]] || kill -KILL "$reader"; put THAWED 0' EXIT
+trap 'put THAWED 0' EXIT
 put FROZEN 1; echo
-read -r -t "$limit" answer`
+read -r -t "$limit"`
 
 const isV1 = (file: string) => file.endsWith('.state')
 
@@ -35,12 +33,12 @@ export function isFrozen(file: string): boolean {
 
 /** Resolves when all processes are frozen. The result thaws them, and returns false if the limit had done so before. */
 export async function freeze(options: FreezeOptions): Promise<() => Promise<boolean>> {
-  const { files, limitMs, readerPid, recordFile, hasSystemd } = options
+  const { files, limitMs, recordFile, hasSystemd } = options
   await writeFile(recordFile, files.join('\n'))
   const scope = hasSystemd ? ['systemd-run', '--scope', '--quiet', '--collect'] : []
   // The script is passed in the environment, because systemd-run may expand variables in arguments.
   const [program = '', ...args] = [...scope, 'bash', '-c', 'eval "`printenv WATCHDOG`"', 'flotilla-freeze']
-  args.push(String(limitMs / 1_000), String(readerPid), ...files)
+  args.push(String(limitMs / 1_000), ...files)
   const child = spawn(program, args, {
     env: { ...toolEnv, WATCHDOG },
     detached: true,

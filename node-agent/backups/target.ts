@@ -1,4 +1,5 @@
 /** Resolves the source of a backup to its directories on this machine, and to the processes that write to them. */
+import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdir, realpath, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -10,7 +11,7 @@ import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { durationOr } from '../../crds/kind/duration.ts'
 import { PersistentVolume, Pod } from '../../crds/kubernetes/index.ts'
 import { volumeClaimName } from '../../crds/kubernetes/pod/sources.ts'
-import { heldBy } from '../../crds/machine/volume-directories.ts'
+import { heldBy, REPLACED_BY } from '../../crds/machine/volume-directories.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
@@ -19,9 +20,9 @@ import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { DOCKER_SOCKET, LABEL, openEngine } from '../pods/engine.ts'
 import { runCommand } from '../server/command.ts'
-import { execIn } from '../server/pods/command.ts'
 import { parseProcCgroup } from '../stats/cgroups.ts'
 import type { UnitDriver } from '../units/driver.ts'
+import { readCommandOutput } from './container-output.ts'
 
 export interface Host {
   readonly client: ApiReader
@@ -38,14 +39,21 @@ export interface Writers {
   readonly maxPauseMs: number
 }
 
+export type DumpSettings = NonNullable<BackupPolicy['spec']['dump']>
+
 export interface Target {
   /** Real paths. */
   readonly directories: readonly string[]
+  /** Changes when the claim or the Unit's state is recreated. */
+  readonly series: string | undefined
+  /** Rejects if a move or restore has replaced the directories, so that restic may have read other files. */
+  checkNotReplaced(): Promise<void>
   findWriters(): Promise<Writers>
   /** Runs the command, and rejects unless it succeeds. */
-  dump(settings: NonNullable<BackupPolicy['spec']['dump']>, output: Writable, signal: AbortSignal): Promise<void>
+  dump(settings: DumpSettings, output: Writable, signal: AbortSignal): Promise<void>
 }
 
+const REPLACED = 'the volume is being moved or restored; back it up afterward'
 const CGROUPS = '/sys/fs/cgroup'
 const DOCKER_TIMEOUT_MS = 20_000
 const MAX_ERROR_CHARS = 500
@@ -57,11 +65,17 @@ export function findTarget(backup: Readonly<VolumeBackup>, host: Host, signal: A
 }
 
 async function claimTarget({ metadata, spec, status }: VolumeBackup, host: Host, signal: AbortSignal): Promise<Target> {
-  const [{ namespace = '' }, { name }] = [metadata, spec.source]
-  const volume = await host.client.get(PersistentVolume, status?.volumeName ?? '', { signal })
+  const { namespace = '' } = metadata
+  const { name } = spec.source
+  const readVolume = async (): Promise<PersistentVolume> => {
+    const current = await host.client.get(PersistentVolume, status?.volumeName ?? '', { signal })
+    const owner = current.spec.claimRef
+    const isReplaced = heldBy(current) || current.metadata.annotations?.[REPLACED_BY]
+    if (owner?.namespace !== namespace || owner.name !== name || isReplaced) throw new Error(REPLACED)
+    return current
+  }
+  const volume = await readVolume()
   const { claimRef, hostPath, local } = volume.spec
-  if (claimRef?.namespace !== namespace || claimRef.name !== name || heldBy(volume))
-    throw new Error('the volume is being moved or restored; back it up afterward')
   const path = (hostPath ?? local)?.path ?? join(host.dataDir, 'agent', 'volumes', volume.metadata.name)
   const directories = await resolveAll([path], host)
   const findPods = async () => {
@@ -74,6 +88,8 @@ async function claimTarget({ metadata, spec, status }: VolumeBackup, host: Host,
   }
   return {
     directories,
+    series: claimRef?.uid,
+    checkNotReplaced: async () => void (await readVolume()),
     findWriters: async () => findContainers(directories, await findPods(), host, signal),
     dump: async ({ command, container }, output, stop) => {
       const pods = await findPods()
@@ -83,10 +99,7 @@ async function claimTarget({ metadata, spec, status }: VolumeBackup, host: Host,
       const found = (await docker.listContainers()).find(isWanted)
       if (!found) throw new Error(`the dump command needs a running container ${container ?? 'that mounts the claim'}`)
       const { stderr, check } = collectErrors()
-      const client = { stdin: undefined, stdout: output, stderr, disconnected: stop, onResize() {}, async finish() {} }
-      const streams = { stdin: false, stdout: true, stderr: true, tty: false }
-      const result = JSON.parse(String(await execIn(docker.getContainer(found.Id), command, streams, client)))
-      check(result.status === 'Success' ? 0 : result.details?.causes?.[0]?.message)
+      check(await readCommandOutput(docker.getContainer(found.Id), command, { stdout: output, stderr, signal: stop }))
     },
   }
 }
@@ -99,8 +112,14 @@ async function unitTarget({ spec }: VolumeBackup, host: Host, signal: AbortSigna
     stateDirectories(unit).map((path) => join(STATE_ROOT, path)),
     host,
   )
+  const series = await identifyState(directories, host)
   return {
     directories,
+    series,
+    checkNotReplaced: async () => {
+      const current = await identifyState(directories, host).catch(() => undefined)
+      if (current !== series) throw new Error(REPLACED)
+    },
     findWriters: async () => {
       const show = ['show', '-p', 'ControlGroup,WatchdogUSec', '--', unit.spec.unitName ?? name]
       const properties = await runOrThrow('systemctl', show, { signal })
@@ -128,6 +147,13 @@ async function unitTarget({ spec }: VolumeBackup, host: Host, signal: AbortSigna
   }
 }
 
+/** A recreated directory may get the same inode, but not the same birth time. Device numbers change with a reboot. */
+async function identifyState(directories: readonly string[], { name }: Host): Promise<string> {
+  // Where the birth time is unknown, Node.js may report the ctime instead, whereas stat prints 0.
+  const identities = await runOrThrow('stat', ['--format', '%i %.9W', ...directories.toSorted()])
+  return createHash('sha256').update(`${name}\n${identities}`).digest('hex').slice(0, 32)
+}
+
 function resolveAll(paths: readonly string[], { name }: Host): Promise<string[]> {
   const missing = paths.find((path) => !existsSync(path))
   if (missing) throw new Error(`${missing} does not exist on ${name}; if it was lost, run "flotilla volume restore"`)
@@ -148,7 +174,7 @@ function findContainers(
     const writers = { freezerFiles: [] as string[], probeTargets: [] as string[], maxPauseMs: Number.POSITIVE_INFINITY }
     if (!existsSync(dockerSocket)) return writers
     const { docker } = await openEngine(dockerSocket)
-    // A stopped Docker may leave its socket. Writers that are missed here are detected after the final pass.
+    // A stopped Docker may leave its socket. Writers that are missed here are detected at the end of the pause.
     for (const { Id } of (await docker.listContainers().catch(() => [])).filter(isWriter)) {
       const details = await docker
         .getContainer(Id)

@@ -33,12 +33,12 @@ export async function execIn(
     DetachKeys: DETACH_KEYS,
   })
   const stream = await exec.start({ hijack: true, stdin, Tty: tty })
-  const end = () => void kill(exec, container.id)
+  const end = () => void killExec(exec, container.id)
   client.disconnected.addEventListener('abort', end)
   if (client.disconnected.aborted) end()
   client.onResize((size) => void resize(exec, size, client.disconnected))
   await join(stream, client, tty)
-  return exitStatus(await exitCodeOf(exec, client.disconnected))
+  return exitStatus((await waitForExitCode(exec, client.disconnected)) ?? 0)
 }
 
 /** Ends when the container's process exits or the client disconnects. A disconnect leaves the process running. */
@@ -80,14 +80,14 @@ async function join(stream: Duplex, client: CommandClient, isRaw: boolean, end =
   }
 }
 
-/** Streams may end before the process does. */
-async function exitCodeOf(exec: Dockerode.Exec, left: AbortSignal): Promise<number> {
+/** Streams may end before the process does. Undefined if the process has not exited. */
+export async function waitForExitCode(exec: Dockerode.Exec, left: AbortSignal): Promise<number | undefined> {
   let seen = await exec.inspect()
   while (seen.Running && !left.aborted) {
     await sleep(systemClock, POLL_MS, left)
     seen = await exec.inspect()
   }
-  return seen.ExitCode ?? 0
+  return seen.ExitCode ?? undefined
 }
 
 async function resize(
@@ -106,7 +106,7 @@ async function resize(
 }
 
 /** Docker has no API to stop an exec, and would leave it running after the client disconnects. */
-async function kill(exec: Dockerode.Exec, containerId: string): Promise<void> {
+export async function killExec(exec: Dockerode.Exec, containerId: string): Promise<void> {
   try {
     const { Running, Pid } = await exec.inspect()
     // The PID may have been reused.

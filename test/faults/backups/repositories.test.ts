@@ -5,12 +5,11 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { Repository } from '../../../lib/restic/repository.ts'
 import { restoreSnapshot } from '../../../lib/restic/restore.ts'
 import { type ResticError, restic } from '../../../lib/restic/run.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
-import { takeBackup } from '../../../node-agent/backups/take.ts'
+import { backUpDirectory, JOB_SOURCE as source } from '../../support/backup-job.ts'
 import { type Storage, startRestServer, startS3, untilListening } from '../../support/backup-repository.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { runProcess, startProcess } from '../../support/process.ts'
@@ -20,30 +19,11 @@ import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suiteOf('backup repositories', { needs: ['root', 'restic', 'rclone', 'seaweedfs', 'sshd', 'attr'] })
 const { signal } = new AbortController()
-const source = sourceFor({ namespace: 'shop', name: 'data' })
 
 const repositoryAt = ({ url, env }: Pick<Storage, 'url' | 'env'>, changes = {}): Repository => ({
   url,
   credentials: { RESTIC_PASSWORD: 'the-password', ...env, ...changes },
 })
-
-function backUp(repository: Repository, directory: string) {
-  const findWriters = async () => ({ freezerFiles: [], probeTargets: [], maxPauseMs: 1_000 })
-  const target = { directories: [directory], findWriters, dump: async () => {} }
-  const host = { name: 'm1', dataDir: tempDir(), driver: { kind: 'process' as const } }
-  const tags = { source: sourceKey(source) }
-  return takeBackup({
-    host,
-    repository,
-    target,
-    policy: {},
-    tags,
-    previousMs: undefined,
-    onSnapshot() {},
-    onProgress() {},
-    signal,
-  })
-}
 
 function volumeWith(bytes: number): string {
   const directory = tempDir()
@@ -76,7 +56,7 @@ async function assertRoundTrip(repository: Repository): Promise<void> {
   const sh = (script: string, cwd = directory) => execFileSync('bash', ['-ec', script], { cwd, encoding: 'utf8' })
   sh('ln new* hard; ln -s /etc outside; setfattr -n user.note -v kept . hard; chown -h 70:71 . *; chmod 2750 .')
   const describe = `find . -printf '%p %y %U:%G %m %n %l\\n' | sort; md5sum new*; getfattr -d . hard`
-  const { snapshotID = '' } = await backUp(repository, directory)
+  const { snapshotID = '' } = await backUpDirectory(repository, directory)
   const [entry] = await restoreSnapshot(repository, { snapshotID, source, staging: tempDir(), signal })
   assert.is(sh(describe, entry?.restored ?? '/nonexistent'), sh(describe))
   const onOpen = async (pid: number) => assertNoCredential(readFileSync(`/proc/${pid}/cmdline`, 'utf8'), repository)
@@ -134,9 +114,9 @@ test('a full repository and a full target disk fail, and a retry works', async (
   const [repository, directory] = [repositoryAt(storage), volumeWith(4_000_000)]
   await assertRoundTrip(repository)
   disk.fill()
-  await assertFails('Unwritable', repository, () => backUp(repository, directory))
+  await assertFails('Unwritable', repository, () => backUpDirectory(repository, directory))
   disk.free()
-  const { snapshotID = '' } = await backUp(repository, directory)
+  const { snapshotID = '' } = await backUpDirectory(repository, directory)
   await using target = await smallTmpfs(2)
   const staging = join(target.folder, 'staging')
   await assertFails('Full', repository, () => restoreSnapshot(repository, { snapshotID, source, staging, signal }))

@@ -1,0 +1,66 @@
+/** Creates the VolumeBackups that are due, and deletes old failed ones. */
+import { stateDirectories } from '../../crds/backup/state-directories.ts'
+import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
+import { forEachConcurrently } from '../../lib/controller/controller.ts'
+import { draftBackup, dueAtMs, MAX_FAILED_KEPT, nextRunMs, pauseBackoffEndMs } from './plan.ts'
+import { type Context, findHistory, findPolicy, findSet, isActive, type Subject } from './subjects.ts'
+
+const STATEFUL = 'stateful'
+const AT_ONCE = 4
+
+const byState = (unit: Readonly<Unit>): string | undefined => (stateDirectories(unit).length > 0 ? STATEFUL : undefined)
+
+/** Starts one backup of each set that is due; its assignment adds the others. Returns when the next one is due. */
+export async function scheduleBackups(context: Context, signal: AbortSignal): Promise<number> {
+  const subjects: Subject[] = [...context.claims.list(), ...context.units.inGroup(byState, STATEFUL)]
+  const covered = new Set<Subject>()
+  const drafts: ReturnType<typeof draftBackup>[] = []
+  let nextMs = Number.POSITIVE_INFINITY
+  for (const subject of subjects) {
+    const dueMs = findDueTime(subject, context)
+    if (dueMs > Date.now()) {
+      nextMs = Math.min(nextMs, dueMs)
+      continue
+    }
+    const set = findSet(subject, context)
+    if (typeof set === 'string') continue
+    const members = set.members.map((member) => member.subject)
+    if (members.some((member) => covered.has(member) || mustWait(member, context))) continue
+    for (const member of members) covered.add(member)
+    drafts.push(draftBackup(subject.metadata, String(dueMs)))
+  }
+  await forEachConcurrently(drafts, AT_ONCE, async (draft) => {
+    await context.client.create(VolumeBackup, draft, { signal }).catch(ignoreApiError(409))
+  })
+  await forEachConcurrently(subjects, AT_ONCE, (subject) => deleteOldFailures(subject, context, signal))
+  return nextMs
+}
+
+function findDueTime(subject: Subject, context: Context): number {
+  const { namespace, deletionTimestamp, creationTimestamp } = subject.metadata
+  const policy = findPolicy(subject, context)
+  if (!policy || deletionTimestamp) return Number.POSITIVE_INFINITY
+  const dueMs = dueAtMs(policy, findHistory(subject, context))
+  const isInactiveUnit = namespace === undefined && (subject as Unit).status?.systemd?.activeState !== 'active'
+  // A unit that has not started yet has no state directory.
+  if (dueMs === 0 && isInactiveUnit)
+    return nextRunMs(policy.spec.schedule, Date.parse(creationTimestamp ?? ''), policy.spec.timeZone)
+  return dueMs
+}
+
+function mustWait(subject: Subject, context: Context): boolean {
+  const history = findHistory(subject, context)
+  return history.some(isActive) || pauseBackoffEndMs(findPolicy(subject, context), history) > Date.now()
+}
+
+async function deleteOldFailures(subject: Subject, context: Context, signal: AbortSignal): Promise<void> {
+  const failed = findHistory(subject, context).filter(({ status }) => status?.phase === 'Failed')
+  for (const { metadata, status } of failed.slice(MAX_FAILED_KEPT)) {
+    // The field is cleared when the repository has recorded the rejection.
+    if (status?.rejectedSnapshotIDs?.length) continue
+    const { name, namespace = '' } = metadata
+    await context.client.delete(VolumeBackup, name, { namespace, signal }).catch(ignoreApiError(404))
+  }
+}

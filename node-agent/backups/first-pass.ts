@@ -1,0 +1,39 @@
+/** Uploads a volume while its application runs, so that the pause has to cover only the files that change meanwhile. */
+import type { Job, Member } from './job.ts'
+import { runPass } from './pass.ts'
+import { syncFileSystems, TICK_MS, touchChanged } from './walk.ts'
+
+export interface FirstPass {
+  readonly snapshotID: string
+  /** The snapshot has the content of every file that has neither changed nor moved since this time. */
+  readonly startMs: number
+  readonly endMs: number
+}
+
+/** Much can change during a longer pass, so a second one follows. */
+const LONG_PASS_MS = 60_000
+
+/** `onStart` runs before each pass reads the files. */
+export async function runFirstPass(
+  job: Job,
+  member: Member,
+  onStart?: (startMs: number) => Promise<void>,
+): Promise<FirstPass> {
+  const { directories } = member.target
+  const runOnce = async (): Promise<FirstPass> => {
+    // Some file systems store whole seconds.
+    const startMs = Math.floor((Date.now() - TICK_MS) / 1_000) * 1_000 - 1
+    // A write through mmap updates the timestamps only if the page was clean. After this sync, a file that changes
+    // therefore has a newer ctime, but further writes may not advance it.
+    await syncFileSystems(directories, job.signal)
+    await onStart?.(startMs)
+    try {
+      const { snapshotID } = await runPass(job, member, { kind: 'FirstPass', step: 'copying' })
+      return { snapshotID, startMs, endMs: Date.now() }
+    } finally {
+      await touchChanged(directories, startMs)
+    }
+  }
+  const pass = await runOnce()
+  return pass.endMs - pass.startMs > LONG_PASS_MS ? await runOnce() : pass
+}

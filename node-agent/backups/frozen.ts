@@ -1,0 +1,135 @@
+/**
+ * Saves the members of a set as of one instant. The changed files are copied locally during a pause, and uploaded after
+ * it. If that is impossible, restic uploads them during the pause, and the backup has a warning.
+ */
+import { ResticError } from '../../lib/restic/run.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
+import { type FirstPass, runFirstPass } from './first-pass.ts'
+import { formatSnapshotTime, type Job, type Member, type Saved } from './job.ts'
+import { type Pass, parentOptions, runPass } from './pass.ts'
+import { OutsideWriteError, PauseLimitError, withPause } from './pause.ts'
+import { checkRoom, type Scratch, withScratch } from './staging/scratch.ts'
+import { MismatchError, Stage } from './staging/stage.ts'
+import { checkCanMount, uploadStages } from './staging/upload.ts'
+import { findChange, type Survey, syncFileSystems } from './walk.ts'
+
+interface FrozenJob extends Job {
+  /** The members that are too large to be copied as a whole. */
+  readonly largeMembers: readonly Member[]
+  /** The latest of each large member. */
+  readonly firstPasses: Map<Member, FirstPass>
+}
+
+/** A volume within these limits is copied during the shortest pause, so a first pass would gain nothing. */
+const SMALL = { bytes: 32 * 1024 * 1024, entries: 500 }
+
+export async function saveFrozen(original: Job, surveys: ReadonlyMap<Member, Survey>): Promise<Saved[]> {
+  const largeMembers = [...surveys]
+    .filter(([, { bytes, entries }]) => bytes > SMALL.bytes || entries > SMALL.entries)
+    .map(([member]) => member)
+  const job: FrozenJob = { ...original, largeMembers, firstPasses: new Map() }
+  const directories = job.members.flatMap(({ target }) => target.directories)
+  const entries = [...surveys.values()].reduce((sum, survey) => sum + survey.entries, 0)
+  try {
+    await checkCanMount(job.signal)
+    return await retryOnce((isRetry) =>
+      withScratch({ directories, entries, dataDir: job.host.dataDir, signal: job.signal }, (scratches, signal) =>
+        saveStaged({ ...job, signal }, scratches, isRetry),
+      ),
+    )
+  } catch (error) {
+    const wouldRecur = [ResticError, PauseLimitError, OutsideWriteError].some((type) => error instanceof type)
+    if (wouldRecur || job.signal.aborted) throw error
+    return await saveUnstaged(
+      job,
+      `the upload ran during the pause, because a local copy failed: ${errorMessage(error)}`,
+    )
+  }
+}
+
+/** A container that restarts or a directory that moves at the wrong moment spoils only one attempt. */
+function retryOnce<T>(attempt: (isRetry: boolean) => Promise<T>): Promise<T> {
+  return attempt(false).catch((error: unknown) => {
+    if (error instanceof OutsideWriteError || error instanceof MismatchError) return attempt(true)
+    throw error
+  })
+}
+
+async function saveStaged(job: FrozenJob, scratches: readonly Scratch[], isRetry: boolean): Promise<Saved[]> {
+  const { signal, firstPasses } = job
+  const unassigned = scratches.map((scratch) => new Stage(scratch))
+  const stagesByMember = new Map(job.members.map((one) => [one, unassigned.splice(0, one.target.directories.length)]))
+  const stages = [...stagesByMember.values()].flat()
+  for (const member of job.largeMembers) {
+    const listBaselines = async (startMs: number): Promise<void> => {
+      for (const stage of stagesByMember.get(member) ?? []) await stage.listBaseline(startMs, signal)
+    }
+    firstPasses.set(member, await runFirstPass(job, member, listBaselines))
+  }
+  const idle = await saveIfIdle(job)
+  if (idle) return idle
+
+  job.onProgress('preparing the local copy')
+  for (const stage of stages) await stage.createPlaceholders(signal)
+  // A clone would otherwise write the dirty pages of its file during the pause.
+  const cloned = scratches.filter(({ cloning }) => cloning !== 'none').map(({ source }) => source)
+  if (cloned.length > 0) await syncFileSystems(cloned, signal)
+  const pause = await withPause(job, async (begin, limit) => {
+    await begin()
+    const demands = await Promise.all(stages.map((stage) => stage.findChanges(isRetry, limit)))
+    await checkRoom(demands)
+    await Promise.all(stages.map((stage) => stage.copyChanges(limit)))
+  })
+  const saved: Saved[] = []
+  for (const [member, own] of stagesByMember) {
+    const { snapshotID, totalBytes } = await uploadStages(job, member, own, firstPasses.get(member))
+    saved.push({ member, method: 'Freeze', snapshotID, totalBytes, ...pause })
+  }
+  return saved
+}
+
+/** Files that do not change from before the first pass until after the final one need neither a pause nor a copy. */
+async function saveIfIdle(job: FrozenJob): Promise<Saved[] | undefined> {
+  const isIdle = async (): Promise<boolean> => {
+    for (const member of job.members) {
+      const firstPass = job.firstPasses.get(member)
+      if (!firstPass || (await findChange(member.target.directories, firstPass.startMs, job.signal))) return false
+    }
+    return true
+  }
+  const snapshotTime = formatSnapshotTime(Date.now())
+  if (!(await isIdle())) return undefined
+  const [outcome] = await Promise.allSettled([uploadInPlace(job, {})])
+  if (!(await isIdle())) return undefined
+  if (outcome.status === 'rejected') throw outcome.reason
+  return outcome.value.map((snapshot) => ({ ...snapshot, snapshotTime, pauseSeconds: 0 }))
+}
+
+async function saveUnstaged(job: FrozenJob, warning: string): Promise<Saved[]> {
+  for (const member of job.largeMembers) job.firstPasses.set(member, await runFirstPass(job, member))
+  let snapshots: Omit<Saved, 'snapshotTime'>[] = []
+  const upload = async (begin: () => Promise<void>, signal: AbortSignal): Promise<void> => {
+    snapshots = await uploadInPlace({ ...job, signal }, { onOpen: begin, isUrgent: true })
+  }
+  try {
+    const pause = await retryOnce(() => withPause(job, upload))
+    return snapshots.map((snapshot) => ({ ...snapshot, ...pause, warnings: [warning] }))
+  } catch (error) {
+    if (error instanceof PauseLimitError) error.message += ` (${warning})`
+    throw error
+  }
+}
+
+async function uploadInPlace(
+  job: FrozenJob,
+  options: Pick<Pass, 'onOpen' | 'isUrgent'>,
+): Promise<Omit<Saved, 'snapshotTime'>[]> {
+  const snapshots: Omit<Saved, 'snapshotTime'>[] = []
+  for (const member of job.members) {
+    const args = parentOptions(job.firstPasses.get(member)?.snapshotID)
+    const pass = { kind: 'Freeze', step: 'final pass', args, ...options } as const
+    const { snapshotID, totalBytes } = await runPass(job, member, pass)
+    snapshots.push({ member, method: 'Freeze', snapshotID, totalBytes })
+  }
+  return snapshots
+}

@@ -1,0 +1,104 @@
+/** Runs `restic backup` once, and reads its result. */
+import { lstatSync } from 'node:fs'
+import * as z from 'zod'
+import { lowPriority, ResticError, type ResticOptions, restic, resticCacheDir } from '../../lib/restic/run.ts'
+import { DUMP_FILE, FIRST_PASS, SNAPSHOT_ID_LENGTH, tagOptions } from '../../lib/restic/snapshots.ts'
+import type { Job, Member } from './job.ts'
+
+export interface Pass extends Pick<ResticOptions, 'onOpen' | 'feed'> {
+  /** `FirstPass` and `Placeholders` only serve as parents, and are never restored. */
+  readonly kind: 'FirstPass' | 'Placeholders' | 'Freeze' | 'Live' | 'Dump'
+  /** For progress reports. */
+  readonly step: string
+  readonly args?: readonly string[]
+  /** A command that runs restic. */
+  readonly wrapper?: readonly string[]
+  /** If true, restic has normal priority, because the application waits for it. */
+  readonly isUrgent?: boolean
+}
+
+export interface PassResult {
+  readonly snapshotID: string
+  readonly totalBytes: number
+  /** Files whose content was taken from the parent snapshot. */
+  readonly unreadFiles: number
+  readonly readFiles: number
+}
+
+const Message = z.object({
+  message_type: z.string(),
+  item: z.string().default('/'),
+  snapshot_id: z.string().optional(),
+  bytes_done: z.number().default(0),
+  total_bytes_processed: z.number().default(0),
+  files_new: z.number().default(0),
+  files_changed: z.number().default(0),
+  files_unmodified: z.number().default(0),
+})
+
+/** Without a parent, restic reads every file instead of choosing one. */
+export function parentOptions(parentID: string | undefined): string[] {
+  return parentID === undefined ? ['--force'] : ['--parent', parentID]
+}
+
+export async function runPass(job: Job, member: Member, pass: Pass): Promise<PassResult> {
+  const { host, signal } = job
+  const { kind, step, args = [], wrapper = [], isUrgent, ...hooks } = pass
+  let result: PassResult | undefined
+  let hasLostFile = false
+  const onLine = (line: string): void => {
+    const message = parseMessage(line)
+    if (message?.message_type === 'status')
+      job.onProgress(`${step}: ${Math.floor(message.bytes_done / 2 ** 20)} MiB read`)
+    if (message?.message_type === 'error') hasLostFile ||= !hasVanished(message.item)
+    if (message?.snapshot_id === undefined) return
+    result = {
+      snapshotID: message.snapshot_id.slice(0, SNAPSHOT_ID_LENGTH),
+      totalBytes: message.total_bytes_processed,
+      unreadFiles: message.files_unmodified,
+      readFiles: message.files_new + message.files_changed,
+    }
+    if (kind !== 'FirstPass' && kind !== 'Placeholders') job.onSnapshot(member, result.snapshotID)
+  }
+  const input =
+    kind === 'Dump' ? ['--stdin', '--stdin-filename', DUMP_FILE] : ['--one-file-system', ...member.target.directories]
+  const command = ['backup', '--json', ...labelOptions(job, member, kind), ...args, ...input]
+  const prefix = [...wrapper, ...(isUrgent ? [] : lowPriority(host.driver.kind === 'system'))]
+  job.onProgress(step)
+  try {
+    await restic(job.repository, command, { ...hooks, cacheDir: resticCacheDir(host.dataDir), prefix, onLine, signal })
+  } catch (error) {
+    // A running application deletes files between restic's listing and reading them.
+    const isExpected = kind === 'FirstPass' || (kind === 'Live' && !hasLostFile)
+    if (!(result && isExpected && error instanceof ResticError)) throw error
+  }
+  if (result === undefined) throw new Error('restic did not confirm a snapshot; retry the backup')
+  return result
+}
+
+function labelOptions({ host, setID }: Job, { tags, target }: Member, kind: Pass['kind']): string[] {
+  const { source } = tags
+  const { series } = target
+  // restic chooses a parent by host and paths. It must be a first pass, because a staged copy has other inodes.
+  if (kind === 'FirstPass')
+    return ['--host', `${host.name}.first-pass`, ...tagOptions({ source, series, method: FIRST_PASS })]
+  // Retention keeps a first pass only if it has a series.
+  if (kind === 'Placeholders') return ['--host', host.name, ...tagOptions({ source, method: FIRST_PASS })]
+  return ['--host', host.name, ...tagOptions({ ...tags, series, set: setID, method: kind })]
+}
+
+function parseMessage(line: string): z.output<typeof Message> | undefined {
+  try {
+    return Message.parse(JSON.parse(line.slice(line.indexOf('{'))))
+  } catch {
+    return undefined // restic also prints plain text
+  }
+}
+
+function hasVanished(path: string): boolean {
+  try {
+    return lstatSync(path, { throwIfNoEntry: false }) === undefined
+  } catch {
+    return false
+  }
+}

@@ -1,0 +1,106 @@
+/** Pauses the writers of all members of a set, and checks that nothing else has written meanwhile. */
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { DEFAULT_MAX_PAUSE_SECONDS } from '../../crds/backup/backup-policy.ts'
+import { pauseProbes } from '../pods/probes/pauses.ts'
+import { freeze, isFrozen } from './freezer.ts'
+import { formatSnapshotTime, type Job } from './job.ts'
+import { findChange, TICK_MS } from './walk.ts'
+
+export class PauseLimitError extends Error {
+  /** The lowest limit among the members' policies. */
+  readonly maxPauseSeconds: number
+  constructor(limitMs: number, maxPauseSeconds: number) {
+    super(
+      `copying the changed files did not finish within the pause limit of ${limitMs / 1_000} s; raise maxPauseSeconds in the BackupPolicy (and any WatchdogSec=), keep the volume on XFS or btrfs, or use a dump command`,
+    )
+    this.maxPauseSeconds = maxPauseSeconds
+  }
+}
+
+export class OutsideWriteError extends Error {
+  constructor(path: string) {
+    super(
+      `${JSON.stringify(path)} was changed during the pause by a process outside the workload; stop that process, or set "freeze: false" in the BackupPolicy`,
+    )
+  }
+}
+
+export interface Pause {
+  readonly snapshotTime: string
+  readonly pauseSeconds: number
+}
+
+interface Frozen {
+  readonly startMs: number
+  /** When the last writer had stopped. */
+  readonly frozenAtMs: number
+  readonly limitMs: number
+  readonly hasWriters: boolean
+  /** Rejects with `PauseLimitError` if the limit has ended the pause. */
+  thaw(): Promise<void>
+}
+
+/** A shorter pause would notice a busy outside writer only sometimes, and its backups would fail at random. */
+const MIN_PAUSE_MS = 250
+
+export function frozenRecord(dataDir: string): string {
+  return join(dataDir, 'agent', 'frozen-cgroups')
+}
+
+/** The pause lasts from the first call of `begin` until `work` settles. `signal` aborts at the pause limit. */
+export async function withPause(
+  job: Job,
+  work: (begin: () => Promise<void>, signal: AbortSignal) => Promise<void>,
+): Promise<Pause> {
+  job.signal.throwIfAborted()
+  const stop = new AbortController()
+  const cancel = (): void => stop.abort(job.signal.reason)
+  job.signal.addEventListener('abort', cancel)
+  let frozen: Frozen | undefined
+  const begin = async (): Promise<void> => {
+    frozen ??= await freezeWriters(job, (error) => stop.abort(error))
+    await delay(TICK_MS) // from now on, a write gets a ctime after `frozenAtMs`
+  }
+  try {
+    await work(begin, stop.signal)
+    if (frozen === undefined) throw new Error('the application was not paused')
+    await delay(Math.max(0, frozen.startMs + Math.min(MIN_PAUSE_MS, frozen.limitMs / 2) - Date.now()))
+    const directories = job.members.flatMap(({ target }) => target.directories)
+    const changed = await findChange(directories, frozen.frozenAtMs, stop.signal)
+    if (changed !== undefined) throw new OutsideWriteError(changed)
+  } finally {
+    job.signal.removeEventListener('abort', cancel)
+    stop.abort()
+    await frozen?.thaw()
+  }
+  return {
+    snapshotTime: formatSnapshotTime(frozen.startMs),
+    pauseSeconds: frozen.hasWriters ? (Date.now() - frozen.startMs) / 1_000 : 0,
+  }
+}
+
+async function freezeWriters({ members, host }: Job, onLimit: (error: Error) => void): Promise<Frozen> {
+  const writers = await Promise.all(members.map(({ target }) => target.findWriters()))
+  // A cgroup that an operator has frozen must stay frozen.
+  const files = [...new Set(writers.flatMap(({ freezerFiles }) => freezerFiles))].filter((file) => !isFrozen(file))
+  const maxPauseSeconds = Math.min(...members.map(({ policy }) => policy.maxPauseSeconds ?? DEFAULT_MAX_PAUSE_SECONDS))
+  const limitMs = Math.min(maxPauseSeconds * 1_000, ...writers.map(({ maxPauseMs }) => maxPauseMs))
+  const startMs = Date.now()
+  if (files.length === 0) return { startMs, frozenAtMs: startMs + 1, limitMs, hasWriters: false, thaw: async () => {} }
+
+  const limitError = new PauseLimitError(limitMs, maxPauseSeconds)
+  const resumeProbes = pauseProbes([...new Set(writers.flatMap(({ probeTargets }) => probeTargets))])
+  const options = { files, limitMs, recordFile: frozenRecord(host.dataDir), hasSystemd: host.driver.kind === 'system' }
+  const thawCgroups = await freeze(options).catch((error: unknown) => {
+    resumeProbes()
+    throw Date.now() - startMs < limitMs ? error : limitError
+  })
+  const timer = setTimeout(() => onLimit(limitError), limitMs)
+  const thaw = async (): Promise<void> => {
+    clearTimeout(timer)
+    const wasInTime = await thawCgroups().finally(resumeProbes)
+    if (!wasInTime) throw limitError
+  }
+  return { startMs, frozenAtMs: Date.now() + 1, limitMs, hasWriters: true, thaw }
+}

@@ -1,0 +1,180 @@
+/**
+ * Builds a tree that equals a directory at the instant of the pause. Changed files are copies. The others are sparse
+ * placeholders with the right size and attributes, whose content restic takes from the first pass.
+ *
+ * The scratch directory has the listings `baseline`, `frozen` and `changed`, the files in `placeholders/` and `copies/`,
+ * and all other entries in `structure.tar`. After the thaw, they are combined in `tree/`.
+ */
+import { type FileHandle, link, mkdir, open, rename, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { forEachConcurrently } from '../../../lib/controller/controller.ts'
+import { run, toolEnv } from '../../../lib/os/command.ts'
+import { changedSince, WALK_TIMEOUT_MS } from '../walk.ts'
+import { selectChangedFiles } from './changes.ts'
+import { anonymousPath, openAnonymousFile } from './clones.ts'
+import { type Entry, LISTING_FUNCTIONS, readListing, resolveEntry } from './listing.ts'
+import type { Demand, Scratch } from './scratch.ts'
+
+/** The tree, or what restic has made of it, differs from the directory. Another attempt may succeed. */
+export class MismatchError extends Error {}
+
+/** Without the explicit option, cp ignores extended attributes that it cannot set. */
+const CP = 'cp --archive --preserve=xattr'
+const TAR = `tar --numeric-owner --xattrs --xattrs-include='*' --file "$SCRATCH/structure.tar"`
+/** Each takes a process and a file descriptor, so only the largest files get one. */
+const ANONYMOUS_CLONES = { minBytes: 8 * 1024 * 1024, maxCount: 256 }
+/** Leaves half of Node's thread pool to the rest of the agent. */
+const AT_ONCE = 2
+const MAX_ERROR_CHARS = 300
+
+/** Call the methods in their order here. Without `listBaseline`, every file is copied. */
+export class Stage {
+  readonly source: string
+  readonly tree: string
+  readonly #scratch: Scratch
+  #hasBaseline = false
+  /** By path. */
+  #changed = new Map<string, Entry>()
+  /** One name of each changed file, by inode. */
+  readonly #originals = new Map<string, Entry>()
+  readonly #anonymousClones = new Map<Entry, FileHandle>()
+
+  constructor(scratch: Scratch) {
+    this.#scratch = scratch
+    this.source = scratch.source
+    this.tree = this.#path('tree')
+  }
+
+  get changedFiles(): Entry[] {
+    return [...this.#changed.values()]
+  }
+
+  /** Before the first pass. An entry that is missed here, as when it vanishes during the walk, counts as changed. */
+  async listBaseline(startMs: number, signal: AbortSignal): Promise<void> {
+    await this.#shell('set +o pipefail; list ! "$@" >"$SCRATCH/baseline" 2>/dev/null', signal, changedSince(startMs))
+    this.#hasBaseline = true
+  }
+
+  /** Before the pause. */
+  async createPlaceholders(signal: AbortSignal): Promise<void> {
+    for (const name of ['placeholders', 'copies', 'tree']) await mkdir(this.#path(name))
+    if (!this.#hasBaseline) return await writeFile(this.#path('baseline'), '')
+    const root = this.#path('placeholders')
+    await this.#forEach('baseline', 'f', signal, async ({ path, size }) => {
+      await mkdir(resolveEntry(root, dirname(path)), { recursive: true })
+      const file = await open(resolveEntry(root, path), 'w')
+      await file.truncate(size).finally(() => file.close())
+    })
+    // cp also fails for entries that change meanwhile, whose placeholders are not used. `complete` checks the others.
+    const script = `${CP} --one-file-system --attributes-only -T . "$SCRATCH/placeholders" 2>"$SCRATCH/errors" ||
+      ! grep -m 1 -E ': (No space left on device|Operation not supported)$' "$SCRATCH/errors" >&2`
+    await this.#shell(script, signal)
+  }
+
+  /** During the pause. Returns the room that the copies need. */
+  async findChanges(isCautious: boolean, signal: AbortSignal): Promise<Demand> {
+    await this.#shell('list | tee "$SCRATCH/frozen" | comm -z -13 "$SCRATCH/baseline" - >"$SCRATCH/changed"', signal)
+    const listings = {
+      changed: () => readListing(this.#path('changed'), signal),
+      all: () => readListing(this.#path('frozen'), signal),
+    }
+    this.#changed = await selectChangedFiles(listings, isCautious)
+    for (const file of this.#changed.values()) this.#originals.set(file.inode, file)
+    const scratch = this.#scratch
+    const bytes = [...this.#originals.values()].reduce((sum, file) => sum + file.allocatedBytes, 0)
+    return { scratch, bytes: scratch.cloning === 'direct' ? 0 : bytes, inodes: this.#originals.size }
+  }
+
+  /** During the pause. */
+  async copyChanges(signal: AbortSignal): Promise<void> {
+    if (this.#scratch.cloning === 'anonymous') await this.#cloneAnonymously(signal)
+    const files = [...this.#originals.values()].filter((file) => !this.#anonymousClones.has(file))
+    await writeFile(this.#path('to-copy'), files.map(({ path }) => `${path}\0`).join(''), 'latin1')
+    const copyFiles = `xargs -0 -r -a "$SCRATCH/to-copy" ${CP} --reflink=auto --parents -t "$SCRATCH/copies"`
+    const archiveOthers = `grep -azv '^f' "$SCRATCH/frozen" | cut -z -d ' ' -f 10- |
+      ${TAR} --create --format=posix --no-recursion --null --files-from -`
+    await Promise.all([this.#shell(copyFiles, signal), this.#shell(archiveOthers, signal)])
+  }
+
+  /** After the thaw. Puts the directories and the unchanged files into the tree, and returns the number of files. */
+  async addPlaceholders(signal: AbortSignal): Promise<number> {
+    await this.#forEach('frozen', 'd', signal, async ({ path }) => {
+      await mkdir(resolveEntry(this.tree, path), { recursive: true })
+    })
+    let count = 0
+    await this.#forEach('frozen', 'f', signal, async ({ path }) => {
+      if (this.#changed.has(path)) return
+      count++
+      await rename(resolveEntry(this.#path('placeholders'), path), resolveEntry(this.tree, path))
+    })
+    return count
+  }
+
+  /** Adds the rest, and compares the tree with the listing from the pause. */
+  async complete(signal: AbortSignal): Promise<void> {
+    for (const file of this.#originals.values())
+      await rename(await this.#fetchCopy(file, signal), resolveEntry(this.tree, file.path))
+    for (const file of this.#changed.values()) {
+      const original = this.#originals.get(file.inode) ?? file
+      if (original !== file) await link(resolveEntry(this.tree, original.path), resolveEntry(this.tree, file.path))
+    }
+    // Symbolic links come last, so that no step can write through one. A warning of tar is a difference too.
+    const script = `cd "$SCRATCH/tree"
+      ${TAR} --extract --preserve-permissions --delay-directory-restore --warning=no-timestamp 2>&1 | sed -n 1p
+      attributes <"$SCRATCH/frozen" >"$SCRATCH/expected"
+      list | attributes | comm -z -3 "$SCRATCH/expected" - | sed -zn 1p | cut -z -d ' ' -f 6- | tr -d '\\0'`
+    const difference = (await this.#shell(script, signal)).slice(0, MAX_ERROR_CHARS)
+    if (difference) throw new MismatchError(`it differs from ${this.source}: ${JSON.stringify(difference)}`)
+  }
+
+  async #cloneAnonymously(signal: AbortSignal): Promise<void> {
+    const largest = [...this.#originals.values()]
+      .filter(({ allocatedBytes }) => allocatedBytes >= ANONYMOUS_CLONES.minBytes)
+      .sort((a, b) => b.allocatedBytes - a.allocatedBytes)
+      .slice(0, ANONYMOUS_CLONES.maxCount)
+    let pairs = ''
+    for (const file of largest) {
+      const clone = await openAnonymousFile(this.source)
+      this.#scratch.openFiles.push(clone)
+      this.#anonymousClones.set(file, clone)
+      pairs += `${file.path}\0${anonymousPath(clone)}\0`
+    }
+    await writeFile(this.#path('to-clone'), pairs, 'latin1')
+    await this.#shell(`xargs -0 -r -n 2 -a "$SCRATCH/to-clone" ${CP} --reflink=auto -T`, signal)
+  }
+
+  /** Returns the path of a file's copy in the scratch directory. */
+  async #fetchCopy(file: Entry, signal: AbortSignal): Promise<Buffer | string> {
+    const clone = this.#anonymousClones.get(file)
+    if (clone === undefined) return resolveEntry(this.#path('copies'), file.path)
+    await this.#shell(`${CP} --dereference "$1" "$SCRATCH/fetched"`, signal, [anonymousPath(clone)])
+    await clone.close()
+    return this.#path('fetched')
+  }
+
+  async #forEach(
+    listing: string,
+    type: Entry['type'],
+    signal: AbortSignal,
+    visit: (entry: Entry) => Promise<void>,
+  ): Promise<void> {
+    for await (const batch of readListing(this.#path(listing), signal)) {
+      const entries = batch.filter((entry) => entry.type === type)
+      await forEachConcurrently(entries, AT_ONCE, visit)
+    }
+  }
+
+  /** Runs a script in the source directory, and returns its output. */
+  async #shell(script: string, signal: AbortSignal, args: readonly string[] = []): Promise<string> {
+    const env = { ...toolEnv, LC_ALL: 'C', SCRATCH: this.#scratch.path, TMPDIR: this.#scratch.path }
+    const argv = ['--norc', '-e', '-o', 'pipefail', '-c', LISTING_FUNCTIONS + script, 'stage', ...args]
+    const options = { env, cwd: this.source, timeoutMs: WALK_TIMEOUT_MS, signal }
+    const { code, stdout, stderr } = await run('bash', argv, options)
+    if (code !== 0) throw new Error((stderr || stdout).trim().slice(0, MAX_ERROR_CHARS) || `exit code ${code}`)
+    return stdout
+  }
+
+  #path(name: string): string {
+    return join(this.#scratch.path, name)
+  }
+}

@@ -1,0 +1,138 @@
+// deadline: 600 s
+/** A backup restores the tree as it was during the pause, whatever changes before and after it. */
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import type { Repository } from '../../../lib/restic/repository.ts'
+import { restic } from '../../../lib/restic/run.ts'
+import { backUpDirectory, type JobOptions } from '../../support/backup-job.ts'
+import { type Storage, startRestServer } from '../../support/backup-repository.ts'
+import { changeTree, DESCRIBE_TREE } from '../../support/changing-tree.ts'
+import { mountLoopDisk } from '../../support/loop-disk.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { smallTmpfs } from '../../support/small-disk.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+
+const test = suiteOf('the local copy of a backup', { needs: ['root', 'restic', 'rclone', 'attr', 'xfs', 'btrfs'] })
+const { signal } = new AbortController()
+const SEEDS = (process.env.FLOTILLA_TEST_SEEDS ?? '1').split(',').map(Number)
+/** Makes a volume too large to be copied as a whole. */
+const ADD_BALLAST = 'mkdir ballast; seq 600 | split -l 1 -a 3 - ballast/'
+const DESCRIBE = `${DESCRIBE_TREE}; find . -print0 | sort -z | xargs -0 getfattr -h -d -m - | cat -v`
+let storage: Storage
+let repository: Repository
+
+const sh = (cwd: string, script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'utf8' })
+
+async function backUpAndCompare(directory: string, options: JobOptions = {}) {
+  // Files from the second in which a backup starts count as changed.
+  const nextSecondMs = Math.ceil(Date.now() / 1_000) * 1_000 + 50
+  await until(() => Date.now() > nextSecondMs, { what: 'the next second' })
+  let expected = sh(directory, DESCRIBE)
+  let pauses = 0
+  const beforePause = () => {
+    options.beforePause?.()
+    expected = sh(directory, DESCRIBE)
+    pauses++
+  }
+  const status = await backUpDirectory(repository, directory, { ...options, beforePause })
+  const target = tempDir()
+  await restic(repository, ['restore', '--no-lock', status.snapshotID ?? '', '--target', target], { signal })
+  assert.fixture(sh(join(target, directory), DESCRIBE), expected)
+  return { warnings: status.warnings?.join('\n') ?? '', pauses }
+}
+
+/** Runs each script once, when its step begins. */
+function atSteps(directory: string, scripts: Record<string, string>) {
+  const remaining = new Map(Object.entries(scripts))
+  return (step: string) => {
+    const script = remaining.get(step)
+    remaining.delete(step)
+    if (script) sh(directory, script)
+  }
+}
+
+test.before(async () => {
+  storage = await startRestServer()
+  repository = { url: storage.url, credentials: { RESTIC_PASSWORD: 'the-password', ...storage.env } }
+  await restic(repository, ['init'], { signal })
+})
+test.after(async () => await storage?.[Symbol.asyncDispose]())
+
+for (const seed of SEEDS) {
+  test(`random changes during successive backups do not affect the restore (seed ${seed})`, async () => {
+    const directory = tempDir()
+    const dataDir = tempDir()
+    const trees = [...'abcdefgh'].map((name) => join(directory, name))
+    let nextSeed = seed * 100_000
+    const change = (count: number) => {
+      for (const tree of trees) changeTree(tree, nextSeed++, count)
+    }
+    for (const tree of trees) mkdirSync(tree)
+    change(150)
+    for (const preparation of ['true', ADD_BALLAST, 'true']) {
+      sh(directory, preparation)
+      const options = { dataDir, onProgress: () => change(2), beforePause: () => change(4) }
+      assert.is((await backUpAndCompare(directory, options)).warnings, '')
+    }
+  })
+}
+
+test('changes that keep size and mtime are saved, as are attributes and links', async () => {
+  const directory = tempDir()
+  sh(
+    directory,
+    `${ADD_BALLAST}; mkdir blue green; echo 1 >same; echo b >blue/id; echo g >green/id; ln blue/id link; mkfifo pipe
+    echo >kept; touch -d @1000 same */id; setfattr -n user.note -v old . same kept blue; chown 7:8 .; chmod 2750 .`,
+  )
+  const onProgress = atSteps(directory, { copying: 'touch busy', uploading: 'rm -r ./*' })
+  const change = 'echo 2 >same; touch -d @1000 same; setfattr -x user.note blue; mv blue x; mv green blue; mv x green'
+  const result = await backUpAndCompare(directory, { onProgress, beforePause: () => sh(directory, change) })
+  assert.equal(result, { warnings: '', pauses: 1 })
+})
+
+test('a directory that is absent only during the first pass is not saved as zeros', async () => {
+  const directory = tempDir()
+  sh(directory, `${ADD_BALLAST}; mkdir away; echo data >away/file`)
+  const scripts = { copying: 'mv away aside', 'preparing the local copy': 'mv aside away; touch away/new' }
+  assert.is((await backUpAndCompare(directory, { onProgress: atSteps(directory, scripts) })).warnings, '')
+})
+
+test('an idle volume is not paused, and a file system inside it is reported', async () => {
+  const directory = tempDir()
+  sh(directory, `${ADD_BALLAST}; mkdir disk; mount -t tmpfs tmpfs disk`)
+  const { warnings, pauses } = await backUpAndCompare(directory).finally(() => sh(directory, 'umount disk'))
+  assert.match(warnings, '/disk" is another file system')
+  assert.is(pauses, 0)
+})
+
+test('only changed files need room, and without room the backup completes with a warning', async () => {
+  await using disk = await smallTmpfs(56)
+  const directory = join(disk.folder, 'volume')
+  sh(disk.folder, 'mkdir volume; yes | head -c 40M >volume/large')
+  const backUpWith = (copying: string) =>
+    backUpAndCompare(directory, { dataDir: disk.folder, onProgress: atSteps(directory, { copying }) })
+  assert.is((await backUpWith('echo >>small')).warnings, '')
+  assert.match((await backUpWith('echo >>large')).warnings, /the upload ran during the pause.*no room/)
+  assert.equal(readdirSync(join(disk.folder, 'agent', 'backup-staging')), [])
+})
+
+for (const [type, path, layout] of [
+  ['btrfs', 'volume', 'on'],
+  ['xfs', '.', 'that is all of'],
+] as const) {
+  test(`a volume ${layout} a disk with ${type} is saved, and nothing stays behind`, async () => {
+    await using disk = await mountLoopDisk(type, 320)
+    const directory = join(disk.directory, path)
+    mkdirSync(directory, { recursive: true })
+    sh(directory, 'yes | head -c 9M >db; ln db link; echo >wal; chown 7:8 db; setfattr -n user.note -v kept db')
+    const before = readdirSync(disk.directory)
+    const onProgress = atSteps(directory, { uploading: 'echo later 1<>db' })
+    assert.is((await backUpAndCompare(directory, { onProgress })).warnings, '')
+    assert.equal(readdirSync(disk.directory), before)
+  })
+}
+
+test.run()
