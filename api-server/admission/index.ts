@@ -2,6 +2,7 @@
 import type { Logger } from 'pino'
 import type { WebhookClient } from '../backends/webhook-client.ts'
 import { startMigration } from '../migrations/migration.ts'
+import { retentionWarnings } from './backup-retention.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
@@ -38,6 +39,7 @@ export async function startAdmission(
     runtimeClass(registry),
     ingressAdmission(registry, ingressMarking),
     wireguardAdmission(registry),
+    retentionWarnings(context),
     podSecurity(registry, namespaceMarking),
     mutatingWebhooks(context, webhooks),
     validatingPolicies(context),

@@ -1,5 +1,5 @@
 /** Runs the controllers of volume backups, and the caches that they share. */
-import { BackupPolicy, policyFor } from '../../crds/backup/backup-policy.ts'
+import { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repository.ts'
 import { backupTimeMs, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
@@ -17,9 +17,9 @@ import {
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { NOT_ENABLED, READ_ONLY } from '../../lib/restic/repository.ts'
 import { advanceBackup, type Round } from './assign.ts'
-import { createMaintenance } from './maintenance.ts'
+import { createMaintenance } from './repository/index.ts'
 import { scheduleBackups } from './schedule.ts'
-import { type FleetCaches, findSubject, isActive } from './subjects.ts'
+import { type FleetCaches, isActive } from './subjects.ts'
 
 interface Options extends ControllerDeps, FleetCaches {
   readonly client: ApiClient
@@ -40,8 +40,7 @@ export function createBackups(options: Options): Runnable {
   const context = { ...options, backups, policies }
   const assigned = () => backups.inGroup(byActivity, ALL).filter(({ status }) => status?.machineName)
   const maintenance = createMaintenance({
-    client,
-    log,
+    ...options,
     repositories,
     policies,
     backups,

@@ -1,7 +1,6 @@
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { dueAtMs } from '../../../../controllers/backups/plan.ts'
-import { findExpired } from '../../../../controllers/backups/retention.ts'
 import { type BackupPolicy, policyFor } from '../../../../crds/backup/backup-policy.ts'
 import { checkRepositoryUrl } from '../../../../crds/backup/backup-repository.ts'
 import { stateDirectories } from '../../../../crds/backup/state-directories.ts'
@@ -28,18 +27,6 @@ test('the first backup is due at once, later ones on schedule, and retries with 
 test("a run is not due again because the machine's clock is behind", () => {
   const status = { phase: 'Completed', startTime: '2026-03-02T06:00:00.020Z', snapshotTime: '2026-03-02T05:59:57Z' }
   assert.is(dueAtMs(policy('p', {}), [{ metadata: {}, status } as VolumeBackup]), at('02T12:00'))
-})
-
-test('retention keeps the last backup of each period, and everything without a rule', () => {
-  const snapshots = ['09T12:00', '09T06:00', '08T18:00', '08T06:00', '02T06:00', '01T06:00'].map((time) => ({
-    time,
-    timeMs: at(time),
-  }))
-  const expired = (retention: object) => findExpired(snapshots, retention).map(({ time }) => time)
-  assert.equal(expired({ keepLast: 2, keepDaily: 3 }), ['08T06:00', '01T06:00'])
-  // March 2 and 9 are Mondays.
-  assert.equal(expired({ keepWeekly: 3 }), ['09T06:00', '08T06:00', '02T06:00'])
-  assert.equal(expired({ keepLast: 0 }), [])
 })
 
 test('a specific policy takes precedence over the default one', () => {

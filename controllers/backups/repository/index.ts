@@ -1,0 +1,132 @@
+/**
+ * The controllers of the backup repository. The catalog has its own, because a verification or prune can take hours, and
+ * a restore must not wait that long for its backups to be listed.
+ */
+import { existsSync, mkdtempSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
+import { isFinished } from '../../../crds/backup/volume-backup.ts'
+import { distinctChanges } from '../../../lib/client/informer.ts'
+import {
+  type Controller,
+  createController,
+  createTrigger,
+  DONE,
+  type Reconcile,
+} from '../../../lib/controller/controller.ts'
+import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { loadRepository } from '../../../lib/restic/repository.ts'
+import { aborted } from '../../../lib/time/clock.ts'
+import { nextRunMs } from '../plan.ts'
+import type { Catalog } from './catalog.ts'
+import type { RepositoryDeps, Session } from './context.ts'
+import { maintain } from './maintenance.ts'
+import { type Readers, watchReaders } from './readers.ts'
+import { measureImports, syncRecords } from './records.ts'
+import { createRetentionTracker } from './retention.ts'
+
+const HOUR_MS = 3_600_000
+const LISTING_RETRY_MS = 60_000
+/** Lets the backups of one schedule finish first. */
+const SETTLE_MS = 10_000
+
+/** No backup may be assigned while `isLocked` returns true. */
+export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked(): boolean } {
+  const { client, log, repositories } = deps
+  const cache = createCache()
+  const readers = watchReaders(deps)
+  let latestCatalog: Promise<Catalog> | undefined
+  let isLocked = false
+  const openSession = async (signal: AbortSignal): Promise<Session> => {
+    const repository = await loadRepository(client, signal)
+    return { ...deps, repository, cacheDir: cache.ensureDirectory(), signal }
+  }
+  const tryLock = (): boolean => {
+    isLocked ||= deps.isIdle()
+    return isLocked
+  }
+
+  const reconcileCatalog: Reconcile = async (_, { signal }) => {
+    if (repositories.get(REPOSITORY_NAME) === undefined) return DONE
+    const session = await openSession(signal)
+    latestCatalog = syncRecords(session)
+    // The maintenance reports a failure, so that the status has one writer.
+    const [listing] = await Promise.allSettled([latestCatalog])
+    maintenance.enqueue(REPOSITORY_NAME)
+    if (listing.status === 'rejected') return { requeueAfterMs: LISTING_RETRY_MS }
+    await measureImports(session)
+    return { requeueAfterMs: HOUR_MS }
+  }
+  const reconcileMaintenance: Reconcile = async (_, { signal }) => {
+    const object = repositories.get(REPOSITORY_NAME)
+    if (object === undefined || latestCatalog === undefined) return DONE
+    const onSnapshotsChanged = (): void => catalog.enqueue(REPOSITORY_NAME)
+    try {
+      await maintain({ ...(await openSession(signal)), latestCatalog, readers, tryLock, onSnapshotsChanged })
+    } finally {
+      isLocked = false
+      deps.onUnlocked()
+    }
+    return { requeueAfterMs: nextRunMs(object.spec.verifySchedule, Date.now()) - Date.now() }
+  }
+  const catalog = createController({ name: 'backup-catalog', reconcile: reconcileCatalog, timeoutMs: HOUR_MS, log })
+  const maintenance = createController({
+    name: 'backup-repository',
+    reconcile: reconcileMaintenance,
+    timeoutMs: 24 * HOUR_MS,
+    log,
+  })
+  const triggers = createTriggers(catalog, maintenance, readers, deps)
+  const all = group('backup repository', [
+    cache,
+    readers,
+    createRetentionTracker(deps),
+    catalog,
+    maintenance,
+    ...triggers,
+  ])
+  return { ...all, isLocked: () => isLocked }
+}
+
+function createTriggers(
+  catalog: Controller,
+  maintenance: Controller,
+  readers: Readers,
+  deps: RepositoryDeps,
+): Runnable[] {
+  const { repositories, namespaces, backups } = deps
+  const locations = [
+    distinctChanges(repositories, ({ metadata }) => [metadata.uid, metadata.generation]),
+    distinctChanges(namespaces, ({ metadata }) => [metadata.uid, metadata.deletionTimestamp]),
+  ]
+  const results = [
+    distinctChanges(backups, (backup) => [isFinished(backup), backup.status?.totalBytes, backup.metadata.annotations]),
+    distinctChanges(repositories, ({ status }) => status?.serverBackup?.lastSuccessTime),
+  ]
+  const conditions = [...readers.changes, distinctChanges(repositories, ({ status }) => status?.retention?.sources)]
+  return [
+    createTrigger('backup-catalog trigger', locations, () => catalog.enqueue(REPOSITORY_NAME)),
+    createTrigger('backup-result trigger', results, () => catalog.enqueueAfter(REPOSITORY_NAME, SETTLE_MS)),
+    createTrigger('backup-repository trigger', conditions, () => maintenance.enqueue(REPOSITORY_NAME)),
+  ]
+}
+
+/** restic's cache of encrypted metadata. It is created on first use, and removed when the leader stops. */
+function createCache(): Runnable & { ensureDirectory(): string } {
+  let directory: string | undefined
+  return {
+    name: 'restic cache',
+    ensureDirectory: () => {
+      if (directory === undefined || !existsSync(directory))
+        directory = mkdtempSync(join(tmpdir(), 'flotilla-restic-cache-'))
+      return directory
+    },
+    start: async (signal) => {
+      await aborted(signal)
+      // An interrupted restic may still be writing to it.
+      if (directory) await rm(directory, { recursive: true, force: true, maxRetries: 5 })
+    },
+  }
+}

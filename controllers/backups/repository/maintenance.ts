@@ -1,0 +1,121 @@
+/** The tasks that write to the repository: storing verdicts, deleting expired snapshots, freeing space and verifying. */
+import {
+  BackupRepository,
+  findDamage,
+  REPOSITORY_NAME,
+  type RepositoryTask,
+} from '../../../crds/backup/backup-repository.ts'
+import { recordTask } from '../../../lib/restic/repository.ts'
+import { lowPriority, restic } from '../../../lib/restic/run.ts'
+import { saveVerdict } from '../../../lib/restic/verdicts.ts'
+import type { Catalog } from './catalog.ts'
+import { observe, patchRepositoryStatus, type Session } from './context.ts'
+import type { Readers } from './readers.ts'
+import { currentRetentions, planDeletions } from './retention.ts'
+import { verificationDueMs, verify } from './verification.ts'
+
+export interface MaintenanceSession extends Session {
+  /** The result of the latest listing. It only shows whether there is work; each write lists again. */
+  readonly latestCatalog: Promise<Catalog>
+  readonly readers: Readers
+  /** Holds up new backups until the session ends, because restic needs its exclusive lock. False if one is running. */
+  readonly tryLock: () => boolean
+  readonly onSnapshotsChanged: () => void
+}
+
+const PRUNE_INTERVAL_MS = 86_400_000
+const PRUNE_RETRY_MS = 3_600_000
+/** Bounds the length of restic's command line. */
+const FORGET_BATCH = 1_000
+const DELETION_REFUSED = 'the storage refuses deletions; check its permissions, and whether it is append-only'
+
+/** Runs the tasks that are due and possible now, and records their results in the repository's status. */
+export async function maintain(session: MaintenanceSession): Promise<void> {
+  const { client, signal } = session
+  // The cache may not show yet that a verification has found damage.
+  const read = (): Promise<BackupRepository> => client.get(BackupRepository, REPOSITORY_NAME, { signal })
+  const object = await read()
+  if (isActive(object, session) && Date.now() >= verificationDueMs(object) && session.tryLock())
+    await verify(object, session)
+  await applyRetention(await read(), session)
+}
+
+/** A change of the URL starts another session. */
+function isActive({ spec }: Readonly<BackupRepository>, { repository }: Session): boolean {
+  return !spec.suspend && !spec.readOnly && spec.url === repository.url
+}
+
+async function applyRetention(object: Readonly<BackupRepository>, session: MaintenanceSession): Promise<void> {
+  const { latestCatalog, readers, signal } = session
+  const catalog = await latestCatalog.catch(() => undefined)
+  if (catalog === undefined) {
+    await runTask('retention', session, () => latestCatalog)
+    return
+  }
+  if (!object.spec.readOnly && catalog.unsavedVerdicts.length > 0) {
+    const isSaved = await runTask('retention', session, saveVerdicts)
+    if (!isSaved) return
+  }
+  const mayDelete = isActive(object, session) && findDamage(object) === undefined
+  const hasDeletions = mayDelete && findDeletions(catalog, session).length > 0
+  if (!hasDeletions) await runTask('retention', session, () => latestCatalog)
+  if (!mayDelete) return
+  await readers.whileAbsent(signal, async (interruption) => {
+    const interruptible = { ...session, signal: interruption }
+    if (hasDeletions && session.tryLock()) {
+      const isDeleted = await runTask('retention', interruptible, forgetExpired)
+      if (!isDeleted) return
+    }
+    if (Date.now() >= pruneDueMs(object) && session.tryLock())
+      await runTask('prune', interruptible, () => runDeletion(['prune'], interruptible))
+  })
+}
+
+/** Returns whether the task succeeded. An aborted task is not recorded, and remains due. */
+function runTask(
+  name: RepositoryTask,
+  session: MaintenanceSession,
+  work: (session: MaintenanceSession) => Promise<unknown>,
+): Promise<boolean> {
+  return recordTask(
+    name,
+    session.signal,
+    () => work(session),
+    (body) => patchRepositoryStatus(session, body),
+  )
+}
+
+function pruneDueMs({ metadata, status }: Readonly<BackupRepository>): number {
+  const { error, lastAttemptTime = metadata.creationTimestamp } = status?.prune ?? {}
+  return Date.parse(lastAttemptTime ?? '') + (error ? PRUNE_RETRY_MS : PRUNE_INTERVAL_MS)
+}
+
+function findDeletions(catalog: Catalog, session: Session): string[] {
+  const nowMs = Date.now()
+  return planDeletions(catalog, currentRetentions(session, nowMs), nowMs)
+}
+
+async function saveVerdicts(session: MaintenanceSession): Promise<void> {
+  const { repository, cacheDir, signal } = session
+  const { catalog } = await observe(session)
+  for (const verdict of catalog.unsavedVerdicts) await saveVerdict(repository, verdict, { cacheDir, signal })
+  session.onSnapshotsChanged()
+}
+
+async function forgetExpired(session: MaintenanceSession): Promise<void> {
+  const ids = findDeletions((await observe(session)).catalog, session)
+  for (let start = 0; start < ids.length; start += FORGET_BATCH)
+    await runDeletion(['forget', ...ids.slice(start, start + FORGET_BATCH)], session)
+  // restic 0.18 exits with 0 even if it could not delete a snapshot.
+  const remaining = new Set(findDeletions((await observe(session)).catalog, session))
+  if (ids.some((id) => remaining.has(id))) throw new Error(DELETION_REFUSED)
+  session.onSnapshotsChanged()
+}
+
+async function runDeletion(args: readonly string[], { repository, cacheDir, signal }: Session): Promise<void> {
+  // restic 0.14 would keep retrying, while backups wait.
+  const onLine = (line: string): void => {
+    if (line.startsWith('Remove(<') && /\(403\)|access denied/i.test(line)) throw new Error(DELETION_REFUSED)
+  }
+  await restic(repository, args, { cacheDir, prefix: lowPriority(false), onLine, signal })
+}

@@ -1,0 +1,82 @@
+/** Verifies the repository's structure and one part of its data, so that successive runs read all data. */
+import { type BackupRepository, findDamage } from '../../../crds/backup/backup-repository.ts'
+import { redact } from '../../../lib/restic/repository.ts'
+import { lowPriority, restic } from '../../../lib/restic/run.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { nextRunMs } from '../plan.ts'
+import { patchRepositoryStatus, type Session } from './context.ts'
+
+const OUTAGE_RETRY_MS = 3_600_000
+/** Each attempt downloads data and holds up backups, and damage rarely goes away by itself. */
+const DAMAGE_RETRY_MS = 86_400_000
+const MAX_MESSAGE_CHARS = 300
+/** restic ends with "repository contains errors" after failed downloads too, so only these findings count as damage. */
+const DAMAGE_PATTERNS = [
+  /ID does not match|unexpected pack id|ciphertext verification failed|invalid data returned/,
+  /^pack \w{8,64}(?:: does not exist|: unexpected file size| contains \d{1,9} errors)/,
+  /not found in (?:index|repository)/,
+]
+
+/** restic assigns a file to one of N subsets by its ID, so the cycle starts over if N changes. */
+export function nextSubset(percent: number, lastSubset = ''): string | undefined {
+  if (percent === 0) return undefined
+  const count = Math.floor(100 / percent)
+  const [last = 0, lastCount] = lastSubset.split('/').map(Number)
+  return `${lastCount === count ? (last % count) + 1 : 1}/${count}`
+}
+
+export function verificationDueMs(object: Readonly<BackupRepository>): number {
+  // A new URL may be another address of the same storage, so only a verification clears damage.
+  if (hasMoved(object)) return 0
+  const { error, lastAttemptTime = object.metadata.creationTimestamp } = object.status?.verification ?? {}
+  const lastMs = Date.parse(lastAttemptTime ?? '')
+  const scheduledMs = nextRunMs(object.spec.verifySchedule, lastMs)
+  if (!error) return scheduledMs
+  return Math.min(scheduledMs, lastMs + (findDamage(object) ? DAMAGE_RETRY_MS : OUTAGE_RETRY_MS))
+}
+
+function hasMoved({ spec, status }: Readonly<BackupRepository>): boolean {
+  return (status?.verification?.url ?? spec.url) !== spec.url
+}
+
+/** Stores the result. While there is damage, every run reads the part in which it was found. */
+export async function verify(object: Readonly<BackupRepository>, session: Session): Promise<void> {
+  const known = findDamage(object)
+  const lastSubset = object.status?.verification?.lastSubset
+  const subset = known?.subset ?? nextSubset(object.spec.verifyDataPercent, lastSubset)
+  const time = new Date().toISOString()
+  const failure = await runCheck(subset, session)
+  const record = (result: object): Promise<void> =>
+    patchRepositoryStatus(session, {
+      status: { verification: { url: session.repository.url, lastAttemptTime: time, ...result } },
+    })
+  if (failure === undefined) return record({ lastSuccessTime: time, lastSubset: subset, error: null, damage: null })
+  const { message, isDamage } = failure
+  const damage = isDamage ? { message, subset, sinceTime: known?.sinceTime ?? time } : known
+  return record({ error: message, damage })
+}
+
+interface Failure {
+  readonly message: string
+  readonly isDamage: boolean
+}
+
+/** restic creates an empty cache inside `cacheDir` for each check, so a cached copy cannot hide damage. */
+async function runCheck(
+  subset: string | undefined,
+  { repository, cacheDir, signal }: Session,
+): Promise<Failure | undefined> {
+  let finding: string | undefined
+  const onLine = (line: string): void => {
+    if (DAMAGE_PATTERNS.some((pattern) => pattern.test(line))) finding ??= line.trim()
+  }
+  const args = subset ? ['check', `--read-data-subset=${subset}`] : ['check']
+  try {
+    await restic(repository, args, { cacheDir, prefix: lowPriority(false), onLine, signal })
+    return undefined
+  } catch (error) {
+    signal.throwIfAborted()
+    if (finding === undefined) return { message: errorMessage(error), isDamage: false }
+    return { message: redact(finding, repository).slice(0, MAX_MESSAGE_CHARS), isDamage: true }
+  }
+}

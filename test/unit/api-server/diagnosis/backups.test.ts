@@ -1,0 +1,56 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { observe } from '../../../../api-server/notifications/findings.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { CONTROL_PLANE } from '../../../../lib/diagnosis/report.ts'
+import { completedBackup as backup } from '../../../support/backup-records.ts'
+import { manifest } from '../../../support/workload-objects.ts'
+import { assessFirst, createTestDiagnoser, stored } from './fixtures.ts'
+
+const test = suite('diagnosis of backups')
+const singleton = (kind: string, spec: object, status = {}) =>
+  stored(manifest('flotilla.dev/v1', kind, 'default', { spec }), status, { namespace: undefined })
+const CLAIM = stored(manifest('v1', 'PersistentVolumeClaim', 'data', { spec: {} }), { phase: 'Bound' })
+const REPOSITORY = singleton('BackupRepository', {})
+const POLICY = singleton('BackupPolicy', { claims: {}, suspend: true })
+
+async function notifiedReasons(...objects: ApiObject[]) {
+  const [diagnoser, viewer] = createTestDiagnoser(objects)
+  const { findings } = observe(await diagnoser.fleet(viewer), () => '')
+  return [...findings.values()].filter(({ object }) => object.kind !== CONTROL_PLANE).map(({ cause }) => cause.reason)
+}
+
+test('a claim without a policy is reported despite its backups, and stays healthy', async () => {
+  const objects = [CLAIM, REPOSITORY, backup('01T00')]
+  assert.equal(await notifiedReasons(...objects), ['BackupPolicyMissing'])
+  assert.equal(await notifiedReasons(...objects, POLICY), [])
+  assert.is((await assessFirst(objects)).assessment.health, 'healthy')
+  assert.not.match((await assessFirst([...objects, POLICY], ['BackupPolicy'])).text, 'no BackupPolicy')
+})
+
+test('empty backups are reported only after one with data, and until the next', async () => {
+  const objects = [
+    CLAIM,
+    REPOSITORY,
+    POLICY,
+    ...['02T00', '03T00'].map((time) => backup(time, { totalBytes: 0, series: 'new' })),
+  ]
+  assert.equal(await notifiedReasons(...objects), [])
+  assert.equal(await notifiedReasons(...objects, backup('01T00')), ['BackupEmpty'])
+  assert.equal(await notifiedReasons(...objects, backup('01T00'), backup('04T00')), [])
+})
+
+test('suspension hides neither a read-only repository nor damage that release 0.3.0 found', async () => {
+  const verification = { error: 'restic failed (Fatal: repository contains errors)' }
+  const repository = singleton('BackupRepository', { suspend: true, readOnly: true }, { verification })
+  assert.equal(await notifiedReasons(repository), ['BackupRepositoryReadOnly', 'VerificationFailed'])
+})
+
+test('why shows warnings, and restores a dump to a new claim', async () => {
+  const dump = backup('01T00', { method: 'Dump', machineName: 'removed', warnings: ['a disk was skipped'] })
+  const { text } = await assessFirst([CLAIM, REPOSITORY, POLICY, dump])
+  assert.match(text, 'a disk was skipped')
+  assert.match(text, 'flotilla volume restore pvc/data -n default --as data-dump')
+})
+
+test.run()

@@ -1,0 +1,105 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { planDeletions } from '../../../../controllers/backups/repository/retention.ts'
+import { ACCEPT_EMPTY, findSuddenlyEmpty } from '../../../../crds/backup/empty-backups.ts'
+import {
+  RETENTION_DELAY_MS as DAY_MS,
+  effectiveRetention,
+  KEEP_ALL,
+  type Retention,
+  trackRetention,
+} from '../../../../crds/backup/retention.ts'
+import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
+import { findExpired } from '../../../../lib/restic/expiry.ts'
+import { completedBackup as backup } from '../../../support/backup-records.ts'
+
+const test = suite('backup retention')
+const EMPTY = { totalBytes: 0 }
+const TRACKED = { source: 'pvc/default/data', sinceTime: '2026-03-05T00:00:00Z', requested: { keepLast: 10 } }
+const expired = (backups: VolumeBackup[], retention: Retention) =>
+  findExpired(backups, () => retention).map(({ status }) => status?.snapshotID)
+
+test('retention keeps the last backup of each period, and everything without a rule', () => {
+  const backups = ['09T12', '09T06', '08T18', '08T06', '02T06', '01T06'].map((time) => backup(time))
+  assert.equal(expired(backups, { keepLast: 2, keepDaily: 3 }), ['08T06', '01T06'])
+  // March 2 and 9 are Mondays.
+  assert.equal(expired(backups, { keepWeekly: 3 }), ['09T06', '08T06', '02T06'])
+  assert.equal(expired(backups, { keepLast: 0 }), [])
+})
+
+test('the oldest backup stays while a rule has periods left', () => {
+  const backups = ['09T12', '09T06', '09T00'].map((time) => backup(time))
+  assert.equal(expired(backups, { keepDaily: 2 }), ['09T06'])
+  assert.equal(expired(backups, { keepDaily: 1 }), ['09T06', '09T00'])
+})
+
+test('neither a recreated volume nor a dump expires earlier files', () => {
+  const backups = [
+    backup('04T00', { series: 'new' }),
+    backup('03T00', { method: 'Dump' }),
+    backup('02T00'),
+    backup('01T00'),
+  ]
+  assert.equal(expired(backups, { keepLast: 1 }), ['01T00'])
+})
+
+test('a set stays while any member is kept', () => {
+  const backups = ['03T00', '02T00', '01T00'].flatMap((time) =>
+    ['data', 'wal'].map((claim) => backup(time, { setID: time }, claim)),
+  )
+  const found = findExpired(backups, (source) => ({ keepLast: source.endsWith('wal') ? 2 : 1 }))
+  assert.equal(
+    found.map(({ metadata }) => metadata.name),
+    ['data-01T00', 'wal-01T00'],
+  )
+})
+
+test('empty backups expire only each other', () => {
+  const backups = [
+    backup('05T00', { totalBytes: 20 }),
+    backup('04T00', EMPTY),
+    backup('03T00', EMPTY),
+    backup('02T00'),
+    backup('01T00'),
+  ]
+  assert.equal(expired(backups, { keepLast: 2 }), ['03T00'])
+})
+
+test('expiry does not make an accepted or gradual decline look sudden', () => {
+  const accepted = backup('02T00', EMPTY)
+  accepted.metadata.annotations = { [ACCEPT_EMPTY]: 'true' }
+  const gradual = [2, 10, 100, 500, 1_000].map((totalBytes, index) => backup(`0${5 - index}T00`, { totalBytes }))
+  for (const backups of [[backup('04T00', EMPTY), backup('03T00', EMPTY), accepted, backup('01T00')], gradual]) {
+    const deleted = findExpired(backups, () => ({ keepMonthly: 2 }))
+    assert.is(deleted.length, 1)
+    assert.is(findSuddenlyEmpty(backups.filter((each) => !deleted.includes(each))).size, 0)
+  }
+})
+
+test('a shorter retention applies after a day, and a longer one at once', () => {
+  const requested = { keepLast: 1, keepDaily: 3 }
+  const changed = trackRetention(TRACKED, requested, 0)
+  assert.equal(effectiveRetention(trackRetention(changed, requested, DAY_MS - 1)), { keepLast: 10, keepDaily: 3 })
+  assert.equal(effectiveRetention(trackRetention(changed, requested, DAY_MS)), requested)
+})
+
+test('a revert cancels the delay, and a second reduction restarts it', () => {
+  const changed = trackRetention(TRACKED, { keepLast: 5 }, 0)
+  assert.equal(trackRetention(changed, TRACKED.requested, 1), TRACKED)
+  const again = trackRetention(changed, { keepLast: 1 }, DAY_MS - 1)
+  assert.equal(effectiveRetention(trackRetention(again, { keepLast: 1 }, DAY_MS + 1)), TRACKED.requested)
+})
+
+test('the first policy of a volume is a reduction', () => {
+  assert.equal(effectiveRetention(trackRetention({ ...TRACKED, requested: KEEP_ALL }, { keepLast: 9 }, 0)), KEEP_ALL)
+})
+
+test('backups that a fleet finds in the repository stay for a day', () => {
+  const backups = ['05T02', '05T01', '01T00'].map((time) => backup(time))
+  const catalog = { backups, serverSnapshots: [], leftoverIDs: [], unsavedVerdicts: [] }
+  const plan = (time: string) => planDeletions(catalog, [{ ...TRACKED, requested: { keepLast: 1 } }], Date.parse(time))
+  assert.equal(plan('2026-03-05T23:00:00Z'), ['05T01'])
+  assert.equal(plan('2026-03-06T00:00:00Z'), ['05T01', '01T00'])
+})
+
+test.run()
