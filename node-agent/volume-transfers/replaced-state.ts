@@ -108,7 +108,7 @@ async function discard(names: readonly string[], suffix: string): Promise<void> 
   for (const path of await listSetAside(names, suffix + DISCARDED)) await rm(path, { recursive: true, force: true })
 }
 
-/** While the target of a move is not ready, the source may be the only copy. */
+/** While the target of a move is not ready or has been removed, the source may be the only copy. */
 async function expireSources(context: Context): Promise<void> {
   const { client, moves, log, signal } = context
   const stored = await moves.load((file, err) => log.error({ file, err }, 'skipping unreadable cached object'))
@@ -117,7 +117,7 @@ async function expireSources(context: Context): Promise<void> {
     const isDue = Date.now() - Date.parse(phaseTime) > SOURCE_RETENTION_MS
     if (!isDue) continue
     const target = await client.get(Machine, machineName, { signal }).catch(ignoreApiError(404))
-    if ((target && !isReady(target)) || isBeingReverted(move, context)) continue
+    if (target === undefined || !isReady(target) || isBeingReverted(move, context)) continue
     await discard(names, replacedStateSuffix(move))
     await moves.remove([uid])
   }

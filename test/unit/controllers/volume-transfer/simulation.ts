@@ -47,7 +47,7 @@ export class Simulation {
   }
 
   list<K extends Kind>(kind: K): ObjectOf<K>[] {
-    return [...this.#objects.values()].filter((object) => object.kind === kind.kind) as ObjectOf<K>[]
+    return [...this.#objects.values()].filter((object) => object.kind === kind.kind) as unknown as ObjectOf<K>[]
   }
 
   /** Creates or patches an object. */
