@@ -31,6 +31,7 @@ import { idleEngineState } from './pods/engine.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer } from './pods/observed-pod.ts'
 import { openPressureMonitor, type PressureMonitor } from './pods/pressure/monitor.ts'
+import { restoreTestsRunnable } from './restore-tests/index.ts'
 import type { ActionEvent } from './server/action.ts'
 import { createDelegatedAccess } from './server/delegated-access.ts'
 import { type AgentEndpoint, type ServeSettings, serveAgent } from './server/server.ts'
@@ -149,6 +150,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     register,
     ...(endpoint ? [load.recorder] : []),
     ...work,
+    restoreTestsRunnable({ ...options, network, services }),
   ]
   try {
     await group('agent', parts).start(signal)

@@ -24,6 +24,7 @@ import { assessControlPlane } from './health/control-plane.ts'
 import { findTerminating } from './health/deletion.ts'
 import { findExpiringCertificates } from './health/ingress.ts'
 import { checkMachine, isMachineReady } from './health/machine.ts'
+import { checkRestoreTests } from './health/restore-test.ts'
 import { checkDeletion, toObjectRef } from './health/result.ts'
 import { byHealthPrecheck, MACHINE_PREFIX, UNIT_STATE_PREFIX } from './indexers.ts'
 import { forEachYielding } from './object-index.ts'
@@ -48,7 +49,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
     cause ? [{ object, summary: verdict, cause, affected }] : [],
   )
   const backups = await checkBackups(view)
-  problems.push(...backups.problems)
+  problems.push(...backups.problems, ...(await checkRestoreTests(view)))
   const machines = view.list<Machine>(Machine)
   return {
     machines: {

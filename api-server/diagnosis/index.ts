@@ -7,6 +7,7 @@ import { assess } from './assess.ts'
 import { reportFleet } from './fleet-report.ts'
 import { explainBackups } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
+import { explainRestoreTests } from './health/restore-test.ts'
 import { forEachYielding, Indexes } from './object-index.ts'
 import type { Diagnoser, ObjectSource, Viewer } from './source.ts'
 import { View } from './view.ts'
@@ -39,9 +40,9 @@ async function assessRef(ref: ObjectRef, view: View, viewer: Viewer): Promise<As
   if (!view.canGet(kind, namespace, ref.name))
     return unavailable(ref, 'Forbidden', 'cannot be read with your permissions')
   const object = view.get(kind, namespace, ref.name)
-  return object
-    ? await explainBackups(object, await assess(object, view), view)
-    : unavailable(ref, 'NotFound', 'does not exist')
+  if (object === undefined) return unavailable(ref, 'NotFound', 'does not exist')
+  const assessment = await explainBackups(object, await assess(object, view), view)
+  return explainRestoreTests(object, assessment, view)
 }
 
 function unavailable(object: ObjectRef, reason: string, verdict: string): Assessment {

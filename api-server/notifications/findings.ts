@@ -4,6 +4,7 @@ import {
   type FleetReport,
   formatRef,
   hostOfMemberName,
+  isBackupProblem,
   type ObjectRef,
   type Problem,
 } from '../../lib/diagnosis/report.ts'
@@ -21,7 +22,6 @@ const DISPLACEMENT_MS = 10 * 60_000
 
 export const isInfrastructure = ({ object }: Problem): boolean =>
   ['Machine', 'UpdatePolicy', CONTROL_PLANE].includes(object.kind)
-const isBackup = ({ cause }: Problem): boolean => cause.reason.startsWith('Backup')
 
 export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef) => string) {
   const withReason = (...reasons: string[]) =>
@@ -37,11 +37,12 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
     const { object, cause } = problem
     // The first input of a pod or unit is its top-level owner, which stays the same while they are replaced.
     const source = formatRef(cause.inputs?.[0] ?? cause.object)
-    const owner = isBackup(problem) ? problem : (owners.get(source) ?? problem)
+    const owner = isBackupProblem(problem) ? problem : (owners.get(source) ?? problem)
     owners.set(source, owner)
     const root = suspects.find((suspect) => explains(suspect, problem, () => creationTimeOf(owner.object))) ?? owner
     // The reason of a workload alternates during one failure, but a new reason of a machine or a backup is a new failure.
-    const key = formatRef(root.object) + (isInfrastructure(root) || isBackup(root) ? ` ${root.cause.reason}` : '')
+    const key =
+      formatRef(root.object) + (isInfrastructure(root) || isBackupProblem(root) ? ` ${root.cause.reason}` : '')
     if (!findings.has(key)) findings.set(key, { ...root, others: [] })
     if (formatRef(root.object) === formatRef(object)) continue
     findings.get(key)?.others.push(formatRef(object))

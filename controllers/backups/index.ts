@@ -16,6 +16,7 @@ import {
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { NOT_ENABLED, READ_ONLY } from '../../lib/restic/repository.ts'
+import { createRestoreTests } from '../restore-tests/index.ts'
 import { advanceBackup, type Round } from './assign.ts'
 import { createMaintenance } from './repository/index.ts'
 import { scheduleBackups } from './schedule.ts'
@@ -85,6 +86,7 @@ export function createBackups(options: Options): Runnable {
     controller,
     trigger,
     maintenance,
+    createRestoreTests({ ...context, repositories }),
   ])
   return all
 }

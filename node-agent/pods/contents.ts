@@ -24,7 +24,7 @@ import type { ClaimedVolumes } from './volumes/claimed.ts'
 import type { FileSources, TokenProjection } from './volumes/files.ts'
 import { createVolumes } from './volumes/index.ts'
 
-interface ContentsOptions extends SandboxesOptions {
+export interface ContentsOptions extends SandboxesOptions {
   readonly client: ApiClient
   readonly claimed: ClaimedVolumes
   readonly services: Pick<MachineServices, 'inNamespace'>

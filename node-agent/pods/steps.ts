@@ -312,7 +312,7 @@ function recordBackoff(name: string, last: EngineContainer | undefined, { backof
   backoffsMs.set(name, nextBackoffMs(lastedMs >= BACKOFF_RESET_MS ? undefined : backoffsMs.get(name)))
 }
 
-function refuseRoot(pod: Readonly<Pod>, { securityContext: own }: PodContainer, imageUser: string): void {
+export function refuseRoot(pod: Readonly<Pod>, { securityContext: own }: PodContainer, imageUser: string): void {
   const mustNotBeRoot = own?.runAsNonRoot ?? pod.spec.securityContext?.runAsNonRoot
   if (mustNotBeRoot !== true) return
   const user = own?.runAsUser ?? pod.spec.securityContext?.runAsUser ?? imageUser.split(':')[0]

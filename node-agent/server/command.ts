@@ -16,6 +16,8 @@ export interface CommandOptions {
   readonly stdin: boolean
   /** Allocates a pseudo-terminal, with this initial size if known. */
   readonly terminal?: { readonly size: WindowSize | undefined } | undefined
+  /** The name of the transient service, and further options for systemd-run. */
+  readonly service?: { readonly name: string; readonly options: readonly string[] }
 }
 
 export interface RunningCommand {
@@ -33,15 +35,19 @@ export function runCommand({ terminal, ...asked }: CommandOptions): RunningComma
   return isUnderSystemd ? runAsService(options) : runAsChild(options)
 }
 
-function runAsService({ kind, command, stdin }: CommandOptions): RunningCommand {
-  const unit = `flotilla-exec-${randomBytes(6).toString('hex')}.service`
+function runAsService({ kind, command, stdin, service }: CommandOptions): RunningCommand {
+  const unit = service?.name ?? `flotilla-exec-${randomBytes(6).toString('hex')}.service`
   const scope = kind === 'user' ? ['--user'] : []
   const options = ['--quiet', '--pipe', '--wait', '--collect', `--unit=${unit}`, `--setenv=HOME=${homedir()}`]
   // An interactive shell ignores SIGTERM but exits on SIGHUP.
   const stopping = ['--property=TimeoutStopSec=2s', '--property=SendSIGHUP=yes']
   // systemd expands variables in the arguments, but not in the program's path.
   const literal = command.map((word, at) => (at === 0 ? word : word.replaceAll('$', () => '$$')))
-  const child = start('systemd-run', [...scope, ...options, ...stopping, '--', ...literal], stdin)
+  const child = start(
+    'systemd-run',
+    [...scope, ...options, ...stopping, ...(service?.options ?? []), '--', ...literal],
+    stdin,
+  )
   const kill = once(() => {
     execFile('systemctl', [...scope, '--no-block', 'stop', unit], { timeout: SYSTEMCTL_DEADLINE_MS }, () => {
       child.kill('SIGTERM')

@@ -92,7 +92,7 @@ function conditionOf(type: Pressure, shortage: Shortage | undefined): NewConditi
 }
 
 /** No readings if the directory does not exist or its file system does not respond. */
-async function readDisk(name: 'nodefs' | 'imagefs', path: string): Promise<Readings> {
+export async function readDisk(name: 'nodefs' | 'imagefs', path: string): Promise<Readings> {
   const disk = await withDeadline(undefined, STATFS_MS, () => statfs(path)).catch(() => undefined)
   if (disk === undefined) return {}
   return {

@@ -1,0 +1,108 @@
+/** Failed and overdue restore tests. They never make a claim or workload unhealthy, so they cannot fail a rollout. */
+import { testDueAtMs } from '../../../controllers/restore-tests/schedule.ts'
+import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
+import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
+import {
+  findUnresolvedFailure,
+  isTestFinished,
+  lastTestSuccessTime,
+  testedSources,
+  testHistory,
+  testTimeMs,
+} from '../../../crds/backup/restore-test-history.ts'
+import {
+  type BackupSource,
+  backupTimeMs,
+  completedBackups,
+  sourceFor,
+  sourceKey,
+} from '../../../crds/backup/volume-backup.ts'
+import { PersistentVolumeClaim, RestoreTest, Unit, VolumeBackup } from '../../../crds/index.ts'
+import { age } from '../../../crds/kind/age.ts'
+import type { Assessment, Problem } from '../../../lib/diagnosis/report.ts'
+import type { Indexer } from '../object-index.ts'
+import type { PartialObject, View } from '../view.ts'
+import { bySource, byState } from './backup.ts'
+import { isOfKind, toObjectRef } from './result.ts'
+
+type Test = Readonly<RestoreTest>
+
+/** How long a due test may take to be created, and then to finish. */
+const GRACE_MS = { create: 300_000, finish: 24 * 3_600_000 }
+
+const byTestedSource: Indexer = (handle, source) => testedSources(source.read(handle) as RestoreTest).map(sourceKey)
+
+/** The failure of a set is reported once. */
+export async function checkRestoreTests(view: View): Promise<Problem[]> {
+  const subjects = [...view.list(PersistentVolumeClaim), ...(await view.listGroup<Unit>(Unit, byState, 'stateful'))]
+  const problems = new Map<string, Problem>()
+  for (const subject of subjects) {
+    const problem = await findProblem(subject, view)
+    if (problem && !problems.has(problem.cause.message)) problems.set(problem.cause.message, problem)
+  }
+  return [...problems.values()]
+}
+
+/** Adds the results of restore tests to the explanation of a claim or Unit. */
+export async function explainRestoreTests(
+  object: PartialObject,
+  assessment: Assessment,
+  view: View,
+): Promise<Assessment> {
+  if (!isOfKind(object, PersistentVolumeClaim) && !isOfKind(object, Unit)) return assessment
+  const source = sourceFor(object.metadata)
+  const successTime = lastTestSuccessTime(await findTests(source, view), source)
+  const problem = await findProblem(object, view)
+  const because = [...assessment.because]
+  if (successTime) because.push(`a restore test last succeeded ${age(successTime, view.now)} ago`)
+  if (problem === undefined) return { ...assessment, because }
+  const next = [...assessment.next, `flotilla volume check ${sourceKey(source)}`]
+  return { ...assessment, because: [...because, problem.cause.message], next }
+}
+
+async function findTests(source: BackupSource, view: View): Promise<Test[]> {
+  return testHistory(await view.listGroup<RestoreTest>(RestoreTest, byTestedSource, sourceKey(source)), source)
+}
+
+/** The message leaves out the command's output, which may contain data and would be sent to receivers. */
+async function findProblem(subject: PartialObject, view: View): Promise<Problem | undefined> {
+  const source = sourceFor(subject.metadata)
+  if (!view.canList(RestoreTest, source.namespace)) return undefined
+  const object = toObjectRef(subject)
+  const tests = await findTests(source, view)
+  const failure = findUnresolvedFailure(tests, source)
+  if (failure) {
+    const { metadata, status = {} } = failure
+    const details = `flotilla get restoretest ${metadata.name} -n ${source.namespace} -o yaml`
+    const message = `the restore test failed: ${status.message}; for details, run "${details}"`
+    const cause = { object, reason: 'RestoreTestFailed', message, since: status.completionTime, inputs: [] }
+    return { object, summary: 'has failed its restore test', cause, affected: 1 }
+  }
+  const deadlineMs = await findDeadlineMs(subject, tests, view)
+  if (view.now.getTime() < deadlineMs) return undefined
+  const message = `the restore test is overdue; run "flotilla volume check ${sourceKey(source)}" to see why`
+  const cause = { object, reason: 'RestoreTestOverdue', message, since: new Date(deadlineMs).toISOString(), inputs: [] }
+  return { object, summary: 'has missed its restore test', cause, affected: 1 }
+}
+
+/** When the scheduled test becomes overdue; infinity if none is expected. */
+async function findDeadlineMs({ metadata }: PartialObject, tests: readonly Test[], view: View): Promise<number> {
+  const repository = view.get<BackupRepository>(BackupRepository, undefined, REPOSITORY_NAME)?.spec
+  const isScheduling = repository && !repository.suspend && !repository.readOnly && !metadata.deletionTimestamp
+  const policy = isScheduling ? policyFor(view.list<BackupPolicy>(BackupPolicy), metadata) : undefined
+  if (!policy?.spec.restoreTest?.schedule) return Number.POSITIVE_INFINITY
+
+  const source = sourceFor(metadata)
+  const backups = completedBackups(
+    await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source)),
+    source,
+  )
+  const oldest = backups.at(-1)
+  if (oldest === undefined) return Number.POSITIVE_INFINITY
+  // A test that waits for its machine is listed only under the member for which it was created.
+  for (const name of backups[0]?.status?.setMembers ?? [source.name]) {
+    const active = (await findTests({ ...source, name }, view)).findLast((test) => !isTestFinished(test))
+    if (active) return testTimeMs(active) + GRACE_MS.finish
+  }
+  return Math.max(testDueAtMs(policy, tests), backupTimeMs(oldest)) + GRACE_MS.create
+}

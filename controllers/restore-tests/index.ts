@@ -1,0 +1,198 @@
+/** Creates the RestoreTests that are due, assigns each to a machine, and deletes old ones. */
+import { createHash } from 'node:crypto'
+import { type BackupPolicy, policyFor } from '../../crds/backup/backup-policy.ts'
+import { type BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repository.ts'
+import { RestoreTest, type RestoreTestStatus } from '../../crds/backup/restore-test.ts'
+import {
+  isTestAssigned,
+  isTestFinished,
+  testedSources,
+  testHistory,
+  testTimeMs,
+} from '../../crds/backup/restore-test-history.ts'
+import {
+  type BackupSource,
+  backupNamePrefix,
+  backupSourceKey,
+  completedBackups,
+  sourceKey,
+  sourceOf,
+  type VolumeBackup,
+} from '../../crds/backup/volume-backup.ts'
+import type { Metadata } from '../../crds/kind/kind.ts'
+import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { directoryMachine } from '../../crds/machine/volume-directories.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import {
+  type ControllerDeps,
+  createController,
+  createTrigger,
+  DONE,
+  forEachConcurrently,
+  type Reconcile,
+} from '../../lib/controller/controller.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { fieldEquals } from '../../lib/http/query.ts'
+import { NOT_ENABLED } from '../../lib/restic/repository.ts'
+import { addIsolatedPod } from './application.ts'
+import { failed, type Observed, pending, planTest, setSources, superviseTest } from './plan.ts'
+import { selectTestsToKeep, testDueAtMs, testEndMs } from './schedule.ts'
+
+/** The caller starts the informers. */
+interface Options extends ControllerDeps {
+  readonly client: ApiClient
+  readonly machines: Informer<Machine>
+  readonly units: Informer<Unit>
+  readonly claims: Informer<PersistentVolumeClaim>
+  readonly volumes: Informer<PersistentVolume>
+  readonly repositories: Informer<BackupRepository>
+  readonly policies: Informer<BackupPolicy>
+  readonly backups: Informer<VolumeBackup>
+}
+
+interface Context extends Options {
+  readonly restoreTests: Informer<RestoreTest>
+}
+
+type Test = Readonly<RestoreTest>
+
+const POLL_MS = { idle: 60_000, active: 3_000 }
+/** Lets a client read the result. */
+const MIN_KEEP_MS = 60_000
+
+const byTestedSource = (test: Test): string[] => testedSources(test).map(sourceKey)
+
+export function createRestoreTests(options: Options): Runnable {
+  const { client, repositories, policies, backups, log } = options
+  const restoreTests = createInformer({ client, kind: RestoreTest, log })
+  const context = { ...options, restoreTests }
+  const reconcile: Reconcile = async (_, { signal }) => {
+    const repository = repositories.get(REPOSITORY_NAME)?.spec
+    const tests = restoreTests.list()
+    if (repository === undefined && tests.length === 0) return DONE
+    const active = tests.filter((test) => !isTestFinished(test)).sort((a, b) => testTimeMs(a) - testTimeMs(b))
+    await forEachConcurrently(active, 1, (test) => advance(test, context, signal))
+    await deleteOldTests(context, signal)
+    const isScheduling = repository && !repository.suspend && !repository.readOnly
+    const nextMs = isScheduling ? await createDueTests(context, signal) : Number.POSITIVE_INFINITY
+    const pollMs = active.length > 0 ? POLL_MS.active : POLL_MS.idle
+    return { requeueAfterMs: Math.min(Math.max(0, nextMs - Date.now()), pollMs) }
+  }
+  const controller = createController({ name: 'restore-test', reconcile, log })
+  const inputs = [repositories, policies, backups, restoreTests]
+  return group('restore tests', [
+    restoreTests,
+    controller,
+    createTrigger('restore-test trigger', inputs, () => controller.enqueue('all')),
+  ])
+}
+
+function findBackups(source: BackupSource, { backups }: Context): Readonly<VolumeBackup>[] {
+  const all = completedBackups(backups.inGroup(backupSourceKey, sourceKey(source)), source)
+  // The backups of a deleted namespace are listed elsewhere, and cannot be restored from there.
+  return all.filter(({ metadata }) => metadata.namespace === source.namespace)
+}
+
+function findTests(source: BackupSource, { restoreTests }: Context): Test[] {
+  return testHistory(restoreTests.inGroup(byTestedSource, sourceKey(source)), source)
+}
+
+function findMetadata({ kind, namespace, name }: BackupSource, { units, claims }: Context): Metadata | undefined {
+  return (kind === 'Unit' ? units.get(name) : claims.get(`${namespace}/${name}`))?.metadata
+}
+
+function observe(context: Context): Observed {
+  const { machines, units, claims, volumes, policies } = context
+  return {
+    nowMs: Date.now(),
+    machines: machines.list(),
+    backups: (source) => findBackups(source, context),
+    policySettings: (source) => {
+      const metadata = findMetadata(source, context)
+      return metadata && policyFor(policies.list(), metadata)?.spec.restoreTest
+    },
+    locate: ({ kind, namespace, name }) => {
+      if (kind === 'Unit') return units.get(name)?.status?.machineName
+      const volume = volumes.get(claims.get(`${namespace}/${name}`)?.spec.volumeName ?? '')
+      return volume && directoryMachine(volume)
+    },
+  }
+}
+
+async function advance(test: Test, context: Context, signal: AbortSignal): Promise<void> {
+  const status = isTestAssigned(test) ? superviseTest(test, observe(context)) : await assign(test, context, signal)
+  if (status === undefined || status.message === test.status?.message) return
+  const { name, namespace = '', resourceVersion } = test.metadata
+  const body = { metadata: { resourceVersion }, status }
+  await context.client
+    .patch(RestoreTest, name, { namespace, subresource: 'status', type: 'merge', body, signal })
+    .catch(ignoreApiError(404))
+}
+
+async function assign(test: Test, context: Context, signal: AbortSignal): Promise<RestoreTestStatus> {
+  const { client, repositories } = context
+  if (!repositories.get(REPOSITORY_NAME)) return failed(NOT_ENABLED, Date.now())
+  const plan = planTest(test, observe(context))
+  const { machineName, command } = plan.status
+  if (machineName === undefined) return plan.status
+  if (await isMachineBusy(machineName, context, signal))
+    return pending(`waiting for another restore test on ${machineName}`)
+  if (command === undefined || test.spec.source.kind === 'Unit') return plan.status
+  return addIsolatedPod(plan, test.metadata.namespace ?? '', client, signal)
+}
+
+async function isMachineBusy(name: string, { client, restoreTests }: Context, signal: AbortSignal): Promise<boolean> {
+  if (restoreTests.list().some((test) => test.status?.machineName === name && isTestAssigned(test))) return true
+  // The cache may not have the last assignment yet.
+  const { items } = await client.list(RestoreTest, { fieldSelector: fieldEquals('status.machineName', name), signal })
+  return items.some(isTestAssigned)
+}
+
+async function deleteOldTests(context: Context, signal: AbortSignal): Promise<void> {
+  const { client, backups, restoreTests } = context
+  for (const test of restoreTests.list()) {
+    if (!isTestFinished(test) || Date.now() - testEndMs(test) < MIN_KEEP_MS) continue
+    const isKept = testedSources(test)
+      .filter((source) => findMetadata(source, context) || backups.groups(backupSourceKey).has(sourceKey(source)))
+      .some((source) => selectTestsToKeep(findTests(source, context), source).includes(test))
+    const { name, namespace = '' } = test.metadata
+    if (!isKept) await client.delete(RestoreTest, name, { namespace, signal }).catch(ignoreApiError(404))
+  }
+}
+
+/** Returns when the next test is due. */
+async function createDueTests(context: Context, signal: AbortSignal): Promise<number> {
+  const { client, backups } = context
+  const policies = context.policies.list()
+  let nextMs = Number.POSITIVE_INFINITY
+  if (!policies.some(({ spec }) => spec.restoreTest?.schedule)) return nextMs
+  const keys = [...backups.groups(backupSourceKey).keys()].sort()
+  const sources = keys.flatMap((key) => backups.inGroup(backupSourceKey, key).slice(0, 1)).map(sourceOf)
+  const started = new Set<string>()
+  const isBeingTested = (source: BackupSource): boolean =>
+    started.has(sourceKey(source)) || !findTests(source, context).every(isTestFinished)
+  for (const source of sources) {
+    const metadata = findMetadata(source, context)
+    const policy = metadata && policyFor(policies, metadata)
+    if (!policy || metadata.deletionTimestamp) continue
+    const dueMs = testDueAtMs(policy, findTests(source, context))
+    if (dueMs > Date.now()) {
+      nextMs = Math.min(nextMs, dueMs)
+      continue
+    }
+    const [newest] = findBackups(source, context)
+    if (newest === undefined || setSources(source, newest).some(isBeingTested)) continue
+    started.add(sourceKey(source))
+    // With a stale cache, the same name is created again and rejected.
+    const suffix = createHash('sha256').update(`${metadata.uid} ${dueMs}`).digest('hex').slice(0, 8)
+    const { kind, namespace, name } = source
+    const draft = { metadata: { namespace, name: backupNamePrefix(source) + suffix }, spec: { source: { kind, name } } }
+    // A namespace that refuses the test must not block the others. The test is then reported as overdue.
+    await client.create(RestoreTest, draft, { signal }).catch(ignoreApiError(403, 409, 422))
+  }
+  return nextMs
+}
