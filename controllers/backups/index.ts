@@ -47,12 +47,6 @@ export function createBackups(options: Options): Runnable {
     backups,
     namespaces,
     isIdle: () => assigned().length === 0,
-    retentionOf: (source) => {
-      const subject = source && findSubject(source, context)
-      // Without a source, the default policy's retention is meant.
-      return (source ? subject && policyFor(policies.list(), subject.metadata) : policies.get('default'))?.spec
-        .retention
-    },
     onUnlocked: () => controller.enqueue(ALL),
   })
   const reconcile: Reconcile = async (_, { signal }) => {
