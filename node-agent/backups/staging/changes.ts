@@ -36,12 +36,17 @@ export async function selectChangedFiles(listings: Listings, isCautious: boolean
   const linked = [...selected.values()].filter(({ type, links }) => type === 'f' && links > 1)
   const inodes = new Set(linked.map(({ inode }) => inode))
   if (inodes.size > 0) await select(listings.all(), ({ inode }) => inodes.has(inode))
-  return new Map([...selected].filter(([, { type }]) => type === 'f'))
+
+  const files = new Map([...selected].filter(([, { type }]) => type === 'f'))
+  // If such a file had become a symbolic link, the copy of the one below it would be written through that link.
+  if ([...files.keys()].some((path) => isBelowAny(path, files)))
+    throw new Error('a file was also listed as a directory')
+  return files
 }
 
-function isBelowAny(path: string, directories: ReadonlySet<string>): boolean {
+function isBelowAny(path: string, ancestors: Pick<ReadonlySet<string>, 'has'>): boolean {
   for (let parent = dirname(path); parent !== '.'; parent = dirname(parent)) {
-    if (directories.has(parent)) return true
+    if (ancestors.has(parent)) return true
   }
   return false
 }

@@ -18,8 +18,12 @@ import type { Demand, Scratch } from './scratch.ts'
 /** The tree, or what restic has made of it, differs from the directory. Another attempt may succeed. */
 export class MismatchError extends Error {}
 
-/** Without the explicit option, cp ignores extended attributes that it cannot set. */
-const CP = 'cp --archive --preserve=xattr'
+/** Unless xattr is named, cp ignores extended attributes that it cannot set. */
+const CP = 'cp --no-dereference --preserve=all,xattr'
+/** A changing directory can list a name twice, and cp would then write through a symbolic link that it has copied. */
+const COPY_ATTRIBUTES = `mount -n --bind "$0" "$0" && mount -n -o remount,bind,nosymfollow "$0" || exit
+  ${CP} --recursive --one-file-system --attributes-only -T . "$0" 2>"$SCRATCH/errors" ||
+    ! grep -m 1 -E ': (No space left on device|Operation not supported)$' "$SCRATCH/errors" >&2`
 const TAR = `tar --numeric-owner --xattrs --xattrs-include='*' --file "$SCRATCH/structure.tar"`
 /** Each takes a process and a file descriptor, so only the largest files get one. */
 const ANONYMOUS_CLONES = { minBytes: 8 * 1024 * 1024, maxCount: 256 }
@@ -66,9 +70,7 @@ export class Stage {
       await file.truncate(size).finally(() => file.close())
     })
     // cp also fails for entries that change meanwhile, whose placeholders are not used. `complete` checks the others.
-    const script = `${CP} --one-file-system --attributes-only -T . "$SCRATCH/placeholders" 2>"$SCRATCH/errors" ||
-      ! grep -m 1 -E ': (No space left on device|Operation not supported)$' "$SCRATCH/errors" >&2`
-    await this.#shell(script, signal)
+    await this.#shell('unshare --mount --propagation slave sh -c "$@"', signal, [COPY_ATTRIBUTES, root])
   }
 
   /** During the pause. Returns the room that the copies need. */
