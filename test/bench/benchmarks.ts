@@ -5,6 +5,7 @@ import { console } from './console.ts'
 import { containers } from './containers.ts'
 import { controlPlane } from './control-plane.ts'
 import { creates } from './creates.ts'
+import { databasePause } from './database-pause.ts'
 import { diagnosis } from './diagnosis.ts'
 import { etcdLeader } from './etcd-leader.ts'
 import { etcdV2 } from './etcd-v2.ts'
@@ -55,6 +56,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   console,
   journal,
   backup,
+  databasePause,
   memory,
   network,
   wireguard,

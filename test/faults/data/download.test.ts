@@ -1,10 +1,7 @@
 // deadline: 400 s
 /** The download of a restore, with real restic and a storage that is watched, damaged or interrupted. */
 import { execFileSync } from 'node:child_process'
-import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { createServer, request } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
@@ -14,6 +11,7 @@ import { listSnapshots, tagOptions } from '../../../lib/restic/snapshots.ts'
 import { startRestServer } from '../../support/backup-repository.ts'
 import { describeTree } from '../../support/changing-tree.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { startStorageProxy } from '../../support/storage-proxy.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suiteOf('downloading a snapshot', { needs: ['restic', 'rclone'] })
@@ -26,19 +24,8 @@ async function backUp(script: string) {
   const directory = tempDir()
   const storageDirectory = tempDir()
   const storage = await startRestServer('127.0.0.1', storageDirectory)
-  const { port } = new URL(storage.url.replace('rest:', ''))
-  const traffic = { requests: 0, isUnavailable: (_path: string): boolean => false }
-  const proxy = createServer((incoming, response) => {
-    const { url: path = '', method, headers } = incoming
-    traffic.requests++
-    if (traffic.isUnavailable(path)) return void response.writeHead(503).end()
-    const forwarded = request({ host: '127.0.0.1', port, path, method, headers, agent: false }, (answer) =>
-      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
-    )
-    incoming.pipe(forwarded.on('error', () => response.destroy()))
-  })
-  await once(proxy.listen(0, '127.0.0.1'), 'listening')
-  const url = storage.url.replace(`:${port}/`, `:${(proxy.address() as AddressInfo).port}/`)
+  const proxy = await startStorageProxy(storage)
+  const { url, traffic } = proxy
   const repository = { url, credentials: { ...storage.env, RESTIC_PASSWORD: 'the-password' } }
 
   sh(script, directory)
@@ -56,7 +43,7 @@ async function backUp(script: string) {
       return entry?.restored ?? ''
     },
     [Symbol.asyncDispose]: async () => {
-      proxy.close().closeAllConnections()
+      proxy[Symbol.dispose]()
       await storage[Symbol.asyncDispose]()
     },
   }
