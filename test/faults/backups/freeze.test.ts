@@ -1,15 +1,7 @@
 // deadline: 400 s
 /** The methods of a backup on a real machine, with a Unit and a pod that write continuously, and an agent that fails. */
 import * as assert from 'uvu/assert'
-import {
-  BackupPolicy,
-  Event,
-  Machine,
-  PersistentVolumeClaim,
-  Pod,
-  Unit,
-  type VolumeBackup,
-} from '../../../crds/index.ts'
+import { BackupPolicy, Event, Machine, PersistentVolumeClaim, Pod, Unit, VolumeBackup } from '../../../crds/index.ts'
 import { isReady } from '../../../lib/workloads/pod-state.ts'
 import { type Storage, startRestServer } from '../../support/backup-repository.ts'
 import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../../support/lab/lab-faults.ts'
@@ -51,12 +43,13 @@ async function assertConsistent(source: string): Promise<void> {
   assert.ok(pauseSeconds > 0 && z > 1 && (a === z || a === z + 1), `a has ${a} lines and z ${z}`)
 }
 
-/** Starts a backup of the Unit that cannot finish, because restic is stopped as soon as the Unit is frozen. */
+/** Starts a backup of the Unit that cannot finish its pause, because tar hangs once. */
 async function startStuckBackup() {
-  const stuck = on(`f=${FREEZER}; until read -r state <$f && [ $state = 1 ]; do sleep 0.01; done
-for p in /proc/[0-9]*; do read -r name <$p/comm && [ "$name" = restic ] && kill -STOP \${p#/proc/}; done 2>/dev/null; true`)
+  await on(`printf '#!/bin/sh\\numount -l /usr/bin/tar; exec sleep 600\\n' >/var/hanging-tar
+chmod +x /var/hanging-tar; mount --bind /var/hanging-tar /usr/bin/tar`)
   const result = cli(`volume backup ${UNIT}`)
-  await stuck
+  await on('while grep -q /usr/bin/tar /proc/self/mountinfo; do sleep 0.05; done')
+  assert.is(await on(`cat ${FREEZER}`), '1')
   return { result }
 }
 
@@ -99,7 +92,7 @@ test.after(async () => {
 })
 
 test('the files of a Unit and of a pod are from one instant, and the liveness probe does not fail', async () => {
-  // restic reads this large file between the other two.
+  // With this file, the volumes get a first pass.
   await on('for d in /var/lib/counter/ /var/lib/flotilla/agent/volumes/pvc-*/; do head -c 40M /dev/urandom >$d/m; done')
   for (const source of [UNIT, 'pvc/data', 'pvc/data']) await assertConsistent(source)
   const [container] = (await product.admin.get(Pod, 'counter', IN_DEFAULT)).status?.containerStatuses ?? []
@@ -133,6 +126,14 @@ test('a dump saves the output of its command, and nothing if the command fails',
   assert.is(JSON.parse(stdout).length, 2)
 })
 
+test('a backup that reaches the limit fails without a second pause', async () => {
+  await setPolicy({ maxPauseSeconds: 5 })
+  const { result } = await startStuckBackup()
+  assert.match((await result).stderr, 'within the pause limit of 5 s')
+  const { items } = await product.admin.list(VolumeBackup)
+  assert.ok(items.some(({ status }) => status?.exceededPauseSeconds === 5))
+})
+
 test('the limit ends the pause while the agent hangs', async () => {
   await setPolicy({ maxPauseSeconds: 5 })
   const { result } = await startStuckBackup()
@@ -151,6 +152,7 @@ test('a killed agent leaves nothing frozen, and the next backup succeeds', async
   await untilThawed()
   await on('systemctl start flotilla-agent')
   assert.match((await result).stderr, 'restarted during the backup')
+  assert.is(await on('ls -A /var/lib/flotilla/agent/backup-staging'), '')
   await assertConsistent(UNIT)
 })
 

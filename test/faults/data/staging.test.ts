@@ -6,13 +6,14 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { Repository } from '../../../lib/restic/repository.ts'
 import { restic } from '../../../lib/restic/run.ts'
+import { withScratch } from '../../../node-agent/backups/staging/scratch.ts'
 import { backUpDirectory, type JobOptions } from '../../support/backup-job.ts'
 import { type Storage, startRestServer } from '../../support/backup-repository.ts'
 import { changeTree, DESCRIBE_TREE } from '../../support/changing-tree.ts'
 import { mountLoopDisk } from '../../support/loop-disk.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { smallTmpfs } from '../../support/small-disk.ts'
-import { tempDir } from '../../support/temp-dir.ts'
+import { removeTempDirs, tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suiteOf('the local copy of a backup', { needs: ['root', 'restic', 'rclone', 'attr', 'xfs', 'btrfs'] })
@@ -59,7 +60,10 @@ test.before(async () => {
   repository = { url: storage.url, credentials: { RESTIC_PASSWORD: 'the-password', ...storage.env } }
   await restic(repository, ['init'], { signal })
 })
-test.after(async () => await storage?.[Symbol.asyncDispose]())
+test.after(async () => {
+  await storage?.[Symbol.asyncDispose]()
+  removeTempDirs()
+})
 
 for (const seed of SEEDS) {
   test(`random changes during successive backups do not affect the restore (seed ${seed})`, async () => {
@@ -119,16 +123,18 @@ test('only changed files need room, and without room the backup completes with a
   assert.equal(readdirSync(join(disk.folder, 'agent', 'backup-staging')), [])
 })
 
-for (const [type, path, layout] of [
-  ['btrfs', 'volume', 'on'],
-  ['xfs', '.', 'that is all of'],
+for (const [type, path, layout, cloning] of [
+  ['btrfs', 'volume', 'on', 'direct'],
+  ['xfs', '.', 'that is all of', 'anonymous'],
 ] as const) {
-  test(`a volume ${layout} a disk with ${type} is saved, and nothing stays behind`, async () => {
+  test(`a volume ${layout} a disk with ${type} is cloned, and nothing stays behind`, async () => {
     await using disk = await mountLoopDisk(type, 320)
     const directory = join(disk.directory, path)
     mkdirSync(directory, { recursive: true })
     sh(directory, 'yes | head -c 9M >db; ln db link; echo >wal; chown 7:8 db; setfattr -n user.note -v kept db')
     const before = readdirSync(disk.directory)
+    const options = { directories: [directory], entries: 1, dataDir: tempDir(), signal }
+    assert.is(await withScratch(options, async ([scratch]) => scratch?.cloning), cloning)
     const onProgress = atSteps(directory, { uploading: 'echo later 1<>db' })
     assert.is((await backUpAndCompare(directory, { onProgress })).warnings, '')
     assert.equal(readdirSync(disk.directory), before)

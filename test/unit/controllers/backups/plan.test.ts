@@ -1,6 +1,6 @@
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
-import { dueAtMs } from '../../../../controllers/backups/plan.ts'
+import { dueAtMs, pauseBackoffEndMs, selectAnnotations } from '../../../../controllers/backups/plan.ts'
 import { type BackupPolicy, policyFor } from '../../../../crds/backup/backup-policy.ts'
 import { checkRepositoryUrl } from '../../../../crds/backup/backup-repository.ts'
 import { stateDirectories } from '../../../../crds/backup/state-directories.ts'
@@ -75,6 +75,28 @@ test('a repository URL is remote and has no password', () => {
     assert.match(checkRepositoryUrl(url) ?? url, 'must be')
   for (const url of ['rest:https://u:p@h/', 's3:https://k:s@h/b', 'sftp://u:p@h/p'])
     assert.match(checkRepositoryUrl(url) ?? url, 'password')
+})
+
+test('reaching the pause limit delays the next backup, until the policy changes or a backup succeeds', () => {
+  const completionTime = new Date(0).toISOString()
+  const stalled = {
+    metadata: {},
+    status: { phase: 'Failed', completionTime, exceededPauseSeconds: 30 },
+  } as VolumeBackup
+  const hours = (spec: object, ...backups: VolumeBackup[]) => pauseBackoffEndMs(policy('p', spec), backups) / 3_600_000
+  assert.equal(
+    [0, 1, 2, 3, 4].map((count) => hours({}, ...Array(count).fill(stalled))),
+    [0, 6, 12, 24, 24],
+  )
+  for (const spec of [{ maxPauseSeconds: 31 }, { freeze: false }, { dump: {} }]) assert.is(hours(spec, stalled), 0)
+  assert.is(hours({}, backup('Completed', '02T07:00'), stalled), 0)
+})
+
+test("a claim's annotations are saved, except those about its volume and those that are too large", () => {
+  const helm = { 'meta.helm.sh/release-name': 'shop' }
+  const binding = { 'pv.kubernetes.io/bind-completed': 'yes', 'flotilla.dev/used-bytes': '1' }
+  assert.equal(selectAnnotations({ large: 'x'.repeat(9_000), ...binding, ...helm }), helm)
+  assert.is(selectAnnotations(binding), undefined)
 })
 
 test.run()
