@@ -83,7 +83,7 @@ export const volumeMove: Benchmark = {
       const add = (what: string, ms: number, goal?: Goal) =>
         collect.add('flotilla', `${FILES * fileMiB} MiB: ${what}`, 's', ms / 1_000, goal)
       add('interruption', Number(gaps[resumedAt]), atMost(10))
-      add('final pass', switchingMs - finishingMs)
+      add('final pass with its comparison', switchingMs - finishingMs)
       add('longest gap between writes before it', Math.max(...gaps.slice(0, resumedAt)))
       add('whole command', endedMs - begunMs)
     })

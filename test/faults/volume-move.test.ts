@@ -125,6 +125,10 @@ async function moveWithFault(phase: string, fault: Fault): Promise<boolean> {
   console.log(`${isInPhase ? phase : 'no fault'}: ${status?.phase}: ${status?.message}; ${rows} rows`)
   const { machine, volumeName } = await workloads.locate('db')
   assert.is(machine, status?.phase === 'Succeeded' ? machines.target : machines.source)
+  if (status?.phase === 'Succeeded') {
+    const discarded = await flotilla(['volume', 'discard', 'pvc/db'], { ...product, ...SLOW })
+    assert.is(discarded.code, 0, discarded.stderr)
+  }
   const isOnlyVolume = async () =>
     (await admin.list(PersistentVolume)).items.every((one) => one.metadata.name === volumeName)
   await until(isOnlyVolume, { what: 'the source is deleted', ...SLOW })

@@ -58,6 +58,8 @@ test('a move keeps every attribute, survives a full target disk, and recreates a
   assert.is(await fleet.on(target, `(cd ${path}; ${DESCRIBE})`), before)
   assert.is(await fleet.on(target, `cat ${path}/stopped`), '1')
   assert.ok(Number(await fleet.on(target, `stat -c %b ${path}/sparse`)) < 100, 'holes stay holes')
+  assert.is(await fleet.on(source.machine, `(cd ${source.path}; ${DESCRIBE})`), before, 'the source is kept')
+  assert.is((await run('volume discard pvc/files')).code, 0)
   assert.is(await fleet.on(source.machine, `test -e ${source.path} || echo deleted`), 'deleted')
   const isReported = async () =>
     /files.* uses 3\S* MiB, more than its request of 1Mi/.test((await run('status')).stdout)

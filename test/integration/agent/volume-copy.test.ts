@@ -1,8 +1,5 @@
 // deadline: 240 s
-/**
- * Copies volumes with real rsync, between the source's handler and the receiver. FLOTILLA_TEST_RSYNC names another
- * rsync to test, and FLOTILLA_TEST_SEEDS sets the number of random trees.
- */
+/** Copies volumes with real rsync, without an API server. FLOTILLA_TEST_SEEDS sets the number of random trees. */
 import { once } from 'node:events'
 import { mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { createServer, get } from 'node:http'
@@ -11,18 +8,26 @@ import { join } from 'node:path'
 import type { Duplex } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
-import { MOVE_SOURCE_PATH, type SourceRequest, sourceQuery } from '../../../lib/agent-api/move-source.ts'
+import {
+  MOVE_SOURCE_PATH,
+  type SourceContent,
+  type SourceRequest,
+  sourceQuery,
+} from '../../../lib/agent-api/move-source.ts'
 import type { ObservedUnit } from '../../../lib/agent-api/observed-unit.ts'
 import { runOrThrow, toolEnv } from '../../../lib/os/command.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { type Copy, runFinalPass, runLivePass } from '../../../node-agent/volume-transfers/copy/passes.ts'
 import { serveMoveSource } from '../../../node-agent/volume-transfers/copy/source.ts'
+import { copyVolume } from '../../../node-agent/volume-transfers/move.ts'
+import type { Work } from '../../../node-agent/volume-transfers/work.ts'
 import { changeTree, describeTree } from '../../support/changing-tree.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suiteOf('copying a volume', { needs: ['root', 'rsync', 'attr'] })
 const SEEDS = Number(process.env.FLOTILLA_TEST_SEEDS ?? 3)
+const VOLUME = 'pvc-copy-test'
+const RSYNC = { content: 'rsync' } as const
 const SYSTEM_PATH = toolEnv.PATH
 /** The ACL u::rw,u:70:r,g::-,m::r,o::- as the kernel stores it. */
 const ACL = '0x0200000001000600ffffffff020004004600000004000000ffffffff10000400ffffffff20000000ffffffff'
@@ -32,7 +37,7 @@ const failure = (attempt: Promise<unknown>) => attempt.then(() => 'it succeeded'
 
 /** Replaces rsync with a wrapper that runs `damage` in the target after each copy. */
 function wrapRsync(target: string, damage: string): void {
-  const rsync = process.env.FLOTILLA_TEST_RSYNC ?? commandPath('rsync')
+  const rsync = commandPath('rsync')
   const script = `#!/bin/sh\n[ $1 = --server ] && exec ${rsync} "$@"\n${rsync} "$@" && cd ${target} || exit\n${damage}`
   const directory = tempDir()
   writeFileSync(join(directory, 'rsync'), script, { mode: 0o755 })
@@ -41,10 +46,8 @@ function wrapRsync(target: string, damage: string): void {
 
 async function startMove(damage = '') {
   const dataDir = tempDir()
-  const volume = 'pvc-copy-test'
-  const source = join(dataDir, 'agent/volumes', volume)
-  const scratch = tempDir()
-  const target = join(scratch, 'data')
+  const source = join(dataDir, 'agent/volumes', VOLUME)
+  const target = join(tempDir(), 'data')
   mkdirSync(source, { recursive: true })
   wrapRsync(target, damage)
 
@@ -65,19 +68,20 @@ async function startMove(damage = '') {
           resolve(socket)
         })
     })
-  const copy = (isFinal: boolean): Copy => ({
-    connect: (read) => open({ read, source: { volume }, isFinal }),
-    directory: target,
-    scratch,
-    onProgress: () => {},
-    signal: new AbortController().signal,
-  })
+  const runPass = (isFinal: boolean) => {
+    const upgrade = (_kind: unknown, _name: string, { query }: { query: SourceContent }) =>
+      open({ read: query, source: { volume: VOLUME }, isFinal })
+    const transfer = { metadata: { name: 'move' }, spec: { claimName: 'data' } }
+    const { signal } = new AbortController()
+    const work = { client: { upgrade }, transfer, log: console, onProgress: () => {}, signal }
+    return copyVolume(target, isFinal, work as unknown as Work)
+  }
   return {
     source,
     target,
     open,
-    livePass: () => runLivePass(copy(false)),
-    finalPass: () => runFinalPass(copy(true)),
+    livePass: () => runPass(false),
+    finalPass: () => runPass(true),
     assertIdentical: async () => assert.fixture(await describeTree(target), await describeTree(source)),
     [Symbol.dispose]: () => void server.close(),
   }
@@ -128,6 +132,15 @@ test('hard links and holes take no room in any pass, and attributes are kept', a
   assert.is(await sh(move.target, dump), await sh(move.source, dump))
 })
 
+test('directories that become hard links arrive, although the first attempt of rsync 3.5 fails', async () => {
+  using move = await startMove()
+  await sh(move.source, 'touch 0; mkdir $(seq 30)')
+  await move.livePass()
+  await sh(move.source, 'for name in $(seq 30); do rmdir $name; ln 0 $name; done')
+  await move.finalPass()
+  await move.assertIdentical()
+})
+
 const DAMAGE = {
   '"./a" has different content': 'echo 1000 >a',
   '"./a" has a different type or mode': 'chmod 777 a',
@@ -151,7 +164,7 @@ for (const [expected, damage] of Object.entries(DAMAGE))
 test('a file system inside the volume is refused in the first pass', async () => {
   using move = await startMove()
   await sh(move.source, 'mkdir disk; mount -t tmpfs tmpfs disk')
-  const message = await failure(move.livePass())
+  const message = await failure(move.open({ read: RSYNC, source: { volume: VOLUME }, isFinal: false }))
   await sh(move.source, 'umount disk')
   assert.match(message, `a file system is mounted at ${move.source}/disk`)
 })
@@ -160,11 +173,11 @@ test('the final pass is refused while the volume is mounted or the unit runs', a
   using move = await startMove()
   const mountPoint = tempDir()
   await sh(move.source, `mount --bind . ${mountPoint}`)
-  const message = await failure(move.finalPass())
+  const message = await failure(move.open({ read: RSYNC, source: { volume: VOLUME }, isFinal: true }))
   await sh(move.source, `umount ${mountPoint}`)
   assert.match(message, 'a process still has volume pvc-copy-test mounted')
   const source = { stateDirectory: 'flotilla-copy-test', unitNames: ['db.service'] }
-  const opening = move.open({ read: { content: 'rsync' }, source, isFinal: true })
+  const opening = move.open({ read: RSYNC, source, isFinal: true })
   assert.match(await failure(opening), 'unit db.service is still running')
 })
 
