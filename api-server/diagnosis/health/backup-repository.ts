@@ -15,8 +15,8 @@ const TASK_FAILURES: readonly { task: RepositoryTask; reason: string; summary: s
 ]
 /** restic 0.14 has no `repair` command, and later versions still accept `rebuild-index`. */
 const REPAIR_STEPS = [
-  'list the damaged packs: flotilla volume restic check --read-data',
-  'move their files out of data/ in the storage, then: flotilla volume restic rebuild-index',
+  'list the damaged files: flotilla volume restic check --read-data',
+  'move them out of the repository in the storage, then: flotilla volume restic rebuild-index',
   'upload the data that the volumes still have: flotilla volume backup pvc/NAME',
   'if check still names a tree, find its snapshots: flotilla volume restic find --tree TREE',
   'give those up: flotilla volume restic forget SNAPSHOT',
