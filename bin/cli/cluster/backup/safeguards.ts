@@ -71,6 +71,9 @@ export class Safeguards {
   /** Repeating a transfer would discard what was written since. From Switching on, it copies nothing. */
   readonly #cancelTransfer = (transfer: VolumeTransfer): void => {
     if (isTransferFinished(transfer) || transfer.status?.phase === 'Switching') return
+    // The other members of a group follow the first, which may be switching already.
+    const [leaderUid] = transfer.status?.members ?? []
+    if (leaderUid !== undefined && leaderUid !== transfer.metadata.uid) return
     transfer.status = { ...transfer.status, phase: 'Failed', message: INTERRUPTED, phaseTime: this.#time }
   }
 
