@@ -81,7 +81,7 @@ async function startWriter(database: string) {
       return Math.max(...overlapping.map(({ startMs, endMs }) => endMs - startMs)) / 1_000
     },
     async [Symbol.asyncDispose]() {
-      await writer.crash()
+      await writer.stop('SIGKILL')
       await until(() => rmdirSync(cgroup) === undefined, { what: 'an empty cgroup' })
     },
   }
