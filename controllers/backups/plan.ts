@@ -23,6 +23,7 @@ import {
   USED_BYTES,
 } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { BINDING_MODE } from '../persistent-volumes/matching.ts'
 
 /** The machine and volume of a backup, or why it cannot be taken. */
 export type Location = BackupStatus | string
@@ -31,7 +32,7 @@ export const BEING_TRANSFERRED = 'the volume is being moved or restored'
 
 /** They describe the claim's current volume, and would mislead the binder about a restored one. */
 const BINDING_PREFIXES = ['pv.kubernetes.io/', 'volume.kubernetes.io/', 'volume.beta.kubernetes.io/']
-const BINDING_KEYS = [REPLACED_VOLUME, USED_BYTES]
+const BINDING_KEYS = [BINDING_MODE, REPLACED_VOLUME, USED_BYTES]
 /** Annotations are stored in a tag, which every listing of the repository downloads. */
 const MAX_ANNOTATION_BYTES = 8 * 1024
 const HOUR_MS = 3_600_000

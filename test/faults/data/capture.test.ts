@@ -8,6 +8,7 @@ import { BackupPolicy, BackupRepository, PersistentVolumeClaim, VolumeBackup } f
 import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { type StorageProxy, startStorageProxy } from '../../support/storage-proxy.ts'
+import { removeTempDirs } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suiteOf('taking backups', { needs: DATA_REQUIREMENTS })
@@ -41,6 +42,7 @@ test.before(async () => {
 test.after(async () => {
   await fleet?.[Symbol.asyncDispose]()
   proxy?.[Symbol.dispose]()
+  removeTempDirs()
 })
 
 test('the schedule of one claim saves all claims of its pod at one instant, as does a backup without a pod', async () => {
