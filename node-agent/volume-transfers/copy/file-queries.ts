@@ -49,11 +49,10 @@ export async function findLargeFiles(root: string, signal: AbortSignal): Promise
 export async function readAttributes(
   root: string,
   paths: readonly TreePath[],
-  signal: AbortSignal,
 ): Promise<Map<TreePath, string> | undefined> {
   const flags = ['--dump', '--no-dereference', '--absolute-names', '--encoding=hex', `--match=${COMPARED_ATTRIBUTES}`]
   try {
-    return parseAttributes(await query('xargs', ['-0', '-r', 'getfattr', ...flags], { root, paths, signal }))
+    return parseAttributes(await query('xargs', ['-0', '-r', 'getfattr', ...flags], { root, paths }))
   } catch (error) {
     if ((error as { code?: unknown }).code === COMMAND_NOT_FOUND) return undefined
     throw error
@@ -73,7 +72,7 @@ function parseAttributes(dump: string): Map<TreePath, string> {
 interface QueryOptions {
   readonly root: string
   readonly paths?: readonly TreePath[]
-  readonly signal: AbortSignal
+  readonly signal?: AbortSignal
 }
 
 /** Unlike `run`, it keeps bytes that are not valid UTF-8. */

@@ -2,7 +2,7 @@
  * Streams a list as JSON lines, over a connection or through a file. The last line marks the end or reports an error,
  * so that a truncated list is never taken for a complete one.
  */
-import type { Duplex, Readable } from 'node:stream'
+import type { Duplex, Readable, Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
@@ -29,10 +29,19 @@ export async function* decodeListing<T>(stream: Readable): AsyncGenerator<T[]> {
     const lines = texts.filter(Boolean).map((text) => JSON.parse(text) as Line<T>)
     yield lines.flatMap((line) => ('item' in line ? [line.item] : []))
     const last = lines.at(-1)
-    if (last && 'error' in last) throw new Error(`cannot read the source: ${last.error}`)
+    if (last && 'error' in last) throw new Error(last.error)
     if (last && 'end' in last) return
   }
   throw new Error('the file list is incomplete')
+}
+
+/** Never rejects: an error becomes the last line. Leaves `stream` open. */
+export async function writeListing<T>(stream: Writable, batches: Batches<T>): Promise<void> {
+  try {
+    await pipeline(encodeListing(batches), stream, { end: false })
+  } catch (error) {
+    stream.write(encodeLine({ error: errorMessage(error) }))
+  }
 }
 
 /** Leaves it to the receiver to close the connection, because a relay drops buffered data when one side closes. */
@@ -41,13 +50,8 @@ export async function sendListing<T>(socket: Duplex, list: (signal: AbortSignal)
   socket.once('close', () => closed.abort())
   socket.once('end', () => socket.destroy()).resume()
   const heartbeat = setInterval(() => socket.write('\n'), HEARTBEAT_MS)
-  try {
-    await pipeline(encodeListing(list(closed.signal)), socket, { end: false })
-  } catch (error) {
-    socket.write(encodeLine({ error: errorMessage(error) }))
-  } finally {
-    clearInterval(heartbeat)
-  }
+  await writeListing(socket, list(closed.signal))
+  clearInterval(heartbeat)
 }
 
 export async function* receiveListing<T>(socket: Duplex, signal: AbortSignal): AsyncGenerator<T[]> {
@@ -60,6 +64,8 @@ export async function* receiveListing<T>(socket: Duplex, signal: AbortSignal): A
       silence.refresh()
       yield batch
     }
+  } catch (cause) {
+    throw new Error(`cannot read the source: ${errorMessage(cause)}`, { cause })
   } finally {
     clearTimeout(silence)
     signal.removeEventListener('abort', cancel)

@@ -6,10 +6,11 @@ import { join } from 'node:path'
 import type { Duplex } from 'node:stream'
 import type { SourceContent } from '../../../lib/agent-api/move-source.ts'
 import { TerminalError } from '../../../lib/controller/controller.ts'
+import { buildManifest } from './build-manifest.ts'
 import { DIFFERENT_CONTENT, type Difference, findDifferences } from './compare.ts'
 import { absolutePath, findLargeFiles, type LargeFile, type TreePath } from './file-queries.ts'
 import { type Batches, decodeListing, encodeListing, flatten, receiveListing } from './listing.ts'
-import { buildManifest, type ManifestEntry } from './manifest.ts'
+import type { ManifestEntry } from './manifest.ts'
 import { type PullOptions, pullInPlace, pullTree } from './rsync.ts'
 
 export interface Copy extends PullOptions {
@@ -49,8 +50,8 @@ export async function runFinalPass(copy: Copy): Promise<void> {
 
   await updateLargeFiles(copy)
   await pullTree(await copy.connect(RSYNC), copy)
-  const { ctimeNs: changedSinceNs } = await stat(join(scratch, COPY_MANIFEST), { bigint: true })
-  const repaired = flatten(buildManifest(directory, { hashKey, changedSinceNs, signal }))
+  const { ctimeNs } = await stat(join(scratch, COPY_MANIFEST), { bigint: true })
+  const repaired = flatten(buildManifest(directory, { hashKey, changedSinceNs: String(ctimeNs) }, signal))
   for await (const difference of findDifferences(load(SOURCE_MANIFEST), repaired)) throw mismatchError(difference)
 }
 
@@ -77,7 +78,7 @@ async function saveManifests({ connect, directory, scratch, signal }: Copy, hash
   connection.on('error', () => {}) // reading reports it
   const results = await Promise.allSettled([
     save(SOURCE_MANIFEST, receiveListing(connection, signal)),
-    save(COPY_MANIFEST, buildManifest(directory, { hashKey, signal })),
+    save(COPY_MANIFEST, buildManifest(directory, { hashKey }, signal)),
   ])
   connection.destroy()
   for (const result of results) if (result.status === 'rejected') throw result.reason

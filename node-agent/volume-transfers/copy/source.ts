@@ -11,9 +11,9 @@ import { run } from '../../../lib/os/command.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { refuseUpgrade } from '../../server/reply.ts'
 import type { UnitDriver } from '../../units/driver.ts'
+import { buildManifest } from './build-manifest.ts'
 import { findLargeFiles, type LargeFile, unescapeOctal } from './file-queries.ts'
 import { sendListing } from './listing.ts'
-import { buildManifest } from './manifest.ts'
 import { NOT_INSTALLED, relayDaemon, startDaemon } from './rsync.ts'
 
 export interface SourceOptions {
@@ -49,7 +49,7 @@ export async function serveMoveSource(request: IncomingMessage, socket: Duplex, 
   }
   acceptUpgrade(request, socket)
   if (read.content === 'large-files') return sendListing(socket, (signal) => listLargeFiles(root, signal))
-  return sendListing(socket, (signal) => buildManifest(root, { hashKey: read.hashKey, signal }))
+  return sendListing(socket, (signal) => buildManifest(root, { hashKey: read.hashKey }, signal))
 }
 
 function acceptUpgrade(request: IncomingMessage, socket: Duplex): void {

@@ -5,7 +5,7 @@ import { mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { createServer, get } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import type { Duplex } from 'node:stream'
+import { type Duplex, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import {
@@ -17,6 +17,8 @@ import {
 import type { ObservedUnit } from '../../../lib/agent-api/observed-unit.ts'
 import { runOrThrow, toolEnv } from '../../../lib/os/command.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { buildManifest } from '../../../node-agent/volume-transfers/copy/build-manifest.ts'
+import { decodeListing } from '../../../node-agent/volume-transfers/copy/listing.ts'
 import { serveMoveSource } from '../../../node-agent/volume-transfers/copy/source.ts'
 import { copyVolume } from '../../../node-agent/volume-transfers/move.ts'
 import type { Work } from '../../../node-agent/volume-transfers/work.ts'
@@ -134,7 +136,7 @@ test('hard links and holes take no room in any pass, and attributes are kept', a
 
 test('directories that become hard links arrive, although the first attempt of rsync 3.5 fails', async () => {
   using move = await startMove()
-  await sh(move.source, 'touch 0; mkdir $(seq 30)')
+  await sh(move.source, 'touch 0; mkdir $(seq 1100)')
   await move.livePass()
   await sh(move.source, 'for name in $(seq 30); do rmdir $name; ln 0 $name; done')
   await move.finalPass()
@@ -160,6 +162,14 @@ for (const [expected, damage] of Object.entries(DAMAGE))
     await sh(move.source, `echo 0768 >a; ln a b; ln -s a link; touch 'é\n'; ${resetTimes}`)
     assert.match(await failure(move.finalPass()), `the copy differs from the source: ${expected}`)
   })
+
+test('a tree that cannot be read, or a truncated list, is an error and not a shorter manifest', async () => {
+  const { signal } = new AbortController()
+  const manifest = buildManifest(join(tempDir(), 'absent'), { hashKey: '0'.repeat(32) }, signal)
+  assert.match(await failure(Readable.from(manifest).toArray()), 'ENOENT')
+  const truncated = decodeListing(Readable.from([Buffer.from('{"item":1}\n')]))
+  assert.match(await failure(Readable.from(truncated).toArray()), 'the file list is incomplete')
+})
 
 test('a file system inside the volume is refused in the first pass', async () => {
   using move = await startMove()
