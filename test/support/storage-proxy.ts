@@ -24,9 +24,11 @@ export async function startStorageProxy(storage: Storage): Promise<StorageProxy>
     traffic.requests++
     if (traffic.isUnavailable(path)) return void response.writeHead(503).end()
     await traffic.hold(path)
+    if (incoming.socket.destroyed) return
     const forwarded = request({ host, port, path, method, headers, agent: false }, (answer) =>
       answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
     )
+    response.once('close', () => forwarded.destroy())
     incoming.pipe(forwarded.on('error', () => response.destroy()))
   })
   await once(proxy.listen(0, host), 'listening')

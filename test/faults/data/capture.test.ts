@@ -8,7 +8,6 @@ import { BackupPolicy, BackupRepository, PersistentVolumeClaim, VolumeBackup } f
 import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { type StorageProxy, startStorageProxy } from '../../support/storage-proxy.ts'
-import { removeTempDirs } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suiteOf('taking backups', { needs: DATA_REQUIREMENTS })
@@ -40,9 +39,8 @@ test.before(async () => {
   await patchRepository({ url: proxy.url })
 })
 test.after(async () => {
-  await fleet?.[Symbol.asyncDispose]()
   proxy?.[Symbol.dispose]()
-  removeTempDirs()
+  await fleet?.[Symbol.asyncDispose]()
 })
 
 test('the schedule of one claim saves all claims of its pod at one instant, as does a backup without a pod', async () => {
