@@ -1,6 +1,6 @@
 /** Creates the RestoreTests that are due, assigns each to a machine, and deletes old ones. */
 import { createHash } from 'node:crypto'
-import { type BackupPolicy, policyFor } from '../../crds/backup/backup-policy.ts'
+import { policyFor } from '../../crds/backup/backup-policy.ts'
 import { type BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repository.ts'
 import { RestoreTest, type RestoreTestStatus } from '../../crds/backup/restore-test.ts'
 import {
@@ -19,13 +19,8 @@ import {
   sourceOf,
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
-import type { Metadata } from '../../crds/kind/kind.ts'
-import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
-import type { Machine } from '../../crds/machine/machine.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
-import type { Unit } from '../../crds/unit/unit.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
-import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import {
   type ControllerDeps,
@@ -38,20 +33,14 @@ import {
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { NOT_ENABLED } from '../../lib/restic/repository.ts'
+import { type Context as BackupContext, findSubject } from '../backups/subjects.ts'
 import { addIsolatedPod } from './application.ts'
 import { failed, type Observed, pending, planTest, setSources, superviseTest } from './plan.ts'
 import { selectTestsToKeep, testDueAtMs, testEndMs } from './schedule.ts'
 
 /** The caller starts the informers. */
-interface Options extends ControllerDeps {
-  readonly client: ApiClient
-  readonly machines: Informer<Machine>
-  readonly units: Informer<Unit>
-  readonly claims: Informer<PersistentVolumeClaim>
-  readonly volumes: Informer<PersistentVolume>
+interface Options extends ControllerDeps, BackupContext {
   readonly repositories: Informer<BackupRepository>
-  readonly policies: Informer<BackupPolicy>
-  readonly backups: Informer<VolumeBackup>
 }
 
 interface Context extends Options {
@@ -101,10 +90,6 @@ function findTests(source: BackupSource, { restoreTests }: Context): Test[] {
   return testHistory(restoreTests.inGroup(byTestedSource, sourceKey(source)), source)
 }
 
-function findMetadata({ kind, namespace, name }: BackupSource, { units, claims }: Context): Metadata | undefined {
-  return (kind === 'Unit' ? units.get(name) : claims.get(`${namespace}/${name}`))?.metadata
-}
-
 function observe(context: Context): Observed {
   const { machines, units, claims, volumes, policies } = context
   return {
@@ -112,7 +97,7 @@ function observe(context: Context): Observed {
     machines: machines.list(),
     backups: (source) => findBackups(source, context),
     policySettings: (source) => {
-      const metadata = findMetadata(source, context)
+      const metadata = findSubject(source, context)?.metadata
       return metadata && policyFor(policies.list(), metadata)?.spec.restoreTest
     },
     locate: ({ kind, namespace, name }) => {
@@ -157,7 +142,7 @@ async function deleteOldTests(context: Context, signal: AbortSignal): Promise<vo
   for (const test of restoreTests.list()) {
     if (!isTestFinished(test) || Date.now() - testEndMs(test) < MIN_KEEP_MS) continue
     const isKept = testedSources(test)
-      .filter((source) => findMetadata(source, context) || backups.groups(backupSourceKey).has(sourceKey(source)))
+      .filter((source) => findSubject(source, context) || backups.groups(backupSourceKey).has(sourceKey(source)))
       .some((source) => selectTestsToKeep(findTests(source, context), source).includes(test))
     const { name, namespace = '' } = test.metadata
     if (!isKept) await client.delete(RestoreTest, name, { namespace, signal }).catch(ignoreApiError(404))
@@ -176,7 +161,7 @@ async function createDueTests(context: Context, signal: AbortSignal): Promise<nu
   const isBeingTested = (source: BackupSource): boolean =>
     started.has(sourceKey(source)) || !findTests(source, context).every(isTestFinished)
   for (const source of sources) {
-    const metadata = findMetadata(source, context)
+    const metadata = findSubject(source, context)?.metadata
     const policy = metadata && policyFor(policies, metadata)
     if (!policy || metadata.deletionTimestamp) continue
     const dueMs = testDueAtMs(policy, findTests(source, context))
