@@ -363,6 +363,36 @@ test('a claim shows its size and backups, and a backup can be restored', async (
   await isAccessible()
 })
 
+test("a claim shows its restore tests and its backup's warnings, and is restored with its set", async () => {
+  const flotilla = '/apis/flotilla.dev/v1/namespaces/shop'
+  const spec = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } }
+  await create(`${CORE}/persistentvolumeclaims`, 'PersistentVolumeClaim', 'ledger', { spec })
+  const record = async (kind: string, claim: string, status: object) => {
+    const path = `${flotilla}/${kind.toLowerCase()}s`
+    await create(path, kind, claim, { spec: { source: { kind: 'PersistentVolumeClaim', name: claim } } })
+    await patch(`${path}/${claim}/status`, { status })
+  }
+  const setMembers = ['ledger', 'wal']
+  const time = new Date(Date.now() - 7_200_000).toISOString()
+  const backup = { phase: 'Completed', snapshotTime: time, setID: 'one', setMembers, warnings: ['a disk was skipped'] }
+  for (const claim of setMembers) await record('VolumeBackup', claim, backup)
+  const backups = setMembers.map((sourceName) => ({ sourceName, snapshotID: 'a' }))
+  await record('RestoreTest', 'wal', { phase: 'Completed', backups, startTime: time, completionTime: time })
+  await record('RestoreTest', 'ledger', { phase: 'Failed', backups, message: 'exit code 3', output: 'bad page' })
+  await open('/volumes/claims')
+  await see('Restore tested')
+  await follow('ledger')
+  for (const text of ['Last successful restore test', 'failed: exit code 3', 'bad page'])
+    await see(text, region('Restore tests'))
+  await see('a disk was skipped', region('Backups'))
+  await press('Restore')
+  await confirm('Restore ledger')
+  const countGrouped = async () =>
+    JSON.stringify(await read(`${flotilla}/volumetransfers`)).split('"claimNames":["ledger","wal"]').length - 1
+  await until(async () => (await countGrouped()) === 2, { what: 'a transfer for each claim' })
+  await isAccessible()
+})
+
 test('a large fleet is drawn as a heat map that the arrow keys move through', async () => {
   await open('/')
   await see('Flotilla OS 2.1', page.getByRole('article', { name: 'm1' }))

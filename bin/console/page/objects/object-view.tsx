@@ -16,9 +16,9 @@ import { IngressSummary } from './ingress.tsx'
 import { Conditions, Metadata } from './metadata.tsx'
 import { MissingObject, ObjectPage } from './object-page.tsx'
 import { DATA_LOSS, remove } from './remove.ts'
+import { restoreActions } from './restore-backup.ts'
 import { isSecret } from './secrets.ts'
 import { UsedBy } from './used-by.tsx'
-import { restoreActions } from './volume-backups.tsx'
 import { ClaimSummary, VolumeSummary } from './volumes.tsx'
 
 const SUMMARIES = new Map<ResourceType | undefined, ComponentType<{ readonly object: ApiObject }>>([

@@ -1,87 +1,112 @@
-/** The backups of a claim, and the action that restores one. */
+/** The backups and restore tests of a claim or Unit. */
 // Only types: the modules of the kinds load zod, which the page's Content-Security-Policy does not allow.
-import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
+import type { RestoreTest } from '../../../../crds/backup/restore-test.ts'
+import { findUnresolvedFailure, lastTestSuccessTime } from '../../../../crds/backup/restore-test-history.ts'
+import type { BackupSource, VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { usedBytes } from '../../../../crds/machine/volume-directories.ts'
 import type { VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
-import { collectionPath, TRANSFERS } from '../../../../lib/client/resources.ts'
+import { collectionPath, RESTORE_TESTS, TRANSFERS } from '../../../../lib/client/resources.ts'
 import { formatBytes } from '../../../../lib/util/quantities.ts'
-import { type Action, Actions } from '../components/actions.tsx'
+import { Actions } from '../components/actions.tsx'
 import { timeColumn } from '../components/columns.tsx'
 import { Grid, Panel } from '../components/panels.tsx'
 import type { Column } from '../components/table.tsx'
-import { call } from '../data/api.ts'
 import { useObjects } from '../data/objects.ts'
 import { Ago, formatExactTime } from '../format/times.tsx'
 import { nameOfKey, type ObjectName } from '../hrefs.ts'
 import { KINDS } from '../kinds.ts'
+import { restoreActions } from './restore-backup.ts'
 
 const backupTimeMs = ({ metadata, status }: VolumeBackup): number =>
   Date.parse(status?.snapshotTime ?? metadata.creationTimestamp ?? '')
 
+/** Only a Unit has no namespace. */
+function toSource({ namespace, name }: ObjectName): BackupSource {
+  return namespace
+    ? { kind: 'PersistentVolumeClaim', namespace, name }
+    : { kind: 'Unit', namespace: 'kube-system', name }
+}
+
 /** Newest first. */
-function backupsOf(backups: readonly VolumeBackup[], claim: ObjectName): VolumeBackup[] {
-  const isOwn = ({ metadata, spec: { source } }: VolumeBackup) =>
-    source.kind === KINDS.claim.kind && source.name === claim.name && metadata.namespace === claim.namespace
+function findBackups(backups: readonly VolumeBackup[], { kind, namespace, name }: BackupSource): VolumeBackup[] {
+  const isOwn = ({ metadata, spec: { source } }: VolumeBackup): boolean =>
+    source.kind === kind && source.name === name && (source.namespace ?? metadata.namespace) === namespace
   return backups.filter(isOwn).sort((a, b) => backupTimeMs(b) - backupTimeMs(a))
 }
 
-/** None for a backup that is incomplete, or is a dump, which cannot replace the files. */
-export function restoreActions(backup: VolumeBackup): Action[] {
-  if (backup.status?.phase !== 'Completed' || backup.status.method === 'Dump') return []
-  const { kind, name } = backup.spec.source
-  const { namespace = '' } = backup.metadata
-  const spec = { [kind === 'Unit' ? 'unitName' : 'claimName']: name, backupName: backup.metadata.name }
-  const metadata = { generateName: `restore-${backup.metadata.name}-` }
-  const body = { apiVersion: backup.apiVersion, kind: TRANSFERS.kind, metadata, spec }
-  const action = {
-    title: 'Restore',
-    targetName: name,
-    isDangerous: true,
-    effect: `The data returns to its state of ${formatExactTime(backupTimeMs(backup))}, and the workloads that use it are restarted. The replaced data is kept until you discard it.`,
-    permission: { verb: 'create', group: TRANSFERS.group, resource: TRANSFERS.plural, namespace },
-    run: () => call('POST', collectionPath(TRANSFERS, namespace), { body }),
-  }
-  return [action]
+function lastTestSuccessMs(tests: readonly RestoreTest[], source: BackupSource): number | undefined {
+  const time = lastTestSuccessTime(tests, source)
+  return time === undefined ? undefined : Date.parse(time)
 }
 
-/** The size and the last backup of each claim, which the server's table does not have. */
+/** The size, last backup and last restore test of each claim, which the server's table does not have. */
 export function useClaimColumns(isShown: boolean, namespace: string | undefined): Column[] {
   const { items: claims = [] } = useObjects(isShown ? collectionPath(KINDS.claim, namespace) : undefined)
   const { items: backups = [] } = useObjects<VolumeBackup>(
     isShown ? collectionPath(KINDS.backup, namespace) : undefined,
   )
+  const { items: tests = [] } = useObjects<RestoreTest>(isShown ? collectionPath(RESTORE_TESTS, namespace) : undefined)
   const sizes = new Map(claims.map((claim) => [`${claim.metadata.namespace}/${claim.metadata.name}`, usedBytes(claim)]))
   const cell = (key: string) => (sizes.get(key) === undefined ? '' : formatBytes(sizes.get(key) ?? 0))
   const lastBackupMs = (key: string) =>
-    backupsOf(backups, nameOfKey(key))
+    findBackups(backups, toSource(nameOfKey(key)))
       .filter(({ status }) => status?.phase === 'Completed')
       .map(backupTimeMs)[0]
   const used = { title: 'Used', class: 'short', cell, order: (key: string) => -(sizes.get(key) ?? 0) }
-  return isShown ? [used, timeColumn('Last backup', lastBackupMs)] : []
+  const tested = timeColumn('Restore tested', (key: string) => lastTestSuccessMs(tests, toSource(nameOfKey(key))))
+  return isShown ? [used, timeColumn('Last backup', lastBackupMs), tested] : []
 }
 
-export function ClaimBackups({ object: { metadata } }: { readonly object: ApiObject }) {
-  const { items: backups } = useObjects<VolumeBackup>(collectionPath(KINDS.backup, metadata.namespace))
-  const { items: transfers = [] } = useObjects<VolumeTransfer>(collectionPath(TRANSFERS, metadata.namespace))
+export function BackupsPanel({ object: { metadata } }: { readonly object: ApiObject }) {
+  const source = toSource(metadata)
+  const { items: backups } = useObjects<VolumeBackup>(collectionPath(KINDS.backup, source.namespace))
+  const { items: transfers = [] } = useObjects<VolumeTransfer>(collectionPath(TRANSFERS, source.namespace))
   if (backups === undefined) return null
-  const rows = backupsOf(backups, metadata).map((backup) => [
+  const rows = findBackups(backups, source).map((backup) => [
     <Ago key="age" atMs={backupTimeMs(backup)} />,
-    backup.status?.phase === 'Failed' ? `Failed: ${backup.status.message}` : backup.status?.phase,
+    describeBackup(backup),
     backup.status?.totalBytes === undefined ? '' : formatBytes(backup.status.totalBytes),
     <Actions key={backup.metadata.name} actions={restoreActions(backup)} />,
   ])
   const empty = 'No backups. To turn them on, run "flotilla volume enable-backups".'
   return (
-    <Panel title="Backups">
-      {transfers
-        .filter(({ spec }) => spec.claimName === metadata.name)
-        .map(({ metadata: { name }, status: { phase = 'Pending', message, progress } = {} }) => (
-          <p key={name} role="status">
-            {name}: {phase}, {message ?? `${formatBytes(progress?.bytes ?? 0)} copied`}
-          </p>
-        ))}
-      <Grid columns={['Taken', 'Status', 'Size', '']} rows={rows} empty={empty} />
+    <>
+      <Panel title="Backups">
+        {transfers
+          .filter(({ spec }) => (source.kind === 'Unit' ? spec.unitName : spec.claimName) === source.name)
+          .map(({ metadata: { name }, status: { phase = 'Pending', message, progress } = {} }) => (
+            <p key={name} role="status">
+              {name}: {phase}, {message ?? `${formatBytes(progress?.bytes ?? 0)} copied`}
+            </p>
+          ))}
+        <Grid columns={['Taken', 'Status', 'Size', '']} rows={rows} empty={empty} />
+      </Panel>
+      {rows.length > 0 && <RestoreTestResults source={source} />}
+    </>
+  )
+}
+
+function describeBackup({ status }: VolumeBackup): string | undefined {
+  if (status?.phase === 'Failed') return `Failed: ${status.message}`
+  return status?.warnings?.length ? `${status.phase} with warnings: ${status.warnings.join('; ')}` : status?.phase
+}
+
+function RestoreTestResults({ source }: { readonly source: BackupSource }) {
+  const { items: tests } = useObjects<RestoreTest>(collectionPath(RESTORE_TESTS, source.namespace))
+  if (tests === undefined) return null
+  const successMs = lastTestSuccessMs(tests, source)
+  const failure = findUnresolvedFailure(tests, source)?.status
+  const volume = source.kind === 'Unit' ? `unit/${source.name}` : `pvc/${source.name} -n ${source.namespace}`
+  return (
+    <Panel title="Restore tests">
+      {successMs === undefined ? (
+        <p>No restore test has succeeded yet. Run "flotilla volume check {volume}".</p>
+      ) : (
+        <p>Last successful restore test: {formatExactTime(successMs)}</p>
+      )}
+      {failure && <p role="status">The last restore test failed: {failure.message}</p>}
+      {failure?.output && <pre>{failure.output}</pre>}
     </Panel>
   )
 }

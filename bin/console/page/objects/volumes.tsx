@@ -7,7 +7,7 @@ import { hrefOfObject } from '../hrefs.ts'
 import { KINDS, type PageKind } from '../kinds.ts'
 import { Conditions, Metadata } from './metadata.tsx'
 import { UsedBy } from './used-by.tsx'
-import { ClaimBackups } from './volume-backups.tsx'
+import { BackupsPanel } from './volume-backups.tsx'
 
 type Sizes = Readonly<Record<string, string>>
 
@@ -65,7 +65,7 @@ export function ClaimSummary({ object }: { readonly object: ApiObject }) {
       <Explanation object={object} />
       <Metadata object={object} facts={facts} />
       <UsedBy object={object} />
-      <ClaimBackups object={object} />
+      <BackupsPanel object={object} />
       <Conditions object={object} />
     </>
   )

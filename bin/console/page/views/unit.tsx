@@ -1,5 +1,6 @@
 /** Detail view of a unit or a set. */
 import { useMemo, useState } from 'preact/hooks'
+import { stateDirectories } from '../../../../crds/backup/state-directories.ts'
 import type { Unit as UnitObject } from '../../../../crds/unit/unit.ts'
 import { INSTANCE_OF, isParent } from '../../../../crds/unit/unit-set.ts'
 import { Actions } from '../components/actions.tsx'
@@ -19,6 +20,7 @@ import { KINDS } from '../kinds.ts'
 import type { LogSource } from '../log/source.ts'
 import { Metadata } from '../objects/metadata.tsx'
 import { MissingObject, ObjectPage } from '../objects/object-page.tsx'
+import { BackupsPanel } from '../objects/volume-backups.tsx'
 import { currentRoute, hrefOf } from '../router.ts'
 import { actionsOf, UNITS, unitPath } from '../units/unit-actions.tsx'
 
@@ -70,6 +72,7 @@ function UnitView({ unit }: { readonly unit: Readonly<UnitObject> }) {
       {!isParent(unit) && unit.status?.machineName && (
         <Graphs path={`/apis/metrics.k8s.io/v1beta1/units/${encodeURIComponent(name)}/history`} marks={marks} />
       )}
+      {stateDirectories(unit).length > 0 && <BackupsPanel object={unit} />}
       <div class="columns">
         <Panel title="Unit file">
           <pre>{unit.spec.content}</pre>
