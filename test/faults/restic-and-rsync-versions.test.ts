@@ -1,0 +1,32 @@
+// deadline: 3000 s
+/** The tests in `data`, unchanged, with Debian 13's restic and the rsync of Debian 12's main archive on all machines. */
+import { readdirSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import * as assert from 'uvu/assert'
+import { DATA_REQUIREMENTS } from '../support/lab/data-fleet.ts'
+import { overlayPackages } from '../support/lab/debian-packages.ts'
+import { runProcess } from '../support/process.ts'
+import { suiteOf } from '../support/requirements.ts'
+
+overlayPackages(
+  { name: 'restic-trixie', suite: 'trixie', packages: ['restic'] },
+  { name: 'rsync-bookworm', suite: 'bookworm', packages: ['rsync/bookworm'] },
+)
+
+const test = suiteOf('restic 0.18 and rsync 3.2.7', { needs: [...DATA_REQUIREMENTS, 'dpkg'] })
+const ROOT = resolve(import.meta.dirname, '../..')
+
+test.before(async () => {
+  assert.match((await runProcess(['restic', 'version'])).stdout, 'restic 0.18')
+  assert.match((await runProcess(['rsync', '--version'])).stdout, 'version 3.2.7')
+})
+
+for (const file of readdirSync(join(import.meta.dirname, 'data')).filter((name) => name.endsWith('.test.ts')))
+  test(`${file} passes`, async () => {
+    const argv = ['node_modules/.bin/tsx', 'test/run.ts', 'faults', `data/${file}`]
+    const { code, stdout, stderr } = await runProcess(argv, { cwd: ROOT, timeoutMs: 900_000 })
+    assert.is(code, 0, `${stdout}${stderr}`)
+    assert.match(stdout, /\n\d+ passed, 0 failed\n$/)
+  })
+
+test.run()
