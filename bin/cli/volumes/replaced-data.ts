@@ -40,15 +40,22 @@ export async function discard(session: Session, word: string, options: Options):
   for (const transfer of own) {
     const patch = { body: { spec: { discardReplaced: true } }, contentType: 'application/merge-patch+json', signal }
     await api.request('PATCH', objectPath(TRANSFERS, transfer.metadata.name, target.namespace), patch)
-    const { sourceVolume, phaseTime } = transfer.status ?? {}
-    const data = sourceVolume ? `persistentvolume/${sourceVolume}` : `the state on ${replacedStateMachine(transfer)}`
-    await out.line(`${data}, replaced at ${phaseTime}, is marked for deletion`)
+    await out.line(describeDiscard(transfer))
   }
 
   const members = own.flatMap((transfer) => findMembers(transfer, transfers))
   const remaining = members.filter((member) => !own.includes(member) && !member.spec.discardReplaced)
   for (const key of new Set(remaining.map((member) => sourceKey(transferTarget(member)))))
     out.note(`the application has more replaced data: flotilla volume discard ${key}`)
+}
+
+function describeDiscard(transfer: VolumeTransfer): string {
+  const { sourceVolume, phaseTime } = transfer.status ?? {}
+  const data = sourceVolume ? `persistentvolume/${sourceVolume}` : `the state on ${replacedStateMachine(transfer)}`
+  // Users of a namespace may not read volumes, but provisioned ones have this prefix.
+  if (sourceVolume && !sourceVolume.startsWith('pvc-'))
+    return `Flotilla did not provision ${data}; delete it and its files yourself`
+  return `${data}, replaced at ${phaseTime}, is marked for deletion`
 }
 
 /** Prints the commands for the data that the transfers of one application have replaced. */

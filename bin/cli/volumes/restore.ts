@@ -41,6 +41,8 @@ interface Selection extends Choice {
 }
 
 const POLL_MS = 250
+const OWN_INSTANT =
+  'release 0.3.0 took this backup; if the pod has other claims, their backups are from other instants and may not match it'
 
 export async function restore(session: Session, word: string, options: RestoreOptions): Promise<number> {
   const { api, out } = session
@@ -80,6 +82,7 @@ export async function restoreSet(
       printable(`${sourceKey(receiver)}: ${action} the backup of ${snapshotTime}, taken on ${machineName}`),
     )
     for (const warning of warnings) out.note(printable(`the backup has a warning: ${warning}`))
+    if (isFromOwnInstant(backup)) out.note(`warning: ${OWN_INSTANT}`)
     const spec = {
       backupName: backup.metadata.name,
       machineName: receiver.kind === 'Unit' ? undefined : to,
@@ -88,6 +91,10 @@ export async function restoreSet(
     requests.push({ target: receiver, spec })
   }
   return dryRun ? [] : await runTransfers(session, requests, out.line)
+}
+
+function isFromOwnInstant({ spec, status }: Backup): boolean {
+  return spec.source.kind !== 'Unit' && status?.method === 'Freeze' && status.setID === undefined
 }
 
 /** Creates the namespace if it was deleted, and waits for the controllers to list the backups in it. */

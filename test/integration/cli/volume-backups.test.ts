@@ -123,10 +123,19 @@ step('a machine without a running backup can read neither the credentials nor ch
   for (const secret of [key, storage.env.RESTIC_REST_PASSWORD ?? '']) assert.not.ok(events.includes(secret))
 })
 
-step('retention deletes the older backup', async () => {
+step('a shorter retention deletes the older backup when its delay is over', async () => {
   const [newest] = await completed()
   const retention = { keepLast: 1, keepDaily: null, keepWeekly: null, keepMonthly: null }
   await fleet.client.patch(BackupPolicy, 'default', { type: 'merge', body: { spec: { retention } } })
+  const readDelayed = async () => {
+    const sources = (await fleet.client.get(BackupRepository, 'default')).status?.retention?.sources
+    return sources?.some(({ source, requested }) => source === 'pvc/shop/data' && requested.keepLast === 1) && sources
+  }
+  const delayed = await until(readDelayed, { what: 'the delayed retention', ...SLOW })
+  assert.is((await completed()).length, 2)
+  const sources = delayed.map(({ source, requested }) => ({ source, requested, sinceTime: new Date(0).toISOString() }))
+  const body = { status: { retention: { sources } } }
+  await fleet.client.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body })
   await until(async () => (await completed()).length === 1, { what: 'one backup', ...SLOW })
   assert.is((await completed())[0]?.status?.snapshotID, newest?.status?.snapshotID)
 })
