@@ -143,7 +143,7 @@ spec:
                   description: Time zone of the schedule. Defaults to UTC.
                   type: string
                 suspend:
-                  description: If true, the selected volumes get no scheduled backups.
+                  description: If true, the selected volumes get no scheduled backups, except with another claim of their pod.
                   type: boolean
                 retention:
                   default:
@@ -151,7 +151,8 @@ spec:
                     keepDaily: 7
                     keepWeekly: 4
                     keepMonthly: 6
-                  description: The backups to keep of each volume. A backup stays if any rule keeps it, and the newest always stays.
+                  description: The backups to keep of each volume. A backup stays if any rule keeps it. A reduction takes effect after a
+                    day.
                   type: object
                   properties:
                     keepLast:
@@ -211,3 +212,28 @@ spec:
                       format: int32
                   required:
                     - command
+                restoreTest:
+                  description: Restores the newest backup to scratch space, to prove that it can be restored.
+                  type: object
+                  properties:
+                    schedule:
+                      description: When to test, in cron format. If unset, tests run only on request.
+                      type: string
+                    command:
+                      description: Runs on the restored copy, in the application's image and without a network. [] runs nothing.
+                      type: array
+                      items:
+                        type: string
+                    container:
+                      description: Container for the command. Defaults to the first that mounts the claim.
+                      type: string
+                    timeoutSeconds:
+                      description: Longest time that the command may take. Defaults to 3600.
+                      type: integer
+                      minimum: 1
+                      maximum: 86400
+                      format: int32
+                    machineName:
+                      description: Machine that holds the copy. Defaults to the volume's.
+                      type: string
+                      minLength: 1

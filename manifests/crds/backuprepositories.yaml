@@ -69,7 +69,7 @@ spec:
                   type: string
                 verifyDataPercent:
                   default: 5
-                  description: Share of the data that a verification downloads, chosen at random. The structure is always checked.
+                  description: Share of the data that each verification reads in turn, rounded up to 1/N. 0 checks only the structure.
                   type: integer
                   minimum: 0
                   maximum: 100
@@ -93,6 +93,9 @@ spec:
                     error:
                       description: Why the last attempt failed. Absent after a success.
                       type: string
+                    warning:
+                      description: Why the backup key needs attention.
+                      type: string
                 retention:
                   description: Listing the snapshots and deleting expired ones.
                   type: object
@@ -106,6 +109,90 @@ spec:
                     error:
                       description: Why the last attempt failed. Absent after a success.
                       type: string
+                    sources:
+                      description: The retention that applies to each volume.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          source:
+                            type: string
+                            description: pvc/NAMESPACE/NAME, unit/NAME or server.
+                          sinceTime:
+                            type: string
+                            description: When tracking began. Earlier backups are kept for a day from then.
+                          requested:
+                            type: object
+                            properties:
+                              keepLast:
+                                description: Number of most recent backups to keep.
+                                type: integer
+                                minimum: 0
+                                format: int64
+                              keepHourly:
+                                description: Number of hours for which to keep the last backup.
+                                type: integer
+                                minimum: 0
+                                format: int64
+                              keepDaily:
+                                description: Number of days for which to keep the last backup.
+                                type: integer
+                                minimum: 0
+                                format: int64
+                              keepWeekly:
+                                description: Number of weeks for which to keep the last backup.
+                                type: integer
+                                minimum: 0
+                                format: int64
+                              keepMonthly:
+                                description: Number of months for which to keep the last backup.
+                                type: integer
+                                minimum: 0
+                                format: int64
+                            description: Retention of the current policy. {} keeps all backups.
+                          previous:
+                            description: A longer retention that still applies.
+                            type: object
+                            properties:
+                              retention:
+                                type: object
+                                properties:
+                                  keepLast:
+                                    description: Number of most recent backups to keep.
+                                    type: integer
+                                    minimum: 0
+                                    format: int64
+                                  keepHourly:
+                                    description: Number of hours for which to keep the last backup.
+                                    type: integer
+                                    minimum: 0
+                                    format: int64
+                                  keepDaily:
+                                    description: Number of days for which to keep the last backup.
+                                    type: integer
+                                    minimum: 0
+                                    format: int64
+                                  keepWeekly:
+                                    description: Number of weeks for which to keep the last backup.
+                                    type: integer
+                                    minimum: 0
+                                    format: int64
+                                  keepMonthly:
+                                    description: Number of months for which to keep the last backup.
+                                    type: integer
+                                    minimum: 0
+                                    format: int64
+                                description: The rules before the change.
+                              untilTime:
+                                type: string
+                                description: When they stop applying.
+                            required:
+                              - retention
+                              - untilTime
+                        required:
+                          - source
+                          - sinceTime
+                          - requested
                 prune:
                   description: Freeing the space of deleted snapshots.
                   type: object
@@ -132,3 +219,24 @@ spec:
                     error:
                       description: Why the last attempt failed. Absent after a success.
                       type: string
+                    url:
+                      description: The location to which these results apply.
+                      type: string
+                    lastSubset:
+                      description: The part of the data that was last read without errors, such as 2/20.
+                      type: string
+                    damage:
+                      description: Present until the same part passes a verification. Nothing is deleted meanwhile.
+                      type: object
+                      properties:
+                        message:
+                          type: string
+                          description: What restic has reported.
+                        sinceTime:
+                          description: When the damage was first found.
+                          type: string
+                        subset:
+                          description: The part of the data that was being read, such as 3/20.
+                          type: string
+                      required:
+                        - message

@@ -74,6 +74,11 @@ spec:
                       minLength: 1
                       maxLength: 253
                       description: Name of the object.
+                    namespace:
+                      description: The claim's namespace, if it was deleted. The controller lists such backups in kube-system.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
                   required:
                     - kind
                     - name
@@ -167,6 +172,24 @@ spec:
                   type: array
                   items:
                     type: string
+                group:
+                  description: The backups that the machine is to take in one pause.
+                  type: object
+                  properties:
+                    id:
+                      type: string
+                      description: Becomes the setID.
+                    backupNames:
+                      type: array
+                      items:
+                        type: string
+                      description: VolumeBackups in this namespace, including this one.
+                  required:
+                    - id
+                    - backupNames
+                exceededPauseSeconds:
+                  description: The maxPauseSeconds that a failed backup reached. It delays the next one.
+                  type: number
                 rejectedSnapshotIDs:
                   description: Inconsistent snapshots, which will be deleted.
                   type: array

@@ -49,7 +49,7 @@ spec:
         status: {}
       schema:
         openAPIV3Schema:
-          description: Moves a claim's data to another machine, or restores a backup. Deleting the object cancels it.
+          description: Moves a volume to another machine, restores a backup, or reverts either. Deleting it cancels it.
           type: object
           required:
             - spec
@@ -69,15 +69,15 @@ spec:
                   type: string
                   minLength: 1
                 unitName:
-                  description: Unit whose state directories are restored, instead of a claim. Only in kube-system.
+                  description: Unit whose state directories receive it, instead of a claim. Only in kube-system.
                   type: string
                   minLength: 1
                 backupName:
-                  description: VolumeBackup in this namespace to restore. If unset, the claim's own data is moved.
+                  description: VolumeBackup in this namespace to restore. If unset, the current data is moved.
                   type: string
                   minLength: 1
                 machineName:
-                  description: Machine that receives the data. Defaults to one that can run the claim's pods.
+                  description: Machine that receives the data. Defaults to one that can run the application.
                   type: string
                   minLength: 1
                 revertTransferName:
@@ -108,7 +108,7 @@ spec:
                     - name
                     - claimNames
                 discardReplaced:
-                  description: If true, the volume that a restore has replaced is deleted.
+                  description: If true, the data that the transfer has replaced is deleted.
                   type: boolean
             status:
               description: Most recently observed state of the object.
@@ -144,6 +144,29 @@ spec:
                   description: PersistentVolume that is replaced.
                   type: string
                   minLength: 1
+                targetVolume:
+                  description: PersistentVolume that a revert binds again.
+                  type: string
+                  minLength: 1
+                members:
+                  description: UIDs of the transfers that switch together. The others follow the phase of the first.
+                  type: array
+                  items:
+                    type: string
+                setID:
+                  description: Set of the backup that is restored.
+                  type: string
+                  minLength: 1
+                units:
+                  description: "Units that change machines: the named one, and those that MachineOf ties to it."
+                  type: array
+                  items:
+                    type: string
+                stateDirectories:
+                  description: State directories of the Units, relative to /var/lib.
+                  type: array
+                  items:
+                    type: string
                 hasReplacedData:
                   description: Whether the data that the transfer has replaced is still kept.
                   type: boolean
@@ -173,6 +196,10 @@ spec:
                   description: Reported by the machine that receives the data.
                   type: object
                   properties:
+                    version:
+                      description: Version of the transfer protocol that the agent implements.
+                      type: integer
+                      format: int64
                     bytes:
                       description: Bytes that the current pass has copied.
                       type: number
@@ -182,8 +209,18 @@ spec:
                       enum:
                         - Copying
                         - Finishing
+                        - Switching
+                    compared:
+                      description: Whether the copy was compared with its source and is identical.
+                      type: boolean
+                    replacedState:
+                      description: Whether a Unit's replaced state is on disk.
+                      type: string
+                      enum:
+                        - Kept
+                        - Absent
                     note:
-                      description: Where the replaced state directories of a Unit are kept.
+                      description: Addition to the result, such as the files that a partial restore has left out.
                       type: string
                       minLength: 1
                     error:
