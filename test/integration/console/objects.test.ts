@@ -13,6 +13,7 @@ import { BUNDLE } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
+import { APPS, CORE, type Stored, shopObjects } from './shop-objects.ts'
 
 moveToOwnNetwork()
 const test = suiteOf("the console's object pages", { needs: ['chromium'] })
@@ -23,56 +24,9 @@ let browser: Browser
 let opened: Visit
 let page: Page
 
-const CORE = '/api/v1/namespaces/shop'
-const APPS = '/apis/apps/v1/namespaces/shop'
 const RBAC = '/apis/rbac.authorization.k8s.io/v1/namespaces/shop'
 
-interface Stored {
-  readonly metadata: { readonly name: string; readonly uid: string }
-  readonly data?: Readonly<Record<string, string>>
-  readonly spec?: { readonly paused?: boolean; readonly size?: number }
-  readonly status?: { readonly token?: string }
-}
-
-const read = async (path: string) => (await api.request('GET', path)).value as Stored
-const patch = (path: string, body: object) =>
-  api.request('PATCH', path, { body, contentType: 'application/merge-patch+json' })
-
-async function create(path: string, kind: string, name: string, fields: object = {}, metadata: object = {}) {
-  const apiVersion = /^\/apis\/([^/]+\/[^/]+)/.exec(path)?.[1] ?? 'v1'
-  const body = { apiVersion, kind, metadata: { name, ...metadata }, ...fields }
-  return (await api.request('POST', path, { body })).value as Stored
-}
-
-function templateOf(app: string) {
-  const containers = [{ name: 'app', image: `shop/${app}:1.4`, envFrom: [{ configMapRef: { name: 'shared' } }] }]
-  return { metadata: { labels: { app } }, spec: { containers } }
-}
-
-/** Creates a Deployment with a ReplicaSet and one pod, as the controllers and an agent would. */
-async function deploy(app: string, status: object, container: Record<string, unknown>): Promise<void> {
-  const template = templateOf(app)
-  const spec = { replicas: 3, selector: { matchLabels: { app } }, template }
-  const ownedBy = (kind: string, { metadata: { name, uid } }: Stored) => ({
-    labels: { app },
-    ownerReferences: [{ apiVersion: 'apps/v1', kind, name, uid, controller: true }],
-  })
-  const deployment = await create(`${APPS}/deployments`, 'Deployment', app, { spec })
-  const set = await create(`${APPS}/replicasets`, 'ReplicaSet', `${app}-1`, { spec }, ownedBy('Deployment', deployment))
-  const pod = { spec: { ...template.spec, nodeName: 'm1' } }
-  await create(`${CORE}/pods`, 'Pod', `${app}-1-a`, pod, ownedBy('ReplicaSet', set))
-  const containerStatuses = [{ name: 'app', image: `shop/${app}:1.4`, imageID: '', restartCount: 0, ...container }]
-  const conditions = [{ type: 'Ready', status: container.ready ? 'True' : 'False' }]
-  await patch(`${CORE}/pods/${app}-1-a/status`, { status: { phase: 'Running', conditions, containerStatuses } })
-  await patch(`${APPS}/deployments/${app}/status`, { status: { observedGeneration: 1, ...status } })
-}
-
-async function addMachine(name: string): Promise<void> {
-  await create('/apis/flotilla.dev/v1/machines', 'Machine', name)
-  const lastTransitionTime = new Date().toISOString()
-  const conditions = [{ type: 'Ready', status: 'True', reason: 'AgentReady', message: '', lastTransitionTime }]
-  await patch(`/apis/flotilla.dev/v1/machines/${name}/status`, { status: { osImage: 'Flotilla OS 2.1', conditions } })
-}
+const { read, patch, create, deploy, addMachine } = shopObjects(() => api)
 
 /** With a token, the console acts as that user instead of the administrator. */
 function serve(token?: string): Promise<Console> {
