@@ -2,7 +2,9 @@
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
 import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 import { forEachConcurrently } from '../../lib/controller/controller.ts'
 import { draftBackup, dueAtMs, MAX_FAILED_KEPT, nextRunMs, pauseBackoffEndMs } from './plan.ts'
 import { type Context, findHistory, findPolicy, findSet, isActive, type Subject } from './subjects.ts'
@@ -43,11 +45,16 @@ function findDueTime(subject: Subject, context: Context): number {
   const policy = findPolicy(subject, context)
   if (!policy || deletionTimestamp) return Number.POSITIVE_INFINITY
   const dueMs = dueAtMs(policy, findHistory(subject, context))
-  const isInactiveUnit = namespace === undefined && (subject as Unit).status?.systemd?.activeState !== 'active'
   // A unit that has not started yet has no state directory.
-  if (dueMs === 0 && isInactiveUnit)
+  if (dueMs === 0 && namespace === undefined && !hasStarted(subject as Unit))
     return nextRunMs(policy.spec.schedule, Date.parse(creationTimestamp ?? ''), policy.spec.timeZone)
   return dueMs
+}
+
+/** The status of a service that only a timer or socket starts does not show its earlier runs. */
+function hasStarted({ status }: Readonly<Unit>): boolean {
+  const reason = findCondition(status?.conditions, ACTIVE)?.reason
+  return status?.systemd?.activeState === 'active' || reason === 'Completed' || reason === 'Exited'
 }
 
 function mustWait(subject: Subject, context: Context): boolean {

@@ -48,17 +48,22 @@ async function download(scratch: string, work: Work): Promise<{ directory: strin
 
   const unit = await withRetries(work, () => client.get(Unit, unitName, { signal }))
   const directory = join(scratch, 'arranged')
-  await arrangeStateDirectories(restored, unit, backup.spec.source.name, directory)
-  return { directory, note }
+  const absent = await arrangeStateDirectories(restored, unit, backup.spec.source.name, directory)
+  const notes = [note, ...absent.map((path) => `${path} is not in the backup and keeps its current data`)]
+  return { directory, note: notes.filter(Boolean).join('; ') }
 }
 
-/** `sourceName` differs from the unit's name if the backup is of another instance, and specifiers then expand to other paths. */
+/**
+ * Resolves with the state directories that the backup lacks. `sourceName` differs from the unit's name if the backup is of
+ * another instance, and specifiers then expand to other paths.
+ */
 async function arrangeStateDirectories(
   restored: readonly RestoredDirectory[],
   unit: Readonly<Unit>,
   sourceName: string,
   arranged: string,
-): Promise<void> {
+): Promise<string[]> {
+  const absent: string[] = []
   await mkdir(arranged)
   const { dev } = await stat(arranged)
   const formerNames = stateDirectories({ ...unit, spec: { ...unit.spec, unitName: sourceName } })
@@ -70,7 +75,10 @@ async function arrangeStateDirectories(
       join(STATE_ROOT, 'private', one),
     ])
     const match = restored.find(({ original }) => original === destination || candidates.includes(original))
-    if (match === undefined) continue
+    if (match === undefined) {
+      absent.push(path)
+      continue
+    }
     const existing = await statIfExists(destination)
     if (existing && existing.dev !== dev)
       throw new Error(`${path} cannot be replaced, because it is not on the file system of ${STATE_ROOT}`)
@@ -80,4 +88,5 @@ async function arrangeStateDirectories(
     const originals = restored.map(({ original }) => original).join(', ')
     throw new Error(`the backup has none of the state directories of the unit; it has ${originals}`)
   }
+  return absent
 }

@@ -4,6 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { BackupPolicy } from '../../../crds/index.ts'
+import { isSettled } from '../../../lib/workloads/unit-state.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
 import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
 import { runProcess } from '../../support/process.ts'
@@ -92,6 +93,22 @@ test("a Unit's dump is restored into a claim, or printed by the command that the
   await fleet.run('volume restore unit/dumped.service --as dump')
   const { machine, path } = await claimWorkloads(fleet.admin, 'kube-system').locate('dump')
   assert.is(await fleet.on(machine, `cat ${path}/dump`), 'rows')
+})
+
+test('a completed Unit gets its first backup at once, and a restore names the directory that it lacks', async () => {
+  const labels = { backup: 'yearly' }
+  const applyJob = async (directories: string) => {
+    const service = ['Type=oneshot', 'ExecStart=/bin/true', `StateDirectory=${directories}`]
+    await fleet.apply({ 'job.service': { service, labels } })
+    await fleet.unitWhen('job.service', isSettled)
+  }
+  await applyJob('job')
+  const spec = { units: { selector: { matchLabels: labels } }, schedule: '0 0 1 1 *' }
+  await fleet.admin.create(BackupPolicy, { metadata: { name: 'yearly' }, spec })
+  const isBackedUp = async () => (await fleet.run('volume list unit/job.service')).includes('Completed')
+  await until(isBackedUp, { what: 'the first backup', ...SLOW })
+  await applyJob('job added')
+  assert.match(await fleet.run('volume restore unit/job.service'), '/var/lib/added is not in the backup')
 })
 
 test('the state of a Global unit is restored on the machine that takes its place', async () => {
