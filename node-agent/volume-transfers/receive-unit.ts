@@ -11,6 +11,8 @@ import {
 import { Unit } from '../../crds/unit/unit.ts'
 import { isRunning } from '../../lib/agent-api/observed-unit.ts'
 import { waitFor } from '../../lib/os/command.ts'
+import { formatBytes } from '../../lib/util/quantities.ts'
+import { directoryBytes } from '../pods/pressure/usage.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import { fillStaging, stagedData } from './staging.ts'
@@ -18,13 +20,15 @@ import { findSetAside, listSetAside, type Rename, renameAll, resolveStatePath } 
 import { type Work, withRetries } from './work.ts'
 
 const STOP_TIMEOUT_MS = 600_000
+const MEASURE_TIMEOUT_MS = 1_800_000
 
 /** Does the work of the transfer's phase. A unit that comes from another machine is held by the controller. */
 export async function receiveUnit(work: Work): Promise<TransferProgress> {
   const { phase, sourceMachine } = work.transfer.status ?? {}
   if (phase === 'Switching') {
     await install(work)
-    return { note: await describeReplaced(work) }
+    const displaced = await describeSetAside(work)
+    return { note: displaced && `the state of an earlier run is kept ${displaced}, until you delete it` }
   }
   if (phase === 'Finishing' && !sourceMachine) return replaceInPlace(work)
   switch (transferOperation(work.transfer)) {
@@ -49,7 +53,25 @@ async function stageMove(work: Work): Promise<TransferProgress> {
   const progress = await fillStaging(work)
   // A directory that the source lacks must not be taken over from an earlier run on this machine.
   for (const path of paths) await mkdir(join(stagedData(work), encodeURIComponent(path)), { recursive: true })
+  if (work.transfer.status?.phase === 'Copying') for (const path of paths) await refuseToDisplace(path, work)
   return progress
+}
+
+/** After a failover or a plain drain, the real state is the one that the unit has left on this machine. */
+async function refuseToDisplace(path: string, work: Work): Promise<void> {
+  const { transfer, machineName, signal } = work
+  const existing = await resolveStatePath(path)
+  const existingBytes = await directoryBytes(existing, signal, MEASURE_TIMEOUT_MS)
+  if (existingBytes === 0) return
+  const incoming = join(stagedData(work), encodeURIComponent(path))
+  const incomingBytes = await directoryBytes(incoming, signal, MEASURE_TIMEOUT_MS)
+  if (existingBytes <= incomingBytes) return
+  const sizes = `${formatBytes(existingBytes)}, while the unit now has ${formatBytes(incomingBytes)}`
+  const patch = JSON.stringify({ spec: { machineName } })
+  throw new Error(
+    `${existing} has more data from an earlier run (${sizes}); to move anyway, rename it; ` +
+      `to return to it: kubectl patch unit ${transfer.spec.unitName} --type=merge -p '${patch}'`,
+  )
 }
 
 async function replaceInPlace(work: Work): Promise<TransferProgress> {
@@ -67,7 +89,8 @@ async function replaceInPlace(work: Work): Promise<TransferProgress> {
     if (!(await isStopped())) await driver.restart([name])
     else if (unit.spec.desiredState === 'launched') await driver.start([name])
   }
-  const replaced = await describeReplaced(work)
+  const location = await describeSetAside(work)
+  const replaced = location && `the replaced data is kept ${location}`
   const note = [transfer.status?.progress?.note, replaced].filter(Boolean).join('; ')
   return { note: note || undefined, replacedState: replaced ? 'Kept' : 'Absent' }
 }
@@ -104,7 +127,7 @@ async function listReverted(work: Work): Promise<Rename[]> {
   return renames
 }
 
-async function describeReplaced({ transfer, machineName }: Work): Promise<string | undefined> {
+async function describeSetAside({ transfer, machineName }: Work): Promise<string | undefined> {
   const paths = await listSetAside(transfer.status?.stateDirectories ?? [], replacedStateSuffix(transfer))
-  return paths.length > 0 ? `the replaced data is kept on ${machineName}, in ${paths.join(', ')}` : undefined
+  return paths.length > 0 ? `on ${machineName}, in ${paths.join(', ')}` : undefined
 }

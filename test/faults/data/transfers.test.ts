@@ -126,6 +126,21 @@ test('a replica with DynamicUser= leaves a cordoned machine with its last write,
   assert.is(await fleet.on(target, 'cat /var/lib/orders-1.replaced-*/log'), 'stale')
 })
 
+test('a move does not displace the state that a Unit has left behind, and its advice returns to that state', async () => {
+  await fleet.apply({ 'left.service': { service: ['StateDirectory=left', 'ExecStart=/bin/sleep infinity'] } })
+  const [home = ''] = await fleet.activeOn('left.service')
+  await fleet.on(home, 'echo rows >/var/lib/left/orders')
+  const rebind = (patch: string) => fleet.kubectl('patch', 'unit', 'left.service', '--type=merge', '-p', patch)
+  await rebind(JSON.stringify({ spec: { machineName: otherMachine(home) } }))
+  assert.equal(await fleet.activeOn('left.service'), [otherMachine(home)])
+
+  const { stderr } = await fleet.attempt(`volume move unit/left.service --to ${home}`)
+  assert.match(stderr, 'has more data from an earlier run')
+  await rebind(/-p '(.+)'/.exec(stderr)?.[1] ?? '')
+  assert.equal(await fleet.activeOn('left.service'), [home])
+  assert.is(await fleet.on(home, 'cat /var/lib/left/orders'), 'rows')
+})
+
 test('a service moves with its timer, and its source expires without the transfer', async () => {
   const service = ['Type=oneshot', 'StateDirectory=report', 'ExecStart=/bin/sh -c "echo %H >>/var/lib/report/runs"']
   const content = '[Timer]\nOnActiveSec=0\nOnUnitInactiveSec=3\nAccuracySec=10ms\n'
