@@ -1,4 +1,5 @@
 /** Decides what a restore test restores, where it runs, and when it has lost its machine. Pure. */
+import { acceptEmptyCommand, findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
 import {
   DEFAULT_COMMAND_TIMEOUT_SECONDS,
   type RestoreTest,
@@ -71,6 +72,8 @@ export function planTest(test: Test, observed: Observed): Plan {
     if (isRecent) return { status: pending(`waiting for the backup of ${sourceKey(missing)}`) }
     return refuse(`the backup of ${sourceKey(missing)} from the same instant is missing; ${takeBackup}`)
   }
+  if (findSuddenlyEmpty(observed.backups(source)).has(newest))
+    return refuse(`the newest backup is suddenly empty; if that is intended, run "${acceptEmptyCommand(newest)}"`)
 
   const settings = { ...findSetSettings(members, observed), ...test.spec }
   const { command = [], timeoutSeconds = DEFAULT_COMMAND_TIMEOUT_SECONDS } = settings

@@ -117,13 +117,14 @@ function checkHistory(history: History, view: View): Finding[] {
   return findings.filter((finding) => finding !== undefined)
 }
 
-function checkEmpty({ latest, lastWithData }: History): Finding | undefined {
+function checkEmpty({ source, latest, lastWithData }: History): Finding | undefined {
   if (latest === undefined || lastWithData === undefined) return undefined
   const { totalBytes, snapshotTime, snapshotID } = lastWithData.status ?? {}
   const earlierSize = totalBytes === undefined ? 'is kept' : `has ${formatBytes(totalBytes)}`
   const message = [
     `its backup is suddenly empty (${formatBytes(latest.status?.totalBytes ?? 0)}), while that of ${snapshotTime} ${earlierSize}`,
     `if data was lost, run "${restoreCommand(lastWithData)} --snapshot ${snapshotID}"`,
+    `if it is back, run "flotilla volume backup ${sourceKey(source)}"`,
     `otherwise run "${acceptEmptyCommand(latest)}"`,
   ].join('; ')
   return { reason: 'BackupEmpty', message }

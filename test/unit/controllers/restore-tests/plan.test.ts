@@ -52,6 +52,12 @@ test('only backups of one instant are restored together', () => {
   assert.match(plan('two').message ?? '', 'pvc/shop/wal from the same instant is missing')
 })
 
+test('a backup that is suddenly empty does not pass', () => {
+  const sized = (totalBytes: number) => ({ ...backup('data', ''), metadata: { name: 'b' }, status: { totalBytes } })
+  const plan = (...sizes: number[]) => planTest(request(), observe({ backups: () => sizes.map(sized) })).status
+  assert.equal([plan(0, 1_000).phase, plan(0).phase], ['Failed', 'Pending'])
+})
+
 test("the command is the request's, or else that of any member's policy", () => {
   const observed = observe({ policySettings: ({ name }) => (name === 'wal' ? { command: ['policy'] } : {}) })
   const commands = [{}, { command: ['own'] }, { command: [] }].map(
