@@ -11,7 +11,7 @@ import {
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
 import { claimReference } from '../persistent-volumes/plan.ts'
-import { keptVolume, type Members, type Observed, type Transfer, targetVolumeName } from './observed.ts'
+import { isLost, keptVolume, type Members, type Observed, type Transfer, targetVolumeName } from './observed.ts'
 import { endHold, firstStep, patch, report, type Step, WAIT } from './steps.ts'
 import { holdClaims, recreatePods, stopPods } from './stop-pods.ts'
 
@@ -80,10 +80,13 @@ export function endClaimHold(transfer: Transfer, observed: Observed): Step | und
 
 export function reportSwitched(transfer: Transfer, observed: Observed): Step {
   const { machineName, sourceMachine, sourceVolume, progress } = transfer.status ?? {}
-  const hasReplacedData = keptVolume(transfer, observed) !== undefined
+  const kept = keptVolume(transfer, observed)
+  const hasReplacedData = kept !== undefined
   const parts = [`the data is on ${machineName}`]
   if (progress?.note) parts.push(progress.note)
   if (hasReplacedData && sourceMachine) parts.push(`the source on ${sourceMachine} is kept for a day`)
+  else if (kept && isLost(kept, observed))
+    parts.push(`it replaces persistentvolume/${sourceVolume}, whose data is unavailable`)
   else if (hasReplacedData) parts.push(`the replaced data is kept in persistentvolume/${sourceVolume}`)
   if (observed.getClaim(transfer.spec.claimName) === undefined) parts.push('the claim was deleted meanwhile')
   return report(transfer, { phase: 'Succeeded', message: parts.join('; '), hasReplacedData })

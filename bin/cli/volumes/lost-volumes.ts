@@ -1,5 +1,6 @@
 /** Decides which volumes have lost their data, and where their backups go. Pure. */
 import { isDump } from '../../../crds/backup/empty-backups.ts'
+import { stateDirectories } from '../../../crds/backup/state-directories.ts'
 import {
   type BackupSource,
   backupTimeMs,
@@ -18,6 +19,7 @@ import { instanceName } from '../../../crds/unit/unit-name.ts'
 import { isGlobal, parentName } from '../../../crds/unit/unit-set.ts'
 import { isReady } from '../../../lib/update/reboot-membership.ts'
 import { chooseBackup } from './choose-backup.ts'
+import { affects } from './transfers.ts'
 
 type Backup = Readonly<VolumeBackup>
 
@@ -28,12 +30,23 @@ export interface Inventory {
   readonly units: readonly Unit[]
   readonly machines: readonly Machine[]
   readonly transfers: readonly VolumeTransfer[]
+  /** By Unit: when its oldest state directory was created. Infinite if it has none, and absent if that is unknown. */
+  readonly stateCreatedMs: ReadonlyMap<string, number>
+}
+
+/** The machine on which data was last known to be, and when. */
+interface Location {
+  readonly machineName: string | undefined
+  readonly timeMs: number
 }
 
 export type Decision =
   | { readonly do: 'restore'; readonly backup: Backup; readonly target: BackupSource }
   /** `ask` is for data that is or may be lost, and that only the user can deal with. */
   | { readonly do: 'skip' | 'ask'; readonly reason: string }
+
+/** A transfer's time is the controller's, while a directory's is its machine's. */
+const CLOCK_SKEW_MS = 30_000
 
 const skip = (reason: string): Decision => ({ do: 'skip', reason })
 const ask = (reason: string): Decision => ({ do: 'ask', reason })
@@ -64,7 +77,9 @@ function planClaim(source: BackupSource, backup: Backup | undefined, inventory: 
   // Only its backups show where a local or hostPath volume is.
   const machineName = provisionedOn ?? backup?.status?.machineName
   if (machineName === undefined) return skip('it has no backup')
-  const machine = provisionedOn ? findMachine(provisionedOn, inventory) : findOriginalMachine(backup, inventory)
+  const machine = provisionedOn
+    ? findMachine(provisionedOn, inventory)
+    : backup && findOriginalMachine(backupLocation(backup), inventory)
   if (machine === undefined || directoryState(volume) === 'Missing')
     return backup ? restoreInto(source, backup) : ask(`its data was on ${machineName}, and it has no backup`)
   if (!isReady(machine)) return askAboutMachine(machineName)
@@ -76,21 +91,30 @@ function planClaim(source: BackupSource, backup: Backup | undefined, inventory: 
 
 function planUnit(backup: Backup, inventory: Inventory): Decision {
   const source = sourceOf(backup)
-  const original = findOriginalMachine(backup, inventory)
+  const transferred = findTransferLocation(source, backup, inventory)
+  const location = transferred ?? backupLocation(backup)
+  const machine = findOriginalMachine(location, inventory)
   const unit = inventory.units.find(({ metadata }) => metadata.name === source.name)
-  if (hasReceivedData(source, backup, inventory)) return skip('its state was restored or moved after the last backup')
-  if (original && !isReady(original)) return askAboutMachine(original.metadata.name)
-  if (unit === undefined) return original ? skip('the Unit does not exist') : planReplacedInstance(backup, inventory)
-  if (original === undefined) return restoreInto(source, backup)
-  const { name } = original.metadata
-  if ((unit.status?.machineName ?? name) === name) return skip(`its machine ${name} was not lost`)
-  return ask(`it has left ${name}, which has its state; to use the backup: ${restoreCommand(source)}`)
+  if (machine && !isReady(machine)) return askAboutMachine(machine.metadata.name)
+  if (unit === undefined) return machine ? skip('the Unit does not exist') : planReplacedInstance(backup, inventory)
+  if (machine === undefined) return restoreInto(source, backup)
+
+  const { name } = machine.metadata
+  const advice = `to use the backup: ${restoreCommand(source)}`
+  if (!unit.status?.machineName) return skip('it is not on any machine, so its state was not checked')
+  if (stateDirectories(unit).length === 0) return skip('it no longer has a StateDirectory=')
+  if (unit.status.machineName !== name) return ask(`it has left ${name} without its state; ${advice}`)
+  const createdMs = inventory.stateCreatedMs.get(source.name)
+  if (createdMs === undefined) return ask(`its state on ${name} could not be checked; ${advice}`)
+  const isRecreated = createdMs > location.timeMs + (transferred ? CLOCK_SKEW_MS : 0)
+  return isRecreated ? restoreInto(source, backup) : skip(`its state is on ${name}`)
 }
 
 /** The instances of a Global unit are named after their machines. */
 function planReplacedInstance(backup: Backup, inventory: Inventory): Decision {
   const isRestored = inventory.transfers.some(
-    (transfer) => transfer.spec.backupName === backup.metadata.name && isInEffect(transfer, backup, inventory),
+    (transfer) =>
+      transfer.spec.backupName === backup.metadata.name && isAvailable(transferLocation(transfer), inventory),
   )
   if (isRestored) return skip('it was restored to another instance')
   const instances = findGlobalInstances(backup, inventory.units).filter((unit) => isCreatedAfter(unit, backup))
@@ -147,28 +171,37 @@ function findMachine(name: string | undefined, { machines }: Inventory): Machine
   return machines.find(({ metadata }) => metadata.name === name)
 }
 
-/** The machine that took the backup. A host that has joined under its name since is another one. */
-function findOriginalMachine(backup: Backup | undefined, inventory: Inventory): Machine | undefined {
-  const machine = findMachine(backup?.status?.machineName, inventory)
-  return backup && machine && !isCreatedAfter(machine, backup) ? machine : undefined
+/** A host that has joined under the same name since is another machine. */
+function findOriginalMachine({ machineName, timeMs }: Location, inventory: Inventory): Machine | undefined {
+  const machine = findMachine(machineName, inventory)
+  return Date.parse(machine?.metadata.creationTimestamp ?? '') <= timeMs ? machine : undefined
 }
 
 function isCreatedAfter({ metadata }: Pick<Unit, 'metadata'>, backup: Backup): boolean {
   return Date.parse(metadata.creationTimestamp ?? '') > backupTimeMs(backup)
 }
 
-function hasReceivedData({ kind, namespace, name }: BackupSource, backup: Backup, inventory: Inventory): boolean {
-  return inventory.transfers.some((transfer) => {
-    const { metadata, spec, status } = transfer
-    const names = kind === 'Unit' ? [spec.unitName, ...(status?.units ?? [])] : [spec.claimName]
-    return metadata.namespace === namespace && names.includes(name) && isInEffect(transfer, backup, inventory)
-  })
+function backupLocation(backup: Backup): Location {
+  return { machineName: backup.status?.machineName, timeMs: backupTimeMs(backup) }
 }
 
-/** Whether the transfer succeeded after the backup, on a machine that has not been lost since. */
-function isInEffect({ status }: VolumeTransfer, backup: Backup, inventory: Inventory): boolean {
-  const machine = findMachine(status?.machineName, inventory)
-  if (status?.phase !== 'Succeeded' || machine === undefined || !isReady(machine)) return false
-  const finishedMs = Date.parse(status.phaseTime ?? '')
-  return finishedMs > backupTimeMs(backup) && finishedMs > Date.parse(machine.metadata.creationTimestamp ?? '')
+function transferLocation({ status }: VolumeTransfer): Location | undefined {
+  if (status?.phase !== 'Succeeded') return undefined
+  return { machineName: status.machineName, timeMs: Date.parse(status.phaseTime ?? '') }
+}
+
+/** Where the last move, restore or revert since the backup has put the data. */
+function findTransferLocation(target: BackupSource, backup: Backup, { transfers }: Inventory): Location | undefined {
+  const own = transfers.filter((transfer) => affects(target, transfer))
+  const [last] = own.flatMap((transfer) => transferLocation(transfer) ?? []).sort((a, b) => b.timeMs - a.timeMs)
+  return last && last.timeMs > backupTimeMs(backup) ? last : undefined
+}
+
+function hasReceivedData(target: BackupSource, backup: Backup, inventory: Inventory): boolean {
+  return isAvailable(findTransferLocation(target, backup, inventory), inventory)
+}
+
+function isAvailable(location: Location | undefined, inventory: Inventory): boolean {
+  const machine = location && findOriginalMachine(location, inventory)
+  return machine !== undefined && isReady(machine)
 }

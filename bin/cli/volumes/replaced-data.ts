@@ -4,7 +4,7 @@ import { replacedStateMachine, transferOperation, type VolumeTransfer } from '..
 import { objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import type { Session } from '../client/session.ts'
 import { list, parseSource } from './backups.ts'
-import { runTransfers, transferTarget } from './transfers.ts'
+import { affects, runTransfers, transferTarget } from './transfers.ts'
 
 interface Options {
   readonly namespace?: string
@@ -76,11 +76,6 @@ async function listWithReplacedData(session: Session, { namespace }: BackupSourc
 function hasReplacedData({ metadata, status }: VolumeTransfer): boolean {
   if (status?.phase !== 'Succeeded') return false
   return status.hasReplacedData ?? Boolean(status.sourceVolume && metadata.finalizers?.length)
-}
-
-function affects(target: BackupSource, { spec, status }: VolumeTransfer): boolean {
-  if (target.kind !== 'Unit') return spec.claimName === target.name
-  return spec.unitName === target.name || (status?.units ?? []).includes(target.name)
 }
 
 /** The transfer, and those that switched together with it. */

@@ -1,6 +1,9 @@
 /** `flotilla volume restore --all`. Repeating it restores only what is still lost. */
+import { Readable } from 'node:stream'
 import { type BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
-import { sourceKey, sourceOf } from '../../../crds/backup/volume-backup.ts'
+import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
+import { sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
 import {
   BACKUP_REPOSITORIES,
   CLAIMS,
@@ -10,9 +13,12 @@ import {
   VOLUME_BACKUPS,
   VOLUMES,
 } from '../../../lib/client/resources.ts'
+import { forEachConcurrently } from '../../../lib/controller/controller.ts'
 import { NOT_ENABLED } from '../../../lib/restic/repository.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
+import { capture } from '../machines/exec.ts'
 import { printable } from '../terminal/output.ts'
 import { list } from './backups.ts'
 import { BackupNotFoundError, findSet } from './choose-backup.ts'
@@ -20,6 +26,9 @@ import { type Decision, type Inventory, planRecovery } from './lost-volumes.ts'
 import { type RestoreOptions, restoreSet } from './restore.ts'
 
 type Outcome = 'restored' | 'unchanged' | 'failed'
+
+const AT_ONCE = 4
+const INSPECT_TIMEOUT_MS = 30_000
 
 export async function restoreAll(session: Session, options: RestoreOptions): Promise<number> {
   const { out } = session
@@ -72,12 +81,37 @@ async function checkCatalog({ api, out, signal }: Session): Promise<void> {
 }
 
 async function loadInventory(session: Session, namespace: string | undefined): Promise<Inventory> {
+  const includesUnits = namespace === undefined || namespace === UNIT_BACKUP_NAMESPACE
+  const units = includesUnits ? await list<Unit>(session, UNITS) : []
+  const stateCreatedMs = new Map<string, number>()
+  await forEachConcurrently(units, AT_ONCE, async (unit) => {
+    const createdMs = await inspectState(session, unit)
+    if (createdMs !== undefined) stateCreatedMs.set(unit.metadata.name, createdMs)
+  })
   return {
     backups: await list(session, VOLUME_BACKUPS, namespace),
     claims: await list(session, CLAIMS, namespace),
     volumes: await list(session, VOLUMES),
-    units: await list(session, UNITS),
+    units,
+    stateCreatedMs,
     machines: await list(session, MACHINES),
     transfers: await list(session, TRANSFERS, namespace),
   }
+}
+
+/** systemd recreates a missing state directory, so only its age shows that it was lost. See `stateCreatedMs`. */
+async function inspectState(session: Session, unit: Unit): Promise<number | undefined> {
+  const machineName = unit.status?.machineName
+  const paths = stateDirectories(unit).map((name) => `${STATE_ROOT}/${name}`)
+  if (!machineName || paths.length === 0) return undefined
+  const command = ['env', 'LC_ALL=C', 'stat', '--dereference', '--format=%W', '--', ...paths]
+  const result = await withDeadline(session.signal, INSPECT_TIMEOUT_MS, (signal) =>
+    capture({ ...session, signal }, machineName, command, Readable.from([])),
+  ).catch(() => session.signal.throwIfAborted()) // the plan reports a state that could not be checked
+  if (!result) return undefined
+  const seconds = (result.stdout.match(/^\d+$/gm) ?? []).map(Number)
+  const missing = result.stderr.match(/^stat: .*No such file or directory$/gm) ?? []
+  // 0 means that the file system does not record the time.
+  if (seconds.includes(0) || seconds.length + missing.length !== paths.length) return undefined
+  return Math.min(...seconds) * 1_000
 }

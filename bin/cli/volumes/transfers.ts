@@ -66,7 +66,14 @@ export function transferTarget({ metadata, spec }: Readonly<VolumeTransfer>): Ba
   return { kind, namespace: metadata.namespace ?? '', name: spec.unitName ?? spec.claimName ?? '' }
 }
 
-export function describeOperation(spec: TransferRequest['spec']): { readonly noun: string; readonly done: string } {
+/** Also true for a Unit that moves with the named one. */
+export function affects(target: BackupSource, { metadata, spec, status }: VolumeTransfer): boolean {
+  if (metadata.namespace !== target.namespace) return false
+  if (target.kind !== 'Unit') return spec.claimName === target.name
+  return spec.unitName === target.name || (status?.units ?? []).includes(target.name)
+}
+
+function describeOperation(spec: TransferRequest['spec']): { readonly noun: string; readonly done: string } {
   if (spec.backupName) return { noun: 'restore', done: 'restored' }
   if (spec.revertTransferName) return { noun: 'revert', done: 'reverted' }
   return { noun: 'move', done: 'moved' }

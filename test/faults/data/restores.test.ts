@@ -111,6 +111,19 @@ test('a completed Unit gets its first backup at once, and a restore names the di
   assert.match(await fleet.run('volume restore unit/job.service'), '/var/lib/added is not in the backup')
 })
 
+test('--all restores a Unit whose directory was recreated on its machine, and only once', async () => {
+  await fleet.apply({ 'wiped.service': { service: serviceWithState('wiped') } })
+  const [machine = ''] = await fleet.activeOn('wiped.service')
+  await fleet.on(machine, 'echo rows >/var/lib/wiped/orders')
+  await fleet.backUp('unit/wiped.service')
+  assert.match(await fleet.run('volume restore --all'), 'unit/wiped.service is left unchanged')
+  await fleet.on(machine, 'rm -r /var/lib/wiped; systemctl restart wiped.service')
+  await fleet.run('volume restore --all')
+  await fleet.on(machine, 'echo newer >>/var/lib/wiped/orders')
+  await fleet.run('volume restore --all')
+  assert.is(await fleet.on(machine, 'cat /var/lib/wiped/orders'), 'rows\nnewer')
+})
+
 test('the state of a Global unit is restored on the machine that takes its place', async () => {
   await fleet.label('m1', 'role=edge')
   await fleet.apply({

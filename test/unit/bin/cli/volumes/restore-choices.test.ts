@@ -62,9 +62,12 @@ const claimOn = (machineName: string, state = 'Created') => ({
     },
   ],
 })
-const unitOn = (machineName: string) => ({
+const unitOn = (machineName: string, stateCreatedDay = 1) => ({
+  stateCreatedMs: new Map([['db.service', Date.parse(onDay(stateCreatedDay))]]),
   backups: [backup('db.service', 2)],
-  units: [{ metadata: { name: 'db.service' }, spec: {}, status: { machineName } }],
+  units: [
+    { metadata: { name: 'db.service' }, spec: { content: '[Service]\nStateDirectory=db\n' }, status: { machineName } },
+  ],
 })
 const restoredUnit = {
   metadata: { namespace: 'kube-system' },
@@ -95,7 +98,18 @@ const RECOVERIES: [string, object, string][] = [
   ['a Unit of a removed machine', unitOn('new'), 'unit/db.service'],
   ['a Unit on a new host with the old name', { ...unitOn('old'), machines: [machine('old', 3)] }, 'unit/db.service'],
   ['a Unit on its original machine', { ...unitOn('old'), machines: [machine('old', 1)] }, 'skip'],
-  ['a Unit that is restored already', { ...unitOn('new'), transfers: [restoredUnit] }, 'skip'],
+  ['a Unit whose directory was recreated', { ...unitOn('old', 3), machines: [machine('old', 1)] }, 'unit/db.service'],
+  [
+    'a Unit that cannot be checked',
+    { ...unitOn('old'), machines: [machine('old', 1)], stateCreatedMs: new Map() },
+    'ask',
+  ],
+  [
+    'a Unit that went to a lost machine and came back',
+    { ...unitOn('old'), machines: [machine('old', 1)], transfers: [restoredUnit] },
+    'unit/db.service',
+  ],
+  ['a Unit that is restored already', { ...unitOn('new', 4), transfers: [restoredUnit] }, 'skip'],
   ['a Global unit with one new instance', globalOn('new'), 'unit/edge.new.service'],
   ['a Global unit with two new instances', globalOn('new', 'newer'), 'ask'],
   ['two lost instances with one successor', { ...globalOn('new'), backups: twoLostInstances }, 'ask ask'],
