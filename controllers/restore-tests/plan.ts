@@ -56,7 +56,8 @@ export function planTest(test: Test, observed: Observed): Plan {
   const { nowMs } = observed
   const source = requestedSource(test)
   const takeBackup = `run "flotilla volume backup ${sourceKey(source)}"`
-  const [newest] = observed.backups(source)
+  const history = observed.backups(source)
+  const [newest] = history
   if (newest === undefined) return { status: failed(`there is no backup; ${takeBackup}`, nowMs) }
 
   const members = setSources(source, newest)
@@ -72,7 +73,7 @@ export function planTest(test: Test, observed: Observed): Plan {
     if (isRecent) return { status: pending(`waiting for the backup of ${sourceKey(missing)}`) }
     return refuse(`the backup of ${sourceKey(missing)} from the same instant is missing; ${takeBackup}`)
   }
-  if (findSuddenlyEmpty(observed.backups(source)).has(newest))
+  if (findSuddenlyEmpty(history).has(newest))
     return refuse(`the newest backup is suddenly empty; if that is intended, run "${acceptEmptyCommand(newest)}"`)
 
   const settings = { ...findSetSettings(members, observed), ...test.spec }

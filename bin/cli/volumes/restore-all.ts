@@ -1,5 +1,4 @@
 /** `flotilla volume restore --all`. Repeating it restores only what is still lost. */
-import { Readable } from 'node:stream'
 import { type BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
 import { sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
@@ -106,7 +105,7 @@ async function inspectState(session: Session, unit: Unit): Promise<number | unde
   if (!machineName || paths.length === 0) return undefined
   const command = ['env', 'LC_ALL=C', 'stat', '--dereference', '--format=%W', '--', ...paths]
   const result = await withDeadline(session.signal, INSPECT_TIMEOUT_MS, (signal) =>
-    capture({ ...session, signal }, machineName, command, Readable.from([])),
+    capture({ ...session, signal }, machineName, command),
   ).catch(() => session.signal.throwIfAborted()) // the plan reports a state that could not be checked
   if (!result) return undefined
   const seconds = (result.stdout.match(/^\d+$/gm) ?? []).map(Number)
