@@ -126,4 +126,7 @@ export async function relayDaemon(daemon: Daemon, socket: Duplex): Promise<void>
   socket.pipe(daemon.stdin)
   collectRelayedBuffers(daemon.stdout)
   await pipeline(daemon.stdout, socket).catch(() => daemon.kill())
+  // A reset connection does not end the daemon's input, and a socket with unread data never closes.
+  socket.unpipe(daemon.stdin).resume()
+  daemon.stdin.destroy()
 }
