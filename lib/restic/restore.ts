@@ -44,6 +44,8 @@ const OUTAGE = { timeoutMs: 600_000, everyMs: 5_000, maxCount: 5 }
 const MAX_FAILED_PATHS = 10_000
 const MAX_NAMED_PATHS = 5
 const FILE_ERROR = 'ignoring error for '
+const ERROR_COUNT = /^Fatal: There were \d+ errors/
+const MAX_ERROR_CHARS = 10_000
 const OUTAGE_ERROR = /(?:dial|read|write) tcp|connection (?:lost|reset)|broken pipe|circuit breaker|\(50[234]\)/
 const FULL_DISK_ERROR = /no space left|quota exceeded/
 
@@ -95,14 +97,16 @@ async function downloadOnce(download: Download): Promise<void> {
   const { repository, snapshot, target, cacheDir, signal, onProgress, onPartial } = download
   const failedPaths = new Set<string>()
   let hasTriedAllFiles = false
-  const onLine = (line: string): void => {
-    hasTriedAllFiles ||= /^Fatal: There were \d+ errors/.test(line)
-    if (!line.startsWith(FILE_ERROR)) return
-    const [absolutePath = '', ...causes] = line.slice(FILE_ERROR.length).split(': ')
+  const readError = createErrorReader((text) => {
+    const [absolutePath = '', ...causes] = text.split(': ')
     const path = toDisplayPath(absolutePath, snapshot)
     const error = classifyFileError(path, redact(causes.join(': '), repository))
     if (error.reason !== 'Damaged' || !onPartial) throw error
     if (failedPaths.size < MAX_FAILED_PATHS) failedPaths.add(path)
+  })
+  const onLine = (line: string): void => {
+    hasTriedAllFiles ||= ERROR_COUNT.test(line)
+    readError(line)
   }
   const sparse = download.supportsSparse ? ['--sparse'] : []
   const args = ['restore', snapshot.id, '--no-lock', '--verify', ...sparse, '--target', target]
@@ -113,6 +117,26 @@ async function downloadOnce(download: Download): Promise<void> {
     if (isFatal || !hasTriedAllFiles || failedPaths.size === 0) throw error
   }
   if (failedPaths.size > 0) onPartial?.(describeFailedPaths([...failedPaths]))
+}
+
+/** Takes restic's lines, and reports each `PATH: CAUSE`. If a path has line breaks, its error lasts until the next one. */
+function createErrorReader(onError: (text: string) => void): (line: string) => void {
+  let unfinished: string | undefined
+  return (line) => {
+    const startsError = line.startsWith(FILE_ERROR)
+    if (unfinished !== undefined) {
+      if (!startsError && !ERROR_COUNT.test(line)) {
+        unfinished = `${unfinished}\n${line}`.slice(0, MAX_ERROR_CHARS)
+        return
+      }
+      onError(unfinished)
+      unfinished = undefined
+    }
+    if (!startsError) return
+    const text = line.slice(FILE_ERROR.length)
+    if (text.includes(': ')) onError(text)
+    else unfinished = text
+  }
 }
 
 class FileError extends ResticError {}
