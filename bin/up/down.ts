@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
 import { createLog } from '../daemons/daemon.ts'
+import { removeLeftovers } from '../lab/index.ts'
 import { killOrphanedControllers } from './controllers.ts'
-import { removeLeftovers } from './lab/index.ts'
 import { createProgress } from './progress.ts'
 
 export async function down(dataDir: string): Promise<void> {

@@ -26,7 +26,7 @@ import { certificateRenewal } from '../../node-agent/machine/certificate.ts'
 import { runAgent } from '../../node-agent/main.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
 import { machineNameOfHost } from '../daemons/machine-name.ts'
-import type { Bind, Lab, Machine as LabMachine, MachineUnit } from './lab/index.ts'
+import type { Bind, Lab, Machine as LabMachine, MachineUnit } from '../lab/index.ts'
 import type { Progress } from './progress.ts'
 import { withSlots } from './slots.ts'
 

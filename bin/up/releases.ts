@@ -10,7 +10,7 @@ import { pipeline } from 'node:stream/promises'
 import type { Logger } from 'pino'
 import { createPlaintextServer } from '../../lib/http/serve.ts'
 import { EXAMPLES, exampleBundle } from '../cli/update/host/example.ts'
-import { HOST_NAME } from './lab/index.ts'
+import { HOST_NAME } from '../lab/index.ts'
 
 /** Must match the example manifests. */
 export const RELEASES_PORT = 8484

@@ -3,7 +3,7 @@ import { run } from '../../lib/os/command.ts'
 import { bootUnits } from '../cli/update/host/boot-units.ts'
 import { EXAMPLE_COMPATIBLE } from '../cli/update/host/example.ts'
 import { KEYRING, systemConf } from '../cli/update/host/system-conf.ts'
-import { type CreateOptions, findMissingCommands } from './lab/index.ts'
+import { type CreateOptions, findMissingCommands } from '../lab/index.ts'
 
 const LOOPS = 64
 const LOOP_FILE = '/etc/flotilla/loop-devices.conf'

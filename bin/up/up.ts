@@ -26,8 +26,8 @@ import {
   resolveAuditFlags,
 } from '../daemons/server-flags.ts'
 import { certificateNamesOf, openSharedConsole } from '../daemons/shared-console.ts'
+import { type Lab, missingForLab, openLab } from '../lab/index.ts'
 import { type ControllersFlags, startControllersOfUp } from './controllers.ts'
-import { type Lab, missingForLab, openLab } from './lab/index.ts'
 import { startHostMachine, startLabMachine, supervise, WITHOUT_DOCKER, waitForMachinesReady } from './machines.ts'
 import { createProgress, detectInvocation, type Progress } from './progress.ts'
 import { serveReleases } from './releases.ts'

@@ -1,6 +1,6 @@
 /** Measures an incremental backup against restic by hand, its pause, and the agent's memory with ten times the files. */
 import { join } from 'node:path'
-import { labNames } from '../../bin/up/lab/names.ts'
+import { labNames } from '../../bin/lab/names.ts'
 import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { BackupPolicy, Machine, Unit } from '../../crds/index.ts'
 import { connect } from '../../lib/client/client.ts'

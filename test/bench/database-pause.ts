@@ -1,7 +1,7 @@
 /** Measures the pause of a large SQLite database under writes, and the requests of a restore. Runs without a fleet. */
 import { mkdirSync, rmdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { findHierarchies } from '../../bin/up/lab/cgroups.ts'
+import { findHierarchies } from '../../bin/lab/cgroups.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import type { Repository } from '../../lib/restic/repository.ts'
 import { restoreSnapshot } from '../../lib/restic/restore.ts'

@@ -1,6 +1,6 @@
 /** Measures joining with two systemd hosts: one runs the server, the other the command from `flotilla token create`. */
 import { dirname } from 'node:path'
-import { type Machine, openLab } from '../../bin/up/lab/index.ts'
+import { type Machine, openLab } from '../../bin/lab/index.ts'
 import { requirement } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'

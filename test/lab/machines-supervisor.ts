@@ -1,5 +1,5 @@
 /** A process that opens a lab of two machines and holds it until it is killed: the victim of machines.test.ts. */
-import { openLab } from '../../bin/up/lab/index.ts'
+import { openLab } from '../../bin/lab/index.ts'
 
 const [dataDir = ''] = process.argv.slice(2)
 const silent = () => undefined

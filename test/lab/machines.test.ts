@@ -5,7 +5,7 @@ import { existsSync, readdirSync, readFileSync, realpathSync, writeFileSync } fr
 import { connect, createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { type Lab, type Machine, missingForLab, openLab, removeLeftovers } from '../../bin/up/lab/index.ts'
+import { type Lab, type Machine, missingForLab, openLab, removeLeftovers } from '../../bin/lab/index.ts'
 import { buildTestProgram } from '../support/built-program.ts'
 import { startProcess } from '../support/process.ts'
 import { suiteOf } from '../support/requirements.ts'

@@ -17,7 +17,7 @@ function anyLabRuns(): boolean {
  */
 export async function removeLabResidue(folder: string): Promise<string[]> {
   if (process.getuid?.() !== 0 || !anyLabRuns()) return []
-  const { removeLeftovers } = await import('../../bin/up/lab/index.ts')
+  const { removeLeftovers } = await import('../../bin/lab/index.ts')
   const near = foldersIn(folder)
   const failures: string[] = []
   for (const dataDir of [...near, ...near.flatMap(foldersIn)]) {

@@ -2,7 +2,7 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { labNames } from '../../bin/up/lab/names.ts'
+import { labNames } from '../../bin/lab/names.ts'
 import { run } from '../../lib/os/command.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { type Cut, networkFaults } from '../support/lab/lab-network-faults.ts'

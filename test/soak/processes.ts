@@ -1,7 +1,7 @@
 /** Finds the daemons of this run's hosts by their cgroups, so that no other process is ever signaled or measured. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { basename } from 'node:path'
-import type { Lab } from '../../bin/up/lab/index.ts'
+import type { Lab } from '../../bin/lab/index.ts'
 
 export interface Daemon {
   readonly host: string

@@ -1,5 +1,5 @@
 /** The objects of the soak test. Every process in them runs the recorder of records.ts. */
-import { HOST_NAME } from '../../bin/up/lab/index.ts'
+import { HOST_NAME } from '../../bin/lab/index.ts'
 import { RELEASES_PORT } from '../../bin/up/releases.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Deployment, Job, Service, StatefulSet } from '../../crds/kubernetes/index.ts'

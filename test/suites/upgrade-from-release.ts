@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import * as assert from 'uvu/assert'
-import { type Lab, type Machine, openLab } from '../../bin/up/lab/index.ts'
+import { type Lab, type Machine, openLab } from '../../bin/lab/index.ts'
 import { runProcess } from '../support/process.ts'
 import { commandPath, RELEASE_COMMITS, suiteOf } from '../support/requirements.ts'
 import { removeTempDirs, tempDir } from '../support/temp-dir.ts'

@@ -1,8 +1,8 @@
 /** Inspects the lab machines of a running `flotilla up` from the host. */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { findHierarchies, machineCgroupPath } from '../../../bin/up/lab/cgroups.ts'
-import { labNames } from '../../../bin/up/lab/names.ts'
+import { findHierarchies, machineCgroupPath } from '../../../bin/lab/cgroups.ts'
+import { labNames } from '../../../bin/lab/names.ts'
 import { runProcess } from '../../support/process.ts'
 import { until } from '../../support/until.ts'
 import { wallClockMs } from '../load/template.ts'

@@ -2,7 +2,7 @@
 import { mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { findHierarchies } from '../../../bin/up/lab/cgroups.ts'
+import { findHierarchies } from '../../../bin/lab/cgroups.ts'
 import { freeze, isFrozen } from '../../../node-agent/backups/freezer.ts'
 import { startProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'

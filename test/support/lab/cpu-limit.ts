@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { mkdir, readdir, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { findHierarchies } from '../../../bin/up/lab/cgroups.ts'
+import { findHierarchies } from '../../../bin/lab/cgroups.ts'
 import { until } from '../until.ts'
 
 export interface CpuLimit extends AsyncDisposable {

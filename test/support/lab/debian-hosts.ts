@@ -1,7 +1,7 @@
 /** Freshly installed Debian hosts, each with its own systemd, disk and address. They share only the network. */
 import { mkdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { type Lab, type Machine, openLab } from '../../../bin/up/lab/index.ts'
+import { type Lab, type Machine, openLab } from '../../../bin/lab/index.ts'
 import type { Answer, Shell } from '../manual.ts'
 import { runProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'

@@ -4,9 +4,9 @@
  * in effect or removed. Requires `FAULT_REQUIREMENTS` (requirements.ts).
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { findHierarchies, setFrozen } from '../../../bin/up/lab/cgroups.ts'
-import { type ExecOptions, execIn } from '../../../bin/up/lab/machine.ts'
-import { type LabNames, labNames } from '../../../bin/up/lab/names.ts'
+import { findHierarchies, setFrozen } from '../../../bin/lab/cgroups.ts'
+import { type ExecOptions, execIn } from '../../../bin/lab/machine.ts'
+import { type LabNames, labNames } from '../../../bin/lab/names.ts'
 import type { CommandResult } from '../../../lib/os/command.ts'
 import type { Product } from '../product.ts'
 import { until } from '../until.ts'

@@ -3,7 +3,7 @@
  * survives reboots. The rules are in the lab's network namespace and are removed with it.
  */
 
-import { type LabNames, machineNetns, machinePort } from '../../../bin/up/lab/names.ts'
+import { type LabNames, machineNetns, machinePort } from '../../../bin/lab/names.ts'
 import { createSerializer, runOrThrow } from '../../../lib/os/command.ts'
 
 /** `in`: nothing reaches the machine. `out`: nothing that it sends arrives. */

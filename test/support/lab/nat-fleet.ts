@@ -2,7 +2,7 @@
  * A lab fleet whose machines are behind separate NAT routers or have only IPv6. The test's own network namespace is
  * the server's host, so the file must call `prepareNatFleet` first. A reboot returns a machine to the flat network.
  */
-import { type LabNames, labNames, machineNetns, machinePort } from '../../../bin/up/lab/names.ts'
+import { type LabNames, labNames, machineNetns, machinePort } from '../../../bin/lab/names.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'

@@ -1,7 +1,7 @@
 /** Finds a lab's resources by inspecting the host, independently of Flotilla's own records. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename } from 'node:path'
-import { labNames } from '../../../bin/up/lab/names.ts'
+import { labNames } from '../../../bin/lab/names.ts'
 
 function named(folder: string, part: string): string[] {
   const names = existsSync(folder) ? readdirSync(folder) : []

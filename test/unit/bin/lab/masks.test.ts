@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { generatorsToMask, unitsToMask } from '../../../../../bin/up/lab/machine-disk.ts'
+import { generatorsToMask, unitsToMask } from '../../../../bin/lab/machine-disk.ts'
 
 const test = suite('masks')
 

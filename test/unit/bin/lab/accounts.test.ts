@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { systemAccounts } from '../../../../../bin/up/lab/machine-disk.ts'
+import { systemAccounts } from '../../../../bin/lab/machine-disk.ts'
 
 const test = suite('accounts of a machine')
 

@@ -4,7 +4,7 @@
  */
 import { access, constants, lstat, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { run, toolEnv } from '../../../lib/os/command.ts'
+import { run, toolEnv } from '../../lib/os/command.ts'
 import { findHierarchies } from './cgroups.ts'
 
 const COMMANDS = ['unshare', 'nsenter', 'pivot_root', 'setpriv', 'mount', 'umount', 'ip', 'cp']

@@ -2,14 +2,8 @@ import { existsSync, mkdirSync, readFileSync, readlinkSync, statSync, symlinkSyn
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import {
-  bindLines,
-  checkSources,
-  installDirectories,
-  putFiles,
-  putUnits,
-} from '../../../../../bin/up/lab/machine-files.ts'
-import { tempDir } from '../../../../support/temp-dir.ts'
+import { bindLines, checkSources, installDirectories, putFiles, putUnits } from '../../../../bin/lab/machine-files.ts'
+import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite("a machine's files")
 

@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rmdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { waitFor } from '../../../lib/os/command.ts'
-import { tryKill } from '../../../lib/os/signals.ts'
-import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { waitFor } from '../../lib/os/command.ts'
+import { tryKill } from '../../lib/os/signals.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { LabNames } from './names.ts'
 
 /** One of the host's cgroup hierarchies. The v1, hybrid and v2 layouts are supported. */

@@ -2,10 +2,10 @@ import { mkdirSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { belongsTo, checkMachineName, labNames, machineMac, machinePort } from '../../../../../bin/up/lab/names.ts'
-import { firstFreeNetwork, freeHostNumber } from '../../../../../bin/up/lab/network.ts'
-import { effectiveCapabilities } from '../../../../../bin/up/lab/requirements.ts'
-import { tempDir } from '../../../../support/temp-dir.ts'
+import { belongsTo, checkMachineName, labNames, machineMac, machinePort } from '../../../../bin/lab/names.ts'
+import { firstFreeNetwork, freeHostNumber } from '../../../../bin/lab/network.ts'
+import { effectiveCapabilities } from '../../../../bin/lab/requirements.ts'
+import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('names and numbers of a lab')
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { hierarchies } from '../../../../../bin/up/lab/cgroups.ts'
+import { hierarchies } from '../../../../bin/lab/cgroups.ts'
 
 const test = suite('cgroup hierarchies')
 

@@ -1,6 +1,6 @@
 /** Public interface of the lab, which runs isolated machines on one Linux host. */
 
-export type { CommandResult } from '../../../lib/os/command.ts'
+export type { CommandResult } from '../../lib/os/command.ts'
 export type { ExitReason } from './boot.ts'
 export { removeLeftovers } from './cleanup.ts'
 export { type CreateOptions, type Lab, type LabOptions, openLab } from './lab.ts'

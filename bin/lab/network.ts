@@ -3,9 +3,9 @@
  * server. The bridge has its own namespace, so traffic between machines bypasses the host's firewall.
  */
 import { readdir } from 'node:fs/promises'
-import { run, runOrThrow, type Serializer } from '../../../lib/os/command.ts'
-import { takeLock } from '../../../lib/os/socket-lock.ts'
-import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { run, runOrThrow, type Serializer } from '../../lib/os/command.ts'
+import { takeLock } from '../../lib/os/socket-lock.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { belongsTo, type LabNames, machineMac, machineNetns, machinePort } from './names.ts'
 
 /** A machine's link and its injected faults, which are reapplied on every boot. */

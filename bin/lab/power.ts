@@ -3,7 +3,7 @@
  * it stays off. Operations are serialized, so a kill never interrupts a partial boot.
  */
 
-import type { Serializer } from '../../../lib/os/command.ts'
+import type { Serializer } from '../../lib/os/command.ts'
 import { type Boot, type BootSpec, boot as bootMachine, type ExitReason } from './boot.ts'
 import { setFrozen } from './cgroups.ts'
 

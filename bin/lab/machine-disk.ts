@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, readlink, rm, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { runOrThrow } from '../../../lib/os/command.ts'
+import { runOrThrow } from '../../lib/os/command.ts'
 import { type MachineFile, type MachineUnit, putFiles, putUnits, writeFileAtomic } from './machine-files.ts'
 
 interface Identity {
