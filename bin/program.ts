@@ -14,7 +14,6 @@ import { addMachineCommands } from './cli/machines/commands.ts'
 import { addImageCommands } from './cli/machines/image-commands.ts'
 import { addNotifyCommands } from './cli/notify/commands.ts'
 import { addObjectCommands } from './cli/objects/commands.ts'
-import { addOsCommands } from './cli/os/commands.ts'
 import { type Io, processIo } from './cli/terminal/io.ts'
 import { protectArguments } from './cli/terminal/option-values.ts'
 import { addUnitCommands } from './cli/units/commands.ts'
@@ -26,6 +25,7 @@ import { addFleetCommands } from './daemons/commands.ts'
 import { configuredLeaseMs } from './daemons/flags.ts'
 import { addCloudConfigCommands } from './install/cloud-config-commands.ts'
 import { addInstallCommands } from './install/commands.ts'
+import { addOsCommands } from './os/commands.ts'
 
 /** Sections of `flotilla --help`, in order. */
 const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {

@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, open } from 'node:fs/promises'
 import { join } from 'node:path'
-import { INITIAL_GRUBENV } from '../cli/update/host/grub-menu.ts'
+import { INITIAL_GRUBENV } from '../os/host/grub-menu.ts'
 import { writeFileAtomic } from './machine-files.ts'
 
 const SLOT_BYTES = 64 * 1024 * 1024

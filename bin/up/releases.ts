@@ -9,8 +9,8 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import type { Logger } from 'pino'
 import { createPlaintextServer } from '../../lib/http/serve.ts'
-import { EXAMPLES, exampleBundle } from '../cli/update/host/example.ts'
 import { HOST_NAME } from '../lab/index.ts'
+import { EXAMPLES, exampleBundle } from '../os/host/example.ts'
 
 /** Must match the example manifests. */
 export const RELEASES_PORT = 8484

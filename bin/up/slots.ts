@@ -1,9 +1,9 @@
 /** RAUC configuration for the A/B slots of an isolated machine. */
 import { run } from '../../lib/os/command.ts'
-import { bootUnits } from '../cli/update/host/boot-units.ts'
-import { EXAMPLE_COMPATIBLE } from '../cli/update/host/example.ts'
-import { KEYRING, systemConf } from '../cli/update/host/system-conf.ts'
 import { type CreateOptions, findMissingCommands } from '../lab/index.ts'
+import { bootUnits } from '../os/host/boot-units.ts'
+import { EXAMPLE_COMPATIBLE } from '../os/host/example.ts'
+import { KEYRING, systemConf } from '../os/host/system-conf.ts'
 
 const LOOPS = 64
 const LOOP_FILE = '/etc/flotilla/loop-devices.conf'

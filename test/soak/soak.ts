@@ -2,7 +2,7 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { exampleBundle } from '../../bin/cli/update/host/example.ts'
+import { exampleBundle } from '../../bin/os/host/example.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Deployment, Event, Job, Namespace, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'

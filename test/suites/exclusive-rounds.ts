@@ -5,7 +5,7 @@
  */
 import { dirname } from 'node:path'
 import * as assert from 'uvu/assert'
-import { hardwareUnits } from '../../bin/cli/update/host/boot-units.ts'
+import { hardwareUnits } from '../../bin/os/host/boot-units.ts'
 import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
 import { findLabResources } from '../support/lab/traces.ts'
 import { type Product, startProduct } from '../support/product.ts'

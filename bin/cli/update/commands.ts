@@ -1,8 +1,8 @@
 /** `flotilla update` and `flotilla reboot`. */
 import type { Command } from 'commander'
+import { addUpdateHostCommands } from '../../os/host/commands.ts'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
-import { addUpdateHostCommands } from './host-commands.ts'
 
 export function addUpdateCommands(program: Command, io: Io = processIo): void {
   const update = program.command('update').description('monitor and control operating system updates')

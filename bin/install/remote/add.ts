@@ -9,9 +9,9 @@ import { createSerializer } from '../../../lib/os/command.ts'
 import type { DebianPackage } from '../../../lib/os/debian-package.ts'
 import { type KubeconfigChoice, locateKubeconfigs } from '../../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
-import { step } from '../../cli/os/progress.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 import { mapConcurrentlyInOrder, printable } from '../../cli/terminal/output.ts'
+import { step } from '../../os/progress.ts'
 import {
   type Fleet,
   fetchKubeconfig,

@@ -1,7 +1,7 @@
 // deadline: 180 s
 /** The menu of `flotilla update init` in real GRUB. */
 import * as assert from 'uvu/assert'
-import { environmentBlock, KERNEL_ARGS_FILE, kernelArgsFile } from '../../../bin/cli/update/host/grub-menu.ts'
+import { environmentBlock, KERNEL_ARGS_FILE, kernelArgsFile } from '../../../bin/os/host/grub-menu.ts'
 import { BOOT_TABLE, bootResult, grubenvOf } from '../../support/boot/boot-table.ts'
 import { BOOTABLE, bootGrub, type GrubDisk } from '../../support/boot/grub-vm.ts'
 import { suiteOf } from '../../support/requirements.ts'

@@ -1,5 +1,5 @@
 /** The states of grubenv and the resulting boots. Real GRUB, the lab's boot loader and the agent must all agree. */
-import { environmentBlock } from '../../../bin/cli/update/host/grub-menu.ts'
+import { environmentBlock } from '../../../bin/os/host/grub-menu.ts'
 
 export interface BootCase {
   readonly name: string

@@ -1,7 +1,7 @@
 /** Boots real GRUB under QEMU from a disk with two slots, whose kernels print their command line and power off. */
 import { mkdir, open, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { GRUB_MODULES, grubMenu } from '../../../bin/cli/update/host/grub-menu.ts'
+import { GRUB_MODULES, grubMenu } from '../../../bin/os/host/grub-menu.ts'
 import { run, runOrThrow } from '../../../lib/os/command.ts'
 import { tempDir } from '../temp-dir.ts'
 

@@ -2,7 +2,7 @@
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { hardwareArguments, QEMU } from '../../../bin/cli/os/run/qemu.ts'
+import { hardwareArguments, QEMU } from '../../../bin/os/run/qemu.ts'
 import { commandsBelow, readerOf } from '../manual.ts'
 import { COUNTED_CLOCK, Guest, publicKey, SSH_KEY } from './guest.ts'
 import { HOME, ROOT, runIsolated, shell, WORK } from './host.ts'

@@ -1,7 +1,7 @@
 /** Boots a disk without `os run`, whose config drive would hide every other source of user data. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { hardwareArguments, QEMU } from '../../../bin/cli/os/run/qemu.ts'
+import { hardwareArguments, QEMU } from '../../../bin/os/run/qemu.ts'
 import { tempDir } from '../temp-dir.ts'
 import { COUNTED_CLOCK, Guest } from './guest.ts'
 import { runIsolated, STEP, shell, startIsolated, WORK } from './host.ts'

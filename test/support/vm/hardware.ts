@@ -1,7 +1,7 @@
 /** Boots an image on hardware other than that of `os run`. */
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { QEMU, uefiArguments } from '../../../bin/cli/os/run/qemu.ts'
+import { QEMU, uefiArguments } from '../../../bin/os/run/qemu.ts'
 import { tempDir } from '../temp-dir.ts'
 import { Guest, type Login } from './guest.ts'
 import { shell, WORK } from './host.ts'

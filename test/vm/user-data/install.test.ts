@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { uefiArguments } from '../../../bin/cli/os/run/qemu.ts'
+import { uefiArguments } from '../../../bin/os/run/qemu.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { bootDisk } from '../../support/vm/first-boot.ts'
 import { publicKey } from '../../support/vm/guest.ts'

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { CommandContext } from '../../client/session.ts'
+import type { CommandContext } from '../../cli/client/session.ts'
 import type { DiskImage } from '../inputs.ts'
 import { minimumDiskSize, SECTOR } from '../layout.ts'
 import { formatSize, MIB } from '../options.ts'

@@ -1,7 +1,7 @@
 /** Assembles a disk that boots by BIOS and by UEFI. It uses only files: no loop device and no mount. */
 import { mkdir, open, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { GRUB_MODULES, grubMenu, INITIAL_GRUBENV } from '../../update/host/grub-menu.ts'
+import { GRUB_MODULES, grubMenu, INITIAL_GRUBENV } from '../host/grub-menu.ts'
 import { type Layout, SECTOR, sfdiskScript } from '../layout.ts'
 import { runTool, type ToolContext } from '../tools.ts'
 import { runInTree } from './tree.ts'

@@ -3,8 +3,8 @@ import { readFile } from 'node:fs/promises'
 import { dirname, posix, resolve } from 'node:path'
 import * as z from 'zod'
 import { toDotPath } from 'zod/v4/core'
-import { yamlToJson } from '../../../../lib/encoding/yaml.ts'
-import { describeFileError } from '../../terminal/failure.ts'
+import { yamlToJson } from '../../../lib/encoding/yaml.ts'
+import { describeFileError } from '../../cli/terminal/failure.ts'
 import { bytesOf, GIB, MIB } from '../options.ts'
 
 /** Other file systems are mounted there, which would hide the file. */

@@ -1,5 +1,5 @@
 /** The units and settings that end a failed trial boot, so that the boot loader counts it and falls back. */
-import { CONFIRMED_FILE, HEARTBEAT_FILE } from '../../../../node-agent/update/trial-files.ts'
+import { CONFIRMED_FILE, HEARTBEAT_FILE } from '../../../node-agent/update/trial-files.ts'
 import { GRUBENV } from './system-conf.ts'
 
 export interface BootUnit {

@@ -1,5 +1,5 @@
 /** The kernel of an image: its package, the drivers that are installed, and the content of its initramfs. */
-import { INITRAMFS_SCRIPT } from '../../update/host/boot-units.ts'
+import { INITRAMFS_SCRIPT } from '../host/boot-units.ts'
 import type { ImageConfig } from './config.ts'
 
 /** Debian's cloud kernel is smaller, but has no driver for the default disks and network adapters of several hypervisors. */

@@ -1,5 +1,5 @@
 /** Progress output of the long `os` commands. It goes to stderr, so that stdout holds only the results. */
-import type { CommandContext } from '../client/session.ts'
+import type { CommandContext } from '../cli/client/session.ts'
 
 const REPORT_INTERVAL_MS = 10_000
 

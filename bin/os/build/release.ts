@@ -1,7 +1,7 @@
 /** Packs a root file system into the image of a slot, and that into a signed RAUC bundle. */
 import { link, mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Signer } from '../../update/host/bundle.ts'
+import type { Signer } from '../host/bundle.ts'
 import { runAsRoot, runTool, type ToolContext } from '../tools.ts'
 import { COMPATIBLE } from './tree.ts'
 

@@ -1,8 +1,8 @@
 /** Finds and runs the external programs of the `os` commands. */
 import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
-import { run, toolEnv } from '../../../lib/os/command.ts'
-import type { CommandContext } from '../client/session.ts'
+import { run, toolEnv } from '../../lib/os/command.ts'
+import type { CommandContext } from '../cli/client/session.ts'
 
 export const DEBIAN_KEYRING = '/usr/share/keyrings/debian-archive-keyring.gpg'
 

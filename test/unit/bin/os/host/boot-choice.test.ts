@@ -2,14 +2,14 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { bootChoice } from '../../../../../../bin/cli/update/host/boot-choice.ts'
-import { kernelArgsFile } from '../../../../../../bin/cli/update/host/grub-menu.ts'
-import { bootLoader } from '../../../../../../bin/lab/boot-loader.ts'
-import { runOrThrow, toolEnv } from '../../../../../../lib/os/command.ts'
-import { nextSlot } from '../../../../../../node-agent/update/rauc/grubenv.ts'
-import { BOOT_TABLE, bootResult, grubenvOf } from '../../../../../support/boot/boot-table.ts'
-import { suiteOf } from '../../../../../support/requirements.ts'
-import { tempDir } from '../../../../../support/temp-dir.ts'
+import { bootLoader } from '../../../../../bin/lab/boot-loader.ts'
+import { bootChoice } from '../../../../../bin/os/host/boot-choice.ts'
+import { kernelArgsFile } from '../../../../../bin/os/host/grub-menu.ts'
+import { runOrThrow, toolEnv } from '../../../../../lib/os/command.ts'
+import { nextSlot } from '../../../../../node-agent/update/rauc/grubenv.ts'
+import { BOOT_TABLE, bootResult, grubenvOf } from '../../../../support/boot/boot-table.ts'
+import { suiteOf } from '../../../../support/requirements.ts'
+import { tempDir } from '../../../../support/temp-dir.ts'
 
 const test = suiteOf('boot choice in the lab', { needs: ['rauc'] })
 

@@ -1,7 +1,7 @@
 /** Builds example releases: a CA, a signing certificate and small RAUC bundles. */
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { runOrThrow } from '../../../../lib/os/command.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
 import {
   generatePrivateKey,
   publicKeyOf,
@@ -11,8 +11,8 @@ import {
   validity,
   writeCertificate,
   writeKey,
-} from '../../../../lib/pki/certificates.ts'
-import { systemClock } from '../../../../lib/time/clock.ts'
+} from '../../../lib/pki/certificates.ts'
+import { systemClock } from '../../../lib/time/clock.ts'
 
 const DAYS = 3650
 const TOOL_TIMEOUT_MS = 60_000

@@ -1,12 +1,12 @@
 import { existsSync, mkdirSync, readFileSync, readlinkSync, utimesSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { bootUnits } from '../../../../../../bin/cli/update/host/boot-units.ts'
-import { hostFiles, initHost } from '../../../../../../bin/cli/update/host/init.ts'
-import { run, runOrThrow } from '../../../../../../lib/os/command.ts'
-import { CONFIRMED_FILE, HEARTBEAT_FILE } from '../../../../../../node-agent/update/trial-files.ts'
-import { suiteOf } from '../../../../../support/requirements.ts'
-import { tempDir } from '../../../../../support/temp-dir.ts'
+import { bootUnits } from '../../../../../bin/os/host/boot-units.ts'
+import { hostFiles, initHost } from '../../../../../bin/os/host/init.ts'
+import { run, runOrThrow } from '../../../../../lib/os/command.ts'
+import { CONFIRMED_FILE, HEARTBEAT_FILE } from '../../../../../node-agent/update/trial-files.ts'
+import { suiteOf } from '../../../../support/requirements.ts'
+import { tempDir } from '../../../../support/temp-dir.ts'
 
 const test = suiteOf('update init', { needs: [] })
 
@@ -40,7 +40,7 @@ test('init writes missing files, and keeps and reports edited ones', async () =>
 
 test('init repairs the files of 0.1.0 and keeps their RAUC compatible string', async () => {
   const dir = tempDir()
-  const fixture = join(import.meta.dirname, '../../../../../fixtures/update-init-0.1.0.json')
+  const fixture = join(import.meta.dirname, '../../../../fixtures/update-init-0.1.0.json')
   const earlier = JSON.parse(readFileSync(fixture, 'utf8')) as Record<string, string>
   for (const [path, text] of Object.entries(earlier)) put(dir, path, text)
   await initHost({ dir }, async () => {})

@@ -12,11 +12,11 @@ import {
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { loadConfig } from '../../../../../bin/cli/os/build/config.ts'
-import { openKeys } from '../../../../../bin/cli/os/build/keys.ts'
-import { kernelArguments } from '../../../../../bin/cli/os/build/tree.ts'
-import { putFile } from '../../../../../bin/cli/os/build/tree-files.ts'
-import { tempDir } from '../../../../support/temp-dir.ts'
+import { loadConfig } from '../../../../bin/os/build/config.ts'
+import { openKeys } from '../../../../bin/os/build/keys.ts'
+import { kernelArguments } from '../../../../bin/os/build/tree.ts'
+import { putFile } from '../../../../bin/os/build/tree-files.ts'
+import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('os build')
 const context = { env: {}, signal: new AbortController().signal, print: async () => undefined, note: () => undefined }

@@ -1,8 +1,8 @@
 /** `flotilla os`: builds, runs, installs and publishes Flotilla OS. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { CHANNEL_NAME } from '../../../crds/update-policy/channel-name.ts'
-import { runLocalCommand, withExamples } from '../client/session.ts'
-import type { Io } from '../terminal/io.ts'
+import { CHANNEL_NAME } from '../../crds/update-policy/channel-name.ts'
+import { runLocalCommand, withExamples } from '../cli/client/session.ts'
+import type { Io } from '../cli/terminal/io.ts'
 import { defaultKeysDirectory, GIB, keysOption, parseSize } from './options.ts'
 
 export function addOsCommands(program: Command, io: Io): void {
@@ -167,7 +167,7 @@ function addPublishCommand(os: Command, io: Io): void {
     .addOption(keysOption())
     .action((bundle: string, { channel, to, keys }: Options) =>
       runLocalCommand(io, async ({ env, print, note, signal }) => {
-        const { publish } = await import('../update/publish.ts')
+        const { publish } = await import('../cli/update/publish.ts')
         const keysDirectory = keys ?? defaultKeysDirectory(env)
         await print(await publish({ bundle, channel, directory: to, keysDirectory, onProgress: note, signal }))
       }),

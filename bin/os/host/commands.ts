@@ -1,7 +1,7 @@
 /** `flotilla update init` and `flotilla update example`. */
 import type { Command } from 'commander'
-import { runLocalCommand, withExamples } from '../client/session.ts'
-import type { Io } from '../terminal/io.ts'
+import { runLocalCommand, withExamples } from '../../cli/client/session.ts'
+import type { Io } from '../../cli/terminal/io.ts'
 
 interface Init {
   readonly dir: string
@@ -21,7 +21,7 @@ export function addUpdateHostCommands(update: Command, io: Io): void {
     .option('--print', 'print the files instead of writing them')
     .action(({ dir, compatible, print }: Init) =>
       runLocalCommand(io, async ({ print: say }) => {
-        const { hostFiles, initHost, ownCompatible } = await import('./host/init.ts')
+        const { hostFiles, initHost, ownCompatible } = await import('./init.ts')
         if (!print) return initHost({ dir, compatible }, say)
         for (const [path, text] of hostFiles(compatible ?? (await ownCompatible(dir))))
           await say(`### ${path}\n${text}`)
@@ -43,7 +43,7 @@ export function addUpdateHostCommands(update: Command, io: Io): void {
     .argument('[version...]', 'versions to build (default: 2.0, and 3.0, which fails its health checks)')
     .action((dir: string, versions: string[]) =>
       runLocalCommand(io, async ({ print: say }) => {
-        const { EXAMPLES, exampleBundle } = await import('./host/example.ts')
+        const { EXAMPLES, exampleBundle } = await import('./example.ts')
         const wrong = versions.find((version) => !/^\w[\w.+-]*$/.test(version))
         if (wrong !== undefined) throw new Error(`"${wrong}" is not a valid version`)
         for (const version of versions.length > 0 ? versions : Object.keys(EXAMPLES))

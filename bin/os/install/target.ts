@@ -1,7 +1,7 @@
 /** Checks that a disk may be overwritten, and claims it. */
 import type { BigIntStats } from 'node:fs'
 import { constants, type FileHandle, open, readFile, realpath, stat } from 'node:fs/promises'
-import { describeFileError } from '../../terminal/failure.ts'
+import { describeFileError } from '../../cli/terminal/failure.ts'
 import { SECTOR } from '../layout.ts'
 import { runTool, type ToolContext } from '../tools.ts'
 
