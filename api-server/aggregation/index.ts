@@ -96,13 +96,14 @@ class ExtensionMonitors {
   }
 }
 
-// Deletes the objects that extension servers hold in a terminating namespace.
-
 const List = z.object({ items: z.array(z.object({ metadata: z.object({ name: z.string() }) })).nullable() })
 /** The objects that one pass deletes, per resource. */
 const PAGE = 500
 
-/** An unavailable API holds up the namespace only if it is known to have namespaced objects. Never rejects. */
+/**
+ * Deletes the objects that extension servers hold in a terminating namespace. An unavailable API holds up the namespace
+ * only if it is known to have namespaced objects. Never rejects.
+ */
 async function deleteContent(
   extensions: readonly Extension[],
   namespace: string,

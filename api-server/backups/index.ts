@@ -267,13 +267,12 @@ function explain(error: unknown): string {
   return ADVICE[code] ?? (causeCode === undefined ? message : `${message} (${causeCode})`)
 }
 
-// Publishes a server's backup status in a Lease, and deletes the Leases of servers that no longer take backups.
-
 const LEASE = Lease as Kind
 const ABANDONED_AFTER_MS = 3_600_000
 
 const leaseAt = (name: string): ObjectLocation => ({ kind: LEASE, namespace: BACKUP_LEASE_NAMESPACE, name })
 
+/** Publishes a server's backup status in a Lease. */
 async function publishStatus(registry: Registry, serverId: string, status: BackupStatus): Promise<void> {
   const place = leaseAt(BACKUP_LEASE_PREFIX + serverId)
   const spec = { holderIdentity: status.server, renewTime: `${status.reportedAt.slice(0, -1)}000Z` }

@@ -123,13 +123,12 @@ function findMemberFailures({ members, conditions }: EtcdReport): StoreFailure[]
   ]
 }
 
-// Gives the diagnosis read access to the watch cache.
-
 const STATUS = Buffer.from(',"status":{')
 
 /** Every handle that this source returns is an entry. */
 const bytesOf = (handle: Handle): Buffer => (handle as Entry).bytes
 
+/** Gives the diagnosis read access to the watch cache. */
 function createCacheSource(feed: Feed): ObjectSource {
   const needles = new Map<string, Buffer>()
   // A custom kind can be removed while a report is being computed.

@@ -132,15 +132,14 @@ function isUsedByOthers(registry: RegistryReader, place: ObjectLocation, claim: 
   })
 }
 
-// Indexes the cached objects of a kind by the allocated values that they use, such as Service IPs.
-
 /** The keys of the objects that use each value. Objects that an earlier release stored may share one. */
 type ClaimIndex = ReadonlyMap<string, ReadonlySet<string>>
 
 const indexes = new WeakMap<KindCache, Map<object, ClaimIndex>>()
 
 /**
- * The index is built on first use and then follows the cache. It is keyed by `rule`, which must determine `claimsOf`.
+ * Indexes the cached objects of a kind by the allocated values that they use, such as Service IPs. The index is built
+ * on first use and then follows the cache. It is keyed by `rule`, which must determine `claimsOf`.
  */
 function claimIndexOf(cache: KindCache, rule: object, claimsOf: (entry: Entry) => readonly string[]): ClaimIndex {
   const known = indexes.get(cache) ?? new Map<object, ClaimIndex>()

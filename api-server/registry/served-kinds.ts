@@ -51,12 +51,13 @@ function compareText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0
 }
 
-/** The order in which Kubernetes prefers versions of a group: v2 before v1, v1 before v1beta2, v1beta1 before v1alpha1. */
-
 const VERSION = /^v([1-9]\d*)(?:(alpha|beta)([1-9]\d*))?$/
 const STAGES = ['alpha', 'beta', undefined]
 
-/** Negative if `a` is preferred. Names that do not match the pattern sort last, alphabetically. */
+/**
+ * The order in which Kubernetes prefers versions of a group: v2 before v1, v1 before v1beta2, v1beta1 before v1alpha1.
+ * Negative if `a` is preferred. Names that do not match the pattern sort last, alphabetically.
+ */
 export function compareVersions(a: string, b: string): number {
   const [one, other] = [VERSION.exec(a), VERSION.exec(b)]
   if (one === null || other === null) return one ? -1 : other ? 1 : a < b ? -1 : a > b ? 1 : 0

@@ -67,13 +67,11 @@ async function textOf(value: unknown): Promise<string | undefined> {
   return toYaml(value)
 }
 
-// A line diff with bounded cost and output size.
-
 const MAX_BYTES = 4_096
 const MAX_LINE_LENGTH = 300
 const MAX_CELLS = 250_000
 
-/** Returns removed lines as `-…` and added lines as `+…`, in order. */
+/** A line diff with bounded cost and output size. Returns removed lines as `-…` and added lines as `+…`, in order. */
 export function changedLines(before: string, after: string): string[] {
   const changed = diffLines(before, after, MAX_CELLS).filter(({ sign }) => sign !== ' ')
   return changed.map(({ sign, text }) => sign + text)

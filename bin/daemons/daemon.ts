@@ -19,8 +19,7 @@ export function stopSignal(): AbortSignal {
   return controller.signal
 }
 
-// Logs go to stderr, so that a command's output can be piped.
-
+/** Logs go to stderr, so that a command's output can be piped. */
 export function createLog(level: string, name: string): Logger {
   const destination = pino.destination({ dest: 2, sync: true })
   return pino({ level, name, base: { name }, timestamp: pino.stdTimeFunctions.isoTime }, destination)

@@ -55,8 +55,6 @@ export async function resolveEtcdFlags(flags: EtcdFlags & { readonly store: stri
 
 const bytes = (text: string): Uint8Array => Buffer.from(text)
 
-// Flags for the managed etcd.
-
 export interface ManagedEtcdFlags {
   readonly clusterInit?: true
   readonly join?: string

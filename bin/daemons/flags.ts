@@ -8,8 +8,6 @@ import { parseDurationMs } from '../../crds/kind/duration.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { describeFileError } from '../cli/terminal/failure.ts'
 
-// `--lease-duration`: how long a machine is considered alive after its last heartbeat.
-
 const SHORTEST_MS = 2_000
 const LONGEST_MS = 300_000
 
@@ -23,7 +21,10 @@ export const leaseDurationOption = (what: string) =>
     .argParser(parseLeaseDuration)
     .default(DEFAULT_LEASE_DURATION_MS, '8s')
 
-/** Returns milliseconds. Lease objects support only whole seconds. */
+/**
+ * `--lease-duration`: how long a machine is considered alive after its last heartbeat. Returns milliseconds. Lease
+ * objects support only whole seconds.
+ */
 export function parseLeaseDuration(text: string): number {
   const durationMs = parsed(text)
   if (durationMs % 1_000 !== 0 || durationMs < SHORTEST_MS || durationMs > LONGEST_MS)

@@ -31,8 +31,7 @@ export function createProgress(out: NodeJS.WriteStream = process.stdout): Progre
   }
 }
 
-// How the command was invoked, so that hints can be copied verbatim.
-
+/** How the command was invoked, so that hints can be copied verbatim. */
 interface Invocation {
   /** The prefix for subcommands. */
   readonly command: string

@@ -201,8 +201,7 @@ async function openConsoles({ flags, progress: { print }, teardown, log }: Runni
   teardown.add('shared console', await openSharedConsole(flags, server, log, print))
 }
 
-// Runs cleanup steps in reverse order. A failed step does not prevent the others.
-
+/** Runs cleanup steps in reverse order. A failed step does not prevent the others. */
 interface Teardown {
   add(what: string, undo: () => Promise<void>): void
   run(): Promise<void>

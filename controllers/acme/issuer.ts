@@ -102,8 +102,6 @@ async function prepareOrder(
   }
 }
 
-// Waits until the machines answer challenges, because a CA validates only once and limits failures.
-
 const TOKEN = 'flotilla-self-check'
 const WAIT_MS = 15_000
 const REQUEST_TIMEOUT_MS = 2_000
@@ -119,8 +117,9 @@ interface SelfCheck {
 }
 
 /**
- * Returns the addresses that did not answer in time. They do not prevent an order: the CA may reach machines that the
- * controller cannot, and DNS may not list them at all.
+ * Waits until the machines answer challenges, because a CA validates only once and limits failures. Returns the
+ * addresses that did not answer in time. They do not prevent an order: the CA may reach machines that the controller
+ * cannot, and DNS may not list them at all.
  */
 async function waitForChallengeAnswers(check: SelfCheck, signal: AbortSignal): Promise<string[]> {
   const deadlineMs = systemClock.monotonicMs() + WAIT_MS

@@ -128,8 +128,7 @@ function followAll(followed: readonly WatchedSource[]): Runnable {
   }
 }
 
-// Tracks each machine's address in the pod network: the first address of its subnet.
-
+/** Tracks each machine's address in the pod network: the first address of its subnet. */
 interface MachineAddresses extends Runnable {
   get(machine: string): string | undefined
 }

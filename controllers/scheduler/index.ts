@@ -1,3 +1,11 @@
+/**
+ * The scheduler owns `spec.machineName` of Units and their conditions PlacementSupported and Scheduled=False (the agent
+ * sets Scheduled=True when it claims the unit). Every write is conditional on the version that it was decided on, so
+ * two schedulers cannot both succeed, and a conflict leads to a new decision.
+ *
+ * A round applies the pending changes to the cache and plans (plan.ts). Separate workers write the decisions, so a
+ * round does not wait for the writes of the previous one.
+ */
 import type { Logger } from 'pino'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
@@ -15,15 +23,6 @@ import type { ClusterCache } from './cache/cluster.ts'
 import { type Cache, createCache } from './cache/index.ts'
 import { type Action, planRound } from './plan.ts'
 import { podOf } from './pods.ts'
-
-/**
- * The scheduler owns `spec.machineName` of Units and their conditions PlacementSupported and Scheduled=False (the agent
- * sets Scheduled=True when it claims the unit). Every write is conditional on the version that it was decided on, so
- * two schedulers cannot both succeed, and a conflict leads to a new decision.
- *
- * A round applies the pending changes to the cache and plans (plan.ts). Separate workers write the decisions, so a
- * round does not wait for the writes of the previous one.
- */
 
 interface SchedulerOptions extends Omit<ApplyDeps, 'clock'> {
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>

@@ -266,9 +266,10 @@ function grantFor(
   }
 }
 
-// Releases the locks that machines took through locksmithctl or FleetLock, as locksmithd did after a boot. Pure.
-
-/** Drops the lock of a machine that is Ready in a later boot, and records the boot in a lock that has none. */
+/**
+ * Releases the locks that machines took through locksmithctl or FleetLock, as locksmithd did after a boot. Drops the
+ * lock of a machine that is Ready in a later boot, and records the boot in a lock that has none.
+ */
 function settleLegacyLocks(locks: RebootLocks, machines: readonly Readonly<Machine>[]): RebootLocks {
   if (locks.grants.every(({ machine }) => machine !== undefined)) return locks
   const byHolder = new Map(machines.map((machine) => [holderOf(machine), machine]))
@@ -285,9 +286,10 @@ function settleLegacyLocks(locks: RebootLocks, machines: readonly Readonly<Machi
   return { holders: locks.holders.filter((holder) => !released.has(holder)), grants }
 }
 
-// The order in which machines are updated. Pure.
-
-/** Sorts by a hash of machine and release, so that the first machine varies. API servers go last. */
+/**
+ * The order in which machines are updated. Sorts by a hash of machine and release, so that the first machine varies.
+ * API servers go last.
+ */
 export function sortForUpdate<T extends Pick<Member, 'machine'>>(
   members: readonly T[],
   release: Release | undefined,

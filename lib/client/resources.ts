@@ -128,8 +128,6 @@ export function objectPath(type: ResourceType, name: string, namespace?: string)
   return `${collectionPath(type, namespace)}/${encodeURIComponent(name)}`
 }
 
-// Built-in resource types, so that `status`, `journal` and `why` can skip discovery.
-
 function builtIn(group: string, kind: string, plural: string, ...shortNames: string[]): ResourceType {
   const names = { kind, plural, singular: kind.toLowerCase(), shortNames, categories: [] }
   return { group, version: 'v1', versions: ['v1'], ...names, namespaced: true }
@@ -184,8 +182,6 @@ export function knownType(word: string): ResourceType | undefined {
   return KNOWN_TYPES.find((type) => namesOf(type).includes(word.toLowerCase()))
 }
 
-// Argument forms: `units`, `unit a b`, `unit/a machine/m1`, `units,machines`.
-
 export interface Target {
   readonly type: ResourceType
   /** Absent for all objects of the type. */
@@ -194,7 +190,10 @@ export interface Target {
 
 const MIXED = 'use either KIND NAME… or KIND/NAME…, not both'
 
-/** Throws on invalid arguments or an unknown kind. */
+/**
+ * Argument forms: `units`, `unit a b`, `unit/a machine/m1`, `units,machines`. Throws on invalid arguments or an unknown
+ * kind.
+ */
 export function parseTargets(types: readonly ResourceType[], words: readonly string[]): Target[] {
   const [first = '', ...rest] = words
   if (words.some((word) => word.includes('/'))) return words.map((word) => pairOf(types, word))

@@ -230,9 +230,6 @@ export function queryString(query: Query = {}): string {
   return parts.length === 0 ? '' : `?${parts.join('&')}`
 }
 
-// One HTTP request whose response is read into memory. undici's `request` wraps every response in a stream, which costs
-// a busy controller more than the rest of the request.
-
 interface BufferedResponse {
   readonly statusCode: number
   readonly headers: Dispatcher.ResponseData['headers']
@@ -242,8 +239,9 @@ interface BufferedResponse {
 }
 
 /**
- * The dispatcher limits the size of the response. If `signal` aborts while the request waits for a connection, it is never
- * sent, but the promise rejects only once it has one.
+ * One HTTP request whose response is read into memory. undici's `request` wraps every response in a stream, which costs
+ * a busy controller more than the rest of the request. The dispatcher limits the size of the response. If `signal`
+ * aborts while the request waits for a connection, it is never sent, but the promise rejects only once it has one.
  */
 function sendBuffered(
   dispatcher: Dispatcher,

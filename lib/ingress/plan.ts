@@ -138,8 +138,6 @@ function reportTaken(draft: Draft, host: string): void {
   })
 }
 
-// Decides which Ingresses may use a host: those of the namespace that claimed it first. Pure.
-
 interface Claimant {
   readonly key: string
   readonly namespace: string
@@ -154,7 +152,10 @@ interface Claim<C extends Claimant> {
   readonly lostTo: C | undefined
 }
 
-/** Returns all claims, oldest first. A wildcard also owns the hosts that it matches, unless they were claimed before it. */
+/**
+ * Decides which Ingresses may use a host: those of the namespace that claimed it first. Returns all claims, oldest
+ * first. A wildcard also owns the hosts that it matches, unless they were claimed before it.
+ */
 function decideClaims<C extends Claimant>(claimants: readonly C[]): Claim<C>[] {
   const holders = new Map<string, C[]>()
   return claimsByAge(claimants).map(({ host, claimant }) => {

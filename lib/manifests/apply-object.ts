@@ -169,8 +169,7 @@ export function fieldManagerOf(options: {
   return options.fieldManager ?? (options.serverSide ? 'kubectl' : 'kubectl-client-side-apply')
 }
 
-// The last-applied annotation matches kubectl's byte for byte, so either tool sees the other's object as unchanged.
-
+/** The last-applied annotation matches kubectl's byte for byte, so either tool sees the other's object as unchanged. */
 export function withLastApplied(object: ApiObject): ApiObject {
   const { [LAST_APPLIED]: _, ...annotations } = object.metadata.annotations ?? {}
   const bare = { ...object, metadata: { ...object.metadata, annotations } }
@@ -205,11 +204,12 @@ function escapeForHtml(json: string): string {
   return json.replace(/[<>&\u2028\u2029]/g, (it) => `\\u${it.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
-// Three-way JSON merge patch. Fields set by others are kept; fields dropped since the last apply are removed.
-
 export type Json = Readonly<Record<string, unknown>>
 
-/** Undefined if nothing changes. Lists are replaced as a whole. */
+/**
+ * Three-way JSON merge patch. Fields set by others are kept; fields dropped since the last apply are removed. Undefined
+ * if nothing changes. Lists are replaced as a whole.
+ */
 export function threeWayPatch(last: Json, current: Json, wanted: Json): Record<string, unknown> | undefined {
   const patch: Record<string, unknown> = {}
   for (const [key, value] of Object.entries(wanted)) {

@@ -223,12 +223,13 @@ async function enable(
   return `${unit}: enabled`
 }
 
-// Manages a marked block in a user's authorized_keys, preserving all other lines.
-
 const BEGIN = '# from cloud-config'
 const END = '# end of cloud-config'
 
-/** Replaces the block, or removes it if there are no keys. */
+/**
+ * Manages a marked block in a user's authorized_keys, preserving all other lines. Replaces the block, or removes it if
+ * there are no keys.
+ */
 function withKeys(text: string, { keys: given, isAdditive }: KeysStep): string {
   const lines = text === '' ? [] : text.replace(/\n$/, '').split('\n')
   const [from, to] = [lines.indexOf(BEGIN), lines.indexOf(END)]

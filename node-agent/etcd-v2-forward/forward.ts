@@ -127,11 +127,6 @@ export function createRelayServer(api: RelayedApi, options: RelayOptions): { ser
 
 const cannotCheck = ({ message }: Error): string => `cannot check the client's permission: ${message}`
 
-/**
- * The allowlist covers only the paths that legacy etcd clients use. The agent's certificate grants more than callers of
- * this unauthenticated listener may access, so a path must be allowed however an upstream server might interpret it.
- */
-
 /** The allowed etcd paths outside /v2. The others concern the etcd process, not the keys. */
 const PROBES: ReadonlySet<string> = new Set(['/version', '/health'])
 
@@ -141,7 +136,12 @@ const DISCOVERY = /^\/(?:new|[0-9a-f]{32}(?:\/\w+)*\/?)$/
 /** The FleetLock reboot protocol. */
 const FLEET_LOCK: ReadonlySet<string> = new Set(['/fleetlock/v1/pre-reboot', '/fleetlock/v1/steady-state'])
 
-/** Whether a raw request target (path and query) may be forwarded. */
+/**
+ * Whether a raw request target (path and query) may be forwarded.
+ *
+ * The allowlist covers only the paths that legacy etcd clients use. The agent's certificate grants more than callers of
+ * this unauthenticated listener may access, so a path must be allowed however an upstream server might interpret it.
+ */
 export function isForwarded(target: string): boolean {
   const [raw = ''] = target.split('?', 1)
   if (PROBES.has(raw) || FLEET_LOCK.has(raw) || DISCOVERY.test(raw)) return true

@@ -1,15 +1,14 @@
-import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http'
-import { type Agent, request as open } from 'node:https'
-import { isIP } from 'node:net'
-import type { TLSSocket } from 'node:tls'
-import type { ServerAddress, ServerList } from '../../lib/client/server-list.ts'
-
 /**
  * Relays one request to an API server and its response to the client.
  *
  * Fails over to the next server if the connection fails or, for read-only requests, if no response begins. A write is
  * never sent twice: the client gets a 503 because its outcome is unknown.
  */
+import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http'
+import { type Agent, request as open } from 'node:https'
+import { isIP } from 'node:net'
+import type { TLSSocket } from 'node:tls'
+import type { ServerAddress, ServerList } from '../../lib/client/server-list.ts'
 
 export interface Upstreams {
   readonly servers: ServerList

@@ -221,12 +221,10 @@ function spansText(spans: readonly Span[], text: (number: number) => string): st
   return spans.map(([first, last]) => (first === last ? text(first) : `${text(first)}-${text(last)}`)).join(', ')
 }
 
-// Integer intervals for addresses and ports. nft rejects overlapping intervals.
-
 /** Both ends are inclusive. */
 type Span = readonly [first: number, last: number]
 
-/** Merges overlapping and adjacent intervals, in ascending order. */
+/** Merges overlapping and adjacent intervals, in ascending order. nft rejects intervals that overlap. */
 export function mergeSpans(spans: readonly Span[]): Span[] {
   const found: Span[] = []
   for (const [first, last] of spans.toSorted((one, other) => one[0] - other[0])) {

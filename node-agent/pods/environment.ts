@@ -122,13 +122,14 @@ function missingObject(kind: string, name: string): ContainerError {
 
 const configError = (message: string) => new ContainerError('CreateContainerConfigError', message)
 
-// Service environment variables in the format of Docker links. Pure.
-
 type LinkedService = Pick<Service, 'metadata'> & {
   readonly spec: Pick<Service['spec'], 'clusterIP' | 'ports'>
 }
 
-/** The variables of the API, which every pod gets, and of each Service that has a cluster IP. */
+/**
+ * Service environment variables in the format of Docker links. The variables of the API, which every pod gets, and of
+ * each Service that has a cluster IP.
+ */
 function serviceLinks(apiAddress: string, services: readonly LinkedService[]): Map<string, string> {
   const api: LinkedService = {
     metadata: { name: 'kubernetes' },

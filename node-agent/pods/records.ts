@@ -148,9 +148,6 @@ async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
   }
 }
 
-// Kills containers that Docker has lost. A Docker with live-restore that starts on a full disk omits the running
-// containers from its list, so their absence does not prove that they have stopped.
-
 const KILL_TIMEOUT_MS = 5_000
 const POLL_MS = 100
 
@@ -164,8 +161,10 @@ function findProcesses(ids: ReadonlySet<string>): number[] {
 }
 
 /**
- * The returned function takes all containers that Docker no longer lists and whose exit was not observed. It resolves
- * when none of them has a process, and searches for each container only once.
+ * Kills containers that Docker has lost. A Docker with live-restore that starts on a full disk omits the running
+ * containers from its list, so their absence does not prove that they have stopped. The returned function takes all
+ * containers that Docker no longer lists and whose exit was not observed. It resolves when none of them has a process,
+ * and searches for each container only once.
  */
 function createLostContainerKiller(log: Logger): (ids: readonly string[]) => Promise<void> {
   let stopped = new Set<string>()

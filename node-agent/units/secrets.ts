@@ -1,6 +1,9 @@
 /**
  * Watches the Secrets that units reference and stores them encrypted. Plaintext exists only in this process and, while
  * a service runs, in its memory-backed $CREDENTIALS_DIRECTORY.
+ *
+ * Encryption uses the host key (/var/lib/systemd/credential.secret), which systemd creates on first use. The TPM is not
+ * used, because a firmware update must not prevent services from starting.
  */
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -159,11 +162,6 @@ async function listFiles(directory: string): Promise<string[]> {
     throw new Error(`cannot read the credentials in ${directory}`, { cause: error })
   }
 }
-
-/**
- * Encryption uses the host key (/var/lib/systemd/credential.secret), which systemd creates on first use. The TPM is not
- * used, because a firmware update must not prevent services from starting.
- */
 
 /** Returns the blob for the named credential. Rejects with the output of systemd-creds, never with the value. */
 export type Encrypt = (credential: string, plain: Uint8Array, signal: AbortSignal) => Promise<string>

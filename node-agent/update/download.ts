@@ -302,8 +302,6 @@ async function* withStallTimeout(body: Readable, stallMs: number, { href }: URL)
   }
 }
 
-// Limits the byte rate of a stream with a token bucket that allows a one-second burst.
-
 interface Throttle {
   /** Resolves when the bytes are within the limit or `signal` aborts. */
   take(bytes: number, signal: AbortSignal): Promise<void>
@@ -311,7 +309,10 @@ interface Throttle {
 
 const BURST_MS = 1_000
 
-/** No limit when `bytesPerSecond` is undefined. */
+/**
+ * Limits the byte rate of a stream with a token bucket that allows a one-second burst. No limit when `bytesPerSecond`
+ * is undefined.
+ */
 export function createThrottle(bytesPerSecond: number | undefined, clock: Clock = systemClock): Throttle {
   if (bytesPerSecond === undefined) return { take: async () => {} }
   /** The time at which all bytes taken so far are within the limit. */

@@ -44,8 +44,6 @@ const seen = async (name: string) =>
     .filter(({ unit }) => unit === name)
     .map(({ machine, active, sub }) => `${machine} ${active} ${sub}`)
 
-// Least loaded
-
 test('units in the loaded state count toward the load of their machine', async () => {
   await lab.apply(all(numbered('idle', 1, 2), { spec: { desiredState: 'loaded' as const } }))
   for (const name of numbered('idle', 1, 2)) await lab.unitWhen(name, ({ status }) => status?.currentState === 'loaded')
@@ -70,8 +68,6 @@ test('fifty destroyed units leave nothing on any machine', async () => {
   await until(async () => (await files()).join('') === '', { what: 'no file anywhere' })
 })
 
-// Conflicts
-
 test('three of four conflicting units run on three machines, and the fourth is launched but unscheduled', async () => {
   await lab.apply(all(numbered('lone', 1, 2, 3), { xFleet: 'Conflicts=lone@*.service' }))
   const machines = await lab.activeOn(...numbered('lone', 1, 2, 3))
@@ -90,8 +86,6 @@ test('the fourth conflicting unit starts on the machine where another is destroy
   await lab.fleet.destroy('lone@2.service')
   assert.equal(await lab.activeOn('lone@4.service'), [freed])
 })
-
-// Followers
 
 test('a unit with MachineOf is pending without its target and starts with it', async () => {
   await lab.apply({ 'follower.service': { xFleet: 'MachineOf=leader.service' } })
@@ -121,8 +115,6 @@ test('unloading a MachineOf target unschedules its follower, and both can be sch
   await lab.fleet.start('leader.service')
   assert.equal(await lab.activeOn('follower.service'), ['m1'])
 })
-
-// Replaces
 
 test('Replaces always moves the replaced unit, never the replacing one', async () => {
   const tries = [1, 2, 3, 4]
@@ -168,8 +160,6 @@ test('placement.replaces behaves like the Replaces option', async () => {
   await lab.unitWhen('was.service', (unit) => unit.spec.machineName !== 'm2' && isActive(unit))
   assert.equal(await lab.activeOn('is.service'), ['m2'])
 })
-
-// Global
 
 test('list-units shows a Global unit once per machine', async () => {
   await lab.clear()
@@ -255,8 +245,6 @@ test('of two conflicting Global units, the name that sorts first runs on every m
   await until(hasLeft, { what: 'the other one runs nowhere' })
   await lab.clear()
 })
-
-// Metadata that change while units run
 
 const patch = (...operations: readonly (readonly [op: string, machine: string, key: string, value?: string])[]) =>
   lab.ask(

@@ -77,8 +77,6 @@ const commandsOf = async (names: readonly string[]): Promise<string[]> => {
   )
 }
 
-// Sets
-
 test('five replicas with maxPerMachine 1 run on five machines, and the status counts them', async () => {
   await lab.apply({
     'web@.service': setOf(5, {
@@ -181,8 +179,6 @@ test('deleting a replicated unit deletes its instances', async () => {
   await until(async () => (await lab.seen()).length === 0, { what: 'its instances to leave the machines' })
 })
 
-// Global
-
 test('a Global unit runs on all five machines and is updated one machine at a time', async () => {
   const service = ['ExecStart=/bin/sleep 2001', 'TimeoutStopSec=2']
   await lab.apply({ 'all.service': { service, placement: { global: true } } })
@@ -208,8 +204,6 @@ test('a Global unit on a cordoned machine stays there', async () => {
   await lab.unitWhen('all-too.m5.service', isActive)
   await lab.clear()
 })
-
-// Cordon, taints, spreading, capacity
 
 const taint = (machine: string, effect?: string) =>
   lab.kubectl(

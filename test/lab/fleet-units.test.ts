@@ -47,8 +47,6 @@ const refusal = ({ body }: { readonly body: unknown }) => (body as { error: { me
 const executes = (machine: string, pid: string, command: string) =>
   until(async () => (await lab.on(machine, `tr '\\0' ' ' < /proc/${pid}/cmdline`)) === command, { what: command })
 
-// Texts and hashes
-
 const UNTIDY = `# a comment
 ; another
 [Unit]
@@ -117,8 +115,6 @@ test('a unit with [Install] is enabled on its machine until it is removed', asyn
   await until(async () => !/wanted\.service/.test(await lab.on(machine, `${link} || true`)), { what: 'its link to go' })
 })
 
-// Names
-
 const WRONG_NAMES: readonly (readonly [name: string, why: string])[] = [
   [`${'x'.repeat(250)}.service`, 'unit name exceeds maximum length (253)'],
   ['nodot', 'unit name must contain "."'],
@@ -174,8 +170,6 @@ test('a socket without its service starts as soon as the service is added', asyn
   assert.match((await seen('early.socket')).join(), /^m\d loaded active listening$/)
 })
 
-// Templates and instances
-
 test('instances of a template are units with the same content, and each gets its own instance name', async () => {
   const text = service('ExecStart=/bin/sleep %i', 'TimeoutStopSec=2')
   await lab.fleet.submit('nap@.service', text)
@@ -224,8 +218,6 @@ test('the name a.@.service is treated as a template', async () => {
   await lab.apply({ 'a.@.service': {} })
   assert.is((await lab.product.admin.get(Unit, 'a.@.service')).spec.desiredState, 'inactive')
 })
-
-// States
 
 test('a submitted unit is stored but not scheduled, and submitting it again changes nothing', async () => {
   await lab.fleet.submit('life.service', SLEEP)

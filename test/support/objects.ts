@@ -1,7 +1,6 @@
+/** Minimal API objects for tests. */
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-
-/** Minimal API objects for tests. */
 
 export interface MachineFacts {
   readonly ready?: 'True' | 'False' | 'Unknown' | 'unreported'

@@ -178,8 +178,6 @@ function enforce(verdicts: readonly Verdict[], name: string, request: AdmissionR
   )
 }
 
-// Evaluates one policy with one parameter object.
-
 interface Failure {
   readonly message: string
   readonly reason?: string | undefined
@@ -194,7 +192,10 @@ interface Outcome {
 const MAX_MESSAGE_LENGTH = 5 * 1024
 const MAX_ANNOTATION_LENGTH = 10 * 1024
 
-/** An expression that cannot be evaluated is a failure, unless the failure policy is Ignore. */
+/**
+ * Evaluates one policy with one parameter object. An expression that cannot be evaluated is a failure, unless the
+ * failure policy is Ignore.
+ */
 function evaluatePolicy(policy: Policy, inputs: Activation): Outcome {
   const activation = { ...inputs, variables: new Variables(policy.variables, inputs) }
   const onError = (failure: Failure) => (policy.spec.failurePolicy === 'Ignore' ? [] : [failure])

@@ -95,8 +95,6 @@ async function fetchKeys(place: ProviderLocation): Promise<JSONWebKeySet> {
   return (await fetchProviderJson(endpointIn(description, 'jwks_uri'), place.ca)) as unknown as JSONWebKeySet
 }
 
-// HTTPS requests to an OpenID provider, with a deadline and a response size limit.
-
 const DEADLINE_MS = 10_000
 const MAX_DOCUMENT_BYTES = 1024 * 1024
 
@@ -121,7 +119,7 @@ function endpointIn(description: Readonly<Record<string, unknown>>, name: string
   throw new Error(`${String(description.issuer)} has no HTTPS URL as its ${name}`)
 }
 
-/** GETs a JSON object. Errors include the URL. */
+/** GETs a JSON object. Errors include the URL. The request has a deadline and a response size limit. */
 async function fetchProviderJson(url: string, ca: string | undefined): Promise<Readonly<Record<string, unknown>>> {
   const signal = AbortSignal.timeout(DEADLINE_MS)
   try {

@@ -317,8 +317,6 @@ function listFixes({ refusals }: MachineVerdict): string[] {
   return [...new Set(refusals.map(({ fix }) => `  ${fix}`))]
 }
 
-// Recent changes come from managedFields, which outlive Events.
-
 interface Entry {
   readonly manager: string
   readonly time: string
@@ -332,6 +330,7 @@ const REPORTED_FIELDS: Readonly<Record<string, string>> = {
   desiredState: 'desiredState set',
 }
 
+/** Recent changes come from managedFields, which outlive Events. */
 function describeChanges({ metadata, status }: Readonly<Unit>, now: Date): string[] {
   const entries = (metadata.managedFields ?? []).flatMap(parseEntry)
   const revision = status?.hash ? [`revision ${status.hash.slice(0, 7)}, generation ${metadata.generation ?? 1}`] : []

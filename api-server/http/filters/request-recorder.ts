@@ -102,8 +102,6 @@ export class InFlightRequests {
   }
 }
 
-// Turns a request to the TLS port into a line of the audit log.
-
 const WRITES: ReadonlySet<string> = new Set(['create', 'update', 'patch', 'delete', 'deletecollection'])
 
 /** Reviews have no target, so they are not writes. */
@@ -113,6 +111,7 @@ function isWrite({ target, isAggregated, changesState, verb }: RequestRecord): b
 
 const MAX_NAMES = 100
 
+/** Turns a request to the TLS port into a line of the audit log. */
 function auditRecordOf(
   {
     caller,

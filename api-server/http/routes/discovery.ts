@@ -232,8 +232,6 @@ function aggregatedResource(kind: Discoverable): Record<string, unknown> {
   }
 }
 
-// Converts the resources of an extension server to the form of aggregated discovery. Pure.
-
 /** One version of a group in aggregated discovery. */
 interface DiscoveredVersion {
   readonly version: string
@@ -241,7 +239,10 @@ interface DiscoveredVersion {
   readonly resources: readonly object[]
 }
 
-/** An unavailable API is listed as stale and empty, so that clients can tell it from one that does not exist. */
+/**
+ * Converts the resources of an extension server to the form of aggregated discovery. An unavailable API is listed as
+ * stale and empty, so that clients can tell it from one that does not exist.
+ */
 function discoveredVersion({ group, version, observed }: Extension): DiscoveredVersion {
   const all = observed?.resources
   if (all === undefined) return { version, freshness: 'Stale', resources: [] }

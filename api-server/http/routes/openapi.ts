@@ -2,6 +2,9 @@
  * The OpenAPI documents, built on first request. The Swagger 2 document is also encoded as the protobuf message
  * `openapi.v2.Document`, with the field numbers of gnostic's openapiv2/OpenAPIv2.proto. kubectl up to 1.23 accepts no
  * other form and uses it for explain, validation and dry-run detection; newer versions use it to build patches.
+ *
+ * The protobuf encoder is minimal and takes plain JSON. A message is a table from property name to `Write`. Absent
+ * properties are omitted, as in proto3.
  */
 import { createHash } from 'node:crypto'
 import type { Kind } from '../../../crds/kind/kind.ts'
@@ -69,9 +72,6 @@ function sameMembers(a: readonly Kind[], b: readonly Kind[]): boolean {
 function hash(data: string | Buffer): string {
   return createHash('sha256').update(data).digest('hex').toUpperCase().slice(0, 32)
 }
-
-// A minimal protobuf encoder for plain JSON. A message is a table from property name to `Write`. Absent properties are
-// omitted, as in proto3.
 
 /** Encodes a property's value as a field, including its tag. */
 export type Write = (value: unknown) => Buffer

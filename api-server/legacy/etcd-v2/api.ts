@@ -220,15 +220,13 @@ function createAuditor(audit: AuditLog, { projections, access }: KeysDeps): Etcd
 
 const MAX_USER_LENGTH = 200
 
-// When the embedded store drops writes from a damaged log, their etcd v2 indexes must not be assigned again.
-
 /** More events than the store's 16 MiB log can hold. */
 const INDEX_GAP = 10_000_000
 
 /**
- * Raises the index if the store has skipped revisions since the last etcd v2 write. Raising it is itself such a write,
- * so this happens once per loss. A restore shifts all revisions equally and keeps the index. Call this before any other
- * write.
+ * When the embedded store drops writes from a damaged log, their etcd v2 indexes must not be assigned again. Raises the
+ * index if the store has skipped revisions since the last etcd v2 write. Raising it is itself such a write, so this
+ * happens once per loss. A restore shifts all revisions equally and keeps the index. Call this before any other write.
  */
 async function skipLostIndexes(store: Store, log: Logger): Promise<void> {
   if (store.shared) return

@@ -1,6 +1,10 @@
+/**
+ * Events, in the form needed to match and notify watchers.
+ *
+ * etcd matches live and past events differently in three ways that clients rely on (watcher.go, watcher_hub.go and
+ * event_history.go in etcd 3.4), so both variants are implemented here.
+ */
 import { childPrefix, type Node, parentOf, renderDeletedNode, renderNode } from './tree.ts'
-
-/** Events, in the form needed to match and notify watchers. */
 
 export type Action = 'set' | 'create' | 'update' | 'delete' | 'compareAndSwap' | 'compareAndDelete' | 'expire'
 
@@ -41,11 +45,6 @@ export function isRemoval({ action }: Pick<Entry, 'action'>): boolean {
 }
 
 /**
- * Matching events to watchers. etcd matches live and past events differently in three ways that clients rely on
- * (watcher.go, watcher_hub.go and event_history.go in etcd 3.4), so both variants are implemented here.
- */
-
-/**
  * Whether a component of `key` below the directory begins with an underscore, which hides it from recursive watchers.
  */
 function isHiddenBelow(directory: string, key: string): boolean {
@@ -63,11 +62,10 @@ export function matchesHistoricalEvent(entry: Entry<unknown>, key: string, recur
   return entry.deletedDirectory && (entry.action === 'delete' || entry.action === 'expire') && key.startsWith(entry.key)
 }
 
-/** Recent events in memory, bounded by count and size. Older events are read from the store. */
-
 export const MAX_BUFFERED_EVENTS = 1_000
 const MAX_BYTES = 16 * 1024 * 1024
 
+/** Recent events in memory, bounded by count and size. Older events are read from the store. */
 export class EventBuffer {
   #entries: Entry[] = []
   /** Position of the oldest event. Earlier slots are dropped periodically. */
@@ -122,8 +120,6 @@ function bytesOf({ payload }: Entry): number {
   return (payload.node?.value?.length ?? 0) + (payload.before?.value?.length ?? 0)
 }
 
-/** Watchers that wait for future events, indexed by key. */
-
 export interface Watcher {
   readonly key: string
   readonly recursive: boolean
@@ -136,6 +132,7 @@ export interface Watcher {
   end(): void
 }
 
+/** Watchers that wait for future events, indexed by key. */
 export class WatcherHub {
   readonly #byKey = new Map<string, Set<Watcher>>()
   #count = 0

@@ -1,3 +1,7 @@
+/**
+ * The API's dedicated listener: plain HTTP on an address that only trusted clients can reach, or TLS with the
+ * operator's certificates, as in etcd 2.
+ */
 import type { IncomingHttpHeaders, IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { createServer as createTlsServer, type ServerOptions, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
@@ -23,11 +27,6 @@ import { createFastPath, type FastPathHandler } from './fast-path.ts'
 import { isFleetLockPath } from './fleet-lock.ts'
 import { refuseCaller, send } from './reply.ts'
 import type { Caller } from './request.ts'
-
-/**
- * The API's dedicated listener: plain HTTP on an address that only trusted clients can reach, or TLS with the
- * operator's certificates, as in etcd 2.
- */
 
 interface ListenOptions {
   readonly host: string
@@ -104,8 +103,6 @@ function tlsOptions({ cert, key, ca }: ListenerTls) {
   return { cert, key, ...(ca !== undefined && { ca, requestCert: true, rejectUnauthorized: true }) }
 }
 
-/** Serves the API on the server's TLS port, where, unlike on the dedicated listener, clients must be authorized. */
-
 interface TlsHandler {
   owns(path: string, headers: IncomingHttpHeaders): boolean
   handle(request: IncomingMessage, response: ServerResponse, identity: Identity | undefined): void
@@ -118,6 +115,7 @@ const isPassedOn = (headers: IncomingHttpHeaders) => headers['x-flotilla-door'] 
 
 const guard = createBrowserGuard('any')
 
+/** Serves the API on the server's TLS port, where, unlike on the dedicated listener, clients must be authorized. */
 export function createTlsHandler(api: EtcdV2Api): TlsHandler {
   return {
     owns: (path, headers) =>

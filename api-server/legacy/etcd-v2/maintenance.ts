@@ -1,3 +1,7 @@
+/**
+ * Background work: key expiry, checkpoints and log trimming. All servers may run it concurrently, because expiries go
+ * through the guarded write queue, checkpoints have their own compare, and deleting a log record is idempotent.
+ */
 import type { Logger } from 'pino'
 import { type KeyValue, MAX_OPERATIONS, type Operation, type Store } from '../../store/store.ts'
 import {
@@ -12,11 +16,6 @@ import {
 } from './records.ts'
 import type { Replica } from './replica.ts'
 import type { Writer } from './writer.ts'
-
-/**
- * Background work: key expiry, checkpoints and log trimming. All servers may run it concurrently, because expiries go
- * through the guarded write queue, checkpoints have their own compare, and deleting a log record is idempotent.
- */
 
 export interface LogBounds {
   readonly maxEvents: number
@@ -104,12 +103,6 @@ async function trimLog(store: Store, replica: Replica, { maxEvents, maxBytes }: 
   }
 }
 
-/**
- * Checkpoints. A write commits only a log record; a checkpoint later stores the latest version of each changed node.
- * Servers serialize checkpoints by comparing `/v2/checkpoint`. A crash midway leaves nodes that are newer than the
- * checkpoint, which is safe: replaying the log over them yields the same tree.
- */
-
 const MAX_NODES = MAX_OPERATIONS - 1
 /** Stays below etcd's request limit of 1.5 MiB. A single node may exceed this size. */
 const MAX_BYTES = 512 * 1024
@@ -118,7 +111,13 @@ function isBehind({ head, checkpoint }: Replica, { maxEventsBehind, maxBytesBehi
   return head.index - checkpoint.index >= maxEventsBehind || head.loggedBytes - checkpoint.loggedBytes >= maxBytesBehind
 }
 
-/** Writes the nodes up to the current index. Stops early if another server is checkpointing. */
+/**
+ * Writes the nodes up to the current index. Stops early if another server is checkpointing.
+ *
+ * A write commits only a log record; the checkpoint stores the latest version of each changed node. Servers serialize
+ * checkpoints by comparing `/v2/checkpoint`. A crash midway leaves nodes that are newer than the checkpoint, which is
+ * safe: replaying the log over them yields the same tree.
+ */
 async function checkpoint(store: Store, replica: Replica): Promise<void> {
   const upTo = replica.head
   const keys = [...replica.dirty.keys()]

@@ -1,3 +1,7 @@
+/**
+ * The members API reports a single member: this API. Clients switch to the advertised URLs, so those must point here.
+ * Members cannot be added or removed.
+ */
 import { createHash, randomBytes } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Store } from '../../store/store.ts'
@@ -5,11 +9,6 @@ import { bytesOfText, quote } from './bytes.ts'
 import { CLUSTER_KEY } from './records.ts'
 import { allow, send, sendText } from './reply.ts'
 import { type BodyReader, type Caller, fieldsOf, stringsOf } from './request.ts'
-
-/**
- * The members API reports a single member: this API. Clients switch to the advertised URLs, so those must point here.
- * Members cannot be added or removed.
- */
 
 export interface Member {
   readonly id: string

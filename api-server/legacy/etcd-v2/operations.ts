@@ -1,11 +1,10 @@
-import type { Action, Change, Entry } from './events.ts'
-import { type Failure, failure } from './failure.ts'
-import { explainMissingKey, isBelow, type Node, type NodeLookup, parentOf, type Tree } from './tree.ts'
-
 /**
  * The write operations, as pure decisions on a draft of the tree (server/etcdserver/api/v2store/store.go in etcd 3.4).
  * Each either fails without changes or records one event.
  */
+import type { Action, Change, Entry } from './events.ts'
+import { type Failure, failure } from './failure.ts'
+import { explainMissingKey, isBelow, type Node, type NodeLookup, parentOf, type Tree } from './tree.ts'
 
 export interface Write {
   readonly do: 'set' | 'create' | 'create-in-order' | 'update' | 'swap' | 'delete' | 'delete-if'
@@ -200,7 +199,6 @@ function record(draft: Draft, action: Action, key: string, change: Change, refre
  * Uncommitted changes layered over the tree. Client reads use only the tree, so they never see data that a crash could
  * lose. Writes are decided on the draft, so each sees the preceding ones.
  */
-
 export class Draft implements NodeLookup {
   readonly #tree: Tree
   /** An undefined value marks a deleted node. */

@@ -1,8 +1,7 @@
+/** The parameters of a /v2/keys request. They are validated in etcd's order, and the first error is reported. */
 import { type Failure, failure } from './failure.ts'
 import type { Write } from './operations.ts'
 import type { Form } from './request.ts'
-
-/** The parameters of a /v2/keys request. They are validated in etcd's order, and the first error is reported. */
 
 export interface Parameters {
   readonly value: string
@@ -135,7 +134,6 @@ function flag(form: Form, name: string, shown = `"${name}"`): boolean {
 }
 
 /** Maps a request's method and parameters to a write operation. */
-
 export function writeOf(method: string, key: string, parameters: Parameters): Write {
   const { dir, recursive, value, refresh, prevValue, prevIndex } = parameters
   const expires = expiryOf(parameters.ttl)

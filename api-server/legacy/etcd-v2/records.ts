@@ -1,15 +1,14 @@
-import { createHash } from 'node:crypto'
-import { type KeyValue, prefixRange, type Revision } from '../../store/store.ts'
-import { decodeBytes, encodeBytes } from './bytes.ts'
-import { type Action, bodyOf, type Entry, isRemoval } from './events.ts'
-import type { Node } from './tree.ts'
-
 /**
  * The storage format. `/v2/n/k<key>` holds a node (`/v2/n/h<sha256>` if the store cannot represent the key).
  * `/v2/log/<last index, 16 hex>` holds the events of one transaction. `/v2/index` is the latest index, which every
  * write compares and updates. `/v2/checkpoint` is the index up to which the nodes reflect the log. These are latin1
  * byte strings. `/v2/cluster` is the cluster ID.
  */
+import { createHash } from 'node:crypto'
+import { type KeyValue, prefixRange, type Revision } from '../../store/store.ts'
+import { decodeBytes, encodeBytes } from './bytes.ts'
+import { type Action, bodyOf, type Entry, isRemoval } from './events.ts'
+import type { Node } from './tree.ts'
 
 export const V2_RANGE = prefixRange('/v2/')
 export const NODES = prefixRange('/v2/n/')

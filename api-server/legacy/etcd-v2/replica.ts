@@ -1,3 +1,8 @@
+/**
+ * This server's in-memory copy of the tree, recent events and watchers. It is loaded once, and then updated by the
+ * store watch or by this server's own durable commits, whichever comes first. Every write compares and updates
+ * `/v2/index`, so all servers see the same order.
+ */
 import type { Logger } from 'pino'
 import { CompactedError, type Event, type Revision, SlowWatcherError, type Store } from '../../store/store.ts'
 import { type Entry, EventBuffer, isRemoval, WatcherHub } from './events.ts'
@@ -17,12 +22,6 @@ import {
   V2_RANGE,
 } from './records.ts'
 import { ExpiryHeap, isBelow, type Node, Tree } from './tree.ts'
-
-/**
- * This server's in-memory copy of the tree, recent events and watchers. It is loaded once, and then updated by the
- * store watch or by this server's own durable commits, whichever comes first. Every write compares and updates
- * `/v2/index`, so all servers see the same order.
- */
 
 const MAX_HELD = 100
 
@@ -233,7 +232,6 @@ export class Replica {
 }
 
 /** Callers that wait for this server to reach a revision. */
-
 interface RevisionWaiters {
   until(revision: Revision, timeoutMs: number): Promise<void>
   reached(revision: Revision): void
@@ -267,13 +265,12 @@ function createWaits(): RevisionWaiters {
   }
 }
 
+const TIMEOUT_MS = 10_000
+
 /**
  * Linearizable reads. Readers share one store query, which must start after they arrived, and then wait for the tree to
  * reach its revision.
  */
-
-const TIMEOUT_MS = 10_000
-
 export function createCatchUp(store: Store, replica: Replica): () => Promise<void> {
   let inFlight: Promise<void> | undefined
   let next: Promise<void> | undefined

@@ -16,7 +16,6 @@ export interface Caller {
 }
 
 /** The path and query as Go's mux sees them: decoded once and cleaned, with a redirect if cleaning changes the path. */
-
 export interface Target {
   /** Decoded and clean, a byte string; a trailing slash is kept. */
   readonly path: string
@@ -66,8 +65,6 @@ function escapePath(path: string): string {
   )
 }
 
-/** Parameters from query and body, read as Go's `Request.ParseForm` reads them (net/http and mime of Go 1.19). */
-
 /** The first value of each name. The body takes precedence over the query. */
 export type Form = ReadonlyMap<string, string>
 
@@ -76,7 +73,10 @@ type ParsedForm = { readonly form: Form; readonly fault: string | undefined }
 const MAX_FORM_BYTES = 10 * 1024 * 1024
 const EMPTY: ParsedForm = { form: new Map(), fault: undefined }
 
-/** `body` is undefined unless the request has a form body. */
+/**
+ * Parameters from query and body, read as Go's `Request.ParseForm` reads them (net/http and mime of Go 1.19). `body` is
+ * undefined unless the request has a form body.
+ */
 export function parseForm(query: string, body: string | undefined, mediaError: string | undefined): ParsedForm {
   if (query === '' && !body && mediaError === undefined) return EMPTY
   const form = new Map<string, string>()
@@ -167,9 +167,10 @@ function checkMediaParameters(text: string): string | undefined {
   return undefined
 }
 
-/** JSON decoding as in Go's encoding/json. These functions throw `TypeError` where Go reports an error. */
-
-/** Names are case insensitive, and null means absent. */
+/**
+ * Decodes an object as Go's encoding/json does, and throws `TypeError` where Go reports an error. Names are case
+ * insensitive, and null means absent.
+ */
 export function fieldsOf(value: unknown): Record<string, unknown> {
   const sent: Record<string, unknown> = Object.create(null)
   if (value == null) return sent
@@ -190,8 +191,6 @@ export function stringsOf(value: unknown): readonly string[] | null {
   return value.map(stringOf)
 }
 
-/** Reads bodies up to the form size limit. Their total size is also bounded, to prevent memory exhaustion. */
-
 const MAX_TOTAL_BYTES = 256 * 1024 * 1024
 
 type Body = { readonly ok: true; readonly text: string } | { readonly ok: false; readonly why: 'large' | 'busy' }
@@ -201,6 +200,7 @@ export interface BodyReader {
   read(request: IncomingMessage, done: (body: Body) => void): void
 }
 
+/** Reads bodies up to the form size limit. Their total size is also bounded, to prevent memory exhaustion. */
 export function createBodyReader(): BodyReader {
   let held = 0
   return {

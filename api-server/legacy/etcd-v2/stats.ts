@@ -1,11 +1,10 @@
+/** The counters of /v2/stats and /metrics, with etcd's names. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Code } from './failure.ts'
 import type { Member } from './members.ts'
 import type { Write } from './operations.ts'
 import type { Replica } from './replica.ts'
 import { allow, send } from './reply.ts'
-
-/** The counters of /v2/stats and /metrics, with etcd's names. */
 
 const NAMES = [
   'getsSuccess',
@@ -66,8 +65,6 @@ export function createCounters(): Counters {
   }
 }
 
-/** Serves /version, /health, /metrics and /v2/stats. */
-
 export interface ProbeDeps {
   readonly member: Member
   readonly clusterId: string
@@ -104,7 +101,7 @@ const PROBES: Readonly<Record<string, Serve>> = {
   },
 }
 
-/** Returns false for other paths. */
+/** Serves /version, /health, /metrics and /v2/stats. Returns false for other paths. */
 export function serveProbe(deps: ProbeDeps, request: IncomingMessage, response: ServerResponse, path: string): boolean {
   const serve = Object.hasOwn(PROBES, path) ? PROBES[path] : undefined
   if (serve === undefined) return false

@@ -1,6 +1,5 @@
+/** The committed tree, its nodes and their JSON representation. */
 import { quote } from './bytes.ts'
-
-/** Tree nodes and their JSON representation. */
 
 export interface Node {
   /** A byte string such as `/a/b`; `/` is the root. */
@@ -85,13 +84,12 @@ function goTime(ms: number): string {
   return new Date(ms).toISOString().replace(/\.?0{0,3}Z$/, 'Z')
 }
 
-/** The committed tree, which serves all reads. Only `replica.ts` modifies it, in index order. */
-
 /** The tree, or a draft layered over it. */
 export interface NodeLookup {
   get(key: string): Node | undefined
 }
 
+/** The committed tree, which serves all reads. Only `replica.ts` modifies it, in index order. */
 export class Tree implements NodeLookup {
   readonly #nodes = new Map<string, TreeNode>()
   readonly #root: TreeNode = {

@@ -1,3 +1,4 @@
+/** Serves `wait=true`: sends the headers immediately, then one event, or all events with `stream`. */
 import type { ServerResponse } from 'node:http'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { Store } from '../../store/store.ts'
@@ -6,8 +7,6 @@ import { type Failure, failure, isFailure } from './failure.ts'
 import { resolveEventFromLog } from './previous-values.ts'
 import { decodeLog, FIRST_INDEX, LOG, logKey } from './records.ts'
 import type { Replica } from './replica.ts'
-
-/** Serves `wait=true`: sends the headers immediately, then one event, or all events with `stream`. */
 
 interface WatchRequest {
   readonly key: string
@@ -78,11 +77,6 @@ function deliverer(response: ServerResponse, isStream: boolean): (body: string) 
   }
 }
 
-/**
- * Finds the first matching past event: the latest 1000 are in memory, and older ones in the store's log. With `strict`,
- * history ends after 1000 events, as in etcd.
- */
-
 const WINDOW = 1_000
 const PAGE = 32
 
@@ -99,6 +93,10 @@ interface History {
   search(search: Search, found: Found): void
 }
 
+/**
+ * Finds the first matching past event: the latest 1000 are in memory, and older ones in the store's log. With `strict`,
+ * history ends after 1000 events, as in etcd.
+ */
 export function createHistory(store: Store, replica: Replica, strict: boolean): History {
   return {
     search: (search, found) => {

@@ -1,3 +1,8 @@
+/**
+ * The write queue, with group commit. Writes that arrive during a transaction are decided together on the resulting
+ * tree and committed in the next one. A failed compare of `/v2/index` means that another server wrote first; its
+ * changes are applied and the batch is decided again, so no write is based on a stale tree.
+ */
 import { setImmediate as turn } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { errorMessage } from '../../../lib/util/errors.ts'
@@ -16,12 +21,6 @@ import { type DecisionContext, ObjectBatch, type Task, type Verdict } from './pr
 import type { Projector } from './projection/projector.ts'
 import { encodeHead, encodeLog, INDEX_KEY, logKey } from './records.ts'
 import { type Replica, withStoreTimeout } from './replica.ts'
-
-/**
- * The write queue, with group commit. Writes that arrive during a transaction are decided together on the resulting
- * tree and committed in the next one. A failed compare of `/v2/index` means that another server wrote first; its
- * changes are applied and the batch is decided again, so no write is based on a stale tree.
- */
 
 export type WriteOutcome =
   | { readonly ok: true; readonly done: AppliedWrite; readonly index: number }

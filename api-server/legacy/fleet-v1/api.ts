@@ -186,9 +186,10 @@ function send(response: ServerResponse, status: number, body: string): void {
   response.end(response.req.method === 'HEAD' ? undefined : bytes)
 }
 
-// Serves `/state` and `/state/NAME`: the systemd state of each unit on each machine.
-
-/** Filters match exactly and are applied on every page request. */
+/**
+ * Serves `/state`: the systemd state of each unit on each machine. Filters match exactly and are applied on every page
+ * request.
+ */
 async function listStates(call: Call): Promise<Reply> {
   call.requirePermission({ verb: 'list', kind: UNIT })
   const machineID = call.query.get('machineID')

@@ -1,3 +1,4 @@
+/** The context and result of a fleet API request. */
 import type { IncomingMessage } from 'node:http'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import * as z from 'zod'
@@ -13,8 +14,6 @@ import { StatusError, toStoreStatusError } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { type FindMachine, type MachineView, toMachineView, toUnitView, type UnitView } from './fleet-objects.ts'
 import type { StopTracker } from './stops.ts'
-
-/** The context and result of a fleet API request. */
 
 export const UNIT = UnitKind as Kind
 export const MACHINE = MachineKind as Kind
@@ -65,8 +64,6 @@ export function machineFinder({ registry }: Call): FindMachine {
   return (name) => (name === undefined ? undefined : find(name))
 }
 
-/** Each request requires the RBAC permission for the object that it affects. */
-
 interface PermissionRequest {
   readonly verb: 'get' | 'list' | 'create' | 'update' | 'patch' | 'delete'
   readonly kind: Kind
@@ -80,6 +77,7 @@ interface PermissionRequest {
 /** Throws a 403 with the RBAC message. */
 type RequirePermission = (wanted: PermissionRequest) => void
 
+/** Each request requires the RBAC permission for the object that it affects. */
 export function createPermissionCheck(authorizer: Authorizer, identity: Identity): RequirePermission {
   return ({ verb, kind, name, object, next }) => {
     const attributes = { verb, group: kind.group, resource: kind.plural, name }
@@ -92,9 +90,7 @@ export function createPermissionCheck(authorizer: Authorizer, identity: Identity
   }
 }
 
-/** Errors in fleet's format. */
-
-/** Sent to the client unchanged. fleet uses an empty message for some statuses. */
+/** An error in fleet's format. Sent to the client unchanged. fleet uses an empty message for some statuses. */
 export class FleetApiError extends Error {
   readonly code: number
   constructor(code: number, message: string) {
@@ -115,8 +111,6 @@ export function toFleetApiError(error: unknown): FleetApiError | undefined {
   if (code !== 422) return new FleetApiError(code, message)
   return new FleetApiError(400, details?.causes?.[0]?.message ?? message)
 }
-
-/** Reads JSON bodies, validating in fleet's order: content type, syntax, structure. */
 
 /** Large enough for a maximum-size unit file, encoded as JSON options. */
 const MAX_BODY_BYTES = 2 * 1024 * 1024
@@ -142,6 +136,7 @@ interface BodyReader {
   read<T>(request: IncomingMessage, shape: z.ZodType<T>): Promise<T>
 }
 
+/** Reads JSON bodies, validating in fleet's order: content type, syntax, structure. */
 export function createBodyReader(): BodyReader {
   const held = { bytes: 0 }
   return {

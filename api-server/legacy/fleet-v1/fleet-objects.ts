@@ -1,14 +1,13 @@
+/**
+ * Converts Units and Machines to fleet's objects. As in fleet, empty fields are omitted and keys are sorted. Pure, and
+ * cached per object version.
+ */
 import type { Machine, Unit } from '../../../crds/index.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 import { isBoundByOwner, isGlobal, isParent } from '../../../crds/unit/unit-set.ts'
 import { contentHash } from '../../../lib/workloads/unit-hash.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import { optionsOf, textOf, type UnitOption } from './unit-options.ts'
-
-/**
- * Converts Units and Machines to fleet's objects. As in fleet, empty fields are omitted and keys are sorted. Pure, and
- * cached per object version.
- */
 
 interface FleetUnit {
   /** A Global unit has neither this field nor a machine. Its unit states provide that information. */

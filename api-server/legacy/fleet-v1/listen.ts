@@ -1,3 +1,7 @@
+/**
+ * The API's dedicated listener: plain HTTP on an address that only trusted clients can reach, or the Unix socket that
+ * fleetctl expects. Any client that can connect has the API's permissions.
+ */
 import { once } from 'node:events'
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import {
@@ -10,11 +14,6 @@ import { listenOnSocket } from '../../../lib/os/unix-socket.ts'
 import type { Identity } from '../../auth/identity.ts'
 import { BASE_PATHS, type FleetV1Api } from './api.ts'
 import { errorBody } from './call.ts'
-
-/**
- * The API's dedicated listener: plain HTTP on an address that only trusted clients can reach, or the Unix socket that
- * fleetctl expects. Any client that can connect has the API's permissions.
- */
 
 export type ListenAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
 
@@ -58,14 +57,13 @@ function urlOf(server: Server, at: ListenAddress): string {
   return `http://${at.host.includes(':') ? `[${at.host}]` : at.host}:${port}`
 }
 
-/** Serves the API on the server's TLS port, with the permissions of the client certificate's user. */
-
 interface FleetTlsHandler {
   owns(path: string): boolean
   handle(request: IncomingMessage, response: ServerResponse, identity: Identity | undefined): void
   closeWatches(): void
 }
 
+/** Serves the API on the server's TLS port, with the permissions of the client certificate's user. */
 export function createFleetTlsHandler(api: FleetV1Api): FleetTlsHandler {
   return {
     owns: (path) => BASE_PATHS.some((base) => path === base || path.startsWith(`${base}/`)),

@@ -1,9 +1,8 @@
-import { FleetApiError } from './call.ts'
-
 /**
  * Pagination with fleet's default `token_limit`. A token is two little-endian 16-bit numbers, limit and page, in
  * base64url. Each page is taken from the list as it is at the time of the request.
  */
+import { FleetApiError } from './call.ts'
 
 export const PAGE_LIMIT = 100
 const TOKEN_BYTES = 4

@@ -118,12 +118,6 @@ async function skipLostRevisions(deps: RecoveryDeps): Promise<void> {
   await lmdb.write([await createLog(tables)])
 }
 
-// Finds a corrupt batch that no intact batch follows. A write interrupted by a power failure is indistinguishable from
-// an acknowledged write that the disk damaged later, so both are reported.
-//
-// The log is a ring, so the gaps between intact batches contain the remains of older ones whose headers were
-// overwritten. Those are arbitrary bytes, so a sector is suspect only if normal operation cannot produce its content.
-
 interface Expected {
   readonly marker: Buffer
   /** The revision after the last intact transaction. */
@@ -132,7 +126,15 @@ interface Expected {
   isNextRecord(bytes: Buffer): boolean
 }
 
-/** The offset of the first suspect sector, or undefined. */
+/**
+ * The offset of the first suspect sector, or undefined.
+ *
+ * Finds a corrupt batch that no intact batch follows. A write interrupted by a power failure is indistinguishable from
+ * an acknowledged write that the disk damaged later, so both are reported.
+ *
+ * The log is a ring, so the gaps between intact batches contain the remains of older ones whose headers were
+ * overwritten. Those are arbitrary bytes, so a sector is suspect only if normal operation cannot produce its content.
+ */
 function findBrokenBatch(log: Buffer, expected: Expected): number | undefined {
   const ends = new Map(findBatches(log, expected.marker).map(({ at, end }) => [at, end]))
   let used = log.length

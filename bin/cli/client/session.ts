@@ -72,8 +72,6 @@ async function exitCodeOf(error: unknown, out: Output, interrupted: AbortSignal)
   return 1
 }
 
-// The equivalent for commands that need no API client.
-
 export interface CommandContext {
   readonly env: Readonly<Record<string, string | undefined>>
   /** Fires on Ctrl-C. */
@@ -83,7 +81,7 @@ export interface CommandContext {
   note(text: string): void
 }
 
-/** Never rejects: errors go to stderr and the exit code. */
+/** Runs a command that needs no API client. Never rejects: errors go to stderr and the exit code. */
 export async function runLocalCommand(io: Io, work: (context: CommandContext) => Promise<void>): Promise<void> {
   const { signal, release } = io.interruption()
   const out = createOutput(io, () => undefined)

@@ -50,8 +50,6 @@ export function createOutput(io: Io, onBroken: () => void): Output {
 
 function ignore(): void {}
 
-// Colors are used only on terminals, and not with NO_COLOR or TERM=dumb.
-
 export type Tone = 'good' | 'bad' | 'warn' | 'dim' | 'bold'
 export type Paint = (tone: Tone | undefined, text: string) => string
 
@@ -59,6 +57,7 @@ const CODES: Readonly<Record<Tone, number>> = { good: 32, bad: 31, warn: 33, dim
 
 export const plain: Paint = (_tone, text) => text
 
+/** Colors are used only on terminals, and not with NO_COLOR or TERM=dumb. */
 export function paintFor(stream: OutputStream, env: Io['env']): Paint {
   const isWanted = stream.isTTY === true && !env.NO_COLOR && env.TERM !== 'dumb'
   if (!isWanted) return plain

@@ -165,8 +165,6 @@ async function supervise(qemu: Qemu, name: string, consoleFile: string, context:
   await qemu.exited.finally(() => timers.map(clearTimeout))
 }
 
-// Finds the SSH keys that may log in to a virtual machine.
-
 /** The identities that ssh tries without being told. */
 const DEFAULT_IDENTITIES = ['id_ed25519', 'id_ed25519_sk', 'id_ecdsa', 'id_ecdsa_sk', 'id_rsa']
 
@@ -195,7 +193,10 @@ async function readSshKeys(files: readonly string[]): Promise<SshAccess> {
   return { publicKeys, identity: identities.find(existsSync) }
 }
 
-/** The keys of ssh-agent and ~/.ssh. If there are none, creates one in `directory`. */
+/**
+ * Finds the SSH keys that may log in to a virtual machine. The keys of ssh-agent and ~/.ssh. If there are none, creates
+ * one in `directory`.
+ */
 async function findSshKeys(directory: string, context: ToolContext): Promise<SshAccess> {
   const { SSH_AUTH_SOCK, HOME = homedir() } = context.env
   const inAgent = SSH_AUTH_SOCK

@@ -128,8 +128,6 @@ function byStart(one: Readonly<Job>, other: Readonly<Job>): number {
   return at(one) - at(other) || one.metadata.name.localeCompare(other.metadata.name)
 }
 
-// Finds the scheduled time that is due. Pure.
-
 interface Due {
   /** The latest scheduled time within the starting deadline. Earlier ones are skipped. */
   readonly atMs?: number
@@ -141,7 +139,7 @@ const MAX_MISSED = 100
 /** Windows in which to search for the latest scheduled time: an hour, a day, a month, five years. */
 const LOOKBACK_MS = [1, 24, 24 * 32, 24 * 366 * 5].map((hours) => hours * 3_600_000)
 
-/** `lastMs` is the last scheduled time that has a Job, or 0. */
+/** Finds the scheduled time that is due. `lastMs` is the last scheduled time that has a Job, or 0. */
 function dueStart({ metadata, spec }: Readonly<CronJob>, schedule: Schedule, lastMs: number, nowMs: number): Due {
   const createdMs = Date.parse(metadata.creationTimestamp ?? '') || nowMs
   const { startingDeadlineSeconds: seconds } = spec

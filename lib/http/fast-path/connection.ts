@@ -2,6 +2,8 @@
  * A fast path in front of node:http, which avoids its per-request objects and stream overhead. Simple requests are
  * served here in order. At the first other request the connection is handed to node:http permanently, which handles
  * slow senders, chunking, long polls and invalid HTTP.
+ *
+ * Response heads match those of node:http byte for byte.
  */
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
@@ -249,8 +251,6 @@ export function trackFastPathConnections(
     },
   }
 }
-
-/** Response heads that match those of node:http byte for byte. */
 
 let dateSecond = 0
 let dateText = ''

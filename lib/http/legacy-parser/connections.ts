@@ -1,12 +1,11 @@
-import type { RequestListener, Server, ServerOptions } from 'node:http'
-import type { Server as TlsServer } from 'node:https'
-import type { Socket } from 'node:net'
-import { MAX_REWRITTEN_BYTES, RequestReader } from './reader.ts'
-
 /**
  * Connection handling for legacy clients. As with etcd, a connection may stay idle indefinitely, even before its first
  * request. The longest-idle ones are closed only at the connection limit; TCP keepalive detects dead peers.
  */
+import type { RequestListener, Server, ServerOptions } from 'node:http'
+import type { Server as TlsServer } from 'node:https'
+import type { Socket } from 'node:net'
+import { MAX_REWRITTEN_BYTES, RequestReader } from './reader.ts'
 
 /** For a partially received request, which may be typed by hand. */
 const REQUEST_TIMEOUT_MS = 300_000

@@ -1,6 +1,9 @@
 /**
  * Rewrites request heads for node:http and passes bodies through. node:http receives only what was parsed here, so both
  * parsers agree on message boundaries.
+ *
+ * Go's servers, including etcd, accept raw UTF-8 in the request line, LF line endings, folded headers and repeated
+ * lengths, all of which node:http rejects. These are normalized here. Ambiguous framing is still rejected.
  */
 
 import { trim } from '../../encoding/trim.ts'
@@ -148,11 +151,6 @@ function endOfBlock(bytes: Buffer, from: number): number {
   }
   return -1
 }
-
-/**
- * Go's servers, including etcd, accept raw UTF-8 in the request line, LF line endings, folded headers and repeated
- * lengths, all of which node:http rejects. These are normalized here. Ambiguous framing is still rejected.
- */
 
 interface Head {
   /** A byte string, in HTTP's strict form. */

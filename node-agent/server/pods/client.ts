@@ -178,8 +178,7 @@ async function overSpdy(socket: Duplex, wanted: RequestedStreams): Promise<Comma
   }
 }
 
-// The versions of the WebSocket protocol for exec and attach.
-
+/** A version of the WebSocket protocol for exec and attach. */
 interface ChannelProtocol {
   /** Empty for a client that offers no protocol. */
   readonly name: string

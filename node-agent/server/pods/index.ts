@@ -120,9 +120,10 @@ async function runIn(
   await client.finish(await ended.catch((error: Error) => failureStatus(error.message)))
 }
 
-// Loads images from a `docker save` archive, for machines without access to a registry.
-
-/** Reads the archive from the client's stdin and writes the image names to its stdout, one per line. */
+/**
+ * Loads images from a `docker save` archive, for machines without access to a registry. Reads the archive from the
+ * client's stdin and writes the image names to its stdout, one per line.
+ */
 async function loadImages(
   socketPath: string | undefined,
   request: IncomingMessage,

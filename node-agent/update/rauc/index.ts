@@ -267,8 +267,7 @@ async function install(
   return result === 0 ? undefined : String(await bus.property('LastError'))
 }
 
-// Classifies RAUC's errors by their text, since RAUC has no error codes.
-
+/** Classifies RAUC's errors by their text, since RAUC has no error codes. */
 const REASONS: readonly (readonly [RegExp, RefusalReason])[] = [
   [/Compatible mismatch/i, 'Incompatible'],
   [/Verify error|unable to get (local )?issuer|self-signed|certificate (is not|has expired|purpose)/i, 'UnknownSigner'],
@@ -286,8 +285,6 @@ function raucError(words: string): Error {
   const reason = REASONS.find(([pattern]) => pattern.test(words))?.[1]
   return reason ? new UpdateRefusedError(reason, words) : new Error(`RAUC: ${words}`)
 }
-
-// Release checks that do not need RAUC: slot size and read-back verification.
 
 const SECTOR_BYTES = 512
 
@@ -325,8 +322,6 @@ async function hasHooks(bundle: string): Promise<boolean> {
   return code === 0 && /^RAUC_IMAGE_HOOKS_\d+='[^']/m.test(stdout)
 }
 
-// Selects the two system slots among those that RAUC reports. Pure.
-
 /** A slot as RAUC reports it. Slots without a bootname are children of other slots. */
 interface SlotStatus {
   readonly class: string
@@ -354,7 +349,10 @@ interface SystemSlots {
   readonly hasOtherTargets: boolean
 }
 
-/** The spare slot is the one that RAUC installs to: writable, and of the booted slot's class. A rescue slot is neither. */
+/**
+ * Selects the two system slots among those that RAUC reports. The spare slot is the one that RAUC installs to:
+ * writable, and of the booted slot's class. A rescue slot is neither.
+ */
 function selectSlots(list: SlotList, { readOnlySlots }: Pick<RaucConfiguration, 'readOnlySlots'>): SystemSlots {
   const all = list.map(([name, status]) => ({ ...status, name }))
   const booted = all.find(({ state }) => state === 'booted')

@@ -1,3 +1,4 @@
+/** Operations on users and roles, with etcd's rules and messages. */
 import type { Failure } from '../failure.ts'
 import type { Write } from '../operations.ts'
 import type { Replica } from '../replica.ts'
@@ -25,8 +26,6 @@ import {
   userOf,
   withRootRole,
 } from './records.ts'
-
-/** Operations on users and roles, with etcd's rules and messages. */
 
 /** All methods reject with `AuthError` where etcd would reject the request. */
 export interface Accounts {
@@ -137,11 +136,6 @@ async function changeTo<T extends User | Role>(change: Resources['change'], key:
   return record
 }
 
-/**
- * Stores users and roles. Each change is a compare-and-swap on the latest state, so that two servers cannot overwrite
- * each other's changes.
- */
-
 interface Resources {
   /** Returns false if the key exists. */
   create(key: string, value: string): Promise<boolean>
@@ -163,6 +157,10 @@ type Submit = (write: Pick<Write, 'do' | 'key'> & Partial<Write>) => Promise<Wri
 const MAX_TRIES = 20
 const PLAIN = { dir: false, recursive: false, value: '', expires: undefined, refresh: false, prevValue: '' } as const
 
+/**
+ * Stores users and roles. Each change is a compare-and-swap on the latest state, so that two servers cannot overwrite
+ * each other's changes.
+ */
 function createResources({ replica, writer, catchUp }: ResourcesDeps): Resources {
   const submit: Submit = (write) =>
     new Promise((settle) => writer.submit({ ...PLAIN, prevIndex: 0n, ...write }, settle))

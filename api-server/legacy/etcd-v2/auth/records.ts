@@ -1,3 +1,4 @@
+/** The stored form of users and roles, and pure functions that update them with etcd's rules and messages. */
 import { compareBytes } from '../../../store/keys.ts'
 import { bytesOfText, quote } from '../bytes.ts'
 import { isHidden, type Tree, type TreeNode } from '../tree.ts'
@@ -21,7 +22,6 @@ export function authError(status: number, sentence: string): AuthError {
  * Users and roles are stored in the tree outside the client root (client keys begin with a slash). As in etcd, they
  * share the index, log and checkpoints with ordinary keys. `operations.ts` hides their events from watchers.
  */
-
 export const AUTH_ROOT = '_auth'
 export const ENABLED = `${AUTH_ROOT}/enabled`
 export const USERS = `${AUTH_ROOT}/users`
@@ -130,8 +130,6 @@ export function renderUserWithRoles({ user }: User, roles: readonly Role[]): str
 export function renderMessage(message: string): string {
   return `{"message":${text(message)}}`
 }
-
-/** Pure functions that update users and roles and check permissions, with etcd's rules and messages. */
 
 export interface UserChange {
   /** Hashed. An empty string keeps the current password. */

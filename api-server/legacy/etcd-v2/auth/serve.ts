@@ -1,3 +1,4 @@
+/** Serves /v2/auth (etcdserver/api/v2http/client_auth.go in etcd 3.4). */
 import type { ServerResponse } from 'node:http'
 import type { Logger } from 'pino'
 import type { Replica } from '../replica.ts'
@@ -23,8 +24,6 @@ import {
   userNames,
   userOf,
 } from './records.ts'
-
-/** Serves /v2/auth (etcdserver/api/v2http/client_auth.go in etcd 3.4). */
 
 export interface AuthDeps {
   readonly replica: Replica
@@ -209,8 +208,6 @@ async function bodyAs<T>({ bodies }: AuthDeps, { request }: AuthExchange, read: 
   }
 }
 
-/** Request bodies, decoded as Go's encoding/json decodes them into etcd's structs. */
-
 interface UserBody extends UserChange {
   readonly name: string
   readonly roles: Names
@@ -223,7 +220,10 @@ interface RoleBody {
   readonly revoke: Permissions | undefined
 }
 
-/** The readers throw `TypeError` or `SyntaxError`. Clients see only a generic invalid JSON error. */
+/**
+ * The readers throw `TypeError` or `SyntaxError`. Clients see only a generic invalid JSON error. They decode as Go's
+ * encoding/json does into etcd's structs.
+ */
 function readUser(body: string): UserBody {
   const sent = fieldsOf(parseFirst(body))
   const [roles, grant, revoke] = [stringsOf(sent.roles), stringsOf(sent.grant), stringsOf(sent.revoke)]

@@ -46,14 +46,13 @@ export function textOf(bytes: string): string {
 
 export const WRITE_DEFAULTS = { dir: false, recursive: false, value: '', refresh: false, prevValue: '', prevIndex: 0n }
 
-/** The object writes of one batch, which are committed in the same transaction as its keys. */
-
 /** Leaves room in the transaction for the log, the index and the operations of one more write. */
 export const MAX_KEYS = 100
 
 /** The part of that room which object history may use. */
 const MAX_HISTORY_OPERATIONS = 8
 
+/** The object writes of one batch, which are committed in the same transaction as its keys. */
 export class ObjectBatch {
   readonly #compare = new Map<string, Compare>()
   readonly #operations: Operation[] = []

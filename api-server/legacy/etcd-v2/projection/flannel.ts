@@ -1,15 +1,14 @@
+/**
+ * Projects Subnets to flannel's keys (flannel's subnet/etcdv2). `/coreos.com/network/config` is the root range, and
+ * `/coreos.com/network/subnets/10.1.5.0-24` is a lease. A lease's TTL is `status.expiry`; a lease without a TTL is a
+ * reservation. JSON that has no Subnet field stays in the key until the object changes.
+ */
 import { type Subnet, Subnet as SubnetKind } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { isRecord } from '../../../../crds/kind/record.ts'
 import { parseAddress, parseEnclosingRange, parseRange, rangeText } from '../../../../crds/subnet/ipv4-range.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
 import type { Fault, KeyClass, ProjectedNode, Projection } from './projection.ts'
-
-/**
- * Projects Subnets to flannel's keys (flannel's subnet/etcdv2). `/coreos.com/network/config` is the root range, and
- * `/coreos.com/network/subnets/10.1.5.0-24` is a lease. A lease's TTL is `status.expiry`; a lease without a TTL is a
- * reservation. JSON that has no Subnet field stays in the key until the object changes.
- */
 
 const NETWORK = '/coreos.com/network'
 const CONFIG = `${NETWORK}/config`
@@ -113,8 +112,6 @@ function assemble(
   return Object.keys(status).length === 0 ? { ...bare, spec } : { ...bare, spec, status }
 }
 
-/** Conversion between flannel's JSON (subnet.Config and LeaseAttrs) and a Subnet spec. */
-
 type Spec = Subnet['spec']
 type Backend = NonNullable<Spec['backend']>
 
@@ -122,6 +119,7 @@ const TYPES: readonly Backend['type'][] = ['vxlan', 'host-gw', 'alloc']
 const MAC = /^[0-9a-f]{2}(?::[0-9a-f]{2}){5}$/i
 const MAX_VNI = 16_777_215
 
+/** Converts a Subnet spec to the JSON of flannel's subnet.Config. */
 function writeConfig({ cidr, prefixLength, min, max, backend }: Spec): string {
   const { type, vni, port, directRouting } = backend ?? { type: 'vxlan' }
   return JSON.stringify({

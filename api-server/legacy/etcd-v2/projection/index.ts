@@ -1,3 +1,4 @@
+/** Sets up the projections of the etcd v2 API. */
 import type { Logger } from 'pino'
 import type { Kind } from '../../../../crds/kind/kind.ts'
 import { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
@@ -16,8 +17,6 @@ import { createFaultReporter, createProjectedKeys } from './projected-keys.ts'
 import { locate, type Projection } from './projection.ts'
 import { checkPermission, type ObjectVerb, Projector } from './projector.ts'
 import { Semaphores } from './semaphores.ts'
-
-/** Sets up the projections of the etcd v2 API. */
 
 const PROJECTIONS: readonly Projection[] = [FLANNEL]
 

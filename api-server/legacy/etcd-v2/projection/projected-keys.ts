@@ -1,3 +1,4 @@
+/** The current nodes of all projections, updated synchronously from the watch cache. */
 import { createHash } from 'node:crypto'
 import type { Logger } from 'pino'
 import { Event } from '../../../../crds/index.ts'
@@ -8,8 +9,6 @@ import type { Registry } from '../../../registry/registry.ts'
 import { bytesOfText } from '../bytes.ts'
 import type { Tree } from '../tree.ts'
 import { isFault, locate, type ProjectedNode, type Projection } from './projection.ts'
-
-/** The current nodes of all projections, updated synchronously from the watch cache. */
 
 export interface ProjectedKeys {
   readonly projections: readonly Projection[]
@@ -57,11 +56,6 @@ function* nodesOf(tree: Tree, projection: Projection): Iterable<string> {
       if (locate([projection], key).is === 'object') yield key
 }
 
-/**
- * Maps each key to its object. If several objects map to one key, the oldest owns it, so that a new object cannot take
- * over a key. The others are reported and wait.
- */
-
 export interface Claim {
   readonly projection: Projection
   readonly entry: Entry
@@ -73,6 +67,10 @@ export interface Claim {
 /** Called whenever an object that cannot be projected changes. */
 export type ReportFault = (claimant: Pick<Claim, 'entry' | 'object'>, why: string) => void
 
+/**
+ * Maps each key to its object. If several objects map to one key, the oldest owns it, so that a new object cannot take
+ * over a key. The others are reported and wait.
+ */
 export class Claims {
   readonly #projection: Projection
   readonly #reportFault: ReportFault
@@ -146,11 +144,10 @@ function ageKey({ object, entry }: Claim): string {
   return `${object.metadata.creationTimestamp} ${entry.key}`
 }
 
-/** Reports each object that cannot be projected once, in the log and as an Event. */
-
 /** At this size the set of reported errors is cleared, so reports may repeat. */
 const MAX_REMEMBERED = 10_000
 
+/** Reports each object that cannot be projected once, in the log and as an Event. */
 export function createFaultReporter(registry: Registry, log: Logger): ReportFault {
   const reported = new Set<string>()
   return ({ entry, object }, reason) => {

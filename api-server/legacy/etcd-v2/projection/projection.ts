@@ -1,7 +1,3 @@
-import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
-import type { Failure } from '../failure.ts'
-import { isBelow } from '../tree.ts'
-
 /**
  * A projection exposes the objects of one kind as keys, and translates writes of those keys into object writes. To add
  * one, create a file like `flannel.ts` and list it in `index.ts`.
@@ -12,6 +8,9 @@ import { isBelow } from '../tree.ts'
  * Two invariants must hold: `toObject(n, o)` returns `o` for every node `n` in `toNodes(o)`, and a write preserves the
  * fields that the projection does not expose.
  */
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
+import type { Failure } from '../failure.ts'
+import { isBelow } from '../tree.ts'
 
 export interface ProjectedNode {
   readonly key: string
@@ -57,7 +56,6 @@ export function isFault(result: readonly ProjectedNode[] | Fault): result is Fau
 }
 
 /** A key is a projected object, an invalid location, a directory of projected keys, or unrelated. */
-
 type Location =
   | { readonly is: 'object'; readonly projection: Projection }
   /** The key is one of a projection's directories or an ancestor of them. */

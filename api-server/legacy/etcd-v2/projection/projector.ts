@@ -1,3 +1,9 @@
+/**
+ * Decides writes of projected keys. Each decision syncs the key with its object, applies etcd's semantics, and adds the
+ * corresponding object write. Everything is committed in one transaction that compares `/v2/index` and every object
+ * that was read. Node and object therefore stay consistent across concurrent writers and crashes, and each API reports
+ * a change exactly once.
+ */
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
@@ -34,13 +40,6 @@ import {
 import type { Claim, ProjectedKeys } from './projected-keys.ts'
 import { locate, mayAffectProjection, type Projection } from './projection.ts'
 import type { Semaphores } from './semaphores.ts'
-
-/**
- * Decides writes of projected keys. Each decision syncs the key with its object, applies etcd's semantics, and adds the
- * corresponding object write. Everything is committed in one transaction that compares `/v2/index` and every object
- * that was read. Node and object therefore stay consistent across concurrent writers and crashes, and each API reports
- * a change exactly once.
- */
 
 interface ProjectorDeps {
   readonly registry: Registry
@@ -255,8 +254,6 @@ function keyOf({ kind, namespace, name }: ObjectLocation): string {
   return storeKey(kind, namespace, name)
 }
 
-/** Syncing a node with its object, which produces at most one event. */
-
 /** Caches values that are known to be equivalent to their object. */
 const equivalentValues = new WeakMap<Claim, string>()
 
@@ -273,7 +270,10 @@ export function isInSync(node: Node | undefined, claim: Claim | undefined): bool
   return true
 }
 
-/** Returns a failure if a parent of the key is not a directory. */
+/**
+ * Syncs a node with its object, which produces at most one event. Returns a failure if a parent of the key is not a
+ * directory.
+ */
 function alignNode(
   draft: Draft,
   key: string,
@@ -297,8 +297,6 @@ function apply(draft: Draft, write: Write, nowMs: number): Failure | undefined {
   return done !== undefined && isFailure(done) ? done : undefined
 }
 
-/** Access to a projected key requires the RBAC permission for its object. */
-
 export type ObjectVerb = 'get' | 'list' | 'watch' | 'create' | 'update' | 'delete'
 
 interface PermissionRequest {
@@ -311,7 +309,10 @@ interface PermissionRequest {
   readonly next?: ConditionSubject
 }
 
-/** Returns undefined if allowed, and otherwise etcd's error with the RBAC message as its cause. */
+/**
+ * Access to a projected key requires the RBAC permission for its object. Returns undefined if allowed, and otherwise
+ * etcd's error with the RBAC message as its cause.
+ */
 export function checkPermission(
   authorizer: Authorizer,
   identity: Identity,

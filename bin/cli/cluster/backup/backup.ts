@@ -238,8 +238,7 @@ async function* explainInterruption(stream: AsyncIterable<Uint8Array>): AsyncGen
   }
 }
 
-// The summary counts objects and v2 keys, which mean more to users than store keys.
-
+/** The summary counts objects and v2 keys, which mean more to users than store keys. */
 interface BackupCounts {
   /** Kubernetes and Flotilla objects. */
   readonly objects: number
@@ -313,8 +312,6 @@ function isWithin(key: string, directory: string): boolean {
   return key.startsWith(`${directory}/`)
 }
 
-// `backup --with-pki` reads keys from a directory and objects from a server or store. Both must be of one fleet.
-
 /** Servers publish their CA in every namespace. Tenants cannot write to this one. */
 const PUBLISHED_CA = '/r/core/configmaps/kube-system/kube-root-ca.crt'
 
@@ -327,7 +324,10 @@ interface KeyOrigin {
   readonly isSameDirectory: boolean
 }
 
-/** Passes the items through, and throws before their end unless the keys belong to the fleet's CA. */
+/**
+ * `backup --with-pki` reads keys from a directory and objects from a server or store. Both must be of one fleet. Passes
+ * the items through, and throws before their end unless the keys belong to the fleet's CA.
+ */
 async function* verifyKeysMatch(items: SnapshotContent['items'], origin: KeyOrigin): AsyncGenerator<KeyValue> {
   const { files, dataDir, from, isSameDirectory } = origin
   // While the CA is being replaced, either side may have two.

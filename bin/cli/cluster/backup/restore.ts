@@ -192,16 +192,18 @@ function formatRestoreSummary(
   return `restored ${keys} keys into ${into}; the store resumes at revision ${revision}\n${identity}\nnext: ${next}`
 }
 
-// After a move to etcd, the embedded store is renamed. Otherwise a server started without `--store etcd` would serve
-// stale data, and a backup would treat it as current.
-
 interface RestoreOutcome<T> {
   readonly done: T
   /** The new location of the previous store, if there was one. */
   readonly previousStorePath?: string
 }
 
-/** Runs `move` while no server can open the store in `dataDir`. Throws where one has it open. */
+/**
+ * Runs `move` while no server can open the store in `dataDir`. Throws where one has it open.
+ *
+ * After a move to etcd, the embedded store is renamed. Otherwise a server started without `--store etcd` would serve
+ * stale data, and a backup would treat it as current.
+ */
 async function moveStoreAside<T>(dataDir: string, move: () => Promise<T>): Promise<RestoreOutcome<T>> {
   const directory = storeDirectory(dataDir)
   if (!existsSync(directory)) return { done: await move() }

@@ -3,6 +3,8 @@
  *
  * `<data-dir>/pki` lets another host take over without new credentials for agents and users. The CA key can impersonate
  * anyone, so it is read only from the server's disk, never through the API.
+ *
+ * The data keys for Secrets are wrapped with the CA key in the store, but unwrapped in a backup.
  */
 import { createPrivateKey } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -69,8 +71,6 @@ export async function writePki(files: readonly StoredFile[], dataDir: string): P
   }
 }
 
-// The data keys for Secrets are wrapped with the CA key in the store, but unwrapped in a backup.
-
 /**
  * Reads a whole store without its server. `keysFile` is the CA key and defaults to the one in the data directory.
  * Throws if it cannot unwrap the data keys.
@@ -114,11 +114,12 @@ export async function createKeyRewrapper(
   }
 }
 
-// The backup key comes from a file or the environment, never from an argument, which `ps` would show.
-
 export const PASSPHRASE_VARIABLE = 'FLOTILLA_BACKUP_PASSPHRASE'
 
-/** Undefined if neither is set. Throws if the key is too short. */
+/**
+ * The backup key comes from a file or the environment, never from an argument, which `ps` would show. Undefined if
+ * neither is set. Throws if the key is too short.
+ */
 export async function readBackupKey(
   keyFile: string | undefined,
   env: Readonly<Record<string, string | undefined>>,

@@ -64,8 +64,7 @@ function exitOf(child: ChildProcess): Promise<number> {
   })
 }
 
-// Signals are forwarded while the command runs; before and after, they stop this process.
-
+/** Signals are forwarded while the command runs; before and after, they stop this process. */
 export interface Signals {
   /** 128 + n for the first terminating signal received, if any. */
   signalExitCode(): number | undefined

@@ -121,8 +121,6 @@ async function withdraw({ keys, key, value, isValueUnique }: Hold): Promise<void
   })
 }
 
-// One term: the key is renewed while the command runs, and the command stops before the key expires.
-
 interface TermOptions {
   readonly keys: KeysClient
   readonly command: readonly string[]
@@ -141,7 +139,10 @@ const RELEASE_TIMEOUT_MS = 3_000
 /** After a loss, the key is usually gone or the server unreachable. */
 const RELEASE_AFTER_LOSS_MS = 500
 
-/** Resolves once the command has exited and the key is released. Rejects if the command cannot start. */
+/**
+ * One term: the key is renewed while the command runs, and the command stops before the key expires. Resolves once the
+ * command has exited and the key is released. Rejects if the command cannot start.
+ */
 async function runTerm({ keys, command, print }: TermOptions, held: HeldKey, signals: Signals): Promise<Term> {
   let running: GuardedCommand | undefined
   const renewer = startRenewer({

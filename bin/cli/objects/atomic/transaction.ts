@@ -181,11 +181,12 @@ function changeOf({ type, before, object }: ApplyOutcome): Change | undefined {
   return { type, namespace: type.namespaced ? namespace : undefined, name, before, after: object }
 }
 
-// Finds changes that the server accepts in both directions, but that a revert could still not take back.
-
 const ACCESS_REVIEWS = '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews'
 
-/** `change` is the result of a dry run. */
+/**
+ * Finds changes that the server accepts in both directions, but that a revert could still not take back. `change` is
+ * the result of a dry run.
+ */
 async function irreversibleReason(client: Client, change: Change): Promise<string | undefined> {
   const { before, after } = change
   if (before === undefined) return (await mayDelete(client, change)) ? undefined : 'you may not delete it'

@@ -92,9 +92,10 @@ function scale({ metadata: { name }, spec: { replicas = 0 } }: Readonly<Unit>): 
   }
 }
 
-// Rolling restart of a set, like `flotilla restart`: respects maxUnavailable and stops at the first failure.
-
-/** `placed` are the scheduled instances. Returns undefined if there are none, or if maxUnavailable is 0. */
+/**
+ * Rolling restart of a set, like `flotilla restart`: respects maxUnavailable and stops at the first failure. `placed`
+ * are the scheduled instances. Returns undefined if there are none, or if maxUnavailable is 0.
+ */
 function restartSet({ metadata: { name }, spec }: Readonly<Unit>, placed: readonly string[]): Action | undefined {
   const atOnce = maxUnavailableOf(spec.maxUnavailable, placed.length)
   if (atOnce === 0 || placed.length === 0) return undefined

@@ -147,8 +147,6 @@ function Steps({ steps }: { readonly steps: readonly Step[] }) {
   )
 }
 
-// Reads dropped or selected files into the editor.
-
 interface DroppedFile {
   /** Supplies the name of a single unit file. */
   readonly name: string
@@ -158,7 +156,10 @@ interface DroppedFile {
 /** The server's request size limit. */
 const MAX_BYTES = 3 * 1024 * 1024
 
-/** Joins multiple files, including unit files, into one multi-document YAML text. Errors name the file. */
+/**
+ * Reads dropped or selected files into the editor. Joins multiple files, including unit files, into one multi-document
+ * YAML text. Errors name the file.
+ */
 async function readFiles(files: readonly File[]): Promise<DroppedFile> {
   const read = await Promise.all(files.map(readFile))
   const [first = { name: '', text: '' }] = read
