@@ -1,17 +1,24 @@
 /**
- * Runs several test files in one process, like uvu's own runner, and detects a missing `.run()`. Process startup takes
- * longer than most unit files. If a batch fails, the runner reruns each file in its own process.
+ * Runs several test files in one process, because process startup takes longer than most unit files. Each file gets its
+ * own section of the output and its own summary.
  */
 import { resolve } from 'node:path'
+import { BATCH_END, sectionHeading } from './batch-output.ts'
 
-const shared = globalThis as typeof globalThis & { UVU_DEFER?: 1; UVU_INDEX?: number; UVU_QUEUE: unknown[][] }
-shared.UVU_DEFER = 1 // must be set before uvu loads, or each suite runs immediately
+const uvuState = globalThis as typeof globalThis & { UVU_DEFER?: 1; UVU_INDEX?: number; UVU_QUEUE: unknown[][] }
+uvuState.UVU_DEFER = 1 // must be set before uvu loads, or each suite runs immediately
+uvuState.UVU_INDEX = 0
 const { exec } = await import('uvu')
 
+let hasFailed = false
 for (const [index, file] of process.argv.slice(2).entries()) {
-  shared.UVU_INDEX = index
-  shared.UVU_QUEUE[index] = [file]
+  console.log(sectionHeading(index))
+  const titleAndSuites = [undefined]
+  uvuState.UVU_QUEUE[0] = titleAndSuites
   await import(resolve(file))
-  if (shared.UVU_QUEUE[index]?.length === 1) throw new Error(`${file} never called .run()`)
+  if (titleAndSuites.length > 1) await exec()
+  // uvu overwrites the exit code after each file.
+  hasFailed ||= Boolean(process.exitCode)
 }
-await exec()
+console.log(BATCH_END)
+process.exitCode = hasFailed ? 1 : 0

@@ -8,7 +8,7 @@ export type GroupName = 'unit' | 'integration' | 'lab' | 'faults' | 'vm'
 /** A lane runs one file or one batch at a time. */
 export interface Group extends Lanes {
   readonly name: string
-  /** Number of files that share a process, as long as all of them pass. */
+  /** Number of files that share a process. */
   readonly batch: number
   /** Deadline for one file on an idle host. The first line of a file can override it. */
   readonly deadlineMs: number
@@ -48,10 +48,10 @@ function firstLineOf(path: string): string {
   return text.slice(0, text.indexOf('\n'))
 }
 
-function testFilesBelow(folder: string): string[] {
+function testFilesBelow(directory: string): string[] {
   let entries: string[]
   try {
-    entries = readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    entries = readdirSync(directory, { recursive: true, encoding: 'utf8' })
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
     throw error
@@ -61,9 +61,9 @@ function testFilesBelow(folder: string): string[] {
 
 /** The test files of a group whose path contains one of the filters (all of them when there is none), sorted. */
 export function findTestFiles(root: string, group: Group, filters: readonly string[] = []): TestFile[] {
-  const folder = join(root, 'test', group.name)
-  return testFilesBelow(folder)
-    .map((entry) => relative(root, join(folder, entry)))
+  const directory = join(root, 'test', group.name)
+  return testFilesBelow(directory)
+    .map((entry) => relative(root, join(directory, entry)))
     .filter((path) => filters.length === 0 || filters.some((filter) => path.includes(filter)))
     .map((path) => ({ path, ...parseDirectives(firstLineOf(join(root, path)), group) }))
 }

@@ -1,9 +1,9 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 
-function foldersIn(folder: string): string[] {
-  const entries = readdirSync(folder, { withFileTypes: true })
-  return entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(folder, name))
+function listDirectories(directory: string): string[] {
+  const entries = readdirSync(directory, { withFileTypes: true })
+  return entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(directory, name))
 }
 
 /** Every lab has a directory in /run with a name of this form. */
@@ -12,15 +12,15 @@ function anyLabRuns(): boolean {
 }
 
 /**
- * Removes the namespaces, interfaces and cgroups of labs whose data is at most two levels below `folder`. Call it
- * before deleting `folder`, because only the data directory identifies a lab's resources. Returns the failures.
+ * Removes the namespaces, interfaces and cgroups of labs whose data is at most two levels below `directory`. Call it
+ * before deleting `directory`, because only the data directory identifies a lab's resources. Returns the failures.
  */
-export async function removeLabResidue(folder: string): Promise<string[]> {
+export async function removeLabResidue(directory: string): Promise<string[]> {
   if (process.getuid?.() !== 0 || !anyLabRuns()) return []
   const { removeLeftovers } = await import('../../bin/lab/index.ts')
-  const near = foldersIn(folder)
+  const near = listDirectories(directory)
   const failures: string[] = []
-  for (const dataDir of [...near, ...near.flatMap(foldersIn)]) {
+  for (const dataDir of [...near, ...near.flatMap(listDirectories)]) {
     await removeLeftovers(dataDir).catch((error: unknown) => failures.push(`lab of ${dataDir}: ${error}`))
   }
   return failures

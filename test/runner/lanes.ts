@@ -15,9 +15,9 @@ const MIN_IDLE_SHARE = 0.15
 const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0)
 
 async function idleShare(signal: AbortSignal): Promise<number> {
-  const [begun, before] = [performance.now(), idleMs()]
+  const [startMs, before] = [performance.now(), idleMs()]
   await delay(SAMPLE_MS, undefined, { signal })
-  return (idleMs() - before) / (performance.now() - begun) / cpus().length
+  return (idleMs() - before) / (performance.now() - startMs) / cpus().length
 }
 
 /** Runs all jobs, starting them in order. `room` samples the idle fraction of the CPUs. */
@@ -28,10 +28,10 @@ export async function runInLanes<T>(
   room = idleShare,
 ): Promise<void> {
   const queue = [...jobs]
-  const allBegun = new AbortController()
+  const allStarted = new AbortController()
   const next = () => {
     const job = queue.shift()
-    if (queue.length === 0) allBegun.abort()
+    if (queue.length === 0) allStarted.abort()
     return job
   }
   const lane = async () => {
@@ -40,7 +40,7 @@ export async function runInLanes<T>(
   const beside = new Set<Promise<void>>()
   const fill = async () => {
     while (queue.length > 0) {
-      const share = await room(allBegun.signal).catch(() => 0) // aborted: all jobs have started
+      const share = await room(allStarted.signal).catch(() => 0) // aborted: all jobs have started
       if (share < MIN_IDLE_SHARE || beside.size === spareLanes) continue
       const job = next()
       if (job === undefined) break

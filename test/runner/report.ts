@@ -22,8 +22,8 @@ const SHOWN_CHARACTERS = 20_000
 const seconds = (ms: number) => `${(ms / 1000).toFixed(2)} s`
 
 /** Wall time and CPU time. */
-function timesOf({ durationMs, processorMs }: Pick<Verdict, 'durationMs' | 'processorMs'>): string {
-  return `${seconds(durationMs)}, CPU ${seconds(processorMs)}`
+function timesOf({ durationMs, cpuMs }: Pick<Verdict, 'durationMs' | 'cpuMs'>): string {
+  return `${seconds(durationMs)}, CPU ${seconds(cpuMs)}`
 }
 
 export function totalsOf(results: readonly GroupResult[]): Totals {
@@ -58,22 +58,24 @@ function indented(output: string): string {
 }
 
 /** Creates the human-readable report. */
-export function createReport(print: (line: string) => void, colours: boolean): Report {
-  const paint = (style: Parameters<typeof styleText>[0], text: string) => (colours ? styleText(style, text) : text)
+export function createReport(print: (line: string) => void, useColor: boolean): Report {
+  const paint = (style: Parameters<typeof styleText>[0], text: string) => (useColor ? styleText(style, text) : text)
 
   function file(verdict: Verdict): void {
     const bad = verdict.failed > 0
     const mark = bad
       ? paint('red', 'FAIL')
       : paint(verdict.passed > 0 ? 'green' : 'yellow', verdict.passed > 0 ? 'ok  ' : 'skip')
-    print(`  ${mark} ${verdict.path}  ${countsOf(verdict)}  ${paint('dim', timesOf(verdict))}`)
+    // The files of a batch are only timed together.
+    const times = verdict.durationMs > 0 ? `  ${paint('dim', timesOf(verdict))}` : ''
+    print(`  ${mark} ${verdict.path}  ${countsOf(verdict)}${times}`)
     for (const problem of verdict.problems) print(paint('red', `    ! ${problem}`))
     if (bad && verdict.output.trim() !== '') print(indented(verdict.output))
   }
 
   function end({ group, durationMs, verdicts }: GroupResult): void {
-    const processorMs = verdicts.reduce((sum, verdict) => sum + verdict.processorMs, 0)
-    print(paint('dim', `  ${group.name}: ${timesOf({ durationMs, processorMs })}`))
+    const cpuMs = verdicts.reduce((sum, verdict) => sum + verdict.cpuMs, 0)
+    print(paint('dim', `  ${group.name}: ${timesOf({ durationMs, cpuMs })}`))
   }
 
   function close(results: readonly GroupResult[], omissions: readonly string[]): void {

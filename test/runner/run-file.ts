@@ -7,6 +7,7 @@ import type { Bundle } from '../support/bundle.ts'
 import { removeTree, TEMP_ROOT } from '../support/temp-dir.ts'
 import { TIMEOUT_FACTOR } from '../support/timeouts.ts'
 import { within } from '../support/within.ts'
+import { BATCH_END } from './batch-output.ts'
 import type { TestFile } from './groups.ts'
 import { removeLabResidue } from './lab-residue.ts'
 import { withSourcePositions } from './source-positions.ts'
@@ -17,7 +18,7 @@ export interface FileRun {
   readonly path: string
   readonly durationMs: number
   /** CPU time of the process and its descendants, or 0 if it printed no summary. */
-  readonly processorMs: number
+  readonly cpuMs: number
   /** Combined stdout and stderr, truncated to the tail. */
   readonly output: string
   readonly code: number | null
@@ -37,7 +38,8 @@ const LINGER_MS = 10_000
 const SETTLE_MS = 1_000
 /** Runs the files that share a process. */
 export const BATCH_MAIN = join(import.meta.dirname, 'batch-main.ts')
-const CLOSING_LINE = /^\s*Duration:\s/m
+/** The start of the last line of uvu's summary. */
+const SUMMARY_END = '\n  Duration: '
 
 /**
  * A test of running components exits before optimized code repays its compilation; bin/daemons/heap.ts explains the
@@ -58,28 +60,28 @@ function argumentsFor(path: string, bundle: Bundle | undefined): string[] {
   return programs.length > 0 ? programs : ['--enable-source-maps', '--import', 'tsx/esm', ...sources]
 }
 
-function start(root: string, argv: readonly string[], mark: string, folder: string): ChildProcess {
+function start(root: string, argv: readonly string[], mark: string, directory: string): ChildProcess {
   return spawn(process.execPath, argv, {
     cwd: root,
     detached: true, // a process group of its own, to be killed as one
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, [MARK]: mark, FLOTILLA_TEST_TMP: folder, NO_COLOR: '1', FORCE_COLOR: '0' },
+    env: { ...process.env, [MARK]: mark, FLOTILLA_TEST_TMP: directory, NO_COLOR: '1', FORCE_COLOR: '0' },
   })
 }
 
 interface Output {
   text(): string
-  /** Settles once uvu has printed its closing lines. */
+  /** Settles once the last test has finished. */
   readonly closed: Promise<void>
 }
 
-function readOutput(child: ChildProcess): Output {
+function readOutput(child: ChildProcess, endMarker: string): Output {
   let text = ''
   const closed = new Promise<void>((resolve) => {
     for (const stream of [child.stdout, child.stderr]) {
       stream?.setEncoding('utf8').on('data', (chunk: string) => {
         text = (text + chunk).slice(-KEPT_CHARACTERS)
-        if (chunk.includes('Duration:') && CLOSING_LINE.test(text.slice(-2_000))) resolve()
+        if (text.slice(-chunk.length - endMarker.length).includes(endMarker)) resolve()
       })
     }
   })
@@ -103,21 +105,21 @@ async function endOf(child: ChildProcess): Promise<Pick<FileRun, 'code' | 'signa
 }
 
 /** A killed file had no chance to clean up, so only resources that cannot be removed are reported. */
-async function cleanUpKilled(mark: string, folder: string): Promise<string[]> {
+async function cleanUpKilled(mark: string, directory: string): Promise<string[]> {
   await killMarked(mark)
-  return [...(await removeLabResidue(folder)), ...removeFolder(folder)]
+  return [...(await removeLabResidue(directory)), ...removeDirectory(directory)]
 }
 
 /** Reports and kills leaked processes, then removes the temporary directory. */
-async function cleanUpEnded(mark: string, folder: string): Promise<string[]> {
+async function cleanUpEnded(mark: string, directory: string): Promise<string[]> {
   const left = (await waitForMarked(mark, SETTLE_MS)).map(({ command }) => `process: ${command}`)
   await killMarked(mark)
-  return [...left, ...removeFolder(folder)]
+  return [...left, ...removeDirectory(directory)]
 }
 
-function removeFolder(folder: string): string[] {
+function removeDirectory(directory: string): string[] {
   try {
-    removeTree(folder)
+    removeTree(directory)
     return []
   } catch (error) {
     return [`directory: ${(error as Error).message}`]
@@ -126,17 +128,18 @@ function removeFolder(folder: string): string[] {
 
 /** Runs one test file in its own process, within its deadline, and leaves nothing of it behind. Never rejects. */
 export async function runFile(root: string, file: TestFile, stop: AbortSignal, bundle?: Bundle): Promise<FileRun> {
-  const begun = performance.now()
+  const startMs = performance.now()
   const mark = newMark()
-  const folder = mkdtempSync(join(TEMP_ROOT, 'fl-test-'))
+  const directory = mkdtempSync(join(TEMP_ROOT, 'fl-test-'))
   const flags = file.path.startsWith('test/unit/') ? [] : V8_FLAGS
-  const child = start(root, [...flags, ...argumentsFor(file.path, bundle)], mark, folder)
-  const output = readOutput(child)
+  const child = start(root, [...flags, ...argumentsFor(file.path, bundle)], mark, directory)
+  const isBatch = file.path.includes(' ')
+  const output = readOutput(child, isBatch ? BATCH_END : SUMMARY_END)
   const done = new AbortController()
   let killed: string | undefined
-  let processorMs = 0
+  let cpuMs = 0
   void output.closed.then(() => {
-    processorMs = readTreeCpuMs(child.pid, mark)
+    cpuMs = readTreeCpuMs(child.pid, mark)
   })
   const killing = reasonToKill(file, output, stop, done.signal)
     .then(async (reason) => {
@@ -149,13 +152,13 @@ export async function runFile(root: string, file: TestFile, stop: AbortSignal, b
   done.abort()
   await killing
   const cleanUp = killed === undefined ? cleanUpEnded : cleanUpKilled
-  const leftBehind = await cleanUp(mark, folder)
+  const leftBehind = await cleanUp(mark, directory)
   // A process that dropped the marker may hold the pipes open, so the wait is bounded.
   await within(SETTLE_MS, drained, 'the rest of the output').catch(() => undefined)
   return {
     path: file.path,
-    durationMs: performance.now() - begun,
-    processorMs,
+    durationMs: performance.now() - startMs,
+    cpuMs,
     output: withSourcePositions(output.text()),
     killed,
     ...end,

@@ -5,7 +5,7 @@ import type { FileRun } from './run-file.ts'
 export interface Verdict {
   readonly path: string
   readonly durationMs: number
-  readonly processorMs: number
+  readonly cpuMs: number
   readonly output: string
   readonly passed: number
   readonly failed: number
@@ -65,6 +65,12 @@ function exitProblems({ code, signal }: FileRun, failedTests: number): string[] 
   return code === 0 || failedTests > 0 ? [] : [`exit code ${code} although no test failed`]
 }
 
+/** The problems of the process itself: how it exited, and what it leaked. */
+export function processProblems(run: FileRun, failedTests: number): string[] {
+  const exit = run.killed === undefined ? exitProblems(run, failedTests) : [run.killed]
+  return [...exit, ...run.leftBehind.map((resource) => `left behind: ${resource}`)]
+}
+
 /** Evaluates a finished file by its summary, exit status, skips and leaked resources. Pure. */
 export function evaluateRun(run: FileRun, rules: Rules): Verdict {
   const output = stripVTControlCharacters(run.output)
@@ -73,14 +79,14 @@ export function evaluateRun(run: FileRun, rules: Rules): Verdict {
   const failedTests = counts.total - counts.passed
   const skipReasons = skipReasonsIn(output)
   const problems = [
-    ...(run.killed === undefined ? [...exitProblems(run, failedTests), ...countProblems(summaries)] : [run.killed]),
+    ...processProblems(run, failedTests),
+    ...(run.killed === undefined ? countProblems(summaries) : []),
     ...skipProblems(counts, skipReasons, rules),
-    ...run.leftBehind.map((what) => `left behind: ${what}`),
   ]
   return {
     path: run.path,
     durationMs: run.durationMs,
-    processorMs: run.processorMs,
+    cpuMs: run.cpuMs,
     output,
     passed: counts.passed,
     failed: Math.max(failedTests, problems.length > 0 ? 1 : 0),

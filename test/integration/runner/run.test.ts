@@ -83,23 +83,52 @@ test('the first line of a file sets its deadline and whether it is extended', ()
 
 const quiet = { ci: true, allowedToLack: [], signal: new AbortController().signal, onVerdict: () => undefined }
 
-test('passing files share a process, and a failed batch is rerun file by file', async () => {
-  const root = repositoryOf({ 'test/unit/a.test.ts': GOOD, 'test/unit/b.test.ts': GOOD })
-  const group = { ...GROUPS.unit, lanes: 1 }
-  const together = await runGroup(group, findTestFiles(root, group), { ...quiet, root })
-  assert.equal(
-    together.verdicts.map(({ path, passed, failed }) => [path, passed, failed]),
-    [['test/unit/a.test.ts and 1 more', 2, 0]],
-  )
-  const broken = repositoryOf({ 'test/unit/a.test.ts': GOOD, 'test/unit/b.test.ts': 'export {}' })
-  const apart = await runGroup(group, findTestFiles(broken, group), { ...quiet, root: broken })
-  assert.equal(
-    apart.verdicts.map(({ path, failed }) => [path, failed]),
-    [
-      ['test/unit/a.test.ts', 0],
-      ['test/unit/b.test.ts', 1],
-    ],
-  )
+/** Runs the sources as one batch, named 0.test.ts, 1.test.ts and so on. Returns [file, passed, failed] of each verdict. */
+async function runAsBatch(...sources: string[]) {
+  const root = repositoryOf(Object.fromEntries(sources.map((source, index) => [`test/unit/${index}.test.ts`, source])))
+  const { verdicts } = await runGroup(GROUPS.unit, findTestFiles(root, GROUPS.unit), { ...quiet, root })
+  return verdicts.map(({ path, passed, failed }) => [path.replaceAll('test/unit/', ''), passed, failed])
+}
+
+/** A test file that executes the statement on its first run, and passes on every later one. */
+const onFirstRun = (statement: string) => `import { existsSync, writeFileSync } from 'node:fs'
+import { test } from 'uvu'
+test('flaky', () => {
+  if (existsSync('has-run')) return
+  writeFileSync('has-run', '')
+  ${statement}
+})
+test.run()`
+
+test('a test that fails only on its first run fails the run', async () => {
+  const root = repositoryOf({
+    'test/unit/flaky.test.ts': onFirstRun("throw new Error('only the first time')"),
+    'test/unit/good.test.ts': GOOD,
+  })
+  const run = await runIn(root, ['unit'], 'true')
+  assert.equal([run.lastLine, run.code], ['1 passed, 1 failed', 1])
+  assert.match(run.stdout, 'FAIL test/unit/flaky.test.ts  0 passed, 1 failed')
+  assert.match(run.stdout, 'only the first time')
+})
+
+test('files share a process, and one that never calls run() fails alone', async () => {
+  assert.equal(await runAsBatch(GOOD, 'export {}', GOOD), [
+    ['1.test.ts', 0, 1],
+    ['0.test.ts and 1 more', 2, 0],
+  ])
+})
+
+test('a file that exits the shared process fails, and the files after it still run', async () => {
+  assert.equal(await runAsBatch(GOOD, onFirstRun('process.exit(0)'), GOOD), [
+    ['1.test.ts', 0, 1],
+    ['0.test.ts', 1, 0],
+    ['2.test.ts', 1, 0],
+  ])
+})
+
+test('an error after the last test of a batch fails the batch', async () => {
+  const lateError = onFirstRun("process.once('beforeExit', () => { throw new Error('late') })")
+  assert.equal(await runAsBatch(lateError, GOOD), [['0.test.ts 1.test.ts', 2, 1]])
 })
 
 test.run()

@@ -10,7 +10,7 @@ function ran(output: string, more: Partial<FileRun> = {}): FileRun {
   return {
     path: 'a.test.ts',
     durationMs: 1,
-    processorMs: 1,
+    cpuMs: 1,
     output,
     code: 0,
     signal: null,
