@@ -5,7 +5,7 @@
 import { createSecureContext, type SecureContextOptions } from 'node:tls'
 import { type DispatcherOptions, HttpMethod, KubeConfig, RequestContext } from '@kubernetes/client-node'
 import { Agent, buildConnector, type Dispatcher } from 'undici'
-import { limiter } from '../controller/limiter.ts'
+import { limiter } from '../async/limiter.ts'
 import { trimEnd } from '../encoding/trim.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { failOver, type ServerAddress, type ServerList } from './server-list.ts'

@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { limiter } from '../../lib/controller/limiter.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { closingLine } from '../runner/report.ts'
 import { runProcess } from '../support/process.ts'
 import { flotilla, startProduct } from '../support/product.ts'

@@ -8,7 +8,7 @@
  * there. Rejections by etcd (no space, too large, no leader) become errors that name the next step.
  */
 import type { Logger } from 'pino'
-import { limiter } from '../../../lib/controller/limiter.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import { historyPolicy } from '../history-policy.ts'
 import { writeSnapshot } from '../snapshot/file.ts'
 import { type SharedStoreFormat, type Store, UnavailableError } from '../store.ts'
