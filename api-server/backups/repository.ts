@@ -2,8 +2,8 @@
 import { BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repository.ts'
 import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
-import { createSerializer } from '../../lib/os/command.ts'
 import { NOT_ENABLED, READ_ONLY, type Repository, recordTask, withKey } from '../../lib/restic/repository.ts'
 import { restic } from '../../lib/restic/run.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
@@ -47,7 +47,7 @@ const DEBOUNCE_MS = 2_000
 export class RepositoryManager {
   readonly #deps: BackupDeps & RotationDeps
   readonly #intervalMs: number
-  readonly #serialize = createSerializer()
+  readonly #serialize = limiter(1)
   readonly #stopping = new AbortController()
   #uploadedCaHash: string
   /** The warning that this server last published. */

@@ -10,8 +10,8 @@ import { mkdir } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { limiter } from '../../lib/async/limiter.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
-import { createSerializer } from '../../lib/os/command.ts'
 import { sweepTemporaries } from '../../lib/os/durable-file.ts'
 import {
   type CertificateTemplate,
@@ -123,7 +123,7 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
   await mkdir(directory, { recursive: true, mode: 0o700 })
   await sweepTemporaries(directory, now())
   let state: State = { authorities: await openAuthorities(directory, now()), signs: 'nothing' }
-  const serialized = createSerializer()
+  const serialized = limiter(1)
 
   // A machine can renew only with a valid certificate, so its renewal is at most one lifetime ahead of the true time.
   const signClientKey = async (
@@ -224,7 +224,7 @@ function signingFirst(state: State): string[] {
 /** Runs the registered renewals serially, on a timer and on demand. */
 function renewalsEvery(everyMs: number) {
   const kept = new Set<() => Promise<unknown>>()
-  const serialized = createSerializer()
+  const serialized = limiter(1)
   return {
     all: async () => {
       for (const renew of kept) await serialized(renew)

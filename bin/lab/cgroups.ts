@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rmdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { waitFor } from '../../lib/os/command.ts'
+import { waitFor } from '../../lib/async/wait-for.ts'
 import { tryKill } from '../../lib/os/signals.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { LabNames } from './names.ts'

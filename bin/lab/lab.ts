@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createSerializer } from '../../lib/os/command.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { type Lock, tryLock } from '../../lib/os/socket-lock.ts'
 import { bootChoice } from '../os/host/boot-choice.ts'
 import type { BootSpec } from './boot.ts'
@@ -156,7 +156,7 @@ function reserve(lab: LabState, spec: BootSpec): Entry {
   const name = spec.machine
   const taken = new Set([...lab.entries.values()].map(({ cable }) => cable.plug.hostNumber))
   const plug = { name, hostNumber: freeHostNumber(taken) }
-  const cable: Cable = { plug, faults: { cut: false, blocked: new Set() }, queue: createSerializer() }
+  const cable: Cable = { plug, faults: { cut: false, blocked: new Set() }, queue: limiter(1) }
   const plugMe = () => plugIn(lab.names, lab.network, plug, cable.faults)
   const entry: Entry = {
     cable,

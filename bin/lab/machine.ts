@@ -2,7 +2,8 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { type CommandOptions, type CommandResult, run, waitFor } from '../../lib/os/command.ts'
+import { waitFor } from '../../lib/async/wait-for.ts'
+import { type CommandOptions, type CommandResult, run } from '../../lib/os/command.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { type BootSpec, consoleTail, type ExitReason } from './boot.ts'
 import { type Hierarchy, machineCgroupPath } from './cgroups.ts'

@@ -3,7 +3,8 @@
  * server. The bridge has its own namespace, so traffic between machines bypasses the host's firewall.
  */
 import { readdir } from 'node:fs/promises'
-import { run, runOrThrow, type Serializer } from '../../lib/os/command.ts'
+import type { Limiter } from '../../lib/async/limiter.ts'
+import { run, runOrThrow } from '../../lib/os/command.ts'
 import { takeLock } from '../../lib/os/socket-lock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { belongsTo, type LabNames, machineMac, machineNetns, machinePort } from './names.ts'
@@ -12,7 +13,7 @@ import { belongsTo, type LabNames, machineMac, machineNetns, machinePort } from 
 export interface Cable {
   readonly plug: Plug
   readonly faults: { cut: boolean; readonly blocked: Set<number> }
-  readonly queue: Serializer
+  readonly queue: Limiter
 }
 
 export interface Cables {

@@ -3,7 +3,7 @@
  * it stays off. Operations are serialized, so a kill never interrupts a partial boot.
  */
 
-import type { Serializer } from '../../lib/os/command.ts'
+import type { Limiter } from '../../lib/async/limiter.ts'
 import { type Boot, type BootSpec, boot as bootMachine, type ExitReason } from './boot.ts'
 import { setFrozen } from './cgroups.ts'
 
@@ -31,7 +31,7 @@ export interface Power {
 
 export interface PowerDeps {
   readonly spec: BootSpec
-  readonly queue: Serializer
+  readonly queue: Limiter
   /** Recreates the machine's network. */
   readonly plugIn: () => Promise<void>
   readonly log: LabLog

@@ -4,6 +4,7 @@ import { BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repo
 import { backupTimeMs, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Namespace } from '../../crds/kubernetes/index.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import {
@@ -11,7 +12,6 @@ import {
   createController,
   createTrigger,
   DONE,
-  forEachConcurrently,
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'

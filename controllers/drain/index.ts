@@ -11,6 +11,7 @@ import { DRAINED, EVICT_FROM_ANNOTATION, MOVED_FROM, withoutDrain } from '../../
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { parentUid } from '../../crds/unit/unit-set.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { type ApiError, isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, filterSubscription } from '../../lib/client/informer.ts'
@@ -20,7 +21,6 @@ import {
   createController,
   createTrigger,
   DONE,
-  forEachConcurrently,
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'

@@ -6,6 +6,7 @@
  * All pending work is recorded in owner references and finalizers, so a restart loses nothing.
  */
 import type { OwnerReference } from '../../crds/kind/kind.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { MetadataClient, Resource } from '../../lib/client/client.ts'
 import {
@@ -13,7 +14,6 @@ import {
   type ControllerDeps,
   createController,
   DONE,
-  forEachConcurrently,
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import type { Subject } from '../../lib/controller/events.ts'

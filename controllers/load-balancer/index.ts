@@ -2,16 +2,11 @@
 import type { Logger } from 'pino'
 import { Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import { distinctChanges, type Informer } from '../../lib/client/informer.ts'
-import {
-  createController,
-  createTrigger,
-  DONE,
-  forEachConcurrently,
-  type Reconcile,
-} from '../../lib/controller/controller.ts'
+import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { addressOf, plan } from './plan.ts'
 

@@ -12,6 +12,7 @@ import { Lease, type Pod } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { STOPPED_FINALIZER } from '../../crds/unit/unit-exclusive.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { distinctChanges, type Informer } from '../../lib/client/informer.ts'
@@ -20,7 +21,6 @@ import {
   type ControllerDeps,
   createController,
   createTrigger,
-  forEachConcurrently,
   type Reconcile,
   type Source,
 } from '../../lib/controller/controller.ts'

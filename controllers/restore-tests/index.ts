@@ -20,6 +20,7 @@ import {
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import {
@@ -27,7 +28,6 @@ import {
   createController,
   createTrigger,
   DONE,
-  forEachConcurrently,
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'

@@ -9,17 +9,12 @@ import type { Pod, Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { publishedServiceRange } from '../../crds/subnet/service-range.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, distinctChanges, filterSubscription, type Informer } from '../../lib/client/informer.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import {
-  createController,
-  createTrigger,
-  DONE,
-  forEachConcurrently,
-  type Reconcile,
-} from '../../lib/controller/controller.ts'
+import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { type Action, canExpire, NETWORK_READY, plan } from './plan.ts'

@@ -12,6 +12,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { isBoundByOwner, isGlobal, isParent, parentName, parentUid } from '../../crds/unit/unit-set.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
@@ -20,7 +21,6 @@ import {
   type Controller,
   createController,
   DONE,
-  forEachConcurrently,
   type Reconcile,
   type Result,
 } from '../../lib/controller/controller.ts'

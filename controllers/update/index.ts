@@ -13,17 +13,12 @@ import { Machine } from '../../crds/machine/machine.ts'
 import { SERVERS_SELECTOR } from '../../crds/subnet/server-slices.ts'
 import { REBOOT_STRATEGY_LABEL, rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import { createInformer, distinctChanges, filterSubscription, type Informer } from '../../lib/client/informer.ts'
 import { addressesOf } from '../../lib/client/known-servers.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import {
-  createController,
-  createTrigger,
-  DONE,
-  forEachConcurrently,
-  type Reconcile,
-} from '../../lib/controller/controller.ts'
+import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { isReady } from '../../lib/update/reboot-membership.ts'

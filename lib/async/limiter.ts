@@ -1,5 +1,14 @@
-/** Runs at most `concurrency` tasks concurrently and queues the rest in order. */
-export function limiter(concurrency: number): <T>(task: () => Promise<T>) => Promise<T> {
+/** Runs `task` when a slot is free, and settles with its result. A failed task does not affect later ones. */
+export type Limiter = <T>(task: () => Promise<T>) => Promise<T>
+
+export interface QueueBound {
+  readonly maxWaiting: number
+  /** Creates the error that rejects a task while the queue is full. */
+  readonly overflowError: () => Error
+}
+
+/** Runs at most `concurrency` tasks at once and queues the rest in order, so `limiter(1)` serializes them. */
+export function limiter(concurrency: number, bound?: QueueBound): Limiter {
   const waiting: (() => void)[] = []
   let running = 0
   const enter = (): Promise<void> | undefined => {
@@ -7,6 +16,7 @@ export function limiter(concurrency: number): <T>(task: () => Promise<T>) => Pro
       running += 1
       return undefined
     }
+    if (bound && waiting.length >= bound.maxWaiting) throw bound.overflowError()
     return new Promise((resolve) => waiting.push(resolve))
   }
   // The slot passes directly to the next waiter, so `running` does not change.

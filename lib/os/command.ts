@@ -1,6 +1,5 @@
 /** Runs system tools (ip, nsenter, systemctl) with a deadline, an output limit and cancellation. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
-import { setTimeout as delay } from 'node:timers/promises'
 import { scaledTimeout } from '../time/timeouts.ts'
 
 export interface CommandResult {
@@ -108,40 +107,4 @@ function killGroup(pid: number | undefined): void {
 
 function signalNumber(name: NodeJS.Signals | null): number {
   return { SIGHUP: 1, SIGINT: 2, SIGKILL: 9, SIGTERM: 15 }[name as string] ?? 0
-}
-
-/** Options for polling a condition that has no notification, such as a frozen cgroup or a new socket. */
-interface WaitOptions {
-  readonly timeoutMs: number
-  /** What is awaited, for the error. */
-  readonly what: string
-  readonly everyMs?: number
-  readonly signal?: AbortSignal | undefined
-}
-
-/** Resolves with the first value that is not undefined. Rejects at the deadline, on abort, or when `check` throws. */
-export async function waitFor<T>(
-  check: () => T | undefined | Promise<T | undefined>,
-  { timeoutMs, what, everyMs = 10, signal }: WaitOptions,
-): Promise<T> {
-  const deadline = performance.now() + timeoutMs
-  for (;;) {
-    signal?.throwIfAborted()
-    const seen = await check()
-    if (seen !== undefined) return seen
-    if (performance.now() >= deadline) throw new Error(`${what}: timed out after ${timeoutMs} ms`)
-    await delay(everyMs, undefined, { signal })
-  }
-}
-
-/** Runs jobs sequentially, in submission order. A failed job does not affect later ones. */
-export type Serializer = <T>(job: () => Promise<T>) => Promise<T>
-
-export function createSerializer(): Serializer {
-  let last: Promise<unknown> = Promise.resolve()
-  return (job) => {
-    const result = last.then(job)
-    last = result.catch(() => {}) // the job's own caller gets the error
-    return result
-  }
 }

@@ -3,7 +3,7 @@
  * has no flock, and a lock file would survive SIGKILL.
  */
 import { createServer, type Server } from 'node:net'
-import { waitFor } from './command.ts'
+import { waitFor } from '../async/wait-for.ts'
 
 export interface Lock {
   release(): Promise<void>

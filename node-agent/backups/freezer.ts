@@ -6,7 +6,8 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { toolEnv, waitFor } from '../../lib/os/command.ts'
+import { waitFor } from '../../lib/async/wait-for.ts'
+import { toolEnv } from '../../lib/os/command.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 
 export interface FreezeOptions {

@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import * as dnsPacket from 'dns-packet'
 import type { Logger } from 'pino'
 import { DEFAULT_SERVICE_RANGE } from '../../crds/subnet/service-range.ts'
-import { createSerializer } from '../../lib/os/command.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
 import { createWaker } from '../waker.ts'
@@ -90,7 +90,7 @@ export async function serveDns(
 
 function createStateWriter(dataDir: string, log: Logger): (state: DnsState | undefined) => void {
   const stateFile = createCheckpoint<DnsState>(dataDir, STATE_FILE, systemClock.monotonicMs)
-  const serialize = createSerializer()
+  const serialize = limiter(1)
   return (state) => {
     const saving = serialize<unknown>(() => (state ? stateFile.save(state, true) : stateFile.remove()))
     saving.catch((error: unknown) => log.warn({ err: error }, 'failed to write the DNS state for the agent'))

@@ -2,7 +2,8 @@
 
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
-import { run, waitFor } from '../../lib/os/command.ts'
+import { waitFor } from '../../lib/async/wait-for.ts'
+import { run } from '../../lib/os/command.ts'
 import { generatePrivateKey, publicKeyOf, signLeaf, validity } from '../../lib/pki/certificates.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import type { ServiceNetwork } from '../network/service-overlap.ts'

@@ -4,8 +4,8 @@ import { appendFile, mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import type { LogLine } from '../../lib/agent-api/journal-entry.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import type { IngressVerdict } from '../../lib/ingress/plan.ts'
-import { createSerializer } from '../../lib/os/command.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { type Family, family, type Labels, type Sample } from '../monitoring/exposition.ts'
 import type { JournalOptions } from '../units/driver.ts'
@@ -50,7 +50,7 @@ const readFrom = (path: string, start = 0) => buffer(createReadStream(path, { st
 export class Traffic {
   readonly #directory: string
   readonly #startedUs = Date.now() * 1_000
-  readonly #inOrder = createSerializer()
+  readonly #inOrder = limiter(1)
   readonly #unmatched = newEntry('', '')
   #entries = new Map<string, Entry>()
   #rotations = new Map<string, number>()

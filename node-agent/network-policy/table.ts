@@ -3,7 +3,8 @@
  * table in one transaction, so that traffic is never unfiltered.
  */
 import { randomInt } from 'node:crypto'
-import { createSerializer, run, runOrThrow } from '../../lib/os/command.ts'
+import { limiter } from '../../lib/async/limiter.ts'
+import { run, runOrThrow } from '../../lib/os/command.ts'
 import { diffElements, type Elements, formatChanges } from '../network/listing.ts'
 import { POLICIES_TABLE as TABLE } from '../network/names.ts'
 import { chain } from '../network/rules.ts'
@@ -27,7 +28,7 @@ const OPTIONS = { timeoutMs: 30_000 }
 const SERIALS = 2 ** 32
 
 export function createPolicyTable(): PolicyTable {
-  const serialize = createSerializer()
+  const serialize = limiter(1)
   /** The table's contents; undefined if unknown. */
   let written: AppliedTable | undefined
   let isNone = false

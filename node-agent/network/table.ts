@@ -8,7 +8,8 @@
  */
 import { randomInt } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
-import { createSerializer, run, runOrThrow } from '../../lib/os/command.ts'
+import { limiter } from '../../lib/async/limiter.ts'
+import { run, runOrThrow } from '../../lib/os/command.ts'
 import {
   diffElements,
   digestOf,
@@ -47,7 +48,7 @@ const OPTIONS = { timeoutMs: 30_000, maxOutputBytes: 256 * 1024 * 1024 }
 const SERIALS = 2 ** 32
 
 export function createTable(): Table {
-  const [serialize, writer] = [createSerializer(), createWriter()]
+  const [serialize, writer] = [limiter(1), createWriter()]
   let ranges: Ranges | undefined
   /** Undefined until first set; existing elements are kept until then. */
   let wanted: Elements | undefined

@@ -7,7 +7,7 @@
 import { existsSync } from 'node:fs'
 import { type Readable, Writable } from 'node:stream'
 import type Dockerode from 'dockerode'
-import { createSerializer, type Serializer } from '../../lib/os/command.ts'
+import { type Limiter, limiter } from '../../lib/async/limiter.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import {
@@ -115,7 +115,7 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
     seen.unstarted.delete(id)
     seen.invalidated.add(id)
   }
-  const serialize = createSerializer()
+  const serialize = limiter(1)
   const isCgroupV2 = existsSync('/sys/fs/cgroup/cgroup.controllers')
   return {
     docker,
@@ -196,7 +196,7 @@ async function ignoreStatus(work: Promise<unknown>, ...codes: readonly number[])
 async function createOnce(
   docker: Dockerode,
   options: Dockerode.ContainerCreateOptions,
-  serialize: Serializer,
+  serialize: Limiter,
 ): Promise<string> {
   const create = async () => (await docker.createContainer(options)).id
   try {

@@ -5,7 +5,7 @@
 import { mkdir, readFile, statfs } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
-import { createSerializer } from '../../lib/os/command.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { replaceSynced } from '../../lib/os/durable-file.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
@@ -39,7 +39,7 @@ export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: 
     await mkdir(dirname(file), { recursive: true })
     await replaceSynced(file, JSON.stringify(ids))
   }
-  const serialize = createSerializer()
+  const serialize = limiter(1)
   const clean = async (highThreshold: number, lowThreshold: number): Promise<readonly string[]> => {
     const ids = await known()
     if (ids.length === 0) return []

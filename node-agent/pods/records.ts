@@ -5,7 +5,8 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import { createSerializer, type Serializer, waitFor } from '../../lib/os/command.ts'
+import { type Limiter, limiter } from '../../lib/async/limiter.ts'
+import { waitFor } from '../../lib/async/wait-for.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { sendSignal } from '../../lib/os/signals.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
@@ -37,7 +38,7 @@ interface PodRecord {
   runs: readonly EngineContainer[]
   /** The file's current content. */
   written: readonly EngineContainer[]
-  readonly serialize: Serializer
+  readonly serialize: Limiter
 }
 
 const KIND = 'ContainerRecord'
@@ -113,8 +114,7 @@ async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
   const damaged = (file: string, err: unknown) =>
     log.error({ file, err }, 'container record is unreadable; rebuilding it from Docker and the Pod status')
   for (const [uid, { containers }] of await files.load(damaged))
-    if (Array.isArray(containers))
-      records.set(uid, { runs: containers, written: containers, serialize: createSerializer() })
+    if (Array.isArray(containers)) records.set(uid, { runs: containers, written: containers, serialize: limiter(1) })
   let isFailing = false
   const write = async (uid: string, record: PodRecord): Promise<void> => {
     const containers = record.runs
@@ -135,7 +135,7 @@ async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
     /** Resolves when the record is on disk. */
     async set(uid: string, runs: readonly EngineContainer[]): Promise<void> {
       if (runs.length === 0 && !records.has(uid)) return
-      const record = records.get(uid) ?? { runs: [], written: [], serialize: createSerializer() }
+      const record = records.get(uid) ?? { runs: [], written: [], serialize: limiter(1) }
       records.set(uid, record)
       if (!isDeepStrictEqual(record.runs, runs)) record.runs = runs
       if (record.runs !== record.written) await record.serialize(() => write(uid, record))
@@ -143,7 +143,7 @@ async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
     async forget(uid: string): Promise<void> {
       const record = records.get(uid)
       records.delete(uid)
-      await (record?.serialize ?? createSerializer())(() => files.remove([uid]))
+      await (record?.serialize ?? limiter(1))(() => files.remove([uid]))
     },
   }
 }

@@ -3,7 +3,8 @@
  * A TCP connection closes with its endpoint unless the whole machine is lost, but a UDP flow never does.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { createSerializer, run } from '../../lib/os/command.ts'
+import { limiter } from '../../lib/async/limiter.ts'
+import { run } from '../../lib/os/command.ts'
 import type { Elements, Group } from '../network/listing.ts'
 import type { Protocol } from './endpoints.ts'
 
@@ -26,7 +27,7 @@ export interface Connections {
 const OPTIONS = { timeoutMs: 10_000, maxOutputBytes: 256 * 1024 * 1024 }
 
 export function createConnections(onError: (error: unknown) => void): Connections {
-  const serialize = createSerializer()
+  const serialize = limiter(1)
   serialize(() => run('conntrack', ['--version'])).catch(onError) // a separate package, which may be missing
   return {
     clearStale: (before, after, isLost) => {

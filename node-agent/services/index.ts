@@ -9,12 +9,12 @@ import type { Logger } from 'pino'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { parseRange } from '../../crds/subnet/ipv4-range.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { createBackoff } from '../../lib/controller/queue.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
-import { createSerializer } from '../../lib/os/command.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { createDnsManager } from '../dns/index.ts'
@@ -78,7 +78,7 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
   const waker = createWaker()
   // A restarted agent keeps forwarding them until it has listed the pods, which may wait for Docker.
   const checkpoint = createCheckpoint<readonly HostPort[]>(options.dataDir, 'host-ports', systemClock.monotonicMs)
-  const serialize = createSerializer()
+  const serialize = limiter(1)
   let hostPorts: readonly HostPort[] | undefined
   return {
     name: 'services',

@@ -10,7 +10,7 @@ import {
 } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isRunning } from '../../lib/agent-api/observed-unit.ts'
-import { waitFor } from '../../lib/os/command.ts'
+import { waitFor } from '../../lib/async/wait-for.ts'
 import { formatBytes } from '../../lib/util/quantities.ts'
 import { directoryBytes } from '../pods/pressure/usage.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'

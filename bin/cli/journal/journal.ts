@@ -1,9 +1,10 @@
 /** `flotilla journal`: prints stored lines by time, then optionally follows. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
 import { type Api, describeFailure } from '../client/api.ts'
 import type { Session } from '../client/session.ts'
-import { mapConcurrentlyInOrder, plain } from '../terminal/output.ts'
+import { plain } from '../terminal/output.ts'
 import { listMembers } from '../workloads/members.ts'
 import { followLogs, MAX_OPEN } from './journal-follow.ts'
 import { mergeByTime, newestLines } from './journal-merge.ts'

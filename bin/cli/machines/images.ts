@@ -2,11 +2,11 @@
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { Readable } from 'node:stream'
+import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
 import { describeFailure } from '../client/api.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { mapConcurrentlyInOrder } from '../terminal/output.ts'
 import { openSocket, receive, sendInput } from './exec.ts'
 
 /** Each machine receives the whole archive. */

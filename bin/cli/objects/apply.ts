@@ -1,5 +1,6 @@
 /** `flotilla apply`: applies manifests in order, concurrently where order cannot matter. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { discover, qualifiedName, type ResourceType, typeOfObject } from '../../../lib/client/resources.ts'
 import { type ApplyOptions, applyObject, withDefaultNamespace } from '../../../lib/manifests/apply-object.ts'
@@ -7,7 +8,6 @@ import type { Manifest, ManifestError } from '../../../lib/manifests/manifest-te
 import { describeFailure } from '../client/api.ts'
 import { isObjectFormat, renderName, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { mapConcurrentlyInOrder } from '../terminal/output.ts'
 import { readManifests } from './manifests.ts'
 
 export interface ApplyCommandOptions {

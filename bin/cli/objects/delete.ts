@@ -2,6 +2,7 @@
 
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import {
   discover,
@@ -16,7 +17,6 @@ import { describeFailure } from '../client/api.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import type { Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
-import { mapConcurrentlyInOrder } from '../terminal/output.ts'
 import { readManifests } from './manifests.ts'
 
 export interface DeleteOptions {

@@ -91,22 +91,3 @@ export function printable(text: string): string {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: matching them is the purpose
   return text.replace(/\u001b\[[0-9;]*m/g, '').replace(/[\u0000-\u0008\u000a-\u001f\u007f-\u009f]/g, '?')
 }
-
-/**
- * Calls `work` for each item, at most `limit` at a time, and `onResult` with each result in order, as early as possible.
- * `work` must not reject. If `onResult` rejects, no further item is started.
- */
-export async function mapConcurrentlyInOrder<T, R>(
-  items: readonly T[],
-  limit: number,
-  work: (item: T) => Promise<R>,
-  onResult: (result: R) => Promise<void>,
-): Promise<void> {
-  const running: Promise<R>[] = []
-  let next = 0
-  for (let delivered = 0; delivered < items.length; delivered++) {
-    // Limiting the lookahead also bounds the buffered results.
-    for (; next < items.length && next < delivered + limit; next++) running.push(work(items[next] as T))
-    await onResult(await (running.shift() as Promise<R>))
-  }
-}

@@ -3,6 +3,7 @@ import { type BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/bac
 import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
 import { sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import {
   BACKUP_REPOSITORIES,
   CLAIMS,
@@ -12,7 +13,6 @@ import {
   VOLUME_BACKUPS,
   VOLUMES,
 } from '../../../lib/client/resources.ts'
-import { forEachConcurrently } from '../../../lib/controller/controller.ts'
 import { NOT_ENABLED } from '../../../lib/restic/repository.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { readObjectIfExists } from '../client/objects.ts'

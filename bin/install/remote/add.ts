@@ -5,12 +5,13 @@ import { access, mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { isIPv4 } from 'node:net'
 import { dirname } from 'node:path'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
-import { createSerializer } from '../../../lib/os/command.ts'
+import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import type { DebianPackage } from '../../../lib/os/debian-package.ts'
 import { type KubeconfigChoice, locateKubeconfigs } from '../../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
-import { mapConcurrentlyInOrder, printable } from '../../cli/terminal/output.ts'
+import { printable } from '../../cli/terminal/output.ts'
 import { step } from '../../os/progress.ts'
 import {
   type Fleet,
@@ -41,7 +42,7 @@ type Context = SshContext & AddOptions & { kubeconfig: string; lockMs: number; p
 const CONCURRENCY = 10
 const RETRY = 'fix the cause and run the command again'
 /** etcd adds one member at a time. */
-const oneServerAtATime = createSerializer()
+const oneServerAtATime = limiter(1)
 
 /** A host that fails does not stop the others. Rejects at the end if one has failed. */
 export async function addMachines(targets: readonly string[], options: AddOptions, command: CommandContext, io: Io) {

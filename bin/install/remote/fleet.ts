@@ -2,7 +2,8 @@
 import { existsSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
-import { createSerializer, run } from '../../../lib/os/command.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
+import { run } from '../../../lib/os/command.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { splitPemCertificates } from '../../../lib/pki/certificates.ts'
 import { openApi } from '../../cli/client/api.ts'
@@ -29,7 +30,7 @@ export const isSameFleet = (one?: string, other?: string): boolean =>
 
 export function fleetOfServer({ ca, version, run: runScript }: Host): Fleet {
   const prefix = `flotilla --kubeconfig ${ADMIN_KUBECONFIG}`
-  const oneAtATime = createSerializer() // sshd limits the sessions of a connection
+  const oneAtATime = limiter(1) // sshd limits the sessions of a connection
   return { ca, version, flotilla: (...args) => oneAtATime(() => runScript(`${prefix} ${args.map(quote).join(' ')}`)) }
 }
 

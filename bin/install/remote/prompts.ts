@@ -1,14 +1,14 @@
 /** Shares the terminal among hosts, and obtains their sudo passwords. */
 import { readFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline/promises'
-import { createSerializer } from '../../../lib/os/command.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 
 export type Prompts = Awaited<ReturnType<typeof createPrompts>>
 
 /** A password that one host has accepted is tried on the next before the user is prompted again. */
 export async function createPrompts(io: Io, passwordFile: string | undefined, signal: AbortSignal) {
-  const oneAtATime = createSerializer()
+  const oneAtATime = limiter(1)
   let known = passwordFile && /^\ufeff?([^\r\n]*)/.exec(await readFile(passwordFile, 'utf8'))?.[1]
   const sudoPassword = (target: string, isAccepted: (password: string) => Promise<boolean>) =>
     oneAtATime(async () => {

@@ -1,7 +1,7 @@
 /** Publishes and removes the TXT records of DNS-01 challenges. Imported on first use. */
 import { getServers } from 'node:dns'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { forEachConcurrently } from '../../../lib/controller/controller.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { readCredential } from '../account.ts'
 import { parseToken, parseTsigKey } from '../credentials.ts'

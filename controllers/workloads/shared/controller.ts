@@ -3,6 +3,7 @@
  * asks the workload for a plan, performs the plan's writes in batches, updates the status and requeues.
  */
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { ApiError } from '../../../lib/client/api-error.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import {
@@ -10,7 +11,6 @@ import {
   type ControllerDeps,
   createController,
   DONE,
-  forEachConcurrently,
   isStaleWrite,
   type Reconcile,
 } from '../../../lib/controller/controller.ts'

@@ -7,7 +7,7 @@
  */
 import { type FileHandle, link, mkdir, open, rename, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { forEachConcurrently } from '../../../lib/controller/controller.ts'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { run, toolEnv } from '../../../lib/os/command.ts'
 import { changedSince, WALK_TIMEOUT_MS } from '../walk.ts'
 import { selectChangedFiles } from './changes.ts'

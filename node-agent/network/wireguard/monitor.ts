@@ -1,7 +1,7 @@
 /** Keeps the WireGuard device configured, and finds out with which peers it has a session. */
 import { createSocket, type Socket } from 'node:dgram'
 import { isDeepStrictEqual } from 'node:util'
-import { createSerializer } from '../../../lib/os/command.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import { createWaker } from '../../waker.ts'
 import { PROBE_PORT } from '../names.ts'
@@ -23,7 +23,7 @@ const IDLE_MS = 3_600_000
 
 /** Calls `onChange` when `disconnected` changes, or when the device has to be configured again. */
 export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
-  const [serialize, waker] = [createSerializer(), createWaker()]
+  const [serialize, waker] = [limiter(1), createWaker()]
   let applied: DeviceConfig | undefined
   let activity: ReadonlyMap<string, Activity> = new Map()
   let disconnected: readonly string[] | undefined

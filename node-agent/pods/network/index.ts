@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { type Ipv4Range, parseEnclosingRange } from '../../../crds/subnet/ipv4-range.ts'
-import { createSerializer } from '../../../lib/os/command.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { MachineNetwork, OwnRange } from '../../network/index.ts'
@@ -128,7 +128,7 @@ function hostPortsAt(pod: Readonly<Pod>, cidr: string | undefined): HostPort[] {
  * on it. Without `own`, that address decides. It runs no program while the bridge and the range stay the same.
  */
 function createBridgeKeeper({ engine }: PodNetworkOptions) {
-  const serialize = createSerializer()
+  const serialize = limiter(1)
   let ready: { readonly identity: number | undefined; readonly subnet: Ipv4Range } | undefined
   return (own: OwnRange | undefined, inUse: () => string | undefined): Promise<Ipv4Range> =>
     serialize(async () => {

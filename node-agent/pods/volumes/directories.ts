@@ -24,13 +24,13 @@ import {
   USED_BYTES,
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import { isApiError, writeUnlessChanged } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import type { EventDetails, EventRecorder } from '../../../lib/controller/events.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
-import { createSerializer } from '../../../lib/os/command.ts'
 import { syncDirectory } from '../../../lib/os/durable-file.ts'
 import { aborted } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
@@ -112,7 +112,7 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
       unsubscribe()
     },
   }
-  const serialize = createSerializer()
+  const serialize = limiter(1)
   return {
     ...group('volume directories', [checks, sweeps, sizes, following]),
     exist: () => existsSync(root),

@@ -6,7 +6,7 @@ import { rm } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { createSerializer, type Serializer } from '../../../lib/os/command.ts'
+import { type Limiter, limiter } from '../../../lib/async/limiter.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { Engine } from '../engine.ts'
@@ -78,9 +78,9 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
 }
 
 function createPodQueues() {
-  const queues = new Map<string, { readonly take: Serializer; waiting: number }>()
+  const queues = new Map<string, { readonly take: Limiter; waiting: number }>()
   return async <T>(uid: string, work: () => Promise<T>): Promise<T> => {
-    const queue = queues.get(uid) ?? { take: createSerializer(), waiting: 0 }
+    const queue = queues.get(uid) ?? { take: limiter(1), waiting: 0 }
     queues.set(uid, queue)
     queue.waiting += 1
     try {

@@ -14,8 +14,8 @@ import {
   restoredRevision,
   type Successor,
 } from '../../../crds/machine/volume-directories.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
-import { createSerializer } from '../../../lib/os/command.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { readTextIfExists } from '../../../lib/os/files.ts'
 
@@ -38,7 +38,7 @@ export interface VolumeRecords {
 type Volumes = Pick<Informer<PersistentVolume>, 'get'>
 
 export function createVolumeRecords(volumes: Volumes, dataDir: string, log: Logger): VolumeRecords {
-  const serialize = createSerializer()
+  const serialize = limiter(1)
 
   async function sync(name: string): Promise<VolumeRecord | undefined> {
     const path = recordPath(dataDir, name)

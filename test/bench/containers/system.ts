@@ -6,7 +6,7 @@ import https, { type RequestOptions } from 'node:https'
 import { resolve } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { promisify } from 'node:util'
-import { waitFor } from '../../../lib/os/command.ts'
+import { waitFor } from '../../../lib/async/wait-for.ts'
 
 /** `simple` is one container. `composed` adds an init container, a sidecar and volumes. */
 export type Shape = 'simple' | 'composed'

@@ -5,11 +5,11 @@
 import { createServer } from 'node:http'
 import pino from 'pino'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { INGRESS_READY } from '../../../lib/ingress/class.ts'
-import { createSerializer } from '../../../lib/os/command.ts'
 import { ingressRunnable } from '../../../node-agent/ingress/index.ts'
 import type { ProxyState } from '../../../node-agent/ingress/state.ts'
 import { Traffic } from '../../../node-agent/ingress/traffic.ts'
@@ -21,7 +21,7 @@ const [name = '', kubeconfigPath = '', dataDir = ''] = process.argv.slice(2)
 const log = pino({ level: 'info' })
 const client = connect({ kubeconfigPath })
 const events = createRecorder({ client, component: 'flotilla-agent', host: name, log })
-const inOrder = createSerializer()
+const inOrder = limiter(1)
 const onState = (state: ProxyState | null): void => {
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: '' }
   const conditions = [ready, ...(state ? [{ type: INGRESS_READY, ...state }] : [])]

@@ -4,7 +4,8 @@
  */
 
 import { type LabNames, machineNetns, machinePort } from '../../../bin/lab/names.ts'
-import { createSerializer, runOrThrow } from '../../../lib/os/command.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
 
 /** `in`: nothing reaches the machine. `out`: nothing that it sends arrives. */
 export type Cut = 'in' | 'out' | 'both'
@@ -27,7 +28,7 @@ export function networkFaults(names: Promise<LabNames>): NetworkFaults {
     return port
   }
   /** Serialized, so that an older ruleset cannot overwrite a newer one. */
-  const inTurn = createSerializer()
+  const inTurn = limiter(1)
   const apply = () => inTurn(async () => void (await runOrThrow('ip', inBridge(await names), { input: ruleset(cuts) })))
   return {
     cut: async (machine, way) => {

@@ -2,6 +2,7 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { quantityNumber } from '../../../../crds/kind/quantity.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
+import { mapConcurrentlyInOrder } from '../../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
 import { IRREVERSIBLE } from '../../../../lib/history/api.ts'
@@ -11,7 +12,6 @@ import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import { formatReference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
 import { isTransientError } from '../../client/watch.ts'
-import { mapConcurrentlyInOrder } from '../../terminal/output.ts'
 import type { Client } from '../../workloads/members.ts'
 import {
   type ApplyCommandOptions,

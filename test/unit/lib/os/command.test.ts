@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createSerializer, run, runOrThrow } from '../../../../lib/os/command.ts'
+import { limiter } from '../../../../lib/async/limiter.ts'
+import { run, runOrThrow } from '../../../../lib/os/command.ts'
 import { takeLock, tryLock } from '../../../../lib/os/socket-lock.ts'
 import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 import { until } from '../../../support/until.ts'
@@ -58,7 +59,7 @@ test('a command may exit without reading its input', async () => {
 })
 
 test('jobs run in the order given, and one that fails does not stop the next', async () => {
-  const queue = createSerializer()
+  const queue = limiter(1)
   const seen: number[] = []
   const first = queue(async () => {
     await new Promise((resolve) => setImmediate(resolve))

@@ -1,8 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { mapConcurrentlyInOrder, paintFor, printable } from '../../../../../bin/cli/terminal/output.ts'
+import { paintFor, printable } from '../../../../../bin/cli/terminal/output.ts'
 import { tablePrinter } from '../../../../../bin/cli/terminal/table.ts'
 import { LAST_APPLIED } from '../../../../../crds/kubernetes/well-known-keys.ts'
+import { mapConcurrentlyInOrder } from '../../../../../lib/async/concurrently.ts'
 import { readWatchLines } from '../../../../../lib/client/watch.ts'
 import { lastApplied, withLastApplied } from '../../../../../lib/manifests/apply-object.ts'
 

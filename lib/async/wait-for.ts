@@ -1,0 +1,25 @@
+import { setTimeout as delay } from 'node:timers/promises'
+
+/** Options for polling a condition that has no notification, such as a frozen cgroup or a new socket. */
+interface WaitOptions {
+  readonly timeoutMs: number
+  /** What is awaited, for the error. */
+  readonly what: string
+  readonly everyMs?: number
+  readonly signal?: AbortSignal | undefined
+}
+
+/** Resolves with the first value that is not undefined. Rejects at the deadline, on abort, or when `check` throws. */
+export async function waitFor<T>(
+  check: () => T | undefined | Promise<T | undefined>,
+  { timeoutMs, what, everyMs = 10, signal }: WaitOptions,
+): Promise<T> {
+  const deadline = performance.now() + timeoutMs
+  for (;;) {
+    signal?.throwIfAborted()
+    const seen = await check()
+    if (seen !== undefined) return seen
+    if (performance.now() >= deadline) throw new Error(`${what}: timed out after ${timeoutMs} ms`)
+    await delay(everyMs, undefined, { signal })
+  }
+}
