@@ -33,18 +33,18 @@ export function scheduleAt(timeMs: number, fn: () => void): () => void {
 }
 
 /** Resolves true after `delayMs`, false as soon as `signal` fires; never rejects, so loops read `while (await sleep(…))`. */
-export function sleep(clock: Clock, delayMs: number, signal: AbortSignal): Promise<boolean> {
-  if (signal.aborted) return Promise.resolve(false)
+export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<boolean> {
+  if (signal?.aborted) return Promise.resolve(false)
   return new Promise((resolve) => {
     const stop = () => {
       cancel()
       resolve(false)
     }
     const cancel = clock.timer(delayMs, () => {
-      signal.removeEventListener('abort', stop)
+      signal?.removeEventListener('abort', stop)
       resolve(true)
     })
-    signal.addEventListener('abort', stop, { once: true })
+    signal?.addEventListener('abort', stop, { once: true })
   })
 }
 
