@@ -1,7 +1,7 @@
 /** The server's connections to agents and, through them, to workloads and extension servers. */
 import type { Logger } from 'pino'
+import { API_SERVER_USER } from '../crds/access/identity.ts'
 import { type Aggregator, startAggregator } from './aggregation/index.ts'
-import { API_SERVER_USER } from './auth/identity.ts'
 import { type BackendDialer, createBackendDialer } from './backends/dialer.ts'
 import { ReverseTunnels } from './backends/reverse-tunnels.ts'
 import { type AgentProxy, createAgentProxy } from './http/subresources/agent-proxy.ts'

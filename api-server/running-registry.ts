@@ -2,11 +2,11 @@
 
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
+import { isComponentUser } from '../crds/access/identity.ts'
 import { KINDS } from '../crds/index.ts'
 import { startAdmission } from './admission/index.ts'
 import { createWebhookConverter } from './apiextensions/conversion-webhook.ts'
 import { createCustomKinds, withDefinitions } from './apiextensions/index.ts'
-import { isComponentUser } from './auth/identity.ts'
 import type { Authorizer } from './auth/rbac/authorizer.ts'
 import { WebhookClient } from './backends/webhook-client.ts'
 import type { HealthCheck } from './http/routes/non-resource-routes.ts'

@@ -1,9 +1,10 @@
 /** The requests that no webhook, policy or quota may block, because the fleet or its repair depends on them. */
+
+import { CONTROLLERS_USER, machineOf } from '../../crds/access/identity.ts'
 import { Machine } from '../../crds/index.ts'
 import { ValidatingWebhookConfiguration } from '../../crds/kubernetes/admission.ts'
 import { CertificateSigningRequest } from '../../crds/kubernetes/certificate-signing-request.ts'
 import { Lease } from '../../crds/kubernetes/lease.ts'
-import { CONTROLLERS_USER, machineOf } from '../auth/identity.ts'
 import type { AdmissionTarget } from '../registry/admission.ts'
 
 /** Heartbeats, leader election, machine status and the renewal of a machine's certificate. */

@@ -4,8 +4,8 @@
  * token.
  */
 import { createHash, createPublicKey, type JsonWebKey, type KeyObject, randomUUID } from 'node:crypto'
+import { AUTHENTICATED_GROUP, type Credential, type Identity } from '../../crds/access/identity.ts'
 import { InvalidTokenError } from './bearer.ts'
-import { AUTHENTICATED_GROUP, type Credential, type Identity } from './identity.ts'
 import { serviceAccountGroups } from './rbac/policy.ts'
 import { TokenCache } from './token-cache.ts'
 

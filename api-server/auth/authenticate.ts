@@ -5,10 +5,16 @@
  * The server must be created with `requestCert: true, rejectUnauthorized: false` and the CA as `ca`.
  */
 import type { PeerCertificate, TLSSocket } from 'node:tls'
+import {
+  ANONYMOUS,
+  AUTHENTICATED_GROUP,
+  claimsToBeMachine,
+  type Identity,
+  machineOf,
+} from '../../crds/access/identity.ts'
 import { isPeerCertificateExpired } from '../../lib/http/serve.ts'
 import { keyHash } from '../../lib/pki/certificates.ts'
 import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
-import { ANONYMOUS, AUTHENTICATED_GROUP, claimsToBeMachine, type Identity, machineOf } from './identity.ts'
 
 export interface AuthenticationDeps {
   /** `status.keyHashes` of the named Machine, or undefined if it does not exist. Must not block. */

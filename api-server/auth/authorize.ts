@@ -7,10 +7,16 @@
  * would let one machine control another.
  */
 import { BOOTSTRAPPERS_GROUP } from '../../crds/access/bootstrap-token.ts'
+import {
+  API_SERVER_USER,
+  CONTROLLERS_USER,
+  type Identity,
+  MASTERS_GROUP,
+  machineOf,
+} from '../../crds/access/identity.ts'
 import { changesOnlyTestResult } from '../../crds/backup/restore-test.ts'
 import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/machine/volume-directories.ts'
 import { changesOnlyProgress, TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
-import { API_SERVER_USER, CONTROLLERS_USER, type Identity, MASTERS_GROUP, machineOf } from './identity.ts'
 import { isAllowedMirror, isMirrorOn } from './mirror-restrictions.ts'
 
 export interface ResourceAttributes {

@@ -8,10 +8,10 @@ import {
   TOKEN_NAMESPACE,
   tokenSecretName,
 } from '../../crds/access/bootstrap-token.ts'
+import { AUTHENTICATED_GROUP, type Credential } from '../../crds/access/identity.ts'
 import { parseUserToken, userOf, userTokenName } from '../../crds/access/user-token.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { checkClock } from '../../lib/time/clock.ts'
-import { AUTHENTICATED_GROUP, type Credential } from './identity.ts'
 
 export interface BearerDeps {
   /** Looks up a Secret. Must not block. */

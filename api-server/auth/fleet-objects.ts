@@ -4,13 +4,13 @@
  * cluster-wide permission.
  */
 
+import type { Identity } from '../../crds/access/identity.ts'
 import { CONTROLLERS_LEASE, FLOTILLA } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { isServerSlice, isWrittenByServers } from '../../crds/subnet/server-slices.ts'
 import type { ResourceAttributes } from './authorize.ts'
-import type { Identity } from './identity.ts'
 import type { Authorizer } from './rbac/authorizer.ts'
 
 const NAMESPACE = 'default'

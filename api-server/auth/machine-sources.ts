@@ -3,13 +3,14 @@
  * while a Unit or Pod that is assigned to it or runs on it references that object, and can request tokens for its pods'
  * ServiceAccounts. Mirrors grant nothing, because machines create them. An authorized watch is not rechecked.
  */
+
+import { type Identity, machineOf } from '../../crds/access/identity.ts'
 import { REPOSITORY_SECRET } from '../../crds/backup/backup-repository.ts'
 import type { RestoreTest } from '../../crds/backup/restore-test.ts'
 import { isTestFinished } from '../../crds/backup/restore-test-history.ts'
 import { podSources } from '../../crds/kubernetes/pod/sources.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { type Attributes, ownsUnit } from './authorize.ts'
-import { type Identity, machineOf } from './identity.ts'
 import { IngressSecrets } from './ingress-secrets.ts'
 import { referencedSecrets, SOURCES_NAMESPACE, type UnitWithSources } from './unit-sources.ts'
 

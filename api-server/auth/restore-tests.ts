@@ -1,8 +1,9 @@
 /** Keeps a RestoreTest from granting its creator more than the creator's own permissions. */
+
+import type { Identity } from '../../crds/access/identity.ts'
 import { RestoreTest } from '../../crds/backup/restore-test.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { ResourceAttributes } from './authorize.ts'
-import type { Identity } from './identity.ts'
 import type { Authorizer } from './rbac/authorizer.ts'
 
 /** Checks only a creation, for which both objects are the same, because the spec is immutable. */

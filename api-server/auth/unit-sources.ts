@@ -4,8 +4,8 @@
  * scaling are exempt, because they reveal nothing.
  */
 import { isDeepStrictEqual } from 'node:util'
+import type { Identity } from '../../crds/access/identity.ts'
 import type { Attributes, Decision } from './authorize.ts'
-import type { Identity } from './identity.ts'
 
 /** Units are cluster-scoped; their ConfigMaps and Secrets are in this namespace. */
 export const SOURCES_NAMESPACE = 'default'

@@ -1,8 +1,8 @@
 /** The context that a verb handler receives. */
 import type { FastifyReply, FastifyRequest } from 'fastify'
+import { ANONYMOUS } from '../../crds/access/identity.ts'
 import type { Author } from '../../crds/kind/kind.ts'
 import type { AccountTokens } from '../auth/account-tokens.ts'
-import { ANONYMOUS } from '../auth/identity.ts'
 import { type Format, JSON_FORMAT, omitManagedFields } from '../registry/changes.ts'
 import type { RenderedObject } from '../registry/entry.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'

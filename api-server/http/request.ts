@@ -2,10 +2,11 @@
  * Parses a request URL into kind, namespace, name, subresource and verb, and defines the record that the audit log, the
  * metrics and the priority queues share.
  */
+
+import type { Identity } from '../../crds/access/identity.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { trimEnd } from '../../lib/encoding/trim.ts'
 import { isTrue } from '../../lib/http/query.ts'
-import type { Identity } from '../auth/identity.ts'
 import { badRequest, methodNotAllowed } from '../registry/errors.ts'
 import { checkPathSegment } from '../registry/names.ts'
 import type { ServedKinds } from '../registry/served-kinds.ts'

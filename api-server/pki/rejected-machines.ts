@@ -5,6 +5,7 @@
  * evidence: each DELETE leaves a tombstone for the Machine's keys, a ConfigMap in the namespace of the machine Leases.
  */
 import type { TLSSocket } from 'node:tls'
+import { MACHINES_GROUP, machineOf } from '../../crds/access/identity.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { ConfigMap, Machine, PersistentVolume, Pod } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
@@ -16,7 +17,6 @@ import { keyHash } from '../../lib/pki/certificates.ts'
 import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
 import { checkClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { MACHINES_GROUP, machineOf } from '../auth/identity.ts'
 import { compileFilter, type Entry, objectOf } from '../registry/entry.ts'
 import { ignoreStatus, StatusError, unauthorized } from '../registry/errors.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'

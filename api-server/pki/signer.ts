@@ -17,12 +17,19 @@ import {
   TOKEN_NAMESPACE,
   tokenSecretName,
 } from '../../crds/access/bootstrap-token.ts'
+import {
+  MACHINES_GROUP,
+  MASTERS_GROUP,
+  machineOf,
+  machineUser,
+  serverOf,
+  serverUser,
+} from '../../crds/access/identity.ts'
 import { CertificateSigningRequest, Machine, Secret } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { keyHash, parseCsr } from '../../lib/pki/certificates.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { MACHINES_GROUP, MASTERS_GROUP, machineOf, machineUser, serverOf, serverUser } from '../auth/identity.ts'
 import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus, StatusError } from '../registry/errors.ts'
 import { checkSubdomain } from '../registry/names.ts'

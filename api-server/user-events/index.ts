@@ -5,6 +5,7 @@
 import { setImmediate } from 'node:timers'
 import type { Logger } from 'pino'
 import { isCredentialSecret } from '../../crds/access/credential-secret.ts'
+import { isSystemName } from '../../crds/access/identity.ts'
 import { USER_ACTION_SOURCE } from '../../crds/group.ts'
 import {
   APPS,
@@ -29,7 +30,6 @@ import type { ApiWriter } from '../../lib/client/client.ts'
 import { createLimiter, createRecorder, type RecorderOptions } from '../../lib/controller/events.ts'
 import { diffFields } from '../../lib/history/field-differences.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { isSystemName } from '../auth/identity.ts'
 import { objectOf } from '../registry/entry.ts'
 import { StatusError } from '../registry/errors.ts'
 import { requireNamespace } from '../registry/namespaces.ts'

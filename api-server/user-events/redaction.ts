@@ -2,11 +2,12 @@
  * A user action Event quotes the old and new values of its object, so these require permission to get that object.
  * They are removed when the Event is read, which also covers the Events that earlier releases stored.
  */
+
+import type { Identity } from '../../crds/access/identity.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { Event } from '../../crds/kubernetes/event.ts'
 import type { ResourceAttributes } from '../auth/authorize.ts'
-import type { Identity } from '../auth/identity.ts'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'
 import { objectOf, type RenderedObject } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'

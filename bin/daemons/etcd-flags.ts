@@ -5,10 +5,10 @@ import { Option } from 'commander'
 import type { Logger } from 'pino'
 import type { ManagedEtcd } from '../../api-server/managed-etcd/index.ts'
 import type { BootstrapMode } from '../../api-server/managed-etcd/start.ts'
-import { isBootstrapUrl } from '../install/bootstrap/url.ts'
-import { isJoinUrl } from '../install/join-credentials.ts'
+import { isBootstrapUrl } from '../../lib/join/bootstrap-url.ts'
+import { isJoinUrl } from '../../lib/join/credentials.ts'
+import { hideInProcessList } from '../../lib/os/process-list.ts'
 import { readTlsFiles } from './flags.ts'
-import { hideInProcessList } from './process-list.ts'
 
 export interface EtcdFlags {
   readonly etcdEndpoints?: string
@@ -175,8 +175,8 @@ async function fetchFrom(kubeconfig: string) {
 /** The join URL grants admin access for one hour, which is enough to fetch the cluster's credentials. */
 async function fetchWithJoinUrl(url: string, dataDir: string, signal: AbortSignal) {
   const [{ parseJoinCredentials, secretOf }, { join }] = await Promise.all([
-    import('../install/join-credentials.ts'),
-    import('../install/join.ts'),
+    import('../../lib/join/credentials.ts'),
+    import('./join/join.ts'),
   ])
   const invitation = parseJoinCredentials({ server: url })
   hideInProcessList([secretOf(invitation)])

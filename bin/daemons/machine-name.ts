@@ -1,6 +1,6 @@
 import { hostname } from 'node:os'
 import type { KubeConfig } from '@kubernetes/client-node'
-import { MACHINES_GROUP, machineOf } from '../../api-server/auth/identity.ts'
+import { MACHINES_GROUP, machineOf } from '../../crds/access/identity.ts'
 import { trim } from '../../lib/encoding/trim.ts'
 
 /** The name that the machine joined with, or else the host name. */

@@ -2,8 +2,8 @@
 import { readFile } from 'node:fs/promises'
 import { createSecureContext } from 'node:tls'
 import { InvalidArgumentError, Option } from 'commander'
-import { isSystemName } from '../../api-server/auth/identity.ts'
 import type { ApiServerOptions } from '../../api-server/main.ts'
+import { isSystemName } from '../../crds/access/identity.ts'
 import { describeFileError } from '../cli/terminal/failure.ts'
 
 export interface OidcFlags {

@@ -1,6 +1,7 @@
 /** Applies one file of user data, and validates all of it before changing the machine. */
 import { readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
+import { isBootstrapUrl } from '../../lib/join/bootstrap-url.ts'
 import { applySteps } from '../../node-agent/cloud-config/apply.ts'
 import { type DaemonSettings, readDaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
 import type { Finding } from '../../node-agent/cloud-config/findings.ts'
@@ -23,7 +24,6 @@ import type { Source } from '../../node-agent/cloud-config/sources.ts'
 import { activateUnits, type CommandOptions, runUnitCommands } from '../../node-agent/cloud-config/unit-commands.ts'
 import { installCompatUnits } from '../../node-agent/compat-units/generator.ts'
 import type { CommandContext } from '../cli/client/session.ts'
-import { isBootstrapUrl } from './bootstrap/url.ts'
 import { applyFleetSettings, FleetUnavailableError, hasAgent, validateDiscoveryUrl } from './cloud-config-fleet.ts'
 
 export interface ApplyFlags {

@@ -1,10 +1,13 @@
 /** Maps the etcd, fleet, flannel and locksmith sections of a cloud-config to joining, labels and fleet-wide objects. */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { join as joinPath } from 'node:path'
 import { Machine } from '../../crds/machine/machine.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { objectPath } from '../../lib/client/client.ts'
+import { isBootstrapUrl, parseBootstrapUrl, plainDiscoveryRefusal } from '../../lib/join/bootstrap-url.ts'
+import { isJoinUrl, type JoinCredentials, parseJoinCredentials } from '../../lib/join/credentials.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { type DaemonSettings, rebootLabels } from '../../node-agent/cloud-config/daemon-settings.ts'
@@ -13,14 +16,12 @@ import { type Api, openApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 import { CONFIG_DIR } from '../daemons/flags.ts'
+import { join } from '../daemons/join/join.ts'
 import { machineNameFor, machineNameOfHost } from '../daemons/machine-name.ts'
 import { chooseOwnAddress } from './bootstrap/host.ts'
 import { BootstrapFailedError, startBootstrap, waitForBootstrap } from './bootstrap/service.ts'
-import { isBootstrapUrl, parseBootstrapUrl, plainDiscoveryRefusal } from './bootstrap/url.ts'
 import { createFleetDefaults, warnAboutFleetDefaults } from './cloud-config-defaults.ts'
 import { type InstallContext, installAgent, installServer, writeSettings } from './install.ts'
-import { join } from './join.ts'
-import { isJoinUrl, type JoinCredentials, parseJoinCredentials } from './join-credentials.ts'
 
 /** The machine is configured, but the fleet was unreachable or rejected it. */
 export class FleetUnavailableError extends Error {}

@@ -1,11 +1,11 @@
 /** `flotilla install` and `flotilla uninstall`. */
 import { resolve } from 'node:path'
 import type { Command, Option } from 'commander'
+import { hideInProcessList } from '../../lib/os/process-list.ts'
 import { runLocalCommand, withExamples } from '../cli/client/session.ts'
 import { type Io, processIo } from '../cli/terminal/io.ts'
 import { agentOptions, serverOptions } from '../daemons/commands.ts'
 import { isRepeatable } from '../daemons/oidc-flags.ts'
-import { hideInProcessList } from '../daemons/process-list.ts'
 import { parseHostList } from '../daemons/server-flags.ts'
 import type { Settings } from './install.ts'
 
@@ -68,7 +68,7 @@ function addInstallAgent(install: Command, io: Io): void {
     runLocalCommand(io, async (session) => {
       const { installAgent } = await import('./install.ts')
       if (server === undefined && token === undefined && caHash === undefined) return installAgent(settings, session)
-      const { parseJoinCredentials, secretOf } = await import('./join-credentials.ts')
+      const { parseJoinCredentials, secretOf } = await import('../../lib/join/credentials.ts')
       const invitation = parseJoinCredentials({ server, token, caHash })
       hideInProcessList([secretOf(invitation)])
       if (invitation.asServer)

@@ -1,10 +1,10 @@
 /** The fleet's ACME account: a Secret with its key and any delay that the CA imposed on the whole account. */
 import { createHash } from 'node:crypto'
 import { Secret } from '../../crds/kubernetes/index.ts'
+import { CREDENTIALS } from '../../lib/acme/credentials.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { generatePrivateKey, publicKeyOf } from '../../lib/pki/certificates.ts'
-import { CREDENTIALS } from './credentials.ts'
 import { RetryAfterError } from './retry-after.ts'
 
 export const ACCOUNT = { namespace: 'kube-system', name: 'flotilla-acme-account' } as const

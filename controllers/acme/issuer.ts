@@ -1,7 +1,11 @@
 /** Obtains a certificate: loads the account, prepares the responses to its challenges, and places the order. */
+
 import { setMaxListeners } from 'node:events'
 import { get } from 'node:http'
 import { IngressClass } from '../../crds/kubernetes/network.ts'
+import { EAB_KEY } from '../../lib/acme/credentials.ts'
+import { checkSettings, type Settings } from '../../lib/acme/settings.ts'
+import { checkNamespace, findZone } from '../../lib/acme/zones.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { ACME_THUMBPRINT, CHALLENGE_PATH } from '../../lib/ingress/acme.ts'
@@ -10,14 +14,11 @@ import { certificateId, type KeyPair } from '../../lib/pki/certificates.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { delayAccount, loadAccount, readCredential } from './account.ts'
-import { EAB_KEY } from './credentials.ts'
 import { RefusedError } from './errors.ts'
 import type { OrderOptions } from './order.ts'
 import type { Pending } from './pending.ts'
 import type { Request } from './plan.ts'
 import { RetryAfterError } from './retry-after.ts'
-import { checkSettings, type Settings } from './settings.ts'
-import { checkNamespace, findZone } from './zones.ts'
 
 interface Job {
   readonly request: Request

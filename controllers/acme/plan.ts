@@ -1,5 +1,7 @@
 /** Decides which certificates the fleet needs and when to order each. Pure. */
 import { X509Certificate } from 'node:crypto'
+import type { Settings } from '../../lib/acme/settings.ts'
+import { findZone, isOrderable, readZones } from '../../lib/acme/zones.ts'
 import {
   ACME_DIRECTORY,
   isIssuedByFlotilla,
@@ -11,8 +13,6 @@ import { ANY_HOST, wildcardOf } from '../../lib/ingress/claims.ts'
 import { CLASS_NAME, type Ingress, type IngressClass } from '../../lib/ingress/class.ts'
 import { planIngresses, type Route } from '../../lib/ingress/plan.ts'
 import { renewalDueMs } from '../../lib/pki/certificates.ts'
-import type { Settings } from './settings.ts'
-import { findZone, isOrderable, readZones } from './zones.ts'
 
 /** One certificate, for all Ingresses of a namespace that name the same Secret. */
 export interface Request {

@@ -1,11 +1,11 @@
 /** A connection to the CA. Adds timeouts, a CA bundle, nonce reuse and retries to acme-client's transport. */
 import { Agent } from 'node:https'
 import acme from 'acme-client'
+import type { Settings } from '../../lib/acme/settings.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { describeProblem, type Problem, RefusedError, TransientError } from './errors.ts'
 import { parseRetryAfter, RetryAfterError } from './retry-after.ts'
-import type { Settings } from './settings.ts'
 
 // The library's interceptors retry with timers that cannot be canceled, and replace network errors with a TypeError.
 acme.axios.interceptors.request.clear()

@@ -2,10 +2,10 @@
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import { formatJournalEntry } from '../../lib/agent-api/journal-entry.ts'
+import { renderLine } from '../../lib/agent-api/log-text.ts'
 import { isTrue } from '../../lib/http/query.ts'
 import type { Traffic } from '../ingress/traffic.ts'
 import type { JournalOptions, UnitDriver } from '../units/driver.ts'
-import { renderLine } from './log-text.ts'
 import { sendStatus } from './reply.ts'
 
 interface LogRequest extends Omit<JournalOptions, 'signal'> {

@@ -1,8 +1,8 @@
 /** The `authorizer` variable, with which an expression checks the permissions of the requesting user. */
 import type { Environment } from '@marcbachmann/cel-js'
+import { ANONYMOUS, AUTHENTICATED_GROUP, type Identity } from '../../../crds/access/identity.ts'
 import type { Meter } from '../../apiextensions/schema/meter.ts'
 import type { Attributes, Decision, ResourceAttributes } from '../../auth/authorize.ts'
-import { ANONYMOUS, AUTHENTICATED_GROUP, type Identity } from '../../auth/identity.ts'
 import type { AdmissionRequest } from '../../registry/admission.ts'
 import type { PluginContext } from './context.ts'
 import { requestedKind, subresourceOf } from './matching.ts'

@@ -3,11 +3,11 @@
  * again, followed by each webhook with `reinvocationPolicy: IfNeeded` that has not seen the current object.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { CONTROLLERS_USER } from '../../../crds/access/identity.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { MutatingWebhookConfiguration } from '../../../crds/kubernetes/admission.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { parseJson, toJson } from '../../../lib/encoding/json.ts'
-import { CONTROLLERS_USER } from '../../auth/identity.ts'
 import type { WebhookClient } from '../../backends/webhook-client.ts'
 import type { AdmissionPlugin, AdmissionRequest, AdmissionTarget } from '../../registry/admission.ts'
 import { jsonPatch } from '../../registry/patch/json.ts'

@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isRecord } from '../../../crds/kind/record.ts'
 import { canonicalJson } from '../../../lib/encoding/json.ts'
-import { childOf, type SchemaNode } from './node.ts'
+import { childOf, type SchemaNode } from '../../../lib/structural-schema/node.ts'
 
 /** Undefined if there was no previous value. */
 type PreviousValue = unknown

@@ -3,8 +3,8 @@
  * groups.
  */
 import type { JWTPayload } from 'jose'
+import { AUTHENTICATED_GROUP, type Credential, type Identity, isSystemName } from '../../../crds/access/identity.ts'
 import { InvalidTokenError } from '../bearer.ts'
-import { AUTHENTICATED_GROUP, type Credential, type Identity, isSystemName } from '../identity.ts'
 import { TokenCache } from '../token-cache.ts'
 import { KEYS_TTL_MS, Provider, type ProviderOptions, ProviderUnavailableError } from './provider.ts'
 

@@ -1,4 +1,6 @@
 /** Combines the fixed component roles, the machine authorizer and RBAC, in that order. */
+
+import { API_SERVER_USER, type Identity, MASTERS_GROUP } from '../../../crds/access/identity.ts'
 import {
   type Attributes,
   type Decision,
@@ -7,7 +9,6 @@ import {
   type ResourceRule,
   rolesOf,
 } from '../authorize.ts'
-import { API_SERVER_USER, type Identity, MASTERS_GROUP } from '../identity.ts'
 import type { MachineSources } from '../machine-sources.ts'
 import type { Grant, Grants } from './grants.ts'
 import { compactRules, type PolicyRule, type RoleRef } from './policy.ts'

@@ -4,7 +4,13 @@
  */
 
 import { isDeepStrictEqual } from 'node:util'
-import { ANONYMOUS, AUTHENTICATED_GROUP, ETCD_V2_USER, FLEET_V1_USER, MASTERS_GROUP } from '../identity.ts'
+import {
+  ANONYMOUS,
+  AUTHENTICATED_GROUP,
+  ETCD_V2_USER,
+  FLEET_V1_USER,
+  MASTERS_GROUP,
+} from '../../../crds/access/identity.ts'
 import {
   type BindingObject,
   isAggregated,

@@ -2,9 +2,10 @@
  * An in-memory index of RBAC bindings by subject, then namespace ('' for cluster-wide), then role. The cost of a
  * decision depends only on the caller's own bindings. The index is updated incrementally and never blocks.
  */
+
+import type { Identity } from '../../../crds/access/identity.ts'
 import { trimEnd } from '../../../lib/encoding/trim.ts'
 import type { Attributes } from '../authorize.ts'
-import type { Identity } from '../identity.ts'
 import {
   type BindingObject,
   type PolicyRule,

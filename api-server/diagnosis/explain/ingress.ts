@@ -1,12 +1,13 @@
 /** Explains where requests to an Ingress fail: class, machines, host, certificate, Service or endpoints. Pure. */
 
-import { lastAttempt } from '../../../controllers/acme/attempts.ts'
 import { isRouted } from '../../../controllers/acme/plan.ts'
-import { readAcmeSettings } from '../../../controllers/acme/settings.ts'
 import { activationCommand } from '../../../crds/kind/inactive.ts'
 import type { Secret, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
+import { lastAttempt } from '../../../lib/acme/attempts.ts'
+import { readAcmeSettings } from '../../../lib/acme/settings.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { describeCertificate, type Finding, FORBIDDEN } from '../../../lib/diagnosis/certificate.ts'
 import type { Explanation } from '../../../lib/diagnosis/report.ts'
 import { describeCertManagerFix, usesCertManager } from '../../../lib/ingress/acme.ts'
 import { resolvePort } from '../../../lib/ingress/backends.ts'
@@ -23,7 +24,6 @@ import {
 import { type IngressVerdict, planIngresses, type Route } from '../../../lib/ingress/plan.ts'
 import { readUsers } from '../../../lib/ingress/secrets.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { describeCertificate, type Finding, FORBIDDEN } from './certificate.ts'
 
 export interface Routing {
   /** Of all namespaces in which the caller may list them. */

@@ -1,11 +1,11 @@
 /** The health of an Ingress: its class, hosts and certificates, and the Services behind its routes. */
 import { Machine, Secret, Service } from '../../../crds/index.ts'
 import * as network from '../../../crds/kubernetes/network.ts'
+import { FORBIDDEN, readCachedCertificate } from '../../../lib/diagnosis/certificate.ts'
 import type { Assessment, Notice } from '../../../lib/diagnosis/report.ts'
 import { isIssuedByFlotilla } from '../../../lib/ingress/acme.ts'
 import type { Ingress, IngressClass } from '../../../lib/ingress/class.ts'
 import type { IngressVerdict } from '../../../lib/ingress/plan.ts'
-import { FORBIDDEN, readCachedCertificate } from '../explain/certificate.ts'
 import { type Backend, computeVerdicts, explainIngress, NO_ADDRESS, type Routing } from '../explain/ingress.ts'
 import type { View } from '../view.ts'
 import {

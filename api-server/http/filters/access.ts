@@ -1,6 +1,7 @@
 /** Authentication, impersonation (`kubectl --as`) and authorization of HTTP requests. */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
+import { ANONYMOUS, AUTHENTICATED_GROUP, type Credential, type Identity } from '../../../crds/access/identity.ts'
 import { Machine, Unit, VolumeTransfer } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { percentDecode } from '../../../lib/http/query.ts'
@@ -16,7 +17,6 @@ import {
   type ResourceAttributes,
 } from '../../auth/authorize.ts'
 import { fleetObjectGuard } from '../../auth/fleet-objects.ts'
-import { ANONYMOUS, AUTHENTICATED_GROUP, type Credential, type Identity } from '../../auth/identity.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import { serviceAccountGroups, serviceAccountOf } from '../../auth/rbac/policy.ts'
 import { restoreTestGuard } from '../../auth/restore-tests.ts'

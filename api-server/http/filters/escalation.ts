@@ -3,8 +3,8 @@
  * unless the writer has `escalate` on roles, or `bind` on the bound role.
  */
 import { isDeepStrictEqual } from 'node:util'
+import type { Identity } from '../../../crds/access/identity.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Identity } from '../../auth/identity.ts'
 import { type Authorizer, isSuperuser } from '../../auth/rbac/authorizer.ts'
 import {
   type BindingObject,

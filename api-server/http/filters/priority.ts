@@ -3,8 +3,9 @@
  * other users share the second level fairly, with few enough seats to keep event loop iterations short. Probes are
  * exempt, so that a busy server is not reported as failed.
  */
+
+import { API_SERVER_USER, CONTROLLERS_USER, machineOf } from '../../../crds/access/identity.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
-import { API_SERVER_USER, CONTROLLERS_USER, machineOf } from '../../auth/identity.ts'
 import { tooManyRequests } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { RequestRecord } from '../request.ts'

@@ -3,9 +3,10 @@
  * Each credential depends on a few objects (a user, a Machine, a ServiceAccount, a bound object), which are watched in
  * the cache instead of being polled.
  */
+
+import type { Credential } from '../../../crds/access/identity.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { scheduleAt } from '../../../lib/time/clock.ts'
-import type { Credential } from '../../auth/identity.ts'
 import type { Entry } from '../../registry/entry.ts'
 import { unauthorized } from '../../registry/errors.ts'
 import type { ObjectLocation, Registry } from '../../registry/registry.ts'

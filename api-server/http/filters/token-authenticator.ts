@@ -1,5 +1,6 @@
 /** Authenticates bearer tokens: join tokens, user tokens, OIDC ID tokens and ServiceAccount tokens. */
 import type { IncomingMessage } from 'node:http'
+import type { Credential } from '../../../crds/access/identity.ts'
 import { Pod, Secret, ServiceAccount } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import {
@@ -11,7 +12,6 @@ import {
   type TokenClaims,
 } from '../../auth/account-tokens.ts'
 import { bearerToken, InvalidTokenError, identifyToken } from '../../auth/bearer.ts'
-import type { Credential } from '../../auth/identity.ts'
 import type { IdTokens } from '../../auth/oidc/id-tokens.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import { unauthorized } from '../../registry/errors.ts'

@@ -1,9 +1,9 @@
 /** create, update, delete and deletecollection, and the request and response handling that all writes share. */
 
+import { CONTROLLERS_USER } from '../../../crds/access/identity.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
 import { cloneJson } from '../../../lib/encoding/clone-json.ts'
-import { CONTROLLERS_USER } from '../../auth/identity.ts'
 import { deleteWithTombstone } from '../../pki/rejected-machines.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import {

@@ -4,7 +4,7 @@
  */
 import type { ServerResponse } from 'node:http'
 import type { FastifyInstance, FastifyReply } from 'fastify'
-import { MASTERS_GROUP } from '../../auth/identity.ts'
+import { MASTERS_GROUP } from '../../../crds/access/identity.ts'
 import { forbidden, methodNotAllowed, tooManyRequests, unauthorized } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'

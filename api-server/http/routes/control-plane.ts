@@ -4,8 +4,8 @@
  */
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
+import { MASTERS_GROUP } from '../../../crds/access/identity.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
-import { MASTERS_GROUP } from '../../auth/identity.ts'
 import { forbidden, methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import type { Access } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'

@@ -1,11 +1,11 @@
 /** `/flotilla.dev/diagnosis`: open to every authenticated user, because the report covers only what the caller may read. */
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import * as z from 'zod'
+import { ANONYMOUS, type Identity } from '../../../crds/access/identity.ts'
 import { Machine } from '../../../crds/index.ts'
 import { DIAGNOSIS_PATH, MAX_QUERIED_OBJECTS, type Notice, type ObjectQuery } from '../../../lib/diagnosis/report.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
 import type { Attributes } from '../../auth/authorize.ts'
-import { ANONYMOUS, type Identity } from '../../auth/identity.ts'
 import type { DiagnosisService, Permissions } from '../../diagnosis/diagnosis-service.ts'
 import { badRequest, methodNotAllowed, unauthorized } from '../../registry/errors.ts'
 import { decodeBody } from '../body.ts'

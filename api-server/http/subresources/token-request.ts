@@ -1,10 +1,10 @@
 /** The TokenRequest API (`kubectl create token`). Tokens are not stored. */
 import * as z from 'zod'
+import { machineOf } from '../../../crds/access/identity.ts'
 import { Pod, Secret, ServiceAccount } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { admitPayload } from '../../admission/unstored-requests.ts'
 import { API_AUDIENCE, type KubernetesClaim } from '../../auth/account-tokens.ts'
-import { machineOf } from '../../auth/identity.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { badRequest, conflict, forbidden, invalidKind, invalidValue } from '../../registry/errors.ts'
 import { timestamp } from '../../registry/prepare.ts'

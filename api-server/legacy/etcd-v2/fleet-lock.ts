@@ -4,6 +4,7 @@
  * `/fleetlock/v1/steady-state` releases it. Only status 200 means success. Error kinds match airlock's.
  */
 import * as z from 'zod'
+import { machineOf } from '../../../crds/access/identity.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import {
@@ -18,7 +19,6 @@ import {
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { AuditedWrite } from '../../audit/legacy-writes.ts'
-import { machineOf } from '../../auth/identity.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { StatusError } from '../../registry/errors.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'

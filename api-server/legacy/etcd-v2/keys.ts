@@ -1,7 +1,7 @@
 /** Serves /v2/keys (etcdhttp v2 in etcd 3.4). */
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { ETCD_V2_USER, type Identity } from '../../../crds/access/identity.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { ETCD_V2_USER, type Identity } from '../../auth/identity.ts'
 import type { Access } from './auth/access.ts'
 import { bytesOfText } from './bytes.ts'
 import { bodyOf } from './events.ts'

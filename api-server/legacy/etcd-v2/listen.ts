@@ -6,6 +6,7 @@ import type { IncomingHttpHeaders, IncomingMessage, RequestListener, ServerRespo
 import { createServer as createTlsServer, type ServerOptions, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
+import { ETCD_V2_USER, type Identity, MASTERS_GROUP, machineOf } from '../../../crds/access/identity.ts'
 import {
   LENIENT_PARSER_OPTIONS,
   manageConnections,
@@ -19,7 +20,6 @@ import {
   isPeerCertificateExpired,
   withBrowserGuard,
 } from '../../../lib/http/serve.ts'
-import { ETCD_V2_USER, type Identity, MASTERS_GROUP, machineOf } from '../../auth/identity.ts'
 import type { EtcdV2Api } from './api.ts'
 import { isDiscoveryPath } from './discovery.ts'
 import { failure, failureBody, failureStatus } from './failure.ts'

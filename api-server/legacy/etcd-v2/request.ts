@@ -1,7 +1,7 @@
 /** Parses request targets, forms, JSON and bodies as etcd's Go server does. */
 import type { IncomingMessage } from 'node:http'
 import { posix } from 'node:path'
-import type { Identity } from '../../auth/identity.ts'
+import type { Identity } from '../../../crds/access/identity.ts'
 
 /** Information about the client that the listener provides. */
 export interface Caller {

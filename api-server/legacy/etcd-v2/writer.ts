@@ -5,8 +5,8 @@
  */
 import { setImmediate as turn } from 'node:timers/promises'
 import type { Logger } from 'pino'
+import type { Identity } from '../../../crds/access/identity.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import type { Identity } from '../../auth/identity.ts'
 import {
   InvalidTransactionError,
   type Operation,

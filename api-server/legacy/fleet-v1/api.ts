@@ -4,10 +4,10 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Logger } from 'pino'
+import { ANONYMOUS, FLEET_V1_USER, type Identity } from '../../../crds/access/identity.ts'
 import { splitUrl, withoutQuery } from '../../../lib/http/query.ts'
 import { type AuditedWrite, beginLegacyWrite, isWriteMethod } from '../../audit/legacy-writes.ts'
 import type { AuditLog } from '../../audit/log.ts'
-import { ANONYMOUS, FLEET_V1_USER, type Identity } from '../../auth/identity.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import type { Registry } from '../../registry/registry.ts'
 import {

@@ -4,6 +4,7 @@
  */
 import { once } from 'node:events'
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import type { Identity } from '../../../crds/access/identity.ts'
 import {
   LENIENT_PARSER_OPTIONS,
   manageConnections,
@@ -11,7 +12,6 @@ import {
 } from '../../../lib/http/legacy-parser/connections.ts'
 import { createPlaintextServer } from '../../../lib/http/serve.ts'
 import { listenOnSocket } from '../../../lib/os/unix-socket.ts'
-import type { Identity } from '../../auth/identity.ts'
 import { BASE_PATHS, type FleetV1Api } from './api.ts'
 import { errorBody } from './call.ts'
 

@@ -1,6 +1,8 @@
 /** Membership commands: join tokens, users, certificates, and adding and removing machines. */
 
 import { type Command, Option } from 'commander'
+import { isBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
+import { hideInProcessList } from '../../../lib/os/process-list.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import {
   CONFIG_DIR,
@@ -9,10 +11,8 @@ import {
   type LeaseDurationFlag,
   leaseDurationOption,
 } from '../../daemons/flags.ts'
-import { hideInProcessList } from '../../daemons/process-list.ts'
 import { parseAdvertiseHost, serviceCidrOption } from '../../daemons/server-flags.ts'
 import { addBootstrapCommand, joinWithBootstrapUrl } from '../../install/bootstrap/commands.ts'
-import { isBootstrapUrl } from '../../install/bootstrap/url.ts'
 import { addMachineAddCommand } from '../../install/remote/commands.ts'
 import { type CommandContext, runClient, runLocalCommand, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
@@ -61,7 +61,7 @@ function addToken(program: Command, io: Io): void {
       }
       const ttl = command.getOptionValueSource('ttl') === 'default' ? undefined : options.ttl
       return runLocalCommand(io, async (session) =>
-        (await import('../../install/bootstrap/create.ts')).createBootstrapUrl({ ...options, ttl }, session),
+        (await import('./bootstrap-url.ts')).createBootstrapUrl({ ...options, ttl }, session),
       )
     })
   withExamples(create, [
@@ -197,13 +197,13 @@ async function joinFleet(
       throw new Error('a bootstrap URL is complete: remove --token, --ca-hash, --server and any further argument')
     return joinWithBootstrapUrl(server, { name, configDir, start, leaseDuration }, session)
   }
-  const { parseJoinCredentials, secretOf } = await import('../../install/join-credentials.ts')
+  const { parseJoinCredentials, secretOf } = await import('../../../lib/join/credentials.ts')
   const invitation = parseJoinCredentials({ server, token, caHash, asServer, extraArgument })
   hideInProcessList([secretOf(invitation)])
   if (advertiseHost !== undefined && !invitation.asServer)
     throw new Error('--advertise-host is for servers; for a machine, run "flotilla install agent --address HOST"')
   const { installAgent, installServer, canInstallServices } = await import('../../install/install.ts')
-  const { join, serverStartCommand } = await import('../../install/join.ts')
+  const { join, serverStartCommand } = await import('../../daemons/join/join.ts')
   const { print, signal } = session
   const starts = start && configDir === CONFIG_DIR && canInstallServices()
   const settings = new Map<string, string>()

@@ -1,9 +1,10 @@
 /** `flotilla user`: manages users and their tokens. */
-import { renderKubeconfig } from '../../../api-server/auth/kubeconfig.ts'
+
 import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
 import { isUserName, newUserToken, USER_TOKEN_TYPE, userOf, userTokenSecret } from '../../../crds/access/user-token.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { reachableServer, requireCaCertificate } from './tokens.ts'

@@ -29,7 +29,7 @@ const MAX_EVIDENCE_BYTES = 2 ** 20
 const isUnsupported = (error: unknown): boolean => isApiError(error, 403, 404, 405)
 
 async function openLocally(session: Reader, references: readonly Reference[]) {
-  return (await import('./local-diagnosis.ts')).openLocalDiagnosis(session, references)
+  return (await import('../../daemons/oneshot/diagnosis.ts')).openLocalDiagnosis(session, references)
 }
 
 export async function readFleetReport({ api, signal }: Reader): Promise<FleetReport> {

@@ -40,7 +40,7 @@ function addBackup(program: Command, io: Io): void {
   command.action(async (file, flags) => {
     const [{ runLocalCommand }, { backup }] = await Promise.all([
       import('../client/session.ts'),
-      import('./backup/backup.ts'),
+      import('../../daemons/oneshot/backup.ts'),
     ])
     await runLocalCommand(io, (context) => backup(file, flags, context))
   })
@@ -82,7 +82,7 @@ function addRestore(program: Command, io: Io): void {
   command.action(async (file, flags) => {
     const [{ runLocalCommand }, { restore }] = await Promise.all([
       import('../client/session.ts'),
-      import('./backup/restore.ts'),
+      import('../../daemons/oneshot/restore.ts'),
     ])
     await runLocalCommand(io, (context) => restore(file, flags, context))
   })

@@ -1,5 +1,5 @@
 /** `flotilla fleet-socket`: manages the ClusterRoleBinding that lets machines forward fleetctl's requests. */
-import { FLEET_V1_USER, MACHINES_GROUP } from '../../../api-server/auth/identity.ts'
+import { FLEET_V1_USER, MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { ClusterRoleBinding } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, objectPath } from '../../../lib/client/client.ts'

@@ -1,9 +1,9 @@
 /** `flotilla acme zone`: edits the zones for DNS-01. */
 import { domainToASCII } from 'node:url'
-import { parseToken, parseTsigKey } from '../../../controllers/acme/credentials.ts'
 import { planRequests } from '../../../controllers/acme/plan.ts'
-import { checkNamespace, parseServer, readZones, type Zone } from '../../../controllers/acme/zones.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
+import { parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
+import { checkNamespace, parseServer, readZones, type Zone } from '../../../lib/acme/zones.ts'
 import { ACME_DIRECTORY, ACME_ZONES } from '../../../lib/ingress/acme.ts'
 import { CLASS_NAME, type Ingress, type IngressClass } from '../../../lib/ingress/class.ts'
 import type { Session } from '../client/session.ts'

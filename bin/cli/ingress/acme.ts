@@ -1,14 +1,14 @@
 /** `flotilla acme`: edits and shows the settings for automatic certificates. */
 import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { describeCertificate } from '../../../api-server/diagnosis/explain/certificate.ts'
-import { lastAttempt } from '../../../controllers/acme/attempts.ts'
-import { CREDENTIALS, EAB_KEY, parseToken } from '../../../controllers/acme/credentials.ts'
 import { planRequests } from '../../../controllers/acme/plan.ts'
-import { checkSettings, readAcmeSettings } from '../../../controllers/acme/settings.ts'
 import type { Secret } from '../../../crds/kubernetes/index.ts'
+import { lastAttempt } from '../../../lib/acme/attempts.ts'
+import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/acme/credentials.ts'
+import { checkSettings, readAcmeSettings } from '../../../lib/acme/settings.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, objectPath } from '../../../lib/client/resources.ts'
+import { describeCertificate } from '../../../lib/diagnosis/certificate.ts'
 import { decodeText } from '../../../lib/encoding/text-encoding.ts'
 import { readResponseBody } from '../../../lib/http/response-body.ts'
 import {

@@ -1,14 +1,14 @@
 /** `flotilla expose`: creates the Service and Ingress that publish a unit or Deployment. */
 
 import { isIP } from 'node:net'
-import { readAcmeSettings } from '../../../controllers/acme/settings.ts'
-import { isOrderable, readZones } from '../../../controllers/acme/zones.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { selects } from '../../../crds/kind/label-selector.ts'
 import type { Deployment, Service } from '../../../crds/kubernetes/index.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { readAcmeSettings } from '../../../lib/acme/settings.ts'
+import { isOrderable, readZones } from '../../../lib/acme/zones.ts'
 import { objectPath, qualifiedName, type ResourceType, SERVICES, UNITS } from '../../../lib/client/resources.ts'
 import { HTTPS_REDIRECT } from '../../../lib/ingress/annotations.ts'
 import { CLASS_NAME, type Ingress } from '../../../lib/ingress/class.ts'

@@ -3,12 +3,12 @@
  */
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { parseEntry } from '../../../lib/agent-api/journal-entry.ts'
+import { renderLine } from '../../../lib/agent-api/log-text.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES, objectPath, UNITS } from '../../../lib/client/resources.ts'
 import { createBackoff } from '../../../lib/controller/queue.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { renderLine } from '../../../node-agent/server/log-text.ts'
 import { type Api, describeFailure } from '../client/api.ts'
 import { isTransientError } from '../client/watch.ts'
 import { INGRESSES } from '../ingress/objects.ts'

@@ -82,5 +82,7 @@ function addRebalance(program: Command, io: Io): void {
     .option('--dry-run', 'only print the moves')
     .option('--timeout <duration>', 'how long each moved workload may take to become ready; 0 means no limit', '5m')
     .addOption(jsonOutput())
-    .action((flags) => runClient(io, flags, async (it) => (await import('./rebalance.ts')).rebalance(it, flags)))
+    .action((flags) =>
+      runClient(io, flags, async (it) => (await import('../../daemons/oneshot/rebalance.ts')).rebalance(it, flags)),
+    )
 }

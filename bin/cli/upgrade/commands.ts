@@ -26,6 +26,8 @@ export function addUpgradeCommands(program: Command, io: Io): void {
   program
     .command('__check-upgrade <directory>', { hidden: true })
     .action((directory) =>
-      runLocalCommand(io, async (context) => (await import('./health-check.ts')).checkUpgrade(directory, context)),
+      runLocalCommand(io, async (context) =>
+        (await import('../../daemons/oneshot/check-upgrade.ts')).checkUpgrade(directory, context),
+      ),
     )
 }

@@ -14,9 +14,9 @@ import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { isReady } from '../../../lib/update/reboot-membership.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { list } from '../../daemons/oneshot/check-upgrade.ts'
 import type { Session } from '../client/session.ts'
 import { type Captured, capture } from '../machines/exec.ts'
-import { list } from './health-check.ts'
 import { type Host, isServer } from './plan.ts'
 
 /** Read once, because this program's own files may be replaced during the upgrade. */

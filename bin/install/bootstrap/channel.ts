@@ -9,11 +9,11 @@ import type { Socket } from 'node:net'
 import { connect, createServer, type TLSSocket } from 'node:tls'
 import * as z from 'zod'
 import { isEqualConstantTime } from '../../../crds/access/bootstrap-token.ts'
+import { type Address, type BootstrapUrl, deriveKey, parseAddress } from '../../../lib/join/bootstrap-url.ts'
 import { keyHash, publicKeyOf, signLeaf, validity } from '../../../lib/pki/certificates.ts'
 import { readPeerCertificate } from '../../../lib/pki/peer-certificate.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
-import { type Address, type BootstrapUrl, deriveKey, parseAddress } from './url.ts'
 
 export interface Identity {
   readonly id: string

@@ -2,7 +2,9 @@
 
 import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
+import { BOOTSTRAP_PORT, parseAddress, parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
 import { DATA_DIR } from '../../../lib/os/installation.ts'
+import { hideInProcessList } from '../../../lib/os/process-list.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { type CommandContext, runLocalCommand, withExamples } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
@@ -13,9 +15,7 @@ import {
   type LeaseDurationFlag,
   leaseDurationOption,
 } from '../../daemons/flags.ts'
-import { hideInProcessList } from '../../daemons/process-list.ts'
 import { parseAdvertiseHost } from '../../daemons/server-flags.ts'
-import { BOOTSTRAP_PORT, parseAddress, parseBootstrapUrl } from './url.ts'
 
 interface HostFlags extends LeaseDurationFlag {
   readonly name?: string | undefined

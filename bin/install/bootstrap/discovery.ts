@@ -5,10 +5,10 @@
 import { createHmac } from 'node:crypto'
 import { Agent, request } from 'undici'
 import * as z from 'zod'
+import { type BootstrapUrl, deriveKey, MAX_PEERS } from '../../../lib/join/bootstrap-url.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { type Endpoint, parseEndpoints } from '../../cli/etcd-v2/endpoints.ts'
-import { type BootstrapUrl, deriveKey, MAX_PEERS } from './url.ts'
 
 export interface Listing {
   /** The addresses whose hosts may become servers. */

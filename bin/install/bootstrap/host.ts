@@ -2,11 +2,11 @@
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { hasExpired } from '../../../crds/access/bootstrap-token.ts'
+import type { Address, BootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
 import { findExternalAddress } from '../../../lib/os/external-address.ts'
 import type { Identity } from './channel.ts'
 import type { Peer } from './election.ts'
 import { BootstrapFailedError, type Directories, type StateFile } from './state.ts'
-import type { Address, BootstrapUrl } from './url.ts'
 
 export interface BootstrapOptions extends Directories {
   readonly url: BootstrapUrl

@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { hasExpired } from '../../../crds/access/bootstrap-token.ts'
+import { BOOTSTRAP_PORT } from '../../../lib/join/bootstrap-url.ts'
 import { tryLock } from '../../../lib/os/socket-lock.ts'
 import { openDataDir } from '../../daemons/daemon.ts'
 import type { InstallContext } from '../install.ts'
@@ -20,7 +21,6 @@ import {
   writeProgress,
 } from './state.ts'
 import { createServerToken, deleteServerToken, describeFleet, isMachineTokenValid, withLocalApi } from './tokens.ts'
-import { BOOTSTRAP_PORT } from './url.ts'
 import { createVoting, type Voting } from './vote.ts'
 
 /** The pause between passes grows while nothing changes. */

@@ -1,5 +1,6 @@
 /** Starts flotilla-bootstrap.service and follows its progress, for cloud-configs and `flotilla join`. */
 import { setTimeout as delay } from 'node:timers/promises'
+import { formatBootstrapUrl, parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
 import { DATA_DIR } from '../../../lib/os/installation.ts'
 import { CONFIG_DIR } from '../../daemons/flags.ts'
 import { type InstallContext, installBootstrap, type Settings } from '../install.ts'
@@ -11,7 +12,6 @@ import {
   readState,
   stateDirectory,
 } from './state.ts'
-import { formatBootstrapUrl, parseBootstrapUrl } from './url.ts'
 
 export { BootstrapFailedError }
 

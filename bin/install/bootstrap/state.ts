@@ -3,10 +3,10 @@ import { existsSync } from 'node:fs'
 import { mkdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
+import type { BootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
 import { syncDirectory, writeDurable } from '../../../lib/os/durable-file.ts'
 import { generatePrivateKey } from '../../../lib/pki/certificates.ts'
 import { Ballot } from './election.ts'
-import type { BootstrapUrl } from './url.ts'
 
 /** Retrying with the same URL cannot succeed. */
 export class BootstrapFailedError extends Error {}

@@ -13,11 +13,11 @@ import {
 } from '../../../crds/access/bootstrap-token.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
+import type { BootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
 import { type Api, openApi } from '../../cli/client/api.ts'
 import type { Peer } from './election.ts'
 import type { Fleet } from './messages.ts'
-import type { BootstrapUrl } from './url.ts'
 
 const SECRETS = `/api/v1/namespaces/${TOKEN_NAMESPACE}/secrets`
 const SERVER_TOKEN_TTL_MS = 5 * 60_000

@@ -1,4 +1,5 @@
 /** `flotilla machine add`: runs the commands that an administrator would run. Each step starts from the host's state. */
+
 import { setMaxListeners } from 'node:events'
 import { constants, existsSync } from 'node:fs'
 import { access, mkdir, mkdtemp, rm } from 'node:fs/promises'
@@ -12,7 +13,7 @@ import { type KubeconfigChoice, locateKubeconfigs } from '../../cli/client/kubec
 import type { CommandContext } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 import { printable } from '../../cli/terminal/output.ts'
-import { step } from '../../os/progress.ts'
+import { step } from '../../cli/terminal/progress.ts'
 import {
   type Fleet,
   fetchKubeconfig,

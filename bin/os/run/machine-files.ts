@@ -3,10 +3,10 @@ import { existsSync } from 'node:fs'
 import { mkdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { CommandContext } from '../../cli/client/session.ts'
+import { step } from '../../cli/terminal/progress.ts'
 import type { DiskImage } from '../inputs.ts'
 import { minimumDiskSize, SECTOR } from '../layout.ts'
 import { formatSize, MIB } from '../options.ts'
-import { step } from '../progress.ts'
 import { runTool, type ToolContext } from '../tools.ts'
 
 interface DiskRequest {

@@ -1,8 +1,9 @@
 /** Cloudflare's DNS API, version 4. */
+
+import type { Zone } from '../../../lib/acme/zones.ts'
 import { readResponseBody } from '../../../lib/http/response-body.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import type { Zone } from '../zones.ts'
 import { type Provider, TTL_SECONDS } from './provider.ts'
 
 const TIMEOUT_MS = 30_000

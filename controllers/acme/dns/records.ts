@@ -1,12 +1,13 @@
 /** Publishes and removes the TXT records of DNS-01 challenges. Imported on first use. */
+
 import { getServers } from 'node:dns'
+import { parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
+import { challengeName, checkNamespace, findZone, type Zone } from '../../../lib/acme/zones.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { readCredential } from '../account.ts'
-import { parseToken, parseTsigKey } from '../credentials.ts'
 import type { Pending, TxtRecord } from '../pending.ts'
-import { challengeName, checkNamespace, findZone, type Zone } from '../zones.ts'
 import { openCloudflare } from './cloudflare.ts'
 import { query } from './exchange.ts'
 import type { Provider } from './provider.ts'

@@ -1,8 +1,8 @@
 /** Dynamic DNS updates (RFC 2136), signed with TSIG (RFC 8945). */
 import { createHmac, randomInt } from 'node:crypto'
 import * as dnsPacket from 'dns-packet'
-import type { TsigKey } from '../credentials.ts'
-import { isInDomain, type Zone } from '../zones.ts'
+import type { TsigKey } from '../../../lib/acme/credentials.ts'
+import { isInDomain, type Zone } from '../../../lib/acme/zones.ts'
 import { exchange, query, type Response, uint16 } from './exchange.ts'
 import { type Provider, TTL_SECONDS } from './provider.ts'
 

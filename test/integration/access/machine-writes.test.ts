@@ -1,7 +1,7 @@
 /** Through each API, a machine can write only its own objects and those of its workloads. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MACHINES_GROUP } from '../../../api-server/auth/identity.ts'
+import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { type Api, type Caller, MACHINES, MERGE, RBAC, startApi, UNITS, unitBody } from '../api/raw.ts'
 
 const test = suite('write permissions of machines')

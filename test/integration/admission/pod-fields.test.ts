@@ -1,7 +1,7 @@
 /** RuntimeClass admission and ratcheted validation. The verdicts are those of kube-apiserver 1.34. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CONTROLLERS_USER } from '../../../api-server/auth/identity.ts'
+import { CONTROLLERS_USER } from '../../../crds/access/identity.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Deployment } from '../../../crds/kubernetes/apps.ts'
 import { requestsOf } from '../../../crds/kubernetes/pod/requests.ts'

@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CONTROLLERS_USER, MACHINES_GROUP, machineUser } from '../../../api-server/auth/identity.ts'
+import { CONTROLLERS_USER, MACHINES_GROUP, machineUser } from '../../../crds/access/identity.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { ConfigMap, Lease } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'

@@ -1,7 +1,7 @@
 /** locksmith's semaphores and the reboot locks of UpdatePolicies are the same data. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MACHINES_GROUP } from '../../../api-server/auth/identity.ts'
+import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { type EtcdV2Client, etcdV2Client } from '../../support/etcd-v2/json-client.ts'

@@ -1,6 +1,6 @@
 /** Creates the objects in an API server, sends every query, and formats each result as one line. */
 import { join } from 'node:path'
-import { type KubeconfigContent, writeKubeconfig } from '../../../api-server/auth/kubeconfig.ts'
+import { type KubeconfigContent, writeKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import type { Kubectl } from '../../support/kubectl.ts'
 import { tempDir } from '../../support/temp-dir.ts'

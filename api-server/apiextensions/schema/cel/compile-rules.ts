@@ -1,8 +1,8 @@
 /** Compiles a schema's x-kubernetes-validations into a tree of the branches that have rules. */
 import { Environment } from '@marcbachmann/cel-js'
+import type { Rule, SchemaNode } from '../../../../lib/structural-schema/node.ts'
 import { formatFor } from '../formats.ts'
 import type { Meter } from '../meter.ts'
-import type { Rule, SchemaNode } from '../node.ts'
 import { registerLists } from './functions/lists.ts'
 import { registerMacros } from './functions/macros.ts'
 import { registerNet } from './functions/net.ts'

@@ -6,8 +6,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { type Environment, Optional } from '@marcbachmann/cel-js'
 import { Duration } from '@marcbachmann/cel-js/evaluator'
 import { canonicalJson, isInteger } from '../../../../lib/encoding/json.ts'
+import type { SchemaNode } from '../../../../lib/structural-schema/node.ts'
 import { durationNanos } from '../formats.ts'
-import type { SchemaNode } from '../node.ts'
 
 export interface CelType {
   /** As cel-js writes types: `list<Object3>`. */

@@ -2,6 +2,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { JsonSchema } from '../../../../crds/kind/json-schema.ts'
 import type { Violation } from '../../../../crds/kind/kind.ts'
+import { isSchema, type Rule, type SchemaNode, schemaNode } from '../../../../lib/structural-schema/node.ts'
+import { pruneValue } from '../../../../lib/structural-schema/prepare.ts'
 import type { Cause } from '../../../registry/errors.ts'
 import { toDottedPath } from '../../../registry/schema-causes.ts'
 import {
@@ -14,8 +16,6 @@ import {
 import { CelCompileError } from '../cel/program.ts'
 import { CelTypeRegistry } from '../cel/types.ts'
 import { BudgetExceededError, createMeter } from '../meter.ts'
-import { isSchema, type Rule, type SchemaNode, schemaNode } from '../node.ts'
-import { pruneValue } from '../prepare.ts'
 import { PATTERN_BUDGET } from '../regex/index.ts'
 import { type CheckValue, createValueChecker } from '../values.ts'
 import { checkCompleteness, checkInvariants } from './invariants.ts'

@@ -3,9 +3,9 @@
  * not) only constrain fields that are specified outside of them.
  */
 import type { JsonSchema } from '../../../../crds/kind/json-schema.ts'
+import { isSchema } from '../../../../lib/structural-schema/node.ts'
 import { toDottedPath } from '../../../registry/schema-causes.ts'
 import { createMeter } from '../meter.ts'
-import { isSchema } from '../node.ts'
 import { compileRegex, estimateCompileCost } from '../regex/index.ts'
 import { mapKeyPath, type Path, type Report } from './report.ts'
 

@@ -3,7 +3,7 @@
  * apiextensions.
  */
 import type { JsonSchema } from '../../../../crds/kind/json-schema.ts'
-import { isSchema, MAX_DEPTH, MAX_NODES } from '../node.ts'
+import { isSchema, MAX_DEPTH, MAX_NODES } from '../../../../lib/structural-schema/node.ts'
 import { mapKeyPath, type Path, type Report } from './report.ts'
 
 /** Checks keyword types and size limits. If it returns false, no other check may run. */

@@ -1,5 +1,5 @@
 /** Inputs and results of a write decision on a projected key. */
-import type { Identity } from '../../../auth/identity.ts'
+import type { Identity } from '../../../../crds/access/identity.ts'
 import { StatusError } from '../../../registry/errors.ts'
 import type { PreparedWrite } from '../../../registry/prepared-write.ts'
 import type { Compare, Operation } from '../../../store/store.ts'

@@ -1,8 +1,8 @@
 /** Sets up the projections of the etcd v2 API. */
 import type { Logger } from 'pino'
+import type { Identity } from '../../../../crds/access/identity.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
 import { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
-import type { Identity } from '../../../auth/identity.ts'
 import type { Authorizer } from '../../../auth/rbac/authorizer.ts'
 import type { Registry } from '../../../registry/registry.ts'
 import { createAnnouncedKeys } from '../announced/index.ts'

@@ -5,6 +5,7 @@
  * a change exactly once.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { type Identity, machineOf } from '../../../../crds/access/identity.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
 import {
@@ -13,7 +14,6 @@ import {
   isTransitionAllowed,
   meetsCondition,
 } from '../../../auth/authorize.ts'
-import { type Identity, machineOf } from '../../../auth/identity.ts'
 import type { Authorizer } from '../../../auth/rbac/authorizer.ts'
 import { storeKey } from '../../../registry/entry.ts'
 import { updatedBy } from '../../../registry/managed-fields/ownership.ts'

@@ -5,11 +5,12 @@
  * A new policy adopts the holders of the existing semaphore. A hidden record, written in the same transaction,
  * identifies the policy that has done so.
  */
+
+import { type Identity, machineOf } from '../../../../crds/access/identity.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { Machine } from '../../../../crds/machine/machine.ts'
 import { rebootLocksOf } from '../../../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
-import { type Identity, machineOf } from '../../../auth/identity.ts'
 import type { Authorizer } from '../../../auth/rbac/authorizer.ts'
 import { isDeleting } from '../../../registry/deletion.ts'
 import { objectOf } from '../../../registry/entry.ts'

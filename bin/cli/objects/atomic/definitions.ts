@@ -2,14 +2,15 @@
  * A changed CustomResourceDefinition changes its objects too: the server prunes and defaults them when it serves them,
  * and stores the result with the next write. A revert therefore needs them as they were under the previous definition.
  */
-import { schemaNode } from '../../../../api-server/apiextensions/schema/node.ts'
-import { fillDefaults, prune } from '../../../../api-server/apiextensions/schema/prepare.ts'
+
 import type { JsonSchema } from '../../../../crds/kind/json-schema.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { discover, type ResourceType } from '../../../../lib/client/resources.ts'
 import { cloneJson } from '../../../../lib/encoding/clone-json.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
+import { schemaNode } from '../../../../lib/structural-schema/node.ts'
+import { fillDefaults, prune } from '../../../../lib/structural-schema/prepare.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Client } from '../../workloads/members.ts'
 import { type Change, isDefinition } from './change.ts'

@@ -7,8 +7,8 @@ import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { identify } from '../../../../api-server/auth/authenticate.ts'
-import type { Identity } from '../../../../api-server/auth/identity.ts'
 import { openPki, type Pki } from '../../../../api-server/pki/files.ts'
+import type { Identity } from '../../../../crds/access/identity.ts'
 import type { KeyPair } from '../../../../lib/pki/certificates.ts'
 
 const MACHINE = { commonName: 'machine:m1', organizations: ['flotilla:machines'], dnsNames: ['machine-m1'] }

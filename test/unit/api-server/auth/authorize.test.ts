@@ -8,7 +8,7 @@ import {
   ownsUnit,
   type ResourceAttributes,
 } from '../../../../api-server/auth/authorize.ts'
-import { ANONYMOUS, type Identity } from '../../../../api-server/auth/identity.ts'
+import { ANONYMOUS, type Identity } from '../../../../crds/access/identity.ts'
 
 const authenticated = 'system:authenticated'
 const admin: Identity = { user: 'admin', groups: ['system:masters', authenticated] }

@@ -1,12 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { isTransitionAllowed, meetsCondition } from '../../../../api-server/auth/authorize.ts'
-import { MACHINES_GROUP, machineUser } from '../../../../api-server/auth/identity.ts'
 import { MachineSources } from '../../../../api-server/auth/machine-sources.ts'
 import { createAuthorizer } from '../../../../api-server/auth/rbac/authorizer.ts'
 import { Grants } from '../../../../api-server/auth/rbac/grants.ts'
 import { RBAC_GROUP } from '../../../../api-server/auth/rbac/policy.ts'
 import { restoreTestGuard } from '../../../../api-server/auth/restore-tests.ts'
+import { MACHINES_GROUP, machineUser } from '../../../../crds/access/identity.ts'
 import { REPOSITORY_SECRET } from '../../../../crds/backup/backup-repository.ts'
 import type { RestoreTest } from '../../../../crds/index.ts'
 

@@ -10,7 +10,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { newAuthority } from '../../../../api-server/pki/authorities.ts'
 import { openPki, type Pki, type RotationStep } from '../../../../api-server/pki/files.ts'
-import { verifyServer } from '../../../../bin/install/verify-server.ts'
+import { verifyServer } from '../../../../bin/daemons/join/verify-server.ts'
 import type { KeyPair } from '../../../../lib/pki/certificates.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 

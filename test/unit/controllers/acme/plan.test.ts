@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { parseToken, parseTsigKey } from '../../../../controllers/acme/credentials.ts'
 import { chooseRenewalMs, renewalTimeMs } from '../../../../controllers/acme/plan.ts'
-import { checkNamespace, findZone, parseServer } from '../../../../controllers/acme/zones.ts'
+import { parseToken, parseTsigKey } from '../../../../lib/acme/credentials.ts'
+import { checkNamespace, findZone, parseServer } from '../../../../lib/acme/zones.ts'
 import { RENEW_AT } from '../../../../lib/ingress/acme.ts'
 
 const test = suite('ACME plans')

@@ -2,9 +2,9 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Attributes } from '../../../../../api-server/auth/authorize.ts'
-import type { Identity } from '../../../../../api-server/auth/identity.ts'
 import { Grants } from '../../../../../api-server/auth/rbac/grants.ts'
 import type { PolicyRule, Subject } from '../../../../../api-server/auth/rbac/policy.ts'
+import type { Identity } from '../../../../../crds/access/identity.ts'
 import { type World, worldAllows } from './brute-force.ts'
 
 const test = suite('RBAC grants')

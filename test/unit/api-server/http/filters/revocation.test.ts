@@ -1,10 +1,10 @@
 /** Credential revocation for long-running requests. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Credential } from '../../../../../api-server/auth/identity.ts'
 import { RevocationWatcher } from '../../../../../api-server/http/filters/revocation.ts'
 import { unauthorized } from '../../../../../api-server/registry/errors.ts'
 import type { Registry } from '../../../../../api-server/registry/registry.ts'
+import type { Credential } from '../../../../../crds/access/identity.ts'
 import { Secret } from '../../../../../crds/index.ts'
 import type { Kind } from '../../../../../crds/kind/kind.ts'
 import { within } from '../../../../support/within.ts'

@@ -2,13 +2,13 @@
 import type { IncomingMessage } from 'node:http'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Identity } from '../../../../../api-server/auth/identity.ts'
 import { createAuthorizer } from '../../../../../api-server/auth/rbac/authorizer.ts'
 import { Grants } from '../../../../../api-server/auth/rbac/grants.ts'
 import type { Access } from '../../../../../api-server/http/filters/access.ts'
 import type { TokenCredential } from '../../../../../api-server/http/filters/token-authenticator.ts'
 import { planReview } from '../../../../../api-server/http/routes/reviews.ts'
 import { unauthorized } from '../../../../../api-server/registry/errors.ts'
+import type { Identity } from '../../../../../crds/access/identity.ts'
 import { failure } from '../../../../suites/store-backend.ts'
 
 const test = suite('reviews')

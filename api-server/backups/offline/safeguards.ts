@@ -1,0 +1,101 @@
+/**
+ * Changes a backup's objects while they are restored, so that the restored fleet cannot harm the original's backups or
+ * newer volume data. No component ever sees the unchanged objects.
+ */
+
+import { BackupRepository, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
+import { isFinished as isBackupFinished, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import { PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
+import { RESTORED_FROM } from '../../../crds/machine/volume-directories.ts'
+import { isFinished as isTransferFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { encodeCredentials, type Repository } from '../../../lib/restic/repository.ts'
+import { kindPrefix, storeKey } from '../../registry/entry.ts'
+import { KEY_RECORD, readRecord, type SecretKey } from '../../store/encryption/record.ts'
+import { decrypt, encryptValue, parseEncryptedValue } from '../../store/encryption/value.ts'
+import type { VerifiedSnapshot } from '../../store/snapshot/file.ts'
+import type { KeyValue } from '../../store/store.ts'
+import { extractCaKeys } from '../key-files.ts'
+import { FLEET_KEY_RECORD, wrapKeys } from '../key-record.ts'
+import type { DownloadedBackup } from './download.ts'
+
+type Backup = Pick<VerifiedSnapshot, 'revision' | 'storedFiles'>
+
+const SECRET_KEY = storeKey(Secret, REPOSITORY_SECRET.namespace, REPOSITORY_SECRET.name)
+const INTERRUPTED = 'the server was restored from a backup in which this was unfinished'
+
+export class Safeguards {
+  /** The repository that the fleet only reads, once it has passed `apply`. */
+  repositoryUrl: string | undefined
+  readonly #backup: Backup
+  readonly #download: DownloadedBackup | undefined
+  readonly #time: string
+  #secretKeys: readonly SecretKey[] = []
+
+  constructor(backup: Backup, download: DownloadedBackup | undefined, now: Date) {
+    this.#backup = backup
+    this.#download = download
+    this.#time = now.toISOString()
+  }
+
+  /** Must be given the items in their order, in which the keys of the Secrets precede the Secrets. */
+  apply(item: KeyValue): KeyValue {
+    const download = this.#download
+    if (download) {
+      if (item.key === KEY_RECORD) this.#secretKeys = readRecord(item.value, []).keys
+      if (item.key === SECRET_KEY) return this.#replaceCredentials(item, download.repository)
+      if (item.key === FLEET_KEY_RECORD)
+        return { ...item, value: wrapKeys(download.keys, extractCaKeys(this.#backup.storedFiles)) }
+    }
+    if (item.key.startsWith(kindPrefix(BackupRepository))) return edit(item, this.#makeReadOnly)
+    if (item.key.startsWith(kindPrefix(PersistentVolume))) return edit(item, this.#markRestored)
+    if (item.key.startsWith(kindPrefix(VolumeBackup))) return edit(item, this.#cancelBackup)
+    if (item.key.startsWith(kindPrefix(VolumeTransfer))) return edit(item, this.#cancelTransfer)
+    return item
+  }
+
+  readonly #makeReadOnly = ({ spec }: BackupRepository): void => {
+    spec.readOnly = true
+    spec.url = this.#download?.repository.url ?? spec.url
+    this.repositoryUrl = spec.url
+  }
+
+  readonly #markRestored = ({ metadata }: PersistentVolume): void => {
+    metadata.annotations = { ...metadata.annotations, [RESTORED_FROM]: `${this.#backup.revision}@${this.#time}` }
+  }
+
+  /** Agents of release 0.3.0 do not know `readOnly`, and would take the backup. */
+  readonly #cancelBackup = (backup: VolumeBackup): void => {
+    if (isBackupFinished(backup)) return
+    backup.status = { ...backup.status, phase: 'Failed', message: INTERRUPTED, completionTime: this.#time }
+  }
+
+  /** Repeating a transfer would discard what was written since. From Switching on, it copies nothing. */
+  readonly #cancelTransfer = (transfer: VolumeTransfer): void => {
+    if (isTransferFinished(transfer) || transfer.status?.phase === 'Switching') return
+    // The other members of a group follow the first, which may be switching already.
+    const [leaderUid] = transfer.status?.members ?? []
+    if (leaderUid !== undefined && leaderUid !== transfer.metadata.uid) return
+    transfer.status = { ...transfer.status, phase: 'Failed', message: INTERRUPTED, phaseTime: this.#time }
+  }
+
+  #replaceCredentials(item: KeyValue, repository: Repository): KeyValue {
+    const replaceData = (secret: Secret): void => {
+      secret.data = encodeCredentials(repository)
+    }
+    const encrypted = parseEncryptedValue(item.value)
+    if (encrypted === undefined) return edit(item, replaceData)
+    const key = this.#secretKeys.find(({ name }) => name === encrypted.name)?.key
+    const plaintext = key && decrypt(key, encrypted.sealed, item.key)
+    if (!key || !plaintext)
+      throw new Error("cannot decrypt the repository's Secret in this backup; restore another one")
+    const { value } = edit({ ...item, value: plaintext }, replaceData)
+    return { ...item, value: encryptValue(encrypted.name, key, value, item.key) }
+  }
+}
+
+/** `change` modifies the object in place, because the registry relies on the order of the stored fields. */
+function edit<T>(item: KeyValue, change: (object: T) => void): KeyValue {
+  const object = JSON.parse(Buffer.from(item.value).toString()) as T
+  change(object)
+  return { ...item, value: Buffer.from(JSON.stringify(object)) }
+}

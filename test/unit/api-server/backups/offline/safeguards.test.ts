@@ -1,0 +1,35 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { Safeguards } from '../../../../../api-server/backups/offline/safeguards.ts'
+import { storeKey } from '../../../../../api-server/registry/entry.ts'
+import { BackupRepository, VolumeBackup, VolumeTransfer } from '../../../../../crds/index.ts'
+import type { Kind } from '../../../../../crds/kind/kind.ts'
+
+const test = suite('safeguards of a restore')
+
+function restore(kind: Kind, object: object) {
+  const safeguards = new Safeguards({ revision: 7n, storedFiles: [] }, undefined, new Date(0))
+  const value = Buffer.from(JSON.stringify(object))
+  const item = safeguards.apply({ key: storeKey(kind, undefined, 'default'), value, created: 1n, modified: 1n })
+  return JSON.parse(item.value.toString())
+}
+
+test('the repository becomes read-only', () => {
+  assert.equal(restore(BackupRepository, { spec: { url: 'original' } }).spec, { url: 'original', readOnly: true })
+})
+
+test('unfinished work is canceled, except a transfer that is already switching', () => {
+  const phaseAfter = (kind: Kind, phase?: string) => restore(kind, { status: phase && { phase } }).status.phase
+  for (const phase of [undefined, 'Running']) assert.is(phaseAfter(VolumeBackup, phase), 'Failed')
+  for (const phase of [undefined, 'Copying', 'Finishing']) assert.is(phaseAfter(VolumeTransfer, phase), 'Failed')
+  for (const phase of ['Switching', 'Succeeded']) assert.is(phaseAfter(VolumeTransfer, phase), phase)
+  assert.is(phaseAfter(VolumeBackup, 'Completed'), 'Completed')
+})
+
+test('only the first member decides the outcome of a group', () => {
+  const status = { phase: 'Finishing', members: ['first', 'second'] }
+  const phases = status.members.map((uid) => restore(VolumeTransfer, { metadata: { uid }, status }).status.phase)
+  assert.equal(phases, ['Failed', 'Finishing'])
+})
+
+test.run()
