@@ -3,14 +3,15 @@ import { Command } from 'commander'
 import { configureTimeouts } from '../lib/time/timeouts.ts'
 import packageFile from '../package.json' with { type: 'json' }
 import { addCaCommands } from './cli/access/authority-commands.ts'
-import { addMemberCommands } from './cli/access/commands.ts'
+import { addAccessCommands } from './cli/access/commands.ts'
+import { setDiagnosisFallback } from './cli/client/diagnosis-fallback.ts'
 import { acceptBeforeVerb } from './cli/client/session.ts'
 import { addStoreCommands } from './cli/cluster/commands.ts'
 import { addCompletion } from './cli/completion/commands.ts'
 import { addEtcdV2Commands } from './cli/etcd-v2/commands.ts'
 import { addHistoryCommands } from './cli/history/commands.ts'
 import { addIngressCommands } from './cli/ingress/commands.ts'
-import { addMachineCommands } from './cli/machines/commands.ts'
+import { addMachineCommands, addMachineRemoveCommand } from './cli/machines/commands.ts'
 import { addImageCommands } from './cli/machines/image-commands.ts'
 import { addNotifyCommands } from './cli/notify/commands.ts'
 import { addObjectCommands } from './cli/objects/commands.ts'
@@ -21,11 +22,17 @@ import { addUpdateCommands } from './cli/update/commands.ts'
 import { addUpgradeCommands } from './cli/upgrade/commands.ts'
 import { addVolumeCommands } from './cli/volumes/commands.ts'
 import { addConsoleCommand } from './console/commands.ts'
-import { addFleetCommands } from './daemons/commands.ts'
+import { addDaemonCommands } from './daemons/commands.ts'
 import { configuredLeaseMs } from './daemons/flags.ts'
+import { addOneshotCommands, takeBackup } from './daemons/oneshot/commands.ts'
+import { addBootstrapCommand } from './install/bootstrap/commands.ts'
 import { addCloudConfigCommands } from './install/cloud-config-commands.ts'
 import { addInstallCommands } from './install/commands.ts'
+import { addJoinCommand } from './install/join-command.ts'
+import { addMachineAddCommand } from './install/remote/commands.ts'
 import { addOsCommands } from './os/commands.ts'
+import { addUpdateHostCommands } from './os/host/commands.ts'
+import { addUpCommands } from './up/commands.ts'
 
 /** Sections of `flotilla --help`, in order. */
 const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
@@ -71,19 +78,30 @@ Examples:
 
 To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
     )
-  addFleetCommands(program)
+  setDiagnosisFallback(async (reader, references) =>
+    (await import('./daemons/oneshot/diagnosis.ts')).openLocalDiagnosis(reader, references),
+  )
+  addUpCommands(program)
+  addDaemonCommands(program)
+  addOneshotCommands(program, io)
   addConsoleCommand(program, io)
   addInstallCommands(program, io)
+  addJoinCommand(program, io)
+  addBootstrapCommand(program, io)
   addObjectCommands(program, io)
   addHistoryCommands(program, io)
   addUnitCommands(program, io)
   addIngressCommands(program, io)
   addMachineCommands(program, io)
-  addUpdateCommands(program, io)
-  addUpgradeCommands(program, io)
+  const machine = program.command('machine').description('add machines to the fleet and remove them')
+  addMachineAddCommand(machine, io)
+  addMachineRemoveCommand(machine, io)
+  const update = addUpdateCommands(program, io)
+  addUpdateHostCommands(update, io)
+  addUpgradeCommands(program, io, takeBackup)
   addImageCommands(program, io)
   addOsCommands(program, io)
-  addMemberCommands(program, io)
+  addAccessCommands(program, io)
   addCloudConfigCommands(program, io)
   addCaCommands(program, io)
   addEtcdV2Commands(program)

@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import type { Condition, MemberReport } from '../../lib/server-api/control-plane.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { StatusError } from '../registry/errors.ts'
 import {
@@ -17,29 +18,6 @@ interface AdministrationDeps {
   /** The last known client URLs. */
   readonly urls: () => readonly string[]
   readonly tls: EtcdTls
-}
-
-/** One line of `flotilla cluster members`. */
-export interface MemberReport {
-  /** Hexadecimal, as etcd's own tools show it. */
-  readonly id: string
-  readonly name: string
-  readonly role: 'leader' | 'member' | 'learner' | 'not started'
-  readonly answers: boolean
-  readonly version?: string
-  readonly dbBytes?: number
-  readonly dbBytesInUse?: number
-  readonly clientUrls: readonly string[]
-  readonly peerUrls: readonly string[]
-  readonly alarms: readonly Alarm['what'][]
-  /** Why the member is unhealthy. */
-  readonly problem?: string
-}
-
-export interface Condition {
-  readonly type: 'Available' | 'FaultTolerant' | 'SpaceLeft'
-  readonly status: 'True' | 'False'
-  readonly message: string
 }
 
 const STATE_TIMEOUT_MS = 1_500

@@ -2,12 +2,14 @@
  * Managed etcd for `flotilla server --store etcd`: creates or joins a cluster, supervises the local member and tracks
  * the membership. Bootstrap flags apply only to the first start; later starts read `etcd-member.json`.
  */
+
+import type { MemberReport } from '../../lib/server-api/control-plane.ts'
 import type { ControlPlane } from '../http/routes/control-plane.ts'
 import type { RotationParticipants } from '../pki/ca-rotation.ts'
 import type { Pki } from '../pki/files.ts'
 import type { OpenOptions } from '../store/open.ts'
 import { sharedHost } from './addresses.ts'
-import { createEtcdAdmin, createMemberMonitor, type MemberReport } from './administration.ts'
+import { createEtcdAdmin, createMemberMonitor } from './administration.ts'
 import { readClusterCa } from './certificates.ts'
 import { explainFailure } from './failures.ts'
 import { writeMemberFile } from './member.ts'

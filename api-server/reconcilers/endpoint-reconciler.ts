@@ -12,6 +12,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Lease, Service } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../lib/server-api/server-status.ts'
 import { type Address, addressText, parseAddress } from '../address.ts'
 import { objectOf, storeKey } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
@@ -19,7 +20,7 @@ import { runReconciler, startInBackground, startReconciler } from '../registry/r
 import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import { prefixRange, type Store } from '../store/store.ts'
 import { isPublished, publish, publishKubernetesService } from './server-endpoints.ts'
-import { createStatusAnnotation, parseServerStatus, SERVER_STATUS_ANNOTATION } from './server-status.ts'
+import { createStatusAnnotation } from './server-status.ts'
 
 const LEASE = Lease as Kind
 const LEASES_NAMESPACE = 'kube-system'

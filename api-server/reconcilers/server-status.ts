@@ -3,33 +3,12 @@ import { X509Certificate } from 'node:crypto'
 import { readFile, statfs } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
-import * as z from 'zod'
+import type { ServerStatus } from '../../lib/server-api/server-status.ts'
 import packageFile from '../../package.json' with { type: 'json' }
-
-/** What one API server knows about its own host. */
-export interface ServerStatus {
-  readonly name: string
-  readonly version: string
-  /** The file system of the data directory. */
-  readonly disk?: { readonly path: string; readonly freeBytes: number; readonly totalBytes: number } | undefined
-  readonly certificates: readonly { readonly file: string; readonly validFrom: string; readonly validTo: string }[]
-  /** How far its clock is ahead of the answering server's. */
-  readonly clockOffsetMs?: number | undefined
-}
-
-/** Holds a `ServerStatus` as JSON. */
-export const SERVER_STATUS_ANNOTATION = 'flotilla.dev/server-status'
 
 /** The CA, and the certificates that every server keeps renewed. */
 const CERTIFICATE_FILES = ['ca.crt', 'server.crt', 'api-server.crt', 'controllers.crt', 'admin.crt']
 const PUBLISHED_FOR_MS = 30_000
-
-const Published = z.object({
-  name: z.string(),
-  version: z.string(),
-  disk: z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() }).optional(),
-  certificates: z.array(z.object({ file: z.string(), validFrom: z.string(), validTo: z.string() })),
-})
 
 /** Never rejects: omits what cannot be read. */
 export async function readServerStatus(dataDir: string): Promise<ServerStatus> {
@@ -62,13 +41,5 @@ export function createStatusAnnotation(dataDir: string): () => string {
       })
     }
     return value
-  }
-}
-
-export function parseServerStatus(annotation: string | undefined): ServerStatus | undefined {
-  try {
-    return Published.parse(JSON.parse(annotation ?? ''))
-  } catch {
-    return undefined
   }
 }

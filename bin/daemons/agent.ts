@@ -7,6 +7,7 @@ import { claimsToBeMachine, MACHINES_GROUP, machineUser } from '../../crds/acces
 import { type ApiClient, connect } from '../../lib/client/client.ts'
 import { knownServers, serverOf } from '../../lib/client/known-servers.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
+import { CONFIG_DIR } from '../../lib/os/installation.ts'
 import type { LegacySettings } from '../../node-agent/etcd-v2-forward/listeners.ts'
 import { certificateRenewal, type Renewal } from '../../node-agent/machine/certificate.ts'
 import { runAgent } from '../../node-agent/main.ts'
@@ -16,7 +17,7 @@ import type { ServeSettings } from '../../node-agent/server/server.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
 import { checkCertificateValidity, loadKubeconfig, updateKubeconfigCa } from '../cli/client/kubeconfig.ts'
 import { createLog, openDataDir, stopSignal } from './daemon.ts'
-import { CONFIG_DIR, type LeaseDurationFlag } from './flags.ts'
+import type { LeaseDurationFlag } from './flags.ts'
 import { machineNameFor } from './machine-name.ts'
 
 export interface AgentFlags extends LeaseDurationFlag {

@@ -168,7 +168,7 @@ function resolveBootstrap(flags: WithEtcd, signal: AbortSignal): BootstrapMode |
 }
 
 async function fetchFrom(kubeconfig: string) {
-  const { fetchCredentials } = await import('../cli/cluster/cluster.ts')
+  const { fetchCredentials } = await import('./join/server-credentials.ts')
   return fetchCredentials(kubeconfig)
 }
 

@@ -1,7 +1,5 @@
 /** Shared flags. A flag overrides the environment (FLOTILLA_*), which overrides the default. */
 import { readFile } from 'node:fs/promises'
-import { homedir } from 'node:os'
-import { join } from 'node:path'
 import { createSecureContext } from 'node:tls'
 import { InvalidArgumentError, Option } from 'commander'
 import { parseDurationMs } from '../../crds/kind/duration.ts'
@@ -52,19 +50,6 @@ function parsed(text: string): number {
     throw new InvalidArgumentError((error as Error).message)
   }
 }
-
-const isRoot = process.getuid?.() === 0
-
-export const DEFAULT_DATA_DIR = isRoot ? '/var/lib/flotilla' : join(homedir(), '.local/share/flotilla')
-
-/** Holds service settings and the credentials of a joined host. */
-export const CONFIG_DIR = '/etc/flotilla'
-
-export const configDirOption = () =>
-  new Option('--config-dir <dir>', "directory for the machine's credentials").default(CONFIG_DIR)
-
-export const dataDirOption = () =>
-  new Option('--data-dir <dir>', 'data directory').env('FLOTILLA_DATA_DIR').default(DEFAULT_DATA_DIR)
 
 export const kubeconfigOption = () =>
   new Option('--kubeconfig <file>', 'credentials and address of the API server').env('FLOTILLA_KUBECONFIG')

@@ -5,8 +5,8 @@ import { resolve } from 'node:path'
 import { InvalidArgumentError, Option } from 'commander'
 import type { EtcdV2Settings } from '../../api-server/legacy-apis.ts'
 import type { ApiServerOptions } from '../../api-server/main.ts'
-import { parseServiceRange } from '../../crds/subnet/service-range.ts'
 import { findExternalAddress } from '../../lib/os/external-address.ts'
+import { serviceCidrOption } from '../cli/terminal/options.ts'
 import { readTlsFiles } from './flags.ts'
 
 export interface LegacyApiFlags {
@@ -134,15 +134,6 @@ export function parseAdvertiseHost(text: string): string {
   if (isIP(host) === 0 && !/^[\w-]+(?:\.[\w-]+)*\.?$/.test(host)) throw new InvalidArgumentError(`"${text}": ${give}`)
   return host
 }
-
-export const serviceCidrOption = (description: string): Option =>
-  new Option('--service-cidr <cidr>', description).argParser((text) => {
-    try {
-      return parseServiceRange(text).cidr
-    } catch (error) {
-      throw new InvalidArgumentError((error as Error).message)
-    }
-  })
 
 export const listenOptions = () => [
   new Option('--listen <host:port>', 'address of the Kubernetes API (port 0: any)')

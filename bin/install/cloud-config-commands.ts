@@ -3,7 +3,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import { parseDurationMs } from '../../crds/kind/duration.ts'
 import { runLocalCommand, withExamples } from '../cli/client/session.ts'
 import { type Io, processIo } from '../cli/terminal/io.ts'
-import { dataDirOption } from '../daemons/flags.ts'
+import { dataDirOption } from '../cli/terminal/options.ts'
 
 const load = () => import('./cloud-config.ts')
 

@@ -2,12 +2,12 @@
 import { X509Certificate } from 'node:crypto'
 import type { Logger } from 'pino'
 import { Secret } from '../../crds/kubernetes/index.ts'
+import { chooseRenewalMs } from '../../lib/acme/renewal.ts'
 import type { Settings } from '../../lib/acme/settings.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { ACME_DIRECTORY, isIssuedByFlotilla, RENEW_AT } from '../../lib/ingress/acme.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { loadAccount } from './account.ts'
-import { chooseRenewalMs } from './plan.ts'
 import { RetryAfterError } from './retry-after.ts'
 
 const INTERVAL = { minMs: 60_000, afterErrorMs: 3_600_000, defaultMs: 6 * 3_600_000, maxMs: 12 * 3_600_000 }

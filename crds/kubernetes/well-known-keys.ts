@@ -4,3 +4,5 @@
 export const SERVICE_NAME_LABEL = 'kubernetes.io/service-name'
 /** Holds the manifest of the last client-side apply. */
 export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
+
+export const REVISION_HASH = 'controller-revision-hash'

@@ -1,8 +1,8 @@
 /** Describes the certificate in a TLS Secret, and the state of its order or renewal. Pure. */
 
-import { renewalTimeMs } from '../../controllers/acme/plan.ts'
 import type { Secret } from '../../crds/kubernetes/index.ts'
 import type { Attempt } from '../acme/attempts.ts'
+import { renewalTimeMs } from '../acme/renewal.ts'
 import type { Settings } from '../acme/settings.ts'
 import { findZone, isOrderable } from '../acme/zones.ts'
 import { isIssuedByFlotilla } from '../ingress/acme.ts'

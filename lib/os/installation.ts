@@ -1,8 +1,17 @@
-/** Distinguishes a host with Flotilla's systemd services from one that runs `flotilla up`. */
+/** Flotilla's directories on a host, and whether its systemd services are installed. */
 import { existsSync } from 'node:fs'
+import { homedir } from 'node:os'
+import { join } from 'node:path'
 
 /** The data directory of the services. */
 export const DATA_DIR = '/var/lib/flotilla'
+
+const isRoot = process.getuid?.() === 0
+
+export const DEFAULT_DATA_DIR = isRoot ? DATA_DIR : join(homedir(), '.local/share/flotilla')
+
+/** Holds service settings and the credentials of a joined host. */
+export const CONFIG_DIR = '/etc/flotilla'
 
 export function isInstalled(): boolean {
   return ['/usr/lib/systemd/system', '/etc/systemd/system'].some((directory) =>

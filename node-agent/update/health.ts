@@ -7,10 +7,9 @@ import { isActive, type ObservedUnit } from '../../lib/agent-api/observed-unit.t
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { run } from '../../lib/os/command.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
+import type { TrialSettings, Workload } from '../../lib/update/health-gates.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { get } from '../pods/probes/http.ts'
-import type { TrialSettings } from './journal.ts'
-import type { Workload } from './workloads.ts'
 
 export interface Health {
   /** Captures the baseline that the next boot is compared with. */

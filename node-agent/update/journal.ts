@@ -6,8 +6,8 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import type { HealthGate } from '../../crds/update-policy/update-policy.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
+import { TrialSettings } from '../../lib/update/health-gates.ts'
 
 const Release = z.object({
   version: z.string(),
@@ -17,19 +17,6 @@ const Release = z.object({
   allowDowngrade: z.boolean().optional(),
 })
 export type Release = Readonly<z.infer<typeof Release>>
-
-/** The settings for evaluating a boot without an API server. */
-const TrialSettings = z.object({
-  /** An older release may read gates written by a newer one, and ignores those it does not know. */
-  gates: z.array(z.custom<HealthGate>((gate) => typeof gate === 'object')),
-  /** For reaching an API server, and for gates without a timeout. */
-  timeoutMs: z.number().optional(),
-  bootTries: z.int(),
-  soakMs: z.number(),
-  /** The baseline before the reboot: failed units, and running units and pods. */
-  before: z.object({ failedUnits: z.array(z.string()), running: z.array(z.string()) }),
-})
-export type TrialSettings = Readonly<z.infer<typeof TrialSettings>>
 
 const UpdateAttempt = z.object({
   release: Release,

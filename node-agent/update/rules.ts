@@ -1,9 +1,8 @@
 /** Evaluates an UpdatePolicy for one machine at a given time. Pure. */
-import { durationOr } from '../../crds/kind/duration.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { evaluateWindows } from '../../crds/update-policy/reboot-windows.ts'
 import { UPDATE_DEFAULTS, type UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import type { TrialSettings } from './journal.ts'
+import { readTrialSettings, type TrialSettings } from '../../lib/update/health-gates.ts'
 
 export interface UpdateRules {
   /** Why reboots are forbidden now. */
@@ -16,11 +15,9 @@ export interface UpdateRules {
   readonly trialSettings: Omit<TrialSettings, 'before'>
 }
 
-const DEFAULT_GATES = [{ noFailedUnits: true }, { workloadsBack: true }]
-
 /** Uses the defaults if there is no policy. */
 export function evaluatePolicy(policy: Pick<Readonly<UpdatePolicy>, 'spec'> | undefined, now: Date): UpdateRules {
-  const { healthGates, healthTimeout, bootTries, soak, limits, paused = false, ...hours } = policy?.spec ?? {}
+  const { limits, paused = false, ...hours } = policy?.spec ?? {}
   const opening = evaluateWindows(hours, now)
   const next = opening.isOpen ? undefined : (opening.opensAt?.toISOString().replace(/\.\d+Z$/, 'Z') ?? 'no time soon')
   const pause = paused ? 'its policy is paused' : undefined
@@ -30,12 +27,7 @@ export function evaluatePolicy(policy: Pick<Readonly<UpdatePolicy>, 'spec'> | un
     bytesPerSecond: rateOf(limits?.bandwidth),
     diskWriteBytesPerSecond: rateOf(limits?.diskWrite),
     weight: limits?.weight ?? UPDATE_DEFAULTS.weight,
-    trialSettings: {
-      gates: healthGates ?? DEFAULT_GATES,
-      timeoutMs: durationOr(healthTimeout, UPDATE_DEFAULTS.gateMs),
-      bootTries: bootTries ?? UPDATE_DEFAULTS.bootTries,
-      soakMs: durationOr(soak, UPDATE_DEFAULTS.soakMs),
-    },
+    trialSettings: readTrialSettings(policy),
   }
 }
 

@@ -4,20 +4,12 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
 import { isActive } from '../../lib/agent-api/observed-unit.ts'
+import type { Workload } from '../../lib/update/health-gates.ts'
 import { openObjectCache } from '../object-cache.ts'
 import { DOCKER_SOCKET } from '../pods/engine.ts'
 import { attemptOf, isRunning, type ObservedPod } from '../pods/observed-pod.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import type { UnitDriver } from '../units/driver.ts'
-
-export interface Workload {
-  /** `unit web.service`, `pod default/web`, `Docker`. */
-  readonly name: string
-  /** For a pod: all its containers are ready. */
-  readonly isRunning: boolean
-  /** Reveals a container that crashed and restarted between two checks. */
-  readonly restarts?: number
-}
 
 interface Options {
   readonly dataDir: string

@@ -1,10 +1,10 @@
 /** Explains where requests to an Ingress fail: class, machines, host, certificate, Service or endpoints. Pure. */
 
-import { isRouted } from '../../../controllers/acme/plan.ts'
 import { activationCommand } from '../../../crds/kind/inactive.ts'
 import type { Secret, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { lastAttempt } from '../../../lib/acme/attempts.ts'
+import { isRouted } from '../../../lib/acme/requests.ts'
 import { readAcmeSettings } from '../../../lib/acme/settings.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { describeCertificate, type Finding, FORBIDDEN } from '../../../lib/diagnosis/certificate.ts'

@@ -6,6 +6,7 @@ import type { FastifyInstance, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
 import { MASTERS_GROUP } from '../../../crds/access/identity.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
+import { CONTROL_PLANE_PATH } from '../../../lib/server-api/control-plane.ts'
 import { forbidden, methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import type { Access } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
@@ -33,7 +34,7 @@ export interface ControlPlane {
   disarm(): Promise<object>
 }
 
-const PREFIX = '/flotilla.dev/control-plane/'
+const PREFIX = `${CONTROL_PLANE_PATH}/`
 
 interface ControlPlaneOptions {
   readonly access: Access

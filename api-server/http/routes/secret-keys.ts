@@ -4,6 +4,7 @@
  * report. Key material is never returned.
  */
 import type { FastifyInstance } from 'fastify'
+import { SECRET_KEYS_PATH } from '../../../lib/server-api/secret-keys.ts'
 import { methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import { purgeSecretHistory } from '../../registry/history/retention.ts'
 import type { Registry } from '../../registry/registry.ts'
@@ -18,8 +19,6 @@ export interface SecretKeyManager {
   rotate(): Promise<void>
   report(): Promise<object>
 }
-
-export const SECRET_KEYS_PATH = '/flotilla.dev/secret-keys'
 
 interface Options {
   readonly keys: SecretKeyManager

@@ -4,6 +4,7 @@
  * old keys. All state is in the store, so any server can resume an interrupted rotation.
  */
 import type { Logger } from 'pino'
+import type { SecretsReport } from '../../../lib/server-api/secret-keys.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import type { KeyValue, Operation, Range, Store } from '../store.ts'
 import type { Keyring } from './keys.ts'
@@ -29,16 +30,6 @@ export interface RotationDeps {
   readonly log: Pick<Logger, 'info' | 'warn'>
   /** Time for paginated lists to finish before the history is compacted. Only tests set it. */
   readonly graceMs?: number
-}
-
-export interface SecretsReport {
-  /** Newest first, with the number of Secrets that each encrypts. */
-  readonly keys: readonly { readonly name: string; readonly createdAt: string; readonly secrets: number }[]
-  /** Secrets stored in plaintext. */
-  readonly unencrypted: number
-  readonly isRotating: boolean
-  /** Why Secrets are not encrypted yet. */
-  readonly obstacle?: string
 }
 
 const PAGE = 500

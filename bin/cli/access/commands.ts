@@ -1,27 +1,12 @@
-/** Membership commands: join tokens, users, certificates, and adding and removing machines. */
+/** `flotilla token`, `user` and `certs`. */
 
 import { type Command, Option } from 'commander'
-import { isBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
-import { hideInProcessList } from '../../../lib/os/process-list.ts'
-import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
-import {
-  CONFIG_DIR,
-  configDirOption,
-  dataDirOption,
-  type LeaseDurationFlag,
-  leaseDurationOption,
-} from '../../daemons/flags.ts'
-import { parseAdvertiseHost, serviceCidrOption } from '../../daemons/server-flags.ts'
-import { addBootstrapCommand, joinWithBootstrapUrl } from '../../install/bootstrap/commands.ts'
-import { addMachineAddCommand } from '../../install/remote/commands.ts'
-import { type CommandContext, runClient, runLocalCommand, withExamples, withKubeconfig } from '../client/session.ts'
+import { runClient, runLocalCommand, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
+import { configDirOption, dataDirOption, serviceCidrOption } from '../terminal/options.ts'
 
-export function addMemberCommands(program: Command, io: Io = processIo): void {
+export function addAccessCommands(program: Command, io: Io = processIo): void {
   addToken(program, io)
-  addJoin(program, io)
-  addBootstrapCommand(program, io)
-  addMachine(program, io)
   addUser(program, io)
   addCerts(program, io)
 }
@@ -113,107 +98,4 @@ function addCerts(program: Command, io: Io): void {
         await print((await certificateTable(options)).trimEnd())
       }),
     )
-}
-
-function addMachine(program: Command, io: Io): void {
-  const machine = program.command('machine').description('add machines to the fleet and remove them')
-  addMachineAddCommand(machine, io)
-  const remove = withKubeconfig(
-    machine.command('remove').description('drain a machine and revoke its credentials; rejoining requires a new token'),
-  )
-    .argument('<machine>', 'machine name')
-    .option('--timeout <duration>', 'how long to wait for the drain; 0 means no limit', '5m')
-    .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout does not limit this')
-    .option('--force', 'skip the drain, for a machine that is permanently gone')
-    .action((name, options) =>
-      runClient(io, options, async (session) =>
-        (await import('../machines/drain.ts')).removeMachine(session, name, options),
-      ),
-    )
-  withExamples(remove, [
-    'flotilla machine remove m1',
-    'flotilla machine remove m1 --move-volumes',
-    'flotilla machine remove m1 --force',
-  ])
-}
-
-function addJoin(program: Command, io: Io): void {
-  const command = program
-    .command('join')
-    .description('join this host to a fleet with the command from "flotilla token create"')
-    .argument(
-      '[server]',
-      'server address, such as https://10.0.0.1:6443, or a URL from "token create --url" or "--bootstrap"; - reads it from standard input',
-    )
-    .option('--token <token>', 'join token (ID.SECRET)')
-    .option('--ca-hash <hash>', "sha256:… hash of the fleet's CA, used to verify the server")
-    .option('--server', 'join as a server; requires a token created with --server')
-    .option('--name <name>', "the machine's name (default: the host name)")
-    .option(
-      '--advertise-host <host>',
-      'for a server: host at which the others reach it (default: its address on the route to them)',
-      parseAdvertiseHost,
-    )
-    .addOption(configDirOption())
-    .addOption(
-      leaseDurationOption(
-        'machine lease for this command and the service it starts; timeouts scale with it (2s to 5m)',
-      ),
-    )
-    .option('--no-start', 'only fetch credentials (by default, root on a systemd host also starts the service)')
-    .allowExcessArguments()
-    .action((server, options, { args }) =>
-      runLocalCommand(io, async (session) => {
-        const url = server === '-' ? (await (await import('node:stream/consumers')).text(io.stdin)).trim() : server
-        await joinFleet([url, ...args.slice(1)], options, session)
-      }),
-    )
-  withExamples(command, [
-    'flotilla join https://10.0.0.1:6443 --token abcdef.0123456789abcdef --ca-hash sha256:…',
-    "flotilla join 'https://10.0.0.1:6443/#machine:abcdef.0123456789abcdef:sha256:…'",
-    'flotilla join https://10.0.0.1:6443 --token … --ca-hash … --name web-1',
-    'flotilla join https://10.0.0.1:6443 --token … --ca-hash … --server',
-    "flotilla join 'flotilla://peers/10.0.0.1,10.0.0.2,10.0.0.3#bootstrap:3:…'",
-  ])
-}
-
-interface JoinFlags extends LeaseDurationFlag {
-  readonly token?: string
-  readonly caHash?: string
-  readonly server?: true
-  readonly name?: string
-  readonly advertiseHost?: string
-  readonly configDir: string
-  readonly start: boolean
-}
-
-async function joinFleet(
-  [server, extraArgument]: readonly (string | undefined)[],
-  { token, caHash, server: asServer, name, advertiseHost, configDir, start, leaseDuration }: JoinFlags,
-  session: CommandContext,
-): Promise<void> {
-  if (server !== undefined && isBootstrapUrl(server)) {
-    if ([token, caHash, asServer, advertiseHost, extraArgument].some((given) => given !== undefined))
-      throw new Error('a bootstrap URL is complete: remove --token, --ca-hash, --server and any further argument')
-    return joinWithBootstrapUrl(server, { name, configDir, start, leaseDuration }, session)
-  }
-  const { parseJoinCredentials, secretOf } = await import('../../../lib/join/credentials.ts')
-  const invitation = parseJoinCredentials({ server, token, caHash, asServer, extraArgument })
-  hideInProcessList([secretOf(invitation)])
-  if (advertiseHost !== undefined && !invitation.asServer)
-    throw new Error('--advertise-host is for servers; for a machine, run "flotilla install agent --address HOST"')
-  const { installAgent, installServer, canInstallServices } = await import('../../install/install.ts')
-  const { join, serverStartCommand } = await import('../../daemons/join/join.ts')
-  const { print, signal } = session
-  const starts = start && configDir === CONFIG_DIR && canInstallServices()
-  const settings = new Map<string, string>()
-  if (leaseDuration !== DEFAULT_LEASE_DURATION_MS) settings.set('FLOTILLA_LEASE_DURATION', `${leaseDuration / 1_000}s`)
-  if (starts && !invitation.asServer) return installAgent(settings, session, { invitation, name })
-  const joined = await join(invitation, { name, configDir }, print, signal)
-  const { kubeconfig } = joined
-  if (!invitation.asServer) return print(`joined as ${joined.name}: ${kubeconfig}`)
-  await print(`admitted as a server for an hour: ${kubeconfig}`)
-  if (!starts) return print(await serverStartCommand(kubeconfig, invitation.server, advertiseHost))
-  if (advertiseHost !== undefined) settings.set('FLOTILLA_ADVERTISE_HOST', advertiseHost)
-  await installServer(settings.set('FLOTILLA_STORE', 'etcd').set('FLOTILLA_JOIN', kubeconfig), session)
 }

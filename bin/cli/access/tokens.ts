@@ -20,6 +20,7 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { formatJoinCommand, formatJoinUrl } from '../../../lib/join/credentials.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
+import { CONTROL_PLANE_PATH } from '../../../lib/server-api/control-plane.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 
@@ -65,7 +66,7 @@ export async function createToken(session: Session, options: TokenOptions): Prom
 }
 
 async function requireManagedEtcd({ api, signal }: Session): Promise<void> {
-  await api.request('GET', '/flotilla.dev/control-plane/members', { signal }).catch((error: unknown) => {
+  await api.request('GET', `${CONTROL_PLANE_PATH}/members`, { signal }).catch((error: unknown) => {
     if (!isApiError(error, 404)) throw error
     throw new Error(
       'servers cannot join this one, because it runs no managed etcd. To migrate an embedded store: stop the server, flotilla backup FILE, flotilla restore FILE --store etcd --cluster-init, and start it with --store etcd --cluster-init',

@@ -17,6 +17,7 @@ import { readTruncatedText } from '../../../lib/http/response-body.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { printable } from '../terminal/output.ts'
+import { getDiagnosisFallback } from './diagnosis-fallback.ts'
 import type { Reference } from './reference.ts'
 import type { Session } from './session.ts'
 
@@ -28,17 +29,14 @@ const MAX_EVIDENCE_BYTES = 2 ** 20
 /** An older server answers 403 to users who may not get arbitrary paths. */
 const isUnsupported = (error: unknown): boolean => isApiError(error, 403, 404, 405)
 
-async function openLocally(session: Reader, references: readonly Reference[]) {
-  return (await import('../../daemons/oneshot/diagnosis.ts')).openLocalDiagnosis(session, references)
-}
-
 export async function readFleetReport({ api, signal }: Reader): Promise<FleetReport> {
   try {
     return (await api.request('GET', DIAGNOSIS_PATH, { signal })).value as FleetReport
   } catch (error) {
-    if (!isUnsupported(error)) throw error
-    const [diagnoser, viewer] = await openLocally({ api, signal }, [])
-    return await diagnoser.fleet(viewer)
+    const openLocally = getDiagnosisFallback()
+    if (!openLocally || !isUnsupported(error)) throw error
+    const diagnosis = await openLocally({ api, signal }, [])
+    return await diagnosis.fleet()
   }
 }
 
@@ -62,10 +60,11 @@ export async function assess(
     }
     return assessments
   } catch (error) {
-    if (!isUnsupported(error)) throw error
+    const openLocally = getDiagnosisFallback()
+    if (!openLocally || !isUnsupported(error)) throw error
     const references = targets.filter((target) => 'type' in target)
-    const [diagnoser, viewer] = await openLocally({ api, signal }, references)
-    return [...(await diagnoser.objects(viewer, { ...options, objects })).assessments]
+    const diagnosis = await openLocally({ api, signal }, references)
+    return [...(await diagnosis.objects({ ...options, objects })).assessments]
   }
 }
 

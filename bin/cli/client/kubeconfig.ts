@@ -9,9 +9,8 @@ import { machineUser } from '../../../crds/access/identity.ts'
 import { REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
 import type { ServerAddress } from '../../../lib/client/server-list.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
-import { isInstalled } from '../../../lib/os/installation.ts'
+import { DEFAULT_DATA_DIR, isInstalled } from '../../../lib/os/installation.ts'
 import { checkClock } from '../../../lib/time/clock.ts'
-import { DEFAULT_DATA_DIR } from '../../daemons/flags.ts'
 import { describeFileError } from '../terminal/failure.ts'
 
 export interface KubeconfigChoice {

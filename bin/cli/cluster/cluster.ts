@@ -1,8 +1,6 @@
-/** `flotilla cluster`: administers the managed etcd through a server, and fetches credentials for a joining server. */
-import * as z from 'zod'
-import type { ControlPlaneCredentials } from '../../../api-server/http/routes/control-plane.ts'
-import type { Condition, MemberReport } from '../../../api-server/managed-etcd/administration.ts'
-import { describeFailure, openApi } from '../client/api.ts'
+/** `flotilla cluster`: administers the managed etcd through a server. */
+
+import { CONTROL_PLANE_PATH, type Condition, type MemberReport } from '../../../lib/server-api/control-plane.ts'
 import type { Session } from '../client/session.ts'
 import { checkFormat } from '../status/assessment-text.ts'
 import { printable } from '../terminal/output.ts'
@@ -35,7 +33,7 @@ async function requestControlPlane(
 ) {
   const { api, signal } = session
   const options = { signal, ...(timeoutMs !== undefined && { timeoutMs }) }
-  return (await api.request(method, `${CONTROL_PLANE}/${path}`, options)).value
+  return (await api.request(method, `${CONTROL_PLANE_PATH}/${path}`, options)).value
 }
 
 export async function members(session: Session, { output }: ClusterOptions): Promise<number> {
@@ -115,28 +113,4 @@ function statusOf({ answers, alarms }: MemberReport): string {
 export function sizeOf(bytes: number): string {
   const mebibytes = bytes / 1024 ** 2
   return mebibytes < 1024 ? `${mebibytes.toFixed(1)} MiB` : `${(mebibytes / 1024).toFixed(1)} GiB`
-}
-
-export const CONTROL_PLANE = '/flotilla.dev/control-plane'
-
-const Credentials = z.object({
-  caCertificate: z.string(),
-  caKey: z.string(),
-  old: z.object({ certificate: z.string(), key: z.string() }).optional(),
-  endpoints: z.array(z.string()).min(1),
-})
-
-/** Requires an admin kubeconfig. Errors never include the response, which contains keys. */
-export async function fetchCredentials(kubeconfig: string): Promise<ControlPlaneCredentials> {
-  const api = openApi({ kubeconfig }, process.env)
-  try {
-    const { value } = await api.request('GET', `${CONTROL_PLANE}/credentials`)
-    const parsed = Credentials.safeParse(value)
-    if (!parsed.success) throw new Error('the response is not from a Flotilla server')
-    return parsed.data
-  } catch (cause) {
-    throw new Error(`cannot join ${api.server}: ${describeFailure(cause)}`, { cause })
-  } finally {
-    await api.close()
-  }
 }

@@ -1,8 +1,8 @@
 /** `flotilla acme zone`: edits the zones for DNS-01. */
 import { domainToASCII } from 'node:url'
-import { planRequests } from '../../../controllers/acme/plan.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
+import { planRequests } from '../../../lib/acme/requests.ts'
 import { checkNamespace, parseServer, readZones, type Zone } from '../../../lib/acme/zones.ts'
 import { ACME_DIRECTORY, ACME_ZONES } from '../../../lib/ingress/acme.ts'
 import { CLASS_NAME, type Ingress, type IngressClass } from '../../../lib/ingress/class.ts'

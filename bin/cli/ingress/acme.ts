@@ -1,10 +1,10 @@
 /** `flotilla acme`: edits and shows the settings for automatic certificates. */
 import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { planRequests } from '../../../controllers/acme/plan.ts'
 import type { Secret } from '../../../crds/kubernetes/index.ts'
 import { lastAttempt } from '../../../lib/acme/attempts.ts'
 import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/acme/credentials.ts'
+import { planRequests } from '../../../lib/acme/requests.ts'
 import { checkSettings, readAcmeSettings } from '../../../lib/acme/settings.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, objectPath } from '../../../lib/client/resources.ts'

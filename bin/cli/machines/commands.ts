@@ -1,16 +1,14 @@
-/** `flotilla drain`, `cordon`, `uncordon`, `simulate` and `rebalance`. */
-import { type Command, Option } from 'commander'
+/** `flotilla drain`, `cordon`, `uncordon`, `simulate` and `machine remove`. */
+import type { Command } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
-
-const jsonOutput = (): Option => new Option('-o, --output <format>', 'output format').choices(['json'])
+import { jsonOutputOption } from '../terminal/options.ts'
 
 export function addMachineCommands(program: Command, io: Io = processIo): void {
   addDrain(program, io)
   addCordon(program, io)
   addUncordon(program, io)
   addSimulate(program, io)
-  addRebalance(program, io)
 }
 
 function addDrain(program: Command, io: Io): void {
@@ -22,7 +20,7 @@ function addDrain(program: Command, io: Io): void {
     .option('--parallel <count>', 'maximum number of units to move at once (default: 4)')
     .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout does not limit this')
     .option('--dry-run', 'print where the workloads would go; exit with 1 if one would be down or blocked')
-    .addOption(jsonOutput())
+    .addOption(jsonOutputOption())
     .action((machine, options) =>
       options.dryRun
         ? runSimulation(io, 'drain', [machine], options)
@@ -69,20 +67,27 @@ function addSimulate(program: Command, io: Io): void {
     .argument('[machine...]', 'machines that are lost together')
     .option('--zone <name>', 'lose all machines of a zone')
     .option('--each', 'lose each machine in turn')
-    .addOption(jsonOutput())
+    .addOption(jsonOutputOption())
     .action((words, options) => runSimulation(io, 'failure', words, options))
   add('update', 'predict a rolling reboot under the UpdatePolicies', 'update -o json')
-    .addOption(jsonOutput())
+    .addOption(jsonOutputOption())
     .action((options) => runSimulation(io, 'update', [], options))
 }
 
-function addRebalance(program: Command, io: Io): void {
-  withExamples(withKubeconfig(program.command('rebalance')), ['flotilla rebalance --dry-run', 'flotilla rebalance'])
-    .description('move replicas, one at a time, to restore spread rules and even out load')
-    .option('--dry-run', 'only print the moves')
-    .option('--timeout <duration>', 'how long each moved workload may take to become ready; 0 means no limit', '5m')
-    .addOption(jsonOutput())
-    .action((flags) =>
-      runClient(io, flags, async (it) => (await import('../../daemons/oneshot/rebalance.ts')).rebalance(it, flags)),
+export function addMachineRemoveCommand(machine: Command, io: Io): void {
+  const remove = withKubeconfig(
+    machine.command('remove').description('drain a machine and revoke its credentials; rejoining requires a new token'),
+  )
+    .argument('<machine>', 'machine name')
+    .option('--timeout <duration>', 'how long to wait for the drain; 0 means no limit', '5m')
+    .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout does not limit this')
+    .option('--force', 'skip the drain, for a machine that is permanently gone')
+    .action((name, options) =>
+      runClient(io, options, async (session) => (await import('./drain.ts')).removeMachine(session, name, options)),
     )
+  withExamples(remove, [
+    'flotilla machine remove m1',
+    'flotilla machine remove m1 --move-volumes',
+    'flotilla machine remove m1 --force',
+  ])
 }

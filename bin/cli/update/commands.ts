@@ -1,14 +1,13 @@
 /** `flotilla update` and `flotilla reboot`. */
 import type { Command } from 'commander'
-import { addUpdateHostCommands } from '../../os/host/commands.ts'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
 
-export function addUpdateCommands(program: Command, io: Io = processIo): void {
+/** Returns the `update` command, for further subcommands. */
+export function addUpdateCommands(program: Command, io: Io = processIo): Command {
   const update = program.command('update').description('monitor and control operating system updates')
   addStatus(update, io)
   addRolloutCommands(update, io)
-  addUpdateHostCommands(update, io)
   withExamples(update, [
     'flotilla update status',
     'flotilla update pause                   start no more update reboots',
@@ -16,6 +15,7 @@ export function addUpdateCommands(program: Command, io: Io = processIo): void {
     'flotilla reboot m1                      once a reboot lock is free',
   ])
   addReboot(program, io)
+  return update
 }
 
 function addStatus(update: Command, io: Io): void {

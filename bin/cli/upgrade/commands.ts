@@ -1,9 +1,10 @@
 /** `flotilla upgrade`. */
 import type { Command } from 'commander'
-import { runClient, runLocalCommand, withExamples, withKubeconfig } from '../client/session.ts'
+import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import type { Io } from '../terminal/io.ts'
+import type { UpgradeOptions } from './upgrade.ts'
 
-export function addUpgradeCommands(program: Command, io: Io): void {
+export function addUpgradeCommands(program: Command, io: Io, takeBackup: UpgradeOptions['takeBackup']): void {
   const command = withKubeconfig(program.command('upgrade'))
     .summary('upgrade Flotilla itself on all Debian hosts')
     .description(
@@ -17,17 +18,12 @@ export function addUpgradeCommands(program: Command, io: Io): void {
     .option('--health-timeout <duration>', 'how long a host may take to become healthy', '2m')
     .option('--allow-store-migration', 'proceed although the servers could not roll back')
     .action((files, options) =>
-      runClient(io, options, async (session) => (await import('./upgrade.ts')).upgrade(session, files, options)),
+      runClient(io, options, async (session) =>
+        (await import('./upgrade.ts')).upgrade(session, files, { ...options, takeBackup }),
+      ),
     )
   withExamples(command, [
     'flotilla upgrade flotilla_0.3.0_amd64.deb --dry-run',
     'flotilla upgrade flotilla_0.3.0_amd64.deb flotilla_0.3.0_arm64.deb',
   ])
-  program
-    .command('__check-upgrade <directory>', { hidden: true })
-    .action((directory) =>
-      runLocalCommand(io, async (context) =>
-        (await import('../../daemons/oneshot/check-upgrade.ts')).checkUpgrade(directory, context),
-      ),
-    )
 }

@@ -14,10 +14,10 @@ import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { isReady } from '../../../lib/update/reboot-membership.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { list } from '../../daemons/oneshot/check-upgrade.ts'
 import type { Session } from '../client/session.ts'
 import { type Captured, capture } from '../machines/exec.ts'
 import { type Host, isServer } from './plan.ts'
+import { list } from './workloads.ts'
 
 /** Read once, because this program's own files may be replaced during the upgrade. */
 const SCRIPT = await readFile(join(import.meta.dirname, '../manifests/install/upgrade-host.sh'))

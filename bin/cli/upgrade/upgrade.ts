@@ -1,26 +1,24 @@
 /** `flotilla upgrade`: rolls a package out. Each host decides alone whether to keep it, so this keeps no state. */
-import type { MemberReport } from '../../../api-server/managed-etcd/administration.ts'
-import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../../api-server/reconcilers/server-status.ts'
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import { Lease, UpdatePolicy } from '../../../crds/index.ts'
 import { durationOr, parseDurationMs } from '../../../crds/kind/duration.ts'
 import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { readPackage } from '../../../lib/os/debian-package.ts'
+import { CONTROL_PLANE_PATH, type MemberReport } from '../../../lib/server-api/control-plane.ts'
+import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../../lib/server-api/server-status.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { type CheckSettings, readTrialSettings } from '../../../lib/update/health-gates.ts'
 import { assignMachines } from '../../../lib/update/reboot-membership.ts'
-import { evaluatePolicy } from '../../../node-agent/update/rules.ts'
-import { backup } from '../../daemons/oneshot/backup.ts'
-import { type CheckSettings, list, listWorkloads } from '../../daemons/oneshot/check-upgrade.ts'
 import { describeFailure } from '../client/api.ts'
 import { readFleetReport } from '../client/diagnosis.ts'
 import type { KubeconfigChoice } from '../client/kubeconfig.ts'
 import { retryTransient } from '../client/retry.ts'
-import type { Session } from '../client/session.ts'
-import { CONTROL_PLANE } from '../cluster/cluster.ts'
+import type { CommandContext, Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { inspectHosts, query, runScript } from './hosts.ts'
 import { type Host, isServer, leaderLast, machineStages, planUpgrade, type Server, type Target } from './plan.ts'
+import { list, listWorkloads } from './workloads.ts'
 
 export interface UpgradeOptions extends KubeconfigChoice {
   readonly dryRun?: boolean
@@ -29,6 +27,8 @@ export interface UpgradeOptions extends KubeconfigChoice {
   readonly soak: string
   readonly healthTimeout: string
   readonly allowStoreMigration?: boolean
+  /** Runs `flotilla backup`, which needs the API server's code. */
+  takeBackup(file: string, flags: UpgradeOptions, context: CommandContext): Promise<void>
 }
 
 type Rollout = Session & Pick<CheckSettings, 'soakMs' | 'timeoutMs'>
@@ -80,7 +80,7 @@ export async function upgrade(session: Session, files: readonly string[], option
     throw new Error(`${MIGRATION}; pass --allow-store-migration to accept that`)
   if (targets.length === 0 || options.dryRun) return Number(errors.length > 0)
   const file = options.backup ?? `flotilla-before-${version}-${new Date().toISOString().replace(/\W/g, '')}.backup`
-  await backup(file, options, { env: io.env, signal, print: out.line, note: out.note })
+  await options.takeBackup(file, options, { env: io.env, signal, print: out.line, note: out.note })
   signal.addEventListener('abort', () => out.note('interrupted: hosts that are installing finish by themselves'))
   const upgraded = await rollOut(rollout, targets)
   signal.throwIfAborted()
@@ -147,7 +147,7 @@ async function upgradeHost(rollout: Rollout, host: Target): Promise<Outcome> {
 async function prepare(rollout: Rollout, host: Target, untilMs: number): Promise<CheckSettings> {
   const { api, signal, soakMs, timeoutMs } = rollout
   while (isServer(host)) {
-    const answer = await api.request('GET', `${CONTROL_PLANE}/members`, { signal }).catch((error: unknown) => {
+    const answer = await api.request('GET', `${CONTROL_PLANE_PATH}/members`, { signal }).catch((error: unknown) => {
       if (!isApiError(error, 404)) throw error // 404: the servers do not manage etcd
     })
     const down = (answer?.value as { members: MemberReport[] } | undefined)?.members.find(({ answers }) => !answers)
@@ -158,7 +158,7 @@ async function prepare(rollout: Rollout, host: Target, untilMs: number): Promise
   const policies = await list(rollout, UpdatePolicy)
   const members = assignMachines(policies, host.machine ? [host.machine] : [])
   const policy = policies.find(({ metadata }) => members.get(metadata.name)?.machines.length)
-  const { trialSettings } = evaluatePolicy(policy, new Date())
+  const trialSettings = readTrialSettings(policy)
   const conditions = (host.machine?.status?.conditions ?? []).filter(({ status }) => status === 'True')
   const required = conditions.flatMap(({ type }) => (REQUIRED_CONDITIONS.includes(type) ? { condition: type } : []))
   const machine = host.machine?.metadata.name

@@ -27,12 +27,12 @@ import { openExistingEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
 import { receiveSnapshot, writeSnapshot } from '../../../api-server/store/snapshot/file.ts'
 import type { KeyValue, SnapshotContent, SnapshotSource, StoredFile } from '../../../api-server/store/store.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
+import { DEFAULT_DATA_DIR } from '../../../lib/os/installation.ts'
 import { keyHash, splitPemCertificates } from '../../../lib/pki/certificates.ts'
 import { openApi, UnreachableError } from '../../cli/client/api.ts'
 import type { KubeconfigChoice } from '../../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { type EtcdFlags, resolveEtcdFlags } from '../etcd-flags.ts'
-import { DEFAULT_DATA_DIR } from '../flags.ts'
 import { isDiskFull } from '../full-disk.ts'
 
 export interface BackupFlags extends SourceFlags {

@@ -2,7 +2,7 @@
 import { CHECKED_KINDS } from '../../../api-server/diagnosis/assess.ts'
 import { createDiagnoser } from '../../../api-server/diagnosis/index.ts'
 import { createMemorySource } from '../../../api-server/diagnosis/memory-source.ts'
-import type { Diagnoser, Viewer } from '../../../api-server/diagnosis/source.ts'
+import type { Viewer } from '../../../api-server/diagnosis/source.ts'
 import {
   EndpointSlice,
   Event,
@@ -17,6 +17,7 @@ import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { apiVersionOf, type ResourceType } from '../../../lib/client/resources.ts'
+import type { LocalDiagnosis } from '../../cli/client/diagnosis-fallback.ts'
 import { listObjects } from '../../cli/client/objects.ts'
 import type { Reference } from '../../cli/client/reference.ts'
 import type { Session } from '../../cli/client/session.ts'
@@ -36,7 +37,7 @@ const RELATED: readonly Kind[] = [
 export async function openLocalDiagnosis(
   { api, signal }: Pick<Session, 'api' | 'signal'>,
   references: readonly Reference[],
-): Promise<readonly [Diagnoser, Viewer]> {
+): Promise<LocalDiagnosis> {
   const objects: ApiObject[] = []
   const readable = new Set<string>()
   const load = async (kind: Kind, namespace?: string): Promise<void> => {
@@ -61,11 +62,14 @@ export async function openLocalDiagnosis(
   for (const namespace of new Set(withIngresses)) await load(Secret, namespace)
   const canRead = ({ key }: Kind, namespace?: string) =>
     readable.has(`${key} undefined`) || readable.has(`${key} ${namespace}`)
-  return [createDiagnoser(createMemorySource(kinds, objects)), { canRead, controlPlane: undefined }]
+  const diagnoser = createDiagnoser(createMemorySource(kinds, objects))
+  const viewer: Viewer = { canRead, controlPlane: undefined }
+  return { fleet: () => diagnoser.fleet(viewer), objects: (query) => diagnoser.objects(viewer, query) }
 }
 
 /** The diagnosis uses only the names and the scope of a kind that has no health checks. */
 function kindOf(type: ResourceType): Kind {
-  const [key, scope] = [`${type.plural}.${type.group}`, type.namespaced ? 'Namespaced' : 'Cluster']
+  const key = `${type.plural}.${type.group}`
+  const scope = type.namespaced ? 'Namespaced' : 'Cluster'
   return { ...type, key, scope, apiVersion: apiVersionOf(type) } as unknown as Kind
 }

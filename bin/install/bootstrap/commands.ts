@@ -3,18 +3,13 @@
 import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { BOOTSTRAP_PORT, parseAddress, parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
-import { DATA_DIR } from '../../../lib/os/installation.ts'
+import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
 import { hideInProcessList } from '../../../lib/os/process-list.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { type CommandContext, runLocalCommand, withExamples } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
-import {
-  CONFIG_DIR,
-  configDirOption,
-  dataDirOption,
-  type LeaseDurationFlag,
-  leaseDurationOption,
-} from '../../daemons/flags.ts'
+import { configDirOption, dataDirOption } from '../../cli/terminal/options.ts'
+import { type LeaseDurationFlag, leaseDurationOption } from '../../daemons/flags.ts'
 import { parseAdvertiseHost } from '../../daemons/server-flags.ts'
 
 interface HostFlags extends LeaseDurationFlag {

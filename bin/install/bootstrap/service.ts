@@ -1,8 +1,7 @@
 /** Starts flotilla-bootstrap.service and follows its progress, for cloud-configs and `flotilla join`. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { formatBootstrapUrl, parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
-import { DATA_DIR } from '../../../lib/os/installation.ts'
-import { CONFIG_DIR } from '../../daemons/flags.ts'
+import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
 import { type InstallContext, installBootstrap, type Settings } from '../install.ts'
 import {
   BootstrapFailedError,

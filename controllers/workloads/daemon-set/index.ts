@@ -1,6 +1,7 @@
 /** The DaemonSet controller: keeps one pod for each eligible machine. The scheduler binds each pod to its machine. */
 import { isDeepStrictEqual } from 'node:util'
 import { type ControllerRevision, DaemonSet, type Pod } from '../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { keyOf } from '../../../lib/client/informer.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
@@ -8,7 +9,7 @@ import { systemClock } from '../../../lib/time/clock.ts'
 import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import { type Source, watch } from '../shared/dependents.ts'
 import { ownPods } from '../shared/pods.ts'
-import { ownRevisions, planHistory, REVISION_HASH, withHistory } from '../shared/revisions.ts'
+import { ownRevisions, planHistory, withHistory } from '../shared/revisions.ts'
 import { plan } from './plan.ts'
 import { eligibleMachines, newPod } from './pod.ts'
 

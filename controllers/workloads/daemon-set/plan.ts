@@ -1,8 +1,8 @@
 /** Decides on which machines a DaemonSet creates and deletes pods, and its status. Pure. */
 import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import { isActive, isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { finishedAt, isAvailable as isPodAvailable, untilNextAvailableMs } from '../shared/pods.ts'
-import { REVISION_HASH } from '../shared/revisions.ts'
 import { byAge, scaleIntOrPercent, shortestDelay, timestamp } from '../shared/values.ts'
 import { targetMachine } from './pod.ts'
 

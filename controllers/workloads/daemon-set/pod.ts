@@ -1,10 +1,10 @@
 /** Builds a DaemonSet's pod, pinned to one machine by node affinity, and finds the machines that need one. Pure. */
 import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { machinesForDaemon } from '../../scheduler/pods.ts'
 import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
-import { REVISION_HASH } from '../shared/revisions.ts'
 
 type Spec = Pod['spec']
 type NodeAffinity = NonNullable<NonNullable<Spec['affinity']>['nodeAffinity']>

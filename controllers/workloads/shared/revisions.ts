@@ -1,7 +1,7 @@
 /** The template history of a DaemonSet or StatefulSet: the ControllerRevisions that `kubectl rollout history` and `undo` read. */
 
 import { ControllerRevision, type DaemonSet, type StatefulSet } from '../../../crds/kubernetes/index.ts'
-import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
+import { LAST_APPLIED, REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { canonicalJson, parseJson } from '../../../lib/encoding/json.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
@@ -9,8 +9,6 @@ import type { Context } from './controller.ts'
 import { bySelector, type Ownership, type Source, type Write } from './dependents.ts'
 import type { PodTemplate } from './pods.ts'
 import { computeHash, isSameTemplate, normalizeTemplate } from './template-hash.ts'
-
-export const REVISION_HASH = 'controller-revision-hash'
 
 type Owner = Readonly<DaemonSet | StatefulSet>
 type Revision = Readonly<ControllerRevision>

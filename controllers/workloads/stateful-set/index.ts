@@ -8,12 +8,13 @@ import {
   type Pod,
   StatefulSet,
 } from '../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import { keyOf } from '../../../lib/client/informer.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import { type Source, type Write, watch } from '../shared/dependents.ts'
 import { ownPods } from '../shared/pods.ts'
-import { ownRevisions, planHistory, REVISION_HASH, revisionTemplate, withHistory } from '../shared/revisions.ts'
+import { ownRevisions, planHistory, revisionTemplate, withHistory } from '../shared/revisions.ts'
 import { plan, revisionOf } from './plan.ts'
 import { claimOwners, claimPrefixes, newClaims, newPod, ordinalOf, type Replica } from './pod.ts'
 

@@ -1,8 +1,8 @@
 /** Decides which pods a StatefulSet creates and deletes next, and its status. Pure. */
 import type { Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import { isActive, isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { isAvailable as isPodAvailable, untilNextAvailableMs } from '../shared/pods.ts'
-import { REVISION_HASH } from '../shared/revisions.ts'
 import { scaleIntOrPercent } from '../shared/values.ts'
 import { ordinalOf, type Replica } from './pod.ts'
 

@@ -1,9 +1,9 @@
 /** Builds a StatefulSet's pods and PersistentVolumeClaims, and applies the claim retention policy. Pure. */
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
 import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
-import { REVISION_HASH } from '../shared/revisions.ts'
 
 type Set = Readonly<StatefulSet>
 

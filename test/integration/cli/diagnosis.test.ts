@@ -159,8 +159,8 @@ test('the metric counts the problems by kind', async () => {
 
 test('the CLI finds the same problems client-side, as it must with an older server', async () => {
   const local = await withApi(fleet.kubeconfig, async (api) => {
-    const [diagnoser, user] = await openLocalDiagnosis({ api, signal: new AbortController().signal }, [])
-    return diagnoser.fleet(user)
+    const diagnosis = await openLocalDiagnosis({ api, signal: new AbortController().signal }, [])
+    return diagnosis.fleet()
   })
   assert.equal(namesIn(local), namesIn(await report()))
 })

@@ -1,6 +1,6 @@
 /** Restarts what a revert alone does not bring back. */
-import { REVISION_HASH } from '../../../../controllers/workloads/shared/revisions.ts'
 import type { StatefulSet } from '../../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../../crds/kubernetes/well-known-keys.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
 import { objectPath, PODS, STATEFUL_SETS } from '../../../../lib/client/resources.ts'
 import { describeFailure } from '../../client/api.ts'

@@ -4,7 +4,6 @@ import * as assert from 'uvu/assert'
 import {
   checkMemberRemoval,
   conditionsOf,
-  type MemberReport,
   voterClientUrls,
 } from '../../../../api-server/managed-etcd/administration.ts'
 import { checkEtcdVersion } from '../../../../api-server/managed-etcd/binary.ts'
@@ -12,6 +11,7 @@ import { CLIENT_NAME, PEER_USER } from '../../../../api-server/managed-etcd/cert
 import { type ListedMember, planJoinStep } from '../../../../api-server/managed-etcd/join.ts'
 import { type EtcdCommand, etcdArguments, parseEtcdLogLine } from '../../../../api-server/managed-etcd/supervisor.ts'
 import { buildEndpointSlices } from '../../../../api-server/reconcilers/server-endpoints.ts'
+import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
 
 const test = suite('managed etcd: decisions')
 

@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { MemberReport } from '../../../../api-server/managed-etcd/administration.ts'
 import { createMemberCaRotation } from '../../../../api-server/managed-etcd/index.ts'
 import { startCaRotation } from '../../../../api-server/pki/ca-rotation.ts'
 import { openPki, type Pki } from '../../../../api-server/pki/files.ts'
@@ -21,6 +20,7 @@ import {
   readCaRotation,
 } from '../../../../crds/access/ca-rotation.ts'
 import { Machine, Secret } from '../../../../crds/index.ts'
+import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { chooseRenewalMs, renewalTimeMs } from '../../../../controllers/acme/plan.ts'
 import { parseToken, parseTsigKey } from '../../../../lib/acme/credentials.ts'
+import { chooseRenewalMs, renewalTimeMs } from '../../../../lib/acme/renewal.ts'
 import { checkNamespace, findZone, parseServer } from '../../../../lib/acme/zones.ts'
 import { RENEW_AT } from '../../../../lib/ingress/acme.ts'
 

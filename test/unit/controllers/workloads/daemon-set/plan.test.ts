@@ -2,8 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../../controllers/workloads/daemon-set/plan.ts'
 import { eligibleMachines, newPod } from '../../../../../controllers/workloads/daemon-set/pod.ts'
-import { planHistory, REVISION_HASH } from '../../../../../controllers/workloads/shared/revisions.ts'
+import { planHistory } from '../../../../../controllers/workloads/shared/revisions.ts'
 import type { ControllerRevision, DaemonSet, Pod } from '../../../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../../../crds/kubernetes/well-known-keys.ts'
 import { machine } from '../../../../support/objects.ts'
 
 const test = suite('DaemonSet plan')

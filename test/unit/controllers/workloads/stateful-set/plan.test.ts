@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { REVISION_HASH } from '../../../../../controllers/workloads/shared/revisions.ts'
 import { plan } from '../../../../../controllers/workloads/stateful-set/plan.ts'
 import { claimOwners, newClaims, newPod } from '../../../../../controllers/workloads/stateful-set/pod.ts'
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../../../crds/kubernetes/well-known-keys.ts'
 
 const test = suite('StatefulSet plan')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')

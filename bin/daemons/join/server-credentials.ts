@@ -1,0 +1,27 @@
+/** Fetches the CA and the etcd endpoints that a server needs to join the control plane. */
+import * as z from 'zod'
+import type { ControlPlaneCredentials } from '../../../api-server/http/routes/control-plane.ts'
+import { CONTROL_PLANE_PATH } from '../../../lib/server-api/control-plane.ts'
+import { describeFailure, openApi } from '../../cli/client/api.ts'
+
+const Credentials = z.object({
+  caCertificate: z.string(),
+  caKey: z.string(),
+  old: z.object({ certificate: z.string(), key: z.string() }).optional(),
+  endpoints: z.array(z.string()).min(1),
+})
+
+/** Requires an admin kubeconfig. Errors never include the response, which contains keys. */
+export async function fetchCredentials(kubeconfig: string): Promise<ControlPlaneCredentials> {
+  const api = openApi({ kubeconfig }, process.env)
+  try {
+    const { value } = await api.request('GET', `${CONTROL_PLANE_PATH}/credentials`)
+    const parsed = Credentials.safeParse(value)
+    if (!parsed.success) throw new Error('the response is not from a Flotilla server')
+    return parsed.data
+  } catch (cause) {
+    throw new Error(`cannot join ${api.server}: ${describeFailure(cause)}`, { cause })
+  } finally {
+    await api.close()
+  }
+}

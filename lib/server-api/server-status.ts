@@ -1,0 +1,31 @@
+/** The status that servers with a shared store publish on their Leases. */
+import * as z from 'zod'
+
+/** What one API server knows about its own host. */
+export interface ServerStatus {
+  readonly name: string
+  readonly version: string
+  /** The file system of the data directory. */
+  readonly disk?: { readonly path: string; readonly freeBytes: number; readonly totalBytes: number } | undefined
+  readonly certificates: readonly { readonly file: string; readonly validFrom: string; readonly validTo: string }[]
+  /** How far its clock is ahead of the answering server's. */
+  readonly clockOffsetMs?: number | undefined
+}
+
+/** Holds a `ServerStatus` as JSON. */
+export const SERVER_STATUS_ANNOTATION = 'flotilla.dev/server-status'
+
+const Published = z.object({
+  name: z.string(),
+  version: z.string(),
+  disk: z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() }).optional(),
+  certificates: z.array(z.object({ file: z.string(), validFrom: z.string(), validTo: z.string() })),
+})
+
+export function parseServerStatus(annotation: string | undefined): ServerStatus | undefined {
+  try {
+    return Published.parse(JSON.parse(annotation ?? ''))
+  } catch {
+    return undefined
+  }
+}
