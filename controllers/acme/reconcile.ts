@@ -9,7 +9,8 @@ import { ATTEMPTS, type Attempt, lastAttempt, nextAttempt, nextOrderMs, readAtte
 import type { Request } from '../../lib/acme/requests.ts'
 import type { Settings } from '../../lib/acme/settings.ts'
 import { findZone } from '../../lib/acme/zones.ts'
-import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import { retry } from '../../lib/async/retry.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import type { EventDetails, EventRecorder } from '../../lib/controller/events.ts'
@@ -119,7 +120,12 @@ async function recordAttempt({ client, request, signal }: Context, attempt: Atte
     const body = { metadata: { resourceVersion: metadata.resourceVersion, annotations } }
     await client.patch(Ingress, name, { namespace, type: 'merge', body, signal })
   }
-  for (const name of request.ingresses)
-    for (let count = 1; !(await writeUnlessChanged(() => write(name))); count++)
-      if (count === MAX_WRITE_ATTEMPTS) throw new Error(`Ingress ${namespace}/${name} was deleted or keeps changing`)
+  const isStale = (error: unknown): boolean => isApiError(error, 404, 409)
+  for (const name of request.ingresses) {
+    try {
+      await retry(() => write(name), { attempts: MAX_WRITE_ATTEMPTS, isRetryable: isStale })
+    } catch (error) {
+      throw isStale(error) ? new Error(`Ingress ${namespace}/${name} was deleted or keeps changing`) : error
+    }
+  }
 }

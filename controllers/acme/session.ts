@@ -2,7 +2,7 @@
 import { Agent } from 'node:https'
 import acme from 'acme-client'
 import type { Settings } from '../../lib/acme/settings.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { retry } from '../../lib/async/retry.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { describeProblem, type Problem, RefusedError, TransientError } from './errors.ts'
 import { parseRetryAfter, RetryAfterError } from './retry-after.ts'
@@ -83,19 +83,18 @@ export function openSession({ settings, signal, ...account }: Connection): Sessi
     client,
     transport,
     retryAtMs: () => retryAtMs,
-    retry: (step) => retry(step, signal),
+    retry: (step) => retryStep(step, signal),
     [Symbol.dispose]: () => httpsAgent.destroy(),
   }
 }
 
-async function retry<T>(step: () => Promise<T>, signal: AbortSignal): Promise<T> {
-  for (const delayMs of RETRY_DELAYS_MS)
-    try {
-      return await step()
-    } catch (error) {
-      const requestedMs = error instanceof RetryAfterError ? error.retryAtMs - Date.now() : 0
-      if (!(error instanceof TransientError) || requestedMs > MAX_WAIT_MS) throw error
-      if (!(await sleep(systemClock, Math.max(delayMs, requestedMs), signal))) throw error
-    }
-  return await step()
+function retryStep<T>(step: () => Promise<T>, signal: AbortSignal): Promise<T> {
+  const requestedDelayMs = (error: unknown): number =>
+    error instanceof RetryAfterError ? error.retryAtMs - Date.now() : 0
+  return retry(step, {
+    attempts: RETRY_DELAYS_MS.length + 1,
+    isRetryable: (error) => error instanceof TransientError && requestedDelayMs(error) <= MAX_WAIT_MS,
+    delayMs: (attempt, error) => Math.max(RETRY_DELAYS_MS[attempt - 1] ?? 0, requestedDelayMs(error)),
+    signal,
+  })
 }

@@ -3,6 +3,7 @@
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { isRecord, ownField, setOwnProperty } from '../../crds/kind/record.ts'
 import { LAST_APPLIED } from '../../crds/kubernetes/well-known-keys.ts'
+import { retry } from '../async/retry.ts'
 import { ignoreApiError, isApiError } from '../client/api-error.ts'
 import { collectionPath, objectPath, type ResourceType } from '../client/resources.ts'
 import type { Requests } from '../client/transport.ts'
@@ -41,17 +42,17 @@ export async function applyObject(
   object: ApiObject,
   options: ApplyOptions,
 ): Promise<Applied> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      if (options.serverSide) return await applyOnServer(api, type, object, options)
-      return await applyOnce(api, type, withLastApplied(object), options)
-    } catch (error) {
-      // Retry if another client created, changed or deleted the object between the read and the write.
-      const isRace = isApiError(error, 409) || (isApiError(error, 404) && error.reason === 'NotFound')
-      const isFinal = options.serverSide ? !options.isConditional || isFieldConflict(error) : false
-      if (!isRace || isFinal || attempt === MAX_ATTEMPTS || isNamespaceMissing(error, object)) throw error
-    }
+  const apply = (): Promise<Applied> =>
+    options.serverSide
+      ? applyOnServer(api, type, object, options)
+      : applyOnce(api, type, withLastApplied(object), options)
+  const isRetryable = (error: unknown): boolean => {
+    // Another client created, changed or deleted the object between the read and the write.
+    const isRace = isApiError(error, 409) || (isApiError(error, 404) && error.reason === 'NotFound')
+    const isFinal = options.serverSide && (!options.isConditional || isFieldConflict(error))
+    return isRace && !isFinal && !isNamespaceMissing(error, object)
   }
+  return await retry(apply, { attempts: MAX_ATTEMPTS, isRetryable })
 }
 
 /** Fills in the namespace, so that it also appears in the last-applied annotation, as with kubectl. */

@@ -2,8 +2,10 @@
 import { chmod, mkdir, realpath, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type BackupSource, sourceKey } from '../../crds/backup/volume-backup.ts'
+import { retry } from '../async/retry.ts'
 import { waitFor } from '../async/wait-for.ts'
 import { runOrThrow } from '../os/command.ts'
+import { errorMessage } from '../util/errors.ts'
 import { type Repository, redact } from './repository.ts'
 import { ResticError, type ResticOptions, restic } from './run.ts'
 import { FIRST_PASS, readSnapshot, type Snapshot } from './snapshots.ts'
@@ -77,15 +79,14 @@ export async function restoreSnapshot(repository: Repository, options: RestoreOp
 async function downloadThroughOutages(download: Download): Promise<void> {
   const { repository, snapshotID, cacheDir, signal } = download
   const probe = () => readSnapshot(repository, snapshotID, { signal, cacheDir }).catch(() => undefined)
-  for (let outages = 0; ; outages++) {
-    try {
-      return await downloadOnce(download)
-    } catch (error) {
-      if (!isOutage(error) || outages === OUTAGE.maxCount) throw error
-      await waitFor(probe, { ...OUTAGE, what: error.message, signal })
-    }
-    if (!download.supportsResume) await rm(download.target, { recursive: true, force: true })
-  }
+  await retry(() => downloadOnce(download), {
+    attempts: OUTAGE.maxCount + 1,
+    isRetryable: isOutage,
+    onRetry: async (error) => {
+      await waitFor(probe, { ...OUTAGE, what: errorMessage(error), signal })
+      if (!download.supportsResume) await rm(download.target, { recursive: true, force: true })
+    },
+  })
 }
 
 function isOutage(error: unknown): error is ResticError {

@@ -10,6 +10,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { Writable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
+import { retry } from '../async/retry.ts'
 import { waitFor } from '../async/wait-for.ts'
 import { runOrThrow } from '../os/command.ts'
 import { readTextOrEmpty } from '../os/files.ts'
@@ -100,19 +101,23 @@ export async function restic(repository: Repository, args: readonly string[], op
   const { signal } = options
   if (repository.isReadOnly && !args.includes('--no-lock')) throw new ResticError('ReadOnly', READ_ONLY)
   const deadlineMs = performance.now() + LOCK_WAIT_MS
-  for (let attempt = 0; ; attempt++) {
+  const runInScratchDirectory = async (): Promise<string> => {
     const directory = await mkdtemp(join(tmpdir(), 'flotilla-restic-'))
     try {
       return await runOnce(repository, args, directory, options)
-    } catch (error) {
-      const isRetried = error instanceof ResticError && RETRIED_REASONS.includes(error.reason)
-      if (!isRetried || performance.now() > deadlineMs) throw error
     } finally {
       await rm(directory, { recursive: true, force: true })
     }
-    await delay(Math.min(attempt * 2_000, 5_000), undefined, { signal })
-    if (args[0] !== 'unlock') await restic(repository, ['unlock'], { signal })
   }
+  return await retry(runInScratchDirectory, {
+    isRetryable: (error) =>
+      error instanceof ResticError && RETRIED_REASONS.includes(error.reason) && performance.now() <= deadlineMs,
+    // The delay comes first, because a lock may become stale during it.
+    onRetry: async (_error, attempt) => {
+      await delay(Math.min((attempt - 1) * 2_000, 5_000), undefined, { signal })
+      if (args[0] !== 'unlock') await restic(repository, ['unlock'], { signal })
+    },
+  })
 }
 
 async function runOnce(repository: Repository, args: readonly string[], directory: string, options: ResticOptions) {

@@ -2,6 +2,8 @@
  * Saves the members of a set as of one instant. The changed files are copied locally during a pause, and uploaded after
  * it. If that is impossible, restic uploads them during the pause, and the backup has a warning.
  */
+
+import { retry } from '../../lib/async/retry.ts'
 import { ResticError } from '../../lib/restic/run.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { type FirstPass, runFirstPass } from './first-pass.ts'
@@ -48,10 +50,10 @@ export async function saveFrozen(original: Job, surveys: ReadonlyMap<Member, Sur
 }
 
 /** A container that restarts or a directory that moves at the wrong moment spoils only one attempt. */
-function retryOnce<T>(attempt: (isRetry: boolean) => Promise<T>): Promise<T> {
-  return attempt(false).catch((error: unknown) => {
-    if (error instanceof OutsideWriteError || error instanceof MismatchError) return attempt(true)
-    throw error
+function retryOnce<T>(save: (isRetry: boolean) => Promise<T>): Promise<T> {
+  return retry((attempt) => save(attempt > 1), {
+    attempts: 2,
+    isRetryable: (error) => error instanceof OutsideWriteError || error instanceof MismatchError,
   })
 }
 

@@ -8,6 +8,7 @@ import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { type Dispatcher, request } from 'undici'
+import { retry } from '../../lib/async/retry.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
@@ -131,16 +132,18 @@ async function fetchAndVerify(fetching: DownloadContext): Promise<void> {
 async function fetchInParts(fetching: DownloadContext): Promise<void> {
   const { release, partialPath, bytesPerSecond, signal } = fetching
   const throttle = createThrottle(bytesPerSecond)
-  for (let left = MAX_RESUMPTIONS; ; left--) {
-    const before = await sizeOf(partialPath)
-    try {
-      return await fetchRest(fetching, throttle, before)
-    } catch (error) {
-      signal.throwIfAborted()
-      const isCut = error instanceof DownloadError && error.reason === 'Incomplete'
-      if (!isCut || left === 0 || release.sha256 === undefined || (await sizeOf(partialPath)) === before) throw error
-    }
+  let sizeBefore = 0
+  const resume = async (): Promise<void> => {
+    sizeBefore = await sizeOf(partialPath)
+    await fetchRest(fetching, throttle, sizeBefore)
   }
+  const isRetryable = async (error: unknown): Promise<boolean> => {
+    const isInterrupted = error instanceof DownloadError && error.reason === 'Incomplete'
+    return isInterrupted && release.sha256 !== undefined && (await sizeOf(partialPath)) !== sizeBefore
+  }
+  await retry(resume, { attempts: MAX_RESUMPTIONS + 1, isRetryable, signal }).catch((error: unknown) => {
+    throw signal.aborted ? signal.reason : error
+  })
 }
 
 async function sizeOf(path: string): Promise<number> {

@@ -10,7 +10,7 @@ import { TerminalError } from '../../lib/controller/controller.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { type Copy, runFinalPass, runLivePass } from './copy/passes.ts'
 import { DISK_FULL } from './copy/rsync.ts'
-import { type Work, withRetries } from './work.ts'
+import { retryStep, type Work } from './work.ts'
 
 /** After a pass that took longer, a second one reduces what is left to copy while the application is stopped. */
 const LONG_PASS_MS = 5_000
@@ -22,7 +22,7 @@ const LONG_PASS_MS = 5_000
 export async function copyVolume(data: string, isFinal: boolean, work: Work): Promise<void> {
   await mkdir(data, { recursive: true })
   const runPass = async (): Promise<void> => {
-    for (const copy of listCopies(data, work)) await withRetries(work, () => copyDirectory(copy, isFinal))
+    for (const copy of listCopies(data, work)) await retryStep(work, () => copyDirectory(copy, isFinal))
   }
   const startMs = performance.now()
   await runPass()

@@ -9,7 +9,7 @@ import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { hasVolumeRecord } from '../pods/volumes/records.ts'
 import { fillStaging, stagedData } from './staging.ts'
-import { type ReceiverOptions, type Work, withRetries } from './work.ts'
+import { type ReceiverOptions, retryStep, type Work } from './work.ts'
 
 function volumePath({ dataDir }: ReceiverOptions, name: string): string {
   return join(dataDir, 'agent', 'volumes', name)
@@ -33,7 +33,7 @@ export async function receiveClaim(work: Work): Promise<TransferProgress> {
 async function checkKeptVolume(work: Work): Promise<TransferProgress> {
   const { client, transfer, signal } = work
   const name = transfer.status?.targetVolume ?? ''
-  const volume = await withRetries(work, () => client.get(PersistentVolume, name, { signal }))
+  const volume = await retryStep(work, () => client.get(PersistentVolume, name, { signal }))
   const path = directoryMachine(volume) ? volumePath(work, name) : (volume.spec.local ?? volume.spec.hostPath)?.path
   if (path && !(await statIfExists(path))) throw new Error(`${path} is missing; restore a backup instead`)
   return {}

@@ -17,7 +17,7 @@ import { statIfExists } from '../pods/volumes/host-path.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import { fillStaging, stagedData } from './staging.ts'
 import { findSetAside, listSetAside, type Rename, renameAll, resolveStatePath } from './state-paths.ts'
-import { type Work, withRetries } from './work.ts'
+import { retryStep, type Work } from './work.ts'
 
 const STOP_TIMEOUT_MS = 600_000
 const MEASURE_TIMEOUT_MS = 1_800_000
@@ -76,7 +76,7 @@ async function refuseToDisplace(path: string, work: Work): Promise<void> {
 
 async function replaceInPlace(work: Work): Promise<TransferProgress> {
   const { client, driver, transfer, signal } = work
-  const unit = await withRetries(work, () => client.get(Unit, transfer.spec.unitName ?? '', { signal }))
+  const unit = await retryStep(work, () => client.get(Unit, transfer.spec.unitName ?? '', { signal }))
   const name = unitNameOf(unit)
   const isStopped = async (): Promise<true | undefined> =>
     !isRunning((await driver.observe([name])).get(name)) || undefined
@@ -118,7 +118,7 @@ async function listStaged(work: Work): Promise<Rename[]> {
 async function listReverted(work: Work): Promise<Rename[]> {
   const { metadata, spec, status } = work.transfer
   const call = { namespace: metadata.namespace ?? '', signal: work.signal }
-  const reverted = await withRetries(work, () => work.client.get(VolumeTransfer, spec.revertTransferName ?? '', call))
+  const reverted = await retryStep(work, () => work.client.get(VolumeTransfer, spec.revertTransferName ?? '', call))
   const renames: Rename[] = []
   for (const name of status?.stateDirectories ?? []) {
     const from = await findSetAside(name, replacedStateSuffix(reverted))

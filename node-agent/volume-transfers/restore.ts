@@ -9,7 +9,7 @@ import { loadRepository } from '../../lib/restic/repository.ts'
 import { type RestoredDirectory, restoreSnapshot } from '../../lib/restic/restore.ts'
 import { resticCacheDir } from '../../lib/restic/run.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
-import { type Work, withRetries } from './work.ts'
+import { retryStep, type Work } from './work.ts'
 
 /**
  * Creates `data`, unless an earlier call has. For a Unit, it gets one directory for each state directory, named after its
@@ -29,8 +29,8 @@ async function download(scratch: string, work: Work): Promise<{ directory: strin
   const { client, transfer, onProgress, signal } = work
   const { backupName = '', unitName, allowPartial } = transfer.spec
   const call = { namespace: transfer.metadata.namespace ?? '', signal }
-  const backup = await withRetries(work, () => client.get(VolumeBackup, backupName, call))
-  const repository = await withRetries(work, () => loadRepository(client, signal))
+  const backup = await retryStep(work, () => client.get(VolumeBackup, backupName, call))
+  const repository = await retryStep(work, () => loadRepository(client, signal))
   let note = ''
   const onPartial = (description: string): void => {
     note = description
@@ -46,7 +46,7 @@ async function download(scratch: string, work: Work): Promise<{ directory: strin
   })
   if (!unitName) return { directory: restored[0]?.restored ?? '', note }
 
-  const unit = await withRetries(work, () => client.get(Unit, unitName, { signal }))
+  const unit = await retryStep(work, () => client.get(Unit, unitName, { signal }))
   const directory = join(scratch, 'arranged')
   const absent = await arrangeStateDirectories(restored, unit, backup.spec.source.name, directory)
   const notes = [note, ...absent.map((path) => `${path} is not in the backup and keeps its current data`)]

@@ -1,10 +1,10 @@
 import type { Logger } from 'pino'
 import { type TransferProgress, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { retry } from '../../lib/async/retry.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { TerminalError } from '../../lib/controller/controller.ts'
 import { createBackoff } from '../../lib/controller/queue.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { UnitDriver } from '../units/driver.ts'
 
 export interface ReceiverOptions {
@@ -27,17 +27,14 @@ export const REMOVAL_TIMEOUT_MS = 1_800_000
 const RETRY = { attempts: 12, firstMs: 100, maxMs: 5_000 }
 
 /** Retries a call until the server refuses it or the attempts are used up. */
-export async function withRetries<T>({ log, signal }: Work, call: () => Promise<T>): Promise<T> {
-  const backoff = createBackoff(RETRY)
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await call()
-    } catch (error) {
-      if (attempt === RETRY.attempts || error instanceof TerminalError || isApiError(error, 400, 404)) throw error
-      if (!(await sleep(systemClock, backoff.nextMs(), signal))) throw error
-      log.warn({ err: error, attempt }, 'retrying a volume transfer')
-    }
-  }
+export async function retryStep<T>({ log, signal }: Work, call: () => Promise<T>): Promise<T> {
+  return await retry(call, {
+    attempts: RETRY.attempts,
+    isRetryable: (error) => !(error instanceof TerminalError || isApiError(error, 400, 404)),
+    onRetry: (error, attempt) => log.warn({ err: error, attempt }, 'retrying a volume transfer'),
+    delayMs: createBackoff(RETRY).nextMs,
+    signal,
+  })
 }
 
 /** Fields that `progress` omits keep their values. */

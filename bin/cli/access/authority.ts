@@ -15,6 +15,7 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError, isApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
 import { collectionPath } from '../../../lib/client/client.ts'
+import { retryOnConflict } from '../../../lib/client/conflicts.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 
@@ -50,14 +51,7 @@ export async function finishCaRotation(
   { force = false }: { readonly force?: boolean },
 ): Promise<void> {
   // Servers record their progress in the same Secret, so conflicts are expected.
-  let rotation: CaRotation | undefined
-  for (let attempt = 1; rotation === undefined; attempt++) {
-    try {
-      rotation = await advanceToServing(session, force)
-    } catch (error) {
-      if (attempt === MAX_UPDATE_ATTEMPTS || !isApiError(error, 409)) throw error
-    }
-  }
+  const rotation = await retryOnConflict(MAX_UPDATE_ATTEMPTS, () => advanceToServing(session, force))
   const end = await waitForRotation(session, () => false)
   // A rejection shows that one server has switched, but says nothing about the others.
   const isComplete = end === 'complete' || Object.keys(rotation.servers).length === 1

@@ -1,7 +1,8 @@
 /** Reads objects and tables from the API and renders them as YAML, JSON or names. */
 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
 import { collectionPath, objectPath, qualifiedName, type ResourceType } from '../../../lib/client/resources.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { toYaml } from '../../../lib/encoding/yaml.ts'
@@ -139,17 +140,12 @@ export async function patchWithRetry<Plan extends { readonly patch?: object | un
   name: string,
   plan: (object: ApiObject) => Plan,
 ): Promise<Plan> {
-  for (let attempt = 1; ; attempt++) {
+  return await retryOnConflict(MAX_PATCH_ATTEMPTS, async () => {
     const object = await readObject(api, type, name, { signal })
     const planned = plan(object)
     if (planned.patch === undefined) return planned
-    const { metadata } = planned.patch as Partial<ApiObject>
-    const body = { ...planned.patch, metadata: { ...metadata, resourceVersion: object.metadata.resourceVersion } }
-    try {
-      await api.request('PATCH', objectPath(type, name), { body, contentType: 'application/merge-patch+json', signal })
-      return planned
-    } catch (error) {
-      if (attempt === MAX_PATCH_ATTEMPTS || !isApiError(error, 409)) throw error
-    }
-  }
+    const body = withResourceVersion(planned.patch, object.metadata.resourceVersion)
+    await api.request('PATCH', objectPath(type, name), { body, contentType: 'application/merge-patch+json', signal })
+    return planned
+  })
 }

@@ -1,6 +1,7 @@
 /** Repeats requests while the server is unavailable. */
+
+import { retry } from '../../../lib/async/retry.ts'
 import { createBackoff } from '../../../lib/controller/queue.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { isTransientError } from './watch.ts'
 
 interface RetryOptions {
@@ -16,13 +17,10 @@ export async function retryTransient<T>(
   { untilMs = Number.POSITIVE_INFINITY, onRetry }: RetryOptions = {},
 ): Promise<T> {
   const backoff = createBackoff({ firstMs: 200, maxMs: 3_000 })
-  for (;;) {
-    try {
-      return await work()
-    } catch (error) {
-      if (!isTransientError(error) || performance.now() >= untilMs) throw error
-      onRetry?.(error)
-      if (!(await sleep(systemClock, backoff.nextMs(), signal))) throw error
-    }
-  }
+  return await retry(work, {
+    isRetryable: (error) => isTransientError(error) && performance.now() < untilMs,
+    onRetry,
+    delayMs: backoff.nextMs,
+    signal,
+  })
 }

@@ -1,5 +1,4 @@
 /** `flotilla volume restore`. */
-import { setTimeout as delay } from 'node:timers/promises'
 import { isDump } from '../../../crds/backup/empty-backups.ts'
 import {
   type BackupSource,
@@ -10,6 +9,7 @@ import {
 } from '../../../crds/backup/volume-backup.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { retry } from '../../../lib/async/retry.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { CLAIMS, collectionPath, NAMESPACES, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
 import { DUMP_FILE } from '../../../lib/restic/snapshots.ts'
@@ -109,15 +109,14 @@ async function selectBackups(session: Session, source: BackupSource, options: Re
   if (options.dryRun) return select(await listBackups(session, source.namespace))
 
   const untilMs = performance.now() + CONTROLLER_WAIT_MS - (await ensureNamespace(session, source.namespace))
-  for (let attempt = 0; ; attempt++) {
-    try {
-      return select(await list(session, VOLUME_BACKUPS, source.namespace))
-    } catch (error) {
-      if (!(error instanceof BackupNotFoundError) || performance.now() >= untilMs) throw error
-    }
-    if (attempt === 0) out.note('the namespace is new; waiting for its backups to be read from the repository')
-    await delay(POLL_MS, undefined, { signal })
-  }
+  return await retry(async () => select(await list(session, VOLUME_BACKUPS, source.namespace)), {
+    isRetryable: (error) => error instanceof BackupNotFoundError && performance.now() < untilMs,
+    onRetry: (_error, attempt) => {
+      if (attempt === 1) out.note('the namespace is new; waiting for its backups to be read from the repository')
+    },
+    delayMs: POLL_MS,
+    signal,
+  })
 }
 
 /** Resolves with the namespace's age in milliseconds, which is infinite if the caller may not read it. */

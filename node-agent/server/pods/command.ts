@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import type { Duplex } from 'node:stream'
 import type Dockerode from 'dockerode'
+import { retry } from '../../../lib/async/retry.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { exitStatus } from '../channels.ts'
 import type { WindowSize } from '../terminal.ts'
@@ -95,14 +96,10 @@ async function resize(
   { rows, columns }: WindowSize,
   left: AbortSignal,
 ): Promise<void> {
-  for (let tries = 0; tries < SIZE_TRIES && !left.aborted; tries++) {
-    try {
-      await what.resize({ h: rows, w: columns })
-      return
-    } catch {
-      await sleep(systemClock, POLL_MS, left)
-    }
-  }
+  if (left.aborted) return
+  const options = { attempts: SIZE_TRIES, delayMs: POLL_MS, signal: left }
+  // The session also works with the wrong size.
+  await retry(() => what.resize({ h: rows, w: columns }), options).catch(() => undefined)
 }
 
 /** Docker has no API to stop an exec, and would leave it running after the client disconnects. */

@@ -2,8 +2,8 @@
  * A client for systemd's D-Bus interface. Reconnects with backoff, resubscribes, tracks jobs and turns signals into
  * change hints. Signals are only hints: a daemon-reload emits UnitRemoved for every unit.
  */
-import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
+import { retry } from '../../../lib/async/retry.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { DriverUnavailableError } from '../driver.ts'
 import {
@@ -152,7 +152,7 @@ function keepConnected(options: LinkOptions) {
     current = connection
     return connection
   }
-  const firstUp = retry(up, options.connectTimeoutMs, stopping.signal)
+  const firstUp = connectWithin(up, options.connectTimeoutMs, stopping.signal)
   const running = follow()
   async function follow(): Promise<void> {
     let next: Promise<BusConnection> = firstUp
@@ -165,7 +165,7 @@ function keepConnected(options: LinkOptions) {
       current = undefined
       options.onDown(last)
       if (!stopping.signal.aborted) options.log.warn({ err: last }, 'lost the connection to systemd; reconnecting')
-      next = retry(up, Number.POSITIVE_INFINITY, stopping.signal)
+      next = connectWithin(up, Number.POSITIVE_INFINITY, stopping.signal)
     }
   }
   return {
@@ -197,18 +197,19 @@ async function subscribe(connection: BusConnection, withMatches: boolean): Promi
 }
 
 /** Retries until `withinMs` elapses or `signal` aborts, then throws the last error. */
-async function retry<T>(work: () => Promise<T>, withinMs: number, signal: AbortSignal): Promise<T> {
+async function connectWithin(
+  connect: () => Promise<BusConnection>,
+  withinMs: number,
+  signal: AbortSignal,
+): Promise<BusConnection> {
+  signal.throwIfAborted()
   const endsAt = performance.now() + withinMs
-  for (let attempt = 0; ; attempt++) {
-    try {
-      signal.throwIfAborted()
-      return await work()
-    } catch (error) {
-      const waitMs = BACKOFF_MS[Math.min(attempt, BACKOFF_MS.length - 1)] ?? 2000
-      if (signal.aborted || performance.now() + waitMs > endsAt) throw error
-      await delay(waitMs, undefined, { signal })
-    }
-  }
+  const delayMs = (attempt: number): number => BACKOFF_MS[Math.min(attempt, BACKOFF_MS.length) - 1] ?? 2000
+  return await retry(connect, {
+    isRetryable: (_error, attempt) => performance.now() + delayMs(attempt) <= endsAt,
+    delayMs,
+    signal,
+  })
 }
 
 async function translateNoReply<T>(reply: Promise<T>): Promise<T> {

@@ -7,6 +7,7 @@
  */
 import { Message, MessageType, Variant } from 'dbus-next'
 import createConnection, { type Connection } from 'dbus-next/lib/connection.js'
+import { retry } from '../../../lib/async/retry.ts'
 import { DriverUnavailableError } from '../driver.ts'
 
 const DBUS = { destination: 'org.freedesktop.DBus', path: '/org/freedesktop/DBus', interface: 'org.freedesktop.DBus' }
@@ -135,15 +136,11 @@ async function pingUntilReady(
 ): Promise<void> {
   const endsAt = performance.now() + timeoutMs
   await waitForHandshake(wire, closed, timeoutMs)
-  for (;;) {
-    try {
-      await call({ ...PEER, member: 'Ping', timeoutMs: PING_MS })
-      return
-    } catch (error) {
-      if (error instanceof BusRefusedError) return
-      if (wire.stream.destroyed || performance.now() > endsAt) throw error
-    }
-  }
+  const ping = (): Promise<unknown> =>
+    call({ ...PEER, member: 'Ping', timeoutMs: PING_MS }).catch((error: unknown) => {
+      if (!(error instanceof BusRefusedError)) throw error // a refusal is a response too
+    })
+  await retry(ping, { isRetryable: () => !wire.stream.destroyed && performance.now() <= endsAt })
 }
 
 function waitForHandshake(wire: Connection, closed: Promise<Error>, timeoutMs: number): Promise<void> {

@@ -2,6 +2,7 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../../crds/kind/owners.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
+import { retry } from '../../../../lib/async/retry.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
 import { DEPLOYMENTS, objectPath, PODS, type ResourceType } from '../../../../lib/client/resources.ts'
 import { editableContent, specOf } from '../../../../lib/history/content.ts'
@@ -156,18 +157,15 @@ async function revertChange(context: Context, change: Change): Promise<Outcome> 
   const { api, signal } = context.session
   const { type, namespace, name, before } = change
   if (isAutoscaler(change)) await listAutoscalers(context, namespace)
-  for (let attempt = 1; ; attempt++) {
+  const revertCurrent = async (): Promise<Outcome> => {
     const current = await readObjectIfExists(api, type, name, { namespace, signal })
     if (current === undefined)
       return before
         ? { outcome: 'kept', notes: ['another client has deleted it'] }
         : { outcome: 'unchanged', notes: [] }
-    try {
-      return before ? await restore(context, change, before, current) : await remove(context, change, current)
-    } catch (error) {
-      if (!isApiError(error, 404, 409) || attempt === MAX_CONFLICTS) throw error
-    }
+    return before ? await restore(context, change, before, current) : await remove(context, change, current)
   }
+  return await retry(revertCurrent, { attempts: MAX_CONFLICTS, isRetryable: (error) => isApiError(error, 404, 409) })
 }
 
 async function restore(context: Context, change: Change, before: ApiObject, current: ApiObject): Promise<Outcome> {

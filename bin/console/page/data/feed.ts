@@ -5,7 +5,7 @@
 import { type Signal, signal } from '@preact/signals'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { call, type RequestError } from './api.ts'
-import { follow, retryTransient } from './list-watch.ts'
+import { follow, retryListPage } from './list-watch.ts'
 import { type GroupOf, type Row, Rows } from './rows.ts'
 
 interface Table {
@@ -162,7 +162,7 @@ export class Feed {
   async #readPage(after: string, stop: AbortSignal): Promise<Table> {
     const from = after === '' ? '' : `&continue=${encodeURIComponent(after)}`
     const path = `${this.#options.path}?${this.#include}&limit=${PAGE_ROWS}${from}`
-    return (await retryTransient(() => call<Table>('GET', path, { accept: this.#accept, signal: stop }), stop)).value
+    return (await retryListPage(() => call<Table>('GET', path, { accept: this.#accept, signal: stop }), stop)).value
   }
 
   #publish(expected: number | undefined): void {

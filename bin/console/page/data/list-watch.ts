@@ -3,6 +3,7 @@
  * stays visible until a relist completes.
  */
 
+import { retry } from '../../../../lib/async/retry.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { RequestError } from './api.ts'
 import { markConnected, markDisconnected, retryDelayMs, watch } from './watches.ts'
@@ -44,18 +45,15 @@ export async function follow(followed: ListWatchOptions, signal: AbortSignal): P
 }
 
 /** Retries one page after transient errors, so that earlier pages need not be fetched again. */
-export async function retryTransient<T>(read: () => Promise<T>, signal: AbortSignal): Promise<T> {
-  for (;;) {
-    try {
-      const answer = await read()
-      markConnected()
-      return answer
-    } catch (error) {
-      if (signal.aborted || !(error instanceof RequestError) || PERMANENT_ERRORS.has(error.code) || error.code === GONE)
-        throw error
-      await backOff(signal)
-    }
-  }
+export async function retryListPage<T>(read: () => Promise<T>, signal: AbortSignal): Promise<T> {
+  const page = await retry(read, {
+    isRetryable: (error) => error instanceof RequestError && !PERMANENT_ERRORS.has(error.code) && error.code !== GONE,
+    onRetry: markDisconnected,
+    delayMs: retryDelayMs,
+    signal,
+  })
+  markConnected()
+  return page
 }
 
 /** Reports each resourceVersion from which to resume. Resolves when the server closes the watch normally. */

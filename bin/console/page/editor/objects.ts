@@ -1,6 +1,6 @@
 /** Reads, dry-runs and saves the edited object. Only the changed fields are sent. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { isApiError } from '../../../../lib/client/api-error.ts'
+import { retryOnConflict, withResourceVersion } from '../../../../lib/client/conflicts.ts'
 import { discover, objectPath, type ResourceType } from '../../../../lib/client/resources.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
 import { requests } from '../data/api.ts'
@@ -54,7 +54,7 @@ export async function dryRunEdit(
   return { before: now, after: value as ApiObject, warnings, conflicts }
 }
 
-const TRIES = 5
+const MAX_ATTEMPTS = 5
 
 /** Uses a resourceVersion precondition. Returns undefined if there are conflicts other than those in `accepted`. */
 export async function save(
@@ -64,20 +64,15 @@ export async function save(
   accepted: readonly Conflict[],
 ): Promise<ApiObject | undefined> {
   const patch = changesBetween(editableFields(base), wanted) ?? {}
-  for (let left = TRIES; ; left--) {
+  return await retryOnConflict(MAX_ATTEMPTS, async () => {
     const now = await read(target)
     const conflictingFields = conflictsOf(patch, editableFields(base), editableFields(now)).filter(
       (one) => !accepted.some(({ field, theirs }) => field === one.field && equalsIgnoringNulls(theirs, one.theirs)),
     )
     if (conflictingFields.length > 0) return undefined
-    const { resourceVersion } = now.metadata
-    const body = { ...patch, metadata: { ...(patch.metadata as object | undefined), resourceVersion } }
-    try {
-      const query = { fieldValidation: 'Strict' }
-      return (await requests.request('PATCH', target.path, { query, contentType: MERGE_PATCH, body }))
-        .value as ApiObject
-    } catch (error) {
-      if (left <= 1 || !isApiError(error, 409)) throw error
-    }
-  }
+    const body = withResourceVersion(patch, now.metadata.resourceVersion)
+    const query = { fieldValidation: 'Strict' }
+    const { value } = await requests.request('PATCH', target.path, { query, contentType: MERGE_PATCH, body })
+    return value as ApiObject
+  })
 }
