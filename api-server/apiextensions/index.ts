@@ -7,8 +7,8 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { batches } from '../../lib/util/batches.ts'
 import { ignoreStatus } from '../registry/errors.ts'
-import type { KindCache } from '../registry/kind-cache.ts'
 import { timestamp } from '../registry/prepare.ts'
 import { runReconciler } from '../registry/reconciler.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -190,16 +190,11 @@ async function deleteInstances(registry: Registry, { spec }: Definition): Promis
     ({ kind }) => kind.structure && kind.group === spec.group && kind.plural === spec.names.plural,
   )
   if (cache === undefined) return false // not currently served, so its objects are unknown
-  for (const entries of batches(cache))
+  for (const entries of batches([...cache.entries.from('')], DELETE_CONCURRENCY))
     await Promise.all(
       entries.map(({ namespace, name }) =>
         registry.delete({ kind: cache.kind, namespace, name }).catch(ignoreStatus(404)),
       ),
     )
   return cache.entries.size === 0
-}
-
-function* batches({ entries }: KindCache) {
-  const all = [...entries.from('')]
-  for (let at = 0; at < all.length; at += DELETE_CONCURRENCY) yield all.slice(at, at + DELETE_CONCURRENCY)
 }

@@ -1,6 +1,7 @@
 /** Indexes that catch up with their source when they are queried, at a cost that follows the number of changes. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Kind } from '../../crds/kind/kind.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { type Handle, type ObjectSource, objectKey } from './source.ts'
 
 /** Returns the groups to which an object belongs. */
@@ -33,7 +34,7 @@ export class ObjectIndex {
   readonly #indexer: Indexer
   readonly #namespace: string | undefined
   #revision: bigint | undefined
-  #queueTail: Promise<unknown> = Promise.resolve()
+  readonly #serialize = limiter(1)
 
   constructor(source: ObjectSource, kind: Kind, indexer: Indexer, namespace: string | undefined) {
     this.#source = source
@@ -49,9 +50,7 @@ export class ObjectIndex {
   /** Resolves once the index reflects every change made before the call. */
   refresh(): Promise<void> {
     this.lastUsedMs = performance.now()
-    const refreshed = this.#queueTail.then(() => this.#catchUp())
-    this.#queueTail = refreshed.catch(() => undefined)
-    return refreshed
+    return this.#serialize(() => this.#catchUp())
   }
 
   async #catchUp(): Promise<void> {

@@ -4,6 +4,7 @@
  */
 import { APPS, BATCH, Deployment, Machine, Pod, Unit } from '../../crds/index.ts'
 import type { Change, Kind } from '../../crds/kind/kind.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { predictMachineWrite } from './machines.ts'
 import { predictDeploymentWrite, predictPodWrite, predictWorkloadDeletion } from './pods.ts'
@@ -17,7 +18,7 @@ const WORKLOAD_KINDS: ReadonlySet<Kind> = new Set([...APPS, ...BATCH])
 export function createPredictor(clock: Pick<Clock, 'now'> = systemClock): Predictor {
   let places: PlacementSimulator | undefined
   let forgetting: NodeJS.Timeout | undefined
-  let queueTail: Promise<unknown> = Promise.resolve()
+  const serialize = limiter(1)
   const answer = async (change: Change, store: StoreView): Promise<readonly string[]> => {
     clearTimeout(forgetting)
     places ??= new PlacementSimulator()
@@ -37,9 +38,7 @@ export function createPredictor(clock: Pick<Clock, 'now'> = systemClock): Predic
   return (change, store) => {
     if (!isPredictable(change)) return Promise.resolve([])
     // Requests are serialized because they share the cache.
-    const answered = queueTail.then(() => answer(change, store))
-    queueTail = answered.catch(() => undefined)
-    return answered
+    return serialize(() => answer(change, store))
   }
 }
 

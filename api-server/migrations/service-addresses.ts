@@ -6,6 +6,7 @@
 import type { Logger } from 'pino'
 import { Service } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { batches } from '../../lib/util/batches.ts'
 import { type Allocation, allocate } from '../registry/allocation.ts'
 import { type Entry, objectOf, storeKey, withManagedFieldsFrom } from '../registry/entry.ts'
 import { StatusError } from '../registry/errors.ts'
@@ -18,8 +19,8 @@ const WRITE_CONCURRENCY = 64
 /** Failures are logged and retried at the next start. */
 export async function allocateStoredServiceAddresses(registry: Registry, log: Logger): Promise<void> {
   const entries = [...registry.feed.cache(SERVICE).entries.from('')]
-  for (let at = 0; at < entries.length; at += WRITE_CONCURRENCY)
-    await Promise.all(entries.slice(at, at + WRITE_CONCURRENCY).map((entry) => address(registry, entry, log)))
+  for (const batch of batches(entries, WRITE_CONCURRENCY))
+    await Promise.all(batch.map((entry) => address(registry, entry, log)))
 }
 
 async function address(registry: Registry, entry: Entry, log: Logger): Promise<void> {

@@ -9,6 +9,7 @@ import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Namespace, ServiceAccount } from '../../crds/index.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind/kind.ts'
 import { NODE_LEASES } from '../../crds/kubernetes/lease.ts'
+import { batches } from '../../lib/util/batches.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isDeleting } from './deletion.ts'
 import { type Entry, objectOf } from './entry.ts'
@@ -126,8 +127,7 @@ async function deleteAll(registry: Registry, { kind, entries }: KindCache, names
       .delete({ kind, namespace, name })
       .catch(ignoreStatus(404))
       .catch((error: unknown) => failures.push(errorMessage(error)))
-  for (let at = 0; at < all.length; at += DELETE_CONCURRENCY)
-    await Promise.all(all.slice(at, at + DELETE_CONCURRENCY).map(remove))
+  for (const batch of batches(all, DELETE_CONCURRENCY)) await Promise.all(batch.map(remove))
 }
 
 function remaining(caches: readonly KindCache[], namespace: string, external: ExternalContent | undefined): Remaining {

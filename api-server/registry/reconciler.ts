@@ -3,6 +3,7 @@
  * informer, and each pass covers all objects.
  */
 import type { Logger } from 'pino'
+import { limiter } from '../../lib/async/limiter.ts'
 import { type ControllerOptions, createController, type Result } from '../../lib/controller/controller.ts'
 import type { KindCache } from './kind-cache.ts'
 
@@ -28,22 +29,18 @@ const TIMEOUT_MS = 600_000
 export async function runReconciler(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
   const { watch, subscribe, debounceMs = 0, reconcile, ...shared } = options
   // A write to the registry cannot be canceled, so a pass can outlive its deadline or the shutdown.
-  let lastPass: Promise<unknown> = Promise.resolve()
+  const serialize = limiter(1)
   const controller = createController({
     ...shared,
     backoff: BACKOFF,
     timeoutMs: TIMEOUT_MS,
-    reconcile: (_, context) => {
-      const pass = lastPass.then(() => reconcile(context.signal))
-      lastPass = pass.catch(() => undefined) // the controller reports it
-      return pass
-    },
+    reconcile: (_, context) => serialize(() => reconcile(context.signal)),
   })
   const unwatch = watch?.watchers.add({ deliver: () => controller.enqueueAfter(KEY, debounceMs) }, undefined)
   subscribe?.(() => signal.aborted || controller.enqueueAfter(KEY, debounceMs))
   controller.enqueue(KEY)
   await controller.start(signal).finally(unwatch)
-  await lastPass
+  await serialize(async () => {}) // waits for the last pass
 }
 
 /** Calls `run`, and returns a function that aborts it and waits for its end. */

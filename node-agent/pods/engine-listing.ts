@@ -1,5 +1,6 @@
 /** Lists Docker's containers, inspecting only those that changed. */
 import type Dockerode from 'dockerode'
+import { batches } from '../../lib/util/batches.ts'
 import { enforceOomGroup, isOomKillLogged } from './oom.ts'
 
 /** The labels that tie a container to its pod. */
@@ -79,10 +80,8 @@ async function listChanged(docker: Dockerode, { inspected, unstarted, invalidate
   const created = [...unstarted.values()].filter(({ id }) => !inspected.has(id))
   invalidated.clear()
   for (const id of ids) inspected.delete(id)
-  for (let from = 0; from < ids.length; from += INSPECT_CONCURRENCY) {
-    const some = await Promise.all(
-      ids.slice(from, from + INSPECT_CONCURRENCY).map((id) => inspectAndEnforce(docker, id)),
-    )
+  for (const batch of batches(ids, INSPECT_CONCURRENCY)) {
+    const some = await Promise.all(batch.map((id) => inspectAndEnforce(docker, id)))
     for (const one of some) if (one) inspected.set(one.id, one)
   }
   return [...inspected.values(), ...created]
@@ -101,8 +100,8 @@ async function listAll(
   const ids = new Set(listed.map(({ Id }) => Id))
   for (const id of inspected.keys()) if (!ids.has(id)) inspected.delete(id)
   const found: EngineContainer[] = []
-  for (let from = 0; from < listed.length; from += INSPECT_CONCURRENCY) {
-    const some = listed.slice(from, from + INSPECT_CONCURRENCY).map(async (one) => {
+  for (const batch of batches(listed, INSPECT_CONCURRENCY)) {
+    const some = batch.map(async (one) => {
       if (one.State === 'created' && unstarted.has(one.Id)) return unstarted.get(one.Id)
       const before = inspected.get(one.Id)
       const now =

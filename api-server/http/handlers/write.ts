@@ -1,9 +1,9 @@
 /** create, update, delete and deletecollection, and the request and response handling that all writes share. */
-
 import { CONTROLLERS_USER } from '../../../crds/access/identity.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
 import { cloneJson } from '../../../lib/encoding/clone-json.ts'
+import { batches } from '../../../lib/util/batches.ts'
 import { deleteWithTombstone } from '../../pki/rejected-machines.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import {
@@ -226,8 +226,7 @@ export async function removeAll(call: Call): Promise<void> {
       deleted.push(namespace === undefined ? name : `${namespace}/${name}`)
       warnings.push(...written.warnings)
     }, ignoreStatus(404))
-  for (let at = 0; at < entries.length; at += DELETE_CONCURRENCY)
-    await Promise.all(entries.slice(at, at + DELETE_CONCURRENCY).map(remove))
+  for (const batch of batches(entries, DELETE_CONCURRENCY)) await Promise.all(batch.map(remove))
   appendWarnings(call, warnings)
   // The objects are deleted even if their conversion webhook is down.
   const items = await registry.conversion.entries(kind, entries).catch(() => [])

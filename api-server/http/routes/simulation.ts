@@ -4,6 +4,7 @@ import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
 import { KINDS, Machine, Pod, Unit } from '../../../crds/index.ts'
 import { zoneOf } from '../../../crds/kubernetes/node-labels.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import type { Notice } from '../../../lib/diagnosis/report.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { isReady } from '../../../lib/update/reboot-membership.ts'
@@ -46,7 +47,7 @@ export function addSimulation(app: FastifyInstance, registry: Registry, access: 
     })
   }
   // Queries run one at a time, because each holds a copy of the fleet.
-  let queueTail: Promise<unknown> = Promise.resolve()
+  const serialize = limiter(1)
   addRoute(app, {
     method: 'POST',
     url: SIMULATION_PATH,
@@ -63,11 +64,9 @@ export function addSimulation(app: FastifyInstance, registry: Registry, access: 
       const inZone = findMachines((machine) => zoneOf(machine) === data.zone)
       if (data.zone && inZone.length === 0) throw badRequest(`no machine has the label zone=${data.zone}`)
       const signal = AbortSignal.timeout(scaledTimeout(TIMEOUT_MS))
-      const running = queueTail.then(() =>
-        run({ ...data, machines: [...new Set([...data.machines, ...inZone])] }, signal),
-      )
-      queueTail = running.catch(() => undefined)
-      const results = (await running).map((impact) => redact(impact, canRead))
+      const machines = [...new Set([...data.machines, ...inZone])]
+      const impacts = await serialize(() => run({ ...data, machines }, signal))
+      const results = impacts.map((impact) => redact(impact, canRead))
       sendBytes(reply, 200, JSON.stringify({ ok: results.every(({ ok }) => ok), results }))
     },
   })

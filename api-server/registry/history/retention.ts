@@ -2,6 +2,7 @@
 import type { Logger } from 'pino'
 import { Secret } from '../../../crds/index.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { batches } from '../../../lib/util/batches.ts'
 import { commitTransaction } from '../commit.ts'
 import { kindPrefix } from '../entry.ts'
 import type { Registry } from '../registry.ts'
@@ -80,7 +81,9 @@ async function removeLogs({ store, feed }: Registry, logs: readonly Log[], signa
   const remove = async (log: Log) => {
     if ((await commitTransaction(store, feed, planRemoval(log))) === null) changed.push(log)
   }
-  for (let at = 0; at < logs.length && !signal?.aborted; at += CONCURRENCY)
-    await Promise.all(logs.slice(at, at + CONCURRENCY).map(remove))
+  for (const batch of batches(logs, CONCURRENCY)) {
+    if (signal?.aborted) break
+    await Promise.all(batch.map(remove))
+  }
   return changed
 }

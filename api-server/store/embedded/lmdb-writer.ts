@@ -1,4 +1,6 @@
 /** Serializes atomic, synced commits to lmdb. After a failure, repairs the files before the next commit. */
+
+import { limiter } from '../../../lib/async/limiter.ts'
 import { UnavailableError } from '../store.ts'
 import type { LmdbReader } from './reader.ts'
 import type { Tables } from './tables.ts'
@@ -21,7 +23,7 @@ async function causeOf(error: unknown): Promise<Error> {
 export class LmdbWriter {
   readonly #tables: Tables
   readonly #reader: LmdbReader
-  #lastStep: Promise<unknown> = Promise.resolve()
+  readonly #serialize = limiter(1)
   #isClosed = false
   /** True after a failed commit, and before the first commit, because the previous process may have crashed. */
   isUncertain = true
@@ -34,9 +36,7 @@ export class LmdbWriter {
   /** Runs a read-then-write `step` with exclusive write access. */
   runExclusive<T>(step: () => Promise<T>): Promise<T> {
     if (this.#isClosed) return Promise.reject(new UnavailableError('the store is closed'))
-    const result = this.#lastStep.then(step)
-    this.#lastStep = result.catch(() => undefined)
-    return result
+    return this.#serialize(step)
   }
 
   /** Commits `puts`. Throws `UnavailableError` if the commit failed or its outcome is unknown; retrying is safe. */
@@ -70,7 +70,7 @@ export class LmdbWriter {
   /** Rejects further steps, and resolves when the last one is done. */
   async close(): Promise<void> {
     this.#isClosed = true
-    await this.#lastStep
+    await this.#serialize(async () => {}) // waits for the queued steps
   }
 
   /** Whether lmdb is usable after a failed commit. Reopens the files if needed. */

@@ -6,6 +6,7 @@
 import type { Logger } from 'pino'
 import type { SecretsReport } from '../../../lib/server-api/secret-keys.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { batches } from '../../../lib/util/batches.ts'
 import type { KeyValue, Operation, Range, Store } from '../store.ts'
 import type { Keyring } from './keys.ts'
 import {
@@ -173,9 +174,9 @@ export class Rotation {
     for await (const page of listPages(store, range)) {
       const due = page.filter(({ value }) => parseEncryptedValue(value)?.name !== keyring.record?.keys[0]?.name)
       found += due.length
-      for (let at = 0; at < due.length; at += REWRITE_CONCURRENCY) {
+      for (const batch of batches(due, REWRITE_CONCURRENCY)) {
         signal.throwIfAborted()
-        await Promise.all(due.slice(at, at + REWRITE_CONCURRENCY).map((kv) => this.#rewriteOne(kv)))
+        await Promise.all(batch.map((kv) => this.#rewriteOne(kv)))
       }
     }
     return found

@@ -16,6 +16,7 @@ import {
 import { readTruncatedText } from '../../../lib/http/response-body.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { batches } from '../../../lib/util/batches.ts'
 import { printable } from '../terminal/output.ts'
 import { getDiagnosisFallback } from './diagnosis-fallback.ts'
 import type { Reference } from './reference.ts'
@@ -53,8 +54,8 @@ export async function assess(
   )
   try {
     const assessments: Assessment[] = []
-    for (let at = 0; at < objects.length; at += MAX_QUERIED_OBJECTS) {
-      const body = { ...options, objects: objects.slice(at, at + MAX_QUERIED_OBJECTS) }
+    for (const batch of batches(objects, MAX_QUERIED_OBJECTS)) {
+      const body = { ...options, objects: batch }
       const { value } = await api.request('POST', DIAGNOSIS_PATH, { body, signal })
       assessments.push(...(value as ObjectReport).assessments)
     }

@@ -4,6 +4,7 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { CRON_JOBS, JOBS, PODS, UNITS } from '../../../lib/client/resources.ts'
+import { batches } from '../../../lib/util/batches.ts'
 import { isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { failure, isExitedOrSkipped } from '../../../lib/workloads/unit-state.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
@@ -38,8 +39,7 @@ export async function readInstances(client: Client, references: readonly Referen
   }
   const lasting = references.filter(({ type }) => type.kind !== JOBS.kind && type.kind !== CRON_JOBS.kind)
   const instances: Instance[] = []
-  for (let at = 0; at < lasting.length; at += AT_ONCE)
-    instances.push(...(await Promise.all(lasting.slice(at, at + AT_ONCE).map(read))).flat())
+  for (const batch of batches(lasting, AT_ONCE)) instances.push(...(await Promise.all(batch.map(read))).flat())
   return instances
 }
 

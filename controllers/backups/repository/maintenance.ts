@@ -8,6 +8,7 @@ import {
 import { recordTask } from '../../../lib/restic/repository.ts'
 import { lowPriority, restic } from '../../../lib/restic/run.ts'
 import { saveVerdict } from '../../../lib/restic/verdicts.ts'
+import { batches } from '../../../lib/util/batches.ts'
 import type { Catalog } from './catalog.ts'
 import { observe, patchRepositoryStatus, type Session } from './context.ts'
 import type { Readers } from './readers.ts'
@@ -104,8 +105,7 @@ async function saveVerdicts(session: MaintenanceSession): Promise<void> {
 
 async function forgetExpired(session: MaintenanceSession): Promise<void> {
   const ids = findDeletions((await observe(session)).catalog, session)
-  for (let start = 0; start < ids.length; start += FORGET_BATCH)
-    await runDeletion(['forget', ...ids.slice(start, start + FORGET_BATCH)], session)
+  for (const batch of batches(ids, FORGET_BATCH)) await runDeletion(['forget', ...batch], session)
   // restic 0.18 exits with 0 even if it could not delete a snapshot.
   const remaining = new Set(findDeletions((await observe(session)).catalog, session))
   if (ids.some((id) => remaining.has(id))) throw new Error(DELETION_REFUSED)

@@ -1,5 +1,6 @@
 /** Passwords are stored as scrypt hashes. Hashing is deliberately expensive, so its concurrency is limited. */
 import { createHmac, randomBytes, type ScryptOptions, scrypt, timingSafeEqual } from 'node:crypto'
+import { limiter } from '../../../../lib/async/limiter.ts'
 
 /** Each hash takes 16 MiB and tens of milliseconds. Requests beyond the queue limit are rejected as busy. */
 const COST = { N: 16_384, r: 8, p: 1, maxmem: 64 * 1024 * 1024 } as const
@@ -15,7 +16,10 @@ export interface Passwords {
 }
 
 export function createPasswords(): Passwords {
-  const limited = createHashLimiter()
+  const limited = limiter(MAX_CONCURRENT, {
+    maxWaiting: MAX_WAITING,
+    overflowError: () => new Error('too many passwords are being checked'),
+  })
   const secret = randomBytes(32)
   const right = new WeakMap<object, Buffer>()
   return {
@@ -42,22 +46,4 @@ function derive(password: Buffer, salt: Buffer, cost: ScryptOptions): Promise<Bu
   return new Promise((resolve, reject) => {
     scrypt(password, salt, HASH_BYTES, cost, (error, key) => (error ? reject(error) : resolve(key)))
   })
-}
-
-function createHashLimiter(): <T>(work: () => Promise<T>) => Promise<T> {
-  const waiting: (() => void)[] = []
-  let busy = 0
-  return async (work) => {
-    if (busy >= MAX_CONCURRENT) {
-      if (waiting.length >= MAX_WAITING) throw new Error('too many passwords are being checked')
-      await new Promise<void>((go) => waiting.push(go))
-    } else busy += 1
-    try {
-      return await work()
-    } finally {
-      const next = waiting.shift()
-      if (next) next()
-      else busy -= 1
-    }
-  }
 }

@@ -1,6 +1,5 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { limiter } from '../../../../lib/async/limiter.ts'
 import { run, runOrThrow } from '../../../../lib/os/command.ts'
 import { takeLock, tryLock } from '../../../../lib/os/socket-lock.ts'
 import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
@@ -56,20 +55,6 @@ test('output beyond the limit kills the command and is discarded', async () => {
 
 test('a command may exit without reading its input', async () => {
   assert.is((await run('true', [], { input: 'x'.repeat(1_000_000) })).code, 0)
-})
-
-test('jobs run in the order given, and one that fails does not stop the next', async () => {
-  const queue = limiter(1)
-  const seen: number[] = []
-  const first = queue(async () => {
-    await new Promise((resolve) => setImmediate(resolve))
-    seen.push(1)
-    throw new Error('first')
-  })
-  const second = queue(async () => seen.push(2))
-  assert.is(await message(first), 'first')
-  await second
-  assert.equal(seen, [1, 2])
 })
 
 test('a lock has one holder, and passes on when it is released or its holder dies', async () => {

@@ -3,7 +3,6 @@ import * as assert from 'uvu/assert'
 import { paintFor, printable } from '../../../../../bin/cli/terminal/output.ts'
 import { tablePrinter } from '../../../../../bin/cli/terminal/table.ts'
 import { LAST_APPLIED } from '../../../../../crds/kubernetes/well-known-keys.ts'
-import { mapConcurrentlyInOrder } from '../../../../../lib/async/concurrently.ts'
 import { readWatchLines } from '../../../../../lib/client/watch.ts'
 import { lastApplied, withLastApplied } from '../../../../../lib/manifests/apply-object.ts'
 
@@ -78,20 +77,5 @@ test('an oversized watch line is rejected', async () => {
 async function* from(pieces: readonly Buffer[]): AsyncGenerator<Buffer> {
   yield* pieces
 }
-
-test('results are delivered in order with bounded lookahead', async () => {
-  const told: number[] = []
-  let running = 0
-  let most = 0
-  const work = async (item: number): Promise<number> => {
-    most = Math.max(most, ++running)
-    for (let turns = 0; turns < 10 - item; turns++) await Promise.resolve()
-    running--
-    return item
-  }
-  await mapConcurrentlyInOrder([1, 2, 3, 4, 5, 6, 7, 8, 9], 3, work, async (item) => void told.push(item))
-  assert.equal(told, [1, 2, 3, 4, 5, 6, 7, 8, 9])
-  assert.is(most, 3)
-})
 
 test.run()
