@@ -5,6 +5,9 @@ import { type Callback, suite, type Test } from 'uvu'
 
 const CACHED_KUBECTL_1_20 = resolve(import.meta.dirname, '../../node_modules/.cache/kubectl-1.20/usr/bin/kubectl')
 
+/** The programs that `.ci/install --release` takes from conda-forge. */
+const INSTALLED_PROGRAMS = resolve(import.meta.dirname, '../../node_modules/.cache/programs/bin')
+
 /** Requirements that may be unmet in CI. Any other unmet requirement fails the tests that need it. */
 export const ALLOWED_TO_LACK_IN_CI: readonly string[] = ['kubectl 1.32', 'git history']
 
@@ -28,6 +31,11 @@ export function commandPath(name: string): string | undefined {
   return folders.map((folder) => join(folder, name)).find(executable)
 }
 
+/** Makes the programs that `.ci/install` keeps in the checkout available to this process and its children. */
+export function addInstalledProgramsToPath(): void {
+  if (existsSync(INSTALLED_PROGRAMS)) process.env.PATH = `${INSTALLED_PROGRAMS}${delimiter}${process.env.PATH}`
+}
+
 function succeeds(command: string, ...args: string[]): boolean {
   return spawnSync(command, args, { stdio: 'ignore', timeout: PROBE_TIMEOUT_MS, killSignal: 'SIGKILL' }).status === 0
 }
@@ -41,7 +49,7 @@ function kubectlMinor(path: string): number {
   return Number(/"minor":\s*"(\d+)/.exec(stdout ?? '')?.[1] ?? 0)
 }
 
-/** Debian's old kubectl (1.20): the one on $PATH, or the one that `.ci/run` unpacks beside a foreign kubectl. */
+/** Debian's old kubectl (1.20): the one on $PATH, or the one that `.ci/install` unpacks beside a foreign kubectl. */
 export function oldKubectl(): string | undefined {
   if (existsSync(CACHED_KUBECTL_1_20)) return CACHED_KUBECTL_1_20
   const found = commandPath('kubectl')
@@ -82,7 +90,6 @@ const GRUB_IN_QEMU = ['qemu-system-x86_64', 'grub-mkimage', 'sfdisk', 'mke2fs', 
 const PROBES = {
   root: { holds: () => process.getuid?.() === 0, lacking: 'needs root' },
   systemd: { holds: systemdInstalled, lacking: 'systemd is not installed' },
-  'systemd booted': { holds: () => existsSync('/run/systemd/system'), lacking: 'this host was not booted by systemd' },
   dbus: { holds: command('dbus-daemon'), lacking: 'dbus-daemon is not installed' },
   iproute2: { holds: command('ip'), lacking: 'ip (iproute2) is not installed' },
   iptables: { holds: command('iptables'), lacking: 'iptables is not installed' },
@@ -168,6 +175,12 @@ export function requirement(name: Requirement): string | undefined {
     if (reason !== undefined) return reason
   }
   return undefined
+}
+
+/** Probes every requirement that any test can declare, and returns the reasons of the unmet ones. */
+export function unmetRequirements(): string[] {
+  const probes = Object.keys(PROBES) as Probe[]
+  return probes.flatMap((probe) => requirement(probe) ?? [])
 }
 
 function maySkip(name: Requirement): boolean {
