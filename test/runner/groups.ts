@@ -30,7 +30,7 @@ export const GROUPS: Readonly<Record<GroupName, Group>> = {
   integration: { name: 'integration', lanes: LANES, spareLanes: 5, batch: 1, deadlineMs: 60_000 },
   lab: { name: 'lab', lanes: 2, spareLanes: 6, batch: 1, deadlineMs: 120_000 },
   faults: { name: 'faults', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 600_000 },
-  vm: { name: 'vm', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 7_200_000 },
+  vm: { name: 'vm', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 1_800_000 },
 }
 
 /** Parses the first line of a test file: `// deadline: 90 s`, `// extended`, or `// extended, deadline: 90 s`. */

@@ -35,6 +35,8 @@ const KEPT_CHARACTERS = 512 * 1024
  * host, process exit alone takes seconds.
  */
 const LINGER_MS = 10_000
+/** Limits the allowance for a slow host, so that a long file that hangs does not block a run for hours. */
+const MAX_OVERRUN_MS = 30 * 60_000
 const SETTLE_MS = 1_000
 /** Runs the files that share a process. */
 export const BATCH_MAIN = join(import.meta.dirname, 'batch-main.ts')
@@ -90,7 +92,7 @@ function readOutput(child: ChildProcess, endMarker: string): Output {
 
 /** Settles with the reason as soon as there is one to kill the file. */
 async function reasonToKill(file: TestFile, output: Output, stop: AbortSignal, done: AbortSignal): Promise<string> {
-  const deadlineMs = file.deadlineMs * TIMEOUT_FACTOR
+  const deadlineMs = Math.min(file.deadlineMs * TIMEOUT_FACTOR, file.deadlineMs + MAX_OVERRUN_MS)
   const deadline = delay(deadlineMs, `not finished after ${deadlineMs / 1000} s`, { signal: done })
   const lingering = output.closed
     .then(() => delay(LINGER_MS, undefined, { signal: done }))
