@@ -9,12 +9,12 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { findTestFiles, GROUPS, type Group, type GroupName, type TestFile } from './runner/groups.ts'
-import { closingLine, createReport, totalsOf } from './runner/report.ts'
+import { closingLine, createReport, sumTotals } from './runner/report.ts'
 import { BATCH_MAIN } from './runner/run-file.ts'
 import { type GroupResult, runGroup } from './runner/run-group.ts'
 import { SMOKE_PATHS } from './runner/smoke.ts'
 import { bundle } from './support/bundle.ts'
-import { ALLOWED_TO_LACK_IN_CI, requirement } from './support/requirements.ts'
+import { ALLOWED_TO_LACK_IN_CI, addInstalledProgramsToPath, requirement } from './support/requirements.ts'
 
 const root = process.env.FLOTILLA_TEST_ROOT ?? resolve(import.meta.dirname, '..')
 const ci = process.env.CI === 'true'
@@ -87,6 +87,7 @@ function queuesOf(chosen: readonly Chosen[]): Chosen[] {
 
 async function main([name, ...filters]: readonly string[]): Promise<number> {
   const signal = stopSignal()
+  addInstalledProgramsToPath()
   // Node.js 20 parses this file at every start, and only the extended and fault tests download with Node.js.
   if (name === 'all') delete process.env.NODE_EXTRA_CA_CERTS
   // Trades memory for CPU time in esbuild, etcd, Docker and the other Go programs.
@@ -111,7 +112,7 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
   }
   const offered = name === 'all' ? [GROUPS.integration, GROUPS.lab] : groups
   report.close(results, filters.length > 0 || name === 'extended' ? [] : omissionsOf(offered, chosen))
-  return totalsOf(results).failed === 0 ? 0 : 1
+  return sumTotals(results.flatMap(({ verdicts }) => verdicts)).failed === 0 ? 0 : 1
 }
 
 if (!existsSync(root)) throw new Error(`no such directory: ${root}`)

@@ -24,11 +24,16 @@ async function read(root: string, path: string): Promise<Source | undefined> {
   }
 }
 
-/** Returns every repository file that git tracks or does not ignore. Images have no text. */
-export async function repositorySources(root: string): Promise<Source[]> {
+/** Returns the path of every file that git tracks or does not ignore, sorted. */
+export async function repositoryPaths(root: string): Promise<string[]> {
   const args = ['ls-files', '-z', '--cached', '--others', '--exclude-standard']
   const { stdout } = await run('git', args, { cwd: root, timeout: LIST_TIMEOUT_MS, maxBuffer: LIST_MAX_BYTES })
-  const paths = [...new Set(stdout.split('\0').filter((path) => path !== ''))].sort()
+  return [...new Set(stdout.split('\0').filter((path) => path !== ''))].sort()
+}
+
+/** Reads every repository file. Images have no text. */
+export async function repositorySources(root: string): Promise<Source[]> {
+  const paths = await repositoryPaths(root)
   const sources = await Promise.all(paths.map((path) => read(root, path)))
   return sources.filter((source) => source !== undefined)
 }

@@ -1,42 +1,78 @@
-/** The steps of `npm run test:release`, and what counts as passing one. */
+/** The steps of `npm run test:release`. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { findTestFiles, GROUPS, type GroupName } from '../runner/groups.ts'
-import type { Totals } from '../runner/report.ts'
 
 export const SUITES = ['extended', 'faults', 'vm', 'soak', 'conformance'] as const
 export type Suite = (typeof SUITES)[number]
+
+/** What a step cannot share with another: nothing, the cache of VM images, or the whole host. */
+export type Exclusivity = 'none' | 'vm-cache' | 'host'
 
 export interface Step {
   readonly suite: Suite
   /** Unique; the path of a test file, or the name of the suite. */
   readonly name: string
+  /** The module that has the step's tests. */
+  readonly entryPoint: string
   /** A script relative to this repository, and its arguments. */
   readonly command: readonly string[]
+  readonly exclusivity: Exclusivity
+  /** Orders the step until a duration is recorded. */
+  readonly estimateMs: number
+  /** Path prefixes of the source that a stress test targets. It runs its full count only when they have changed. */
+  readonly subject?: readonly string[] | undefined
 }
 
-export interface StepResult extends Totals {
-  readonly hasPassed: boolean
+/** The files outside test/vm that cannot run beside every other step. */
+export const EXCLUSIVE_FILES: Readonly<Record<string, Exclusivity>> = {
+  'test/faults/os/build.test.ts': 'vm-cache',
+  // Its fleet must get all of the little CPU time that the test grants.
+  'test/faults/slow-host.test.ts': 'host',
+}
+
+export const STRESS_SUBJECTS: Readonly<Record<string, readonly string[]>> = {
+  'test/faults/store-kill.test.ts': ['api-server/store/', 'lib/os/', 'package-lock.json'],
+  'test/faults/linearizable.test.ts': ['api-server/store/', 'api-server/registry/', 'package-lock.json'],
+  'test/faults/exclusive.test.ts': ['node-agent/units/', 'node-agent/machine/', 'controllers/', 'lib/controller/'],
+}
+
+const MINUTE_MS = 60_000
+/** A file usually takes about this fraction of its deadline. */
+const TYPICAL_DEADLINE_SHARE = 0.25
+
+function fileSteps(root: string, suite: Suite, group: GroupName): Step[] {
+  const files = findTestFiles(root, GROUPS[group]).filter(({ isExtended }) => suite !== 'extended' || isExtended)
+  return files.map(({ path, deadlineMs }) => ({
+    suite,
+    name: path,
+    entryPoint: path,
+    command: ['test/run.ts', group, path],
+    exclusivity: suite === 'vm' ? 'vm-cache' : (EXCLUSIVE_FILES[path] ?? 'none'),
+    estimateMs: deadlineMs * TYPICAL_DEADLINE_SHARE,
+    subject: STRESS_SUBJECTS[path],
+  }))
+}
+
+function programStep(suite: Suite, args: readonly string[]): Step {
+  const entryPoint = `test/${suite}/main.ts`
+  const command = [entryPoint, ...args]
+  return { suite, name: suite, entryPoint, command, exclusivity: 'host', estimateMs: 25 * MINUTE_MS }
 }
 
 export function listSteps(root: string): Step[] {
-  const filesOf = (suite: Suite, group: GroupName): Step[] =>
-    findTestFiles(root, GROUPS[group])
-      .filter(({ isExtended }) => suite !== 'extended' || isExtended)
-      .map(({ path }) => ({ suite, name: path, command: ['test/run.ts', group, path] }))
+  const programs = [programStep('soak', ['--seed', '1', '--minutes', '20']), programStep('conformance', [])]
   return [
-    ...filesOf('extended', 'integration'),
-    ...filesOf('extended', 'lab'),
-    ...filesOf('faults', 'faults'),
-    ...filesOf('vm', 'vm'),
-    { suite: 'soak', name: 'soak', command: ['test/soak/main.ts', '--seed', '1', '--minutes', '20'] },
-    { suite: 'conformance', name: 'conformance', command: ['test/conformance/main.ts'] },
+    ...fileSteps(root, 'extended', 'integration'),
+    ...fileSteps(root, 'extended', 'lab'),
+    ...fileSteps(root, 'faults', 'faults'),
+    ...fileSteps(root, 'vm', 'vm'),
+    ...programs.filter(({ entryPoint }) => existsSync(join(root, entryPoint))),
   ]
 }
 
-/** A step passes only if it exits with 0 and its last line counts passed tests, and none that failed or were skipped. */
-export function judgeStep(code: number | null, output: string): StepResult {
-  const lastLine = output.trimEnd().split('\n').at(-1) ?? ''
-  const [, ...counts] = /^(\d+) passed, (\d+) failed(?:, (\d+) skipped)?$/.exec(lastLine) ?? []
-  const [passed = 0, failed = 0, skipped = 0] = counts.map((count) => Number(count ?? 0))
-  const hasPassed = code === 0 && passed > 0 && failed + skipped === 0
-  return { passed, failed: hasPassed || skipped > 0 ? failed : Math.max(1, failed), skipped, hasPassed }
+/** A filter is the name of a suite, or else a part of a step's name. */
+export function matchesFilter(step: Step, filter: string): boolean {
+  const isSuite = SUITES.some((suite) => suite === filter)
+  return isSuite ? step.suite === filter : step.name.includes(filter)
 }

@@ -10,12 +10,14 @@ export interface Lanes {
 
 const SAMPLE_MS = 1_000
 /** Fraction of CPU time that must be idle for another job to start. */
-const MIN_IDLE_SHARE = 0.15
+export const MIN_IDLE_SHARE = 0.15
 
 const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0)
 
-async function idleShare(signal: AbortSignal): Promise<number> {
-  const [startMs, before] = [performance.now(), idleMs()]
+/** Samples the fraction of CPU time that is idle. Rejects if the signal aborts. */
+export async function idleShare(signal: AbortSignal): Promise<number> {
+  const startMs = performance.now()
+  const before = idleMs()
   await delay(SAMPLE_MS, undefined, { signal })
   return (idleMs() - before) / (performance.now() - startMs) / cpus().length
 }

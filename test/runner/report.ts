@@ -26,14 +26,12 @@ function timesOf({ durationMs, cpuMs }: Pick<Verdict, 'durationMs' | 'cpuMs'>): 
   return `${seconds(durationMs)}, CPU ${seconds(cpuMs)}`
 }
 
-export function totalsOf(results: readonly GroupResult[]): Totals {
+export function sumTotals(parts: readonly Totals[]): Totals {
   const totals = { passed: 0, failed: 0, skipped: 0 }
-  for (const { verdicts } of results) {
-    for (const verdict of verdicts) {
-      totals.passed += verdict.passed
-      totals.failed += verdict.failed
-      totals.skipped += verdict.skipped
-    }
+  for (const part of parts) {
+    totals.passed += part.passed
+    totals.failed += part.failed
+    totals.skipped += part.skipped
   }
   return totals
 }
@@ -41,6 +39,14 @@ export function totalsOf(results: readonly GroupResult[]): Totals {
 /** The closing line that other tools read: `N passed, N failed`, and `, N skipped` only where there are any. */
 export function closingLine({ passed, failed, skipped }: Totals): string {
   return `${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}`
+}
+
+/** Returns the counts in the last line of a suite's output, or undefined if that is no closing line. */
+export function parseClosingLine(output: string): Totals | undefined {
+  const lastLine = output.trimEnd().split('\n').at(-1) ?? ''
+  const match = /^(\d+) passed, (\d+) failed(?:, (\d+) skipped)?$/.exec(lastLine)
+  if (match === null) return undefined
+  return { passed: Number(match[1]), failed: Number(match[2]), skipped: Number(match[3] ?? 0) }
 }
 
 function countsOf({ passed, failed, skipped }: Verdict): string {
@@ -88,7 +94,7 @@ export function createReport(print: (line: string) => void, useColor: boolean): 
     const failures = verdicts.filter(({ failed }) => failed > 0)
     if (failures.length > 0) print(`\n${paint('red', 'failed')}`)
     for (const { path } of failures) print(`  ${path}`)
-    print(`\n${closingLine(totalsOf(results))}`)
+    print(`\n${closingLine(sumTotals(verdicts))}`)
   }
 
   return {

@@ -18,7 +18,7 @@ const test = suiteOf('the CoreOS guide', { needs: ['lab', 'mmdebstrap', 'docker'
 const PAGE = 'getting-started/from-coreos.md'
 const HOSTS = ['core1', 'core2', 'core3']
 const PATIENCE_MS = 180_000
-const page = readFileSync(resolve(import.meta.dirname, '../../../docs', PAGE), 'utf8')
+const page = readFileSync(resolve(import.meta.dirname, '../../../docs/getting-started/from-coreos.md'), 'utf8')
 const blocksOf = (language: string) =>
   page
     .split(`\`\`\`${language}\n`)

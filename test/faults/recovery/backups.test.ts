@@ -8,7 +8,7 @@ import { DATA, NEEDS, openRecoveryHosts, type RecoveryHosts } from './hosts.ts'
 
 const test = suiteOf('recovery of installed servers from backups', NEEDS)
 const step = scenario(test)
-const PAGE = 'high-availability.md'
+const PAGE = 'operations/high-availability.md'
 let hosts: RecoveryHosts
 
 const onServer = (script: string) => hosts.on('server', script)
@@ -39,13 +39,13 @@ step('a failed installation restores the previous settings', async () => {
 step('a damaged embedded store is restored on the same host', async () => {
   await newScheduledBackup()
   await whileStopped(`head -c 65536 /dev/urandom >${DATA}/store/data.mdb`)
-  await hosts.follow('backup.md', 'Restoring on the same host')
+  await hosts.follow('operations/backup.md', 'Restoring on the same host')
   await hosts.checkData('server')
 })
 
 step('the server continues without a damaged log', async () => {
   await onServer(`systemctl stop flotilla-server && head -c 65536 /dev/urandom >${DATA}/store/log`)
-  await hosts.follow('storage.md', 'A damaged log')
+  await hosts.follow('operations/storage.md', 'A damaged log')
   await hosts.checkData('server')
 })
 
@@ -72,7 +72,7 @@ step('the damaged etcd of the only server is restored', async () => {
   await newScheduledBackup()
   await whileStopped(`truncate -s 0 ${DATA}/etcd/member/wal/*.wal`)
   assert.match(await hosts.serverReports('server', 'is damaged'), 'restore a backup')
-  await hosts.follow('backup.md', 'Restoring a damaged etcd')
+  await hosts.follow('operations/backup.md', 'Restoring a damaged etcd')
   await hosts.checkData('server')
 })
 

@@ -36,7 +36,7 @@ export async function openRecoveryHosts() {
         ['10.0.0.1', hosts.machine('server').address],
         ['10.0.0.9', spareAddress()],
       ])
-      return readerOf(shells, addresses)(commandsBelow(`operations/${page}`, heading))
+      return readerOf(shells, addresses)(commandsBelow(page, heading))
     },
     read: (name: string, path: string) => readFileSync(pathOf(name, path)),
     write: (name: string, path: string, content: Buffer) => writeFileSync(pathOf(name, path), content),

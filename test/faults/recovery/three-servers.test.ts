@@ -8,7 +8,7 @@ import { DATA, NEEDS, openRecoveryHosts, type RecoveryHosts } from './hosts.ts'
 
 const test = suiteOf('recovery of three installed servers', NEEDS)
 const step = scenario(test)
-const PAGE = 'high-availability.md'
+const PAGE = 'operations/high-availability.md'
 let hosts: RecoveryHosts
 
 test.before(async () => {

@@ -1,40 +1,88 @@
+// deadline: 90 s
 import { execFileSync } from 'node:child_process'
-import { writeFileSync } from 'node:fs'
+import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { runProcess } from '../../support/process.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 
-const GOOD = `import { test } from 'uvu'\ntest('good', () => {})\ntest.run()\n`
+const testFile = (body: string) => `import fs from 'node:fs'
+import { test } from 'uvu'
+test('it', () => { ${body} })
+test.run()
+`
 const SKIPPED = `import { test } from 'uvu'\nconsole.log('skip: x: root: needs root')\ntest.skip('x', () => {})\ntest.run()\n`
+
+function createCheckout(files: Record<string, string>) {
+  const root = repositoryOf({ '.ci/install': 'exit 0', '.gitignore': 'node_modules\nhas-run', ...files })
+  execFileSync('git', ['init'], { cwd: root, stdio: 'pipe' })
+  return {
+    change: (path: string) => appendFileSync(join(root, path), '\n// changed'),
+    release: (...args: string[]) =>
+      runProcess([process.execPath, '--import', 'tsx/esm', 'test/release/main.ts', ...args], {
+        cwd: REPOSITORY,
+        env: { FLOTILLA_TEST_ROOT: root, FLOTILLA_RELEASE_RESULTS: undefined, CI: undefined },
+        timeoutMs: 60_000,
+      }),
+  }
+}
 
 const test = suite('the release tests')
 
-test('results are kept by commit, a passed step is not repeated, and a skip is no pass', async () => {
-  const root = repositoryOf({ 'test/faults/good.test.ts': GOOD, 'test/faults/skipped.test.ts': SKIPPED })
-  const identity = ['-c', 'user.name=test', '-c', 'user.email=test@localhost', '-c', 'commit.gpgsign=false']
-  const git = (...args: string[]) => execFileSync('git', [...identity, ...args], { cwd: root, stdio: 'pipe' })
-  const release = (...args: string[]) =>
-    runProcess([process.execPath, '--import', 'tsx/esm', 'test/release/main.ts', ...args], {
-      cwd: REPOSITORY,
-      env: { FLOTILLA_TEST_ROOT: root, CI: undefined },
-      timeoutMs: 30_000,
-    })
-  git('init')
-  git('add', '.')
-  git('commit', '-m', 'first')
-  assert.is((await release('good')).code, 0)
+test('results apply to another checkout, until the page, test or product of a step changes', async () => {
+  const files = {
+    'lib/product.ts': '',
+    'docs/page.md': '',
+    'test/faults/reader.test.ts': testFile("fs.readFileSync('docs/page.md')"),
+    'test/faults/edited.test.ts': testFile(''),
+    'test/faults/other.test.ts': testFile(''),
+  }
+  const results = ['--results', tempDir()]
+  assert.is((await createCheckout(files).release(...results)).code, 0)
 
-  const rest = await release('faults')
-  assert.match(rest.stdout, /^\[1\/1\] test\/faults\/skipped\.test\.ts$/m)
-  assert.match(rest.stdout, 'faults: 1 of 2 steps passed; tests: 1 passed, 0 failed, 1 skipped')
-  assert.is(rest.code, 1)
+  const { release, change } = createCheckout(files)
+  const listPending = async () => (await release('--status', ...results)).stdout.match(/(?<=todo ).*/g)?.sort()
+  const repeated = await release(...results)
+  assert.match(repeated.stdout, /^faults: 3 of 3 steps passed; tests: 3 passed, 0 failed; \d+ s\n$/)
+  assert.is(repeated.code, 0)
 
-  writeFileSync(join(root, 'test/faults/skipped.test.ts'), GOOD)
-  assert.match((await release('faults')).stderr, 'commit your changes first')
-  git('commit', '-am', 'second')
-  assert.match((await release('--status', 'faults')).stdout, 'faults: 0 of 2 steps passed')
+  change('docs/page.md')
+  change('test/faults/edited.test.ts')
+  assert.equal(await listPending(), [
+    'test/faults/edited.test.ts  test/faults/edited.test.ts changed',
+    'test/faults/reader.test.ts  docs/page.md changed',
+  ])
+
+  change('lib/product.ts')
+  assert.is((await listPending())?.length, 3)
+})
+
+test('a skip is no pass, and neither is a run during which the content changed', async () => {
+  const { release } = createCheckout({
+    'docs/page.md': '',
+    'test/faults/skipped.test.ts': SKIPPED,
+    'test/faults/writer.test.ts': testFile("fs.writeFileSync('docs/page.md', 'new')"),
+  })
+  const { code, stdout } = await release()
+  assert.match(stdout, 'no result for test/faults/writer.test.ts: docs/page.md changed during the run')
+  assert.match(stdout, 'faults: 0 of 2 steps passed; tests: 0 passed, 0 failed, 1 skipped')
+  assert.is(code, 1)
+})
+
+test('a failure stays listed after the step passes on the same content', async () => {
+  const failsOnce = "if (fs.existsSync('has-run')) return; fs.writeFileSync('has-run', ''); throw new Error('once')"
+  const { release } = createCheckout({ 'test/faults/flaky.test.ts': testFile(failsOnce) })
+  assert.is((await release()).code, 1)
+  assert.match((await release()).stdout, /^flaky: .*\n {2}FAIL test\/faults\/flaky\.test\.ts/m)
+})
+
+test('a full run does not start on a host that lacks a program', async () => {
+  const { release } = createCheckout({ '.ci/install': 'exit 1', 'test/faults/good.test.ts': testFile('') })
+  const { code, stdout, stderr } = await release()
+  assert.match(stderr, 'run "bash .ci/install --release"')
+  assert.equal([code, stdout], [1, ''])
 })
 
 test.run()

@@ -87,7 +87,8 @@ export function unpack(packages: Packages): void {
     for (const merged of ['bin', 'sbin', 'lib'].filter((name) => existsSync(join(root, name))))
       output('cp', ['-a', join(root, merged), join(root, 'usr')])
     for (const [path, target] of Object.entries(packages.links ?? {})) symlinkSync(target, join(root, path))
-    renameSync(root, rootOf(packages))
+    // Another test may have unpacked the same packages meanwhile.
+    if (!existsSync(rootOf(packages))) renameSync(root, rootOf(packages))
   } finally {
     rmSync(dir, { recursive: true, force: true })
   }

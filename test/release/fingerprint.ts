@@ -1,0 +1,62 @@
+/** Identifies the content that a step's result is valid for. Commits, file times and the checkout's path play no part. */
+import { createHash } from 'node:crypto'
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { repositoryPaths } from '../checks/sources.ts'
+import { createInputFinder, type Files, isTestInput } from './inputs.ts'
+import type { Step } from './steps.ts'
+
+export interface Fingerprint {
+  /** Changes when the command or any of the inputs does. */
+  readonly key: string
+  /** The digest of each file that the step reads, by path, and that of the product. */
+  readonly inputs: Readonly<Record<string, string>>
+  /** For a stress test: like `key`, but with only the test's subject instead of the whole product. */
+  readonly subjectKey?: string | undefined
+}
+
+const PRODUCT = 'the product'
+
+function digest(content: Buffer | string): string {
+  return createHash('sha256').update(content).digest('hex').slice(0, 20)
+}
+
+function builtScripts(root: string): string[] {
+  const directory = join(root, 'dist')
+  const names = existsSync(directory) ? readdirSync(directory) : []
+  return names.filter((name) => name.endsWith('.js')).map((name) => `dist/${name}`)
+}
+
+/** Reads the working tree, including uncommitted files, and the build. */
+export async function readFiles(root: string): Promise<Files> {
+  const paths = [...(await repositoryPaths(root)), ...builtScripts(root)].sort()
+  const regularFiles = paths.filter((path) => statSync(join(root, path), { throwIfNoEntry: false })?.isFile())
+  return new Map(regularFiles.map((path) => [path, readFileSync(join(root, path))]))
+}
+
+/** The product includes its source and manifests beside the build, because tests import, package and apply them. */
+export function createFingerprinter(files: Files): (step: Step) => Fingerprint {
+  const digests = new Map([...files].map(([path, content]) => [path, digest(content)]))
+  const digestsByPath = (paths: readonly string[]): Record<string, string> =>
+    Object.fromEntries(paths.map((path) => [path, digests.get(path) ?? 'missing']))
+  const combine = (...parts: readonly unknown[]): string => digest(JSON.stringify([process.version, ...parts]))
+  const productPaths = [...files.keys()].filter((path) => !isTestInput(path))
+  const productDigest = combine(digestsByPath(productPaths))
+  const findInputs = createInputFinder(files)
+
+  return ({ entryPoint, command, subject }) => {
+    const [script = entryPoint] = command
+    const testInputs = digestsByPath(findInputs([script, entryPoint]))
+    const inputs = { [PRODUCT]: productDigest, ...testInputs }
+    const key = combine(command, inputs)
+    if (subject === undefined) return { key, inputs }
+    const subjectPaths = productPaths.filter((path) => subject.some((prefix) => path.startsWith(prefix)))
+    return { key, inputs, subjectKey: combine(testInputs, digestsByPath(subjectPaths)) }
+  }
+}
+
+/** The inputs that were changed, added or removed. */
+export function changedInputs(before: Fingerprint, after: Fingerprint): string[] {
+  const names = Object.keys({ ...before.inputs, ...after.inputs })
+  return names.filter((name) => before.inputs[name] !== after.inputs[name])
+}

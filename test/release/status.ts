@@ -1,0 +1,70 @@
+/** Formats the results of the release steps. */
+import { closingLine, sumTotals } from '../runner/report.ts'
+import { changedInputs } from './fingerprint.ts'
+import { currentResults, hasPassed, pendingSteps, type StepState } from './plan.ts'
+import type { ResultStore, StepResult } from './results.ts'
+import { type Step, SUITES, type Suite } from './steps.ts'
+
+const LISTED_NAMES = 3
+
+export function listBriefly(names: readonly string[]): string {
+  const listed = names.slice(0, LISTED_NAMES).join(', ')
+  return names.length > LISTED_NAMES ? `${listed} and ${names.length - LISTED_NAMES} more` : listed
+}
+
+function formatDuration(durationMs: number): string {
+  const seconds = Math.round(durationMs / 1_000)
+  return seconds < 600 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
+}
+
+export function describeResult(step: Step, result: StepResult, store: ResultStore): string {
+  const duration = formatDuration(result.durationMs) + (result.isShortened ? ' (shortened)' : '')
+  const summary = `${step.name}  ${closingLine(result)}  ${duration}`
+  return result.hasPassed ? `  ok   ${summary}` : `  FAIL ${summary}; see ${store.logPath(step, result.runId)}`
+}
+
+function describePending(state: StepState, store: ResultStore): string {
+  const failure = currentResults(state).at(-1)
+  if (failure !== undefined) return describeResult(state.step, failure, store)
+  const previous = state.history.at(-1)
+  if (previous === undefined) return `  todo ${state.step.name}  never run`
+  const changed = listBriefly(changedInputs(previous.fingerprint, state.fingerprint)) || 'its command'
+  return `  todo ${state.step.name}  ${changed} changed`
+}
+
+/** The failures of a step that later passed on the same content. */
+function describeFlakes(state: StepState, store: ResultStore): string[] {
+  const failures = currentResults(state).filter((result) => result.failed > 0)
+  return failures.map((failure) => describeResult(state.step, failure, store))
+}
+
+function describeSuite(suite: Suite, states: readonly StepState[]): string {
+  const results = states.flatMap((state) => currentResults(state).at(-1) ?? [])
+  const steps = `${states.filter(hasPassed).length} of ${states.length} steps passed`
+  const durationMs = results.reduce((sum, result) => sum + result.durationMs, 0)
+  return `${suite}: ${steps}; tests: ${closingLine(sumTotals(results))}; ${formatDuration(durationMs)}`
+}
+
+function section(heading: string, lines: readonly string[]): string[] {
+  return lines.length === 0 ? [] : [heading, ...lines, '']
+}
+
+/** Lists the steps that have yet to pass and the flaky ones, followed by the counts of each suite. */
+export function formatStatus(states: readonly StepState[], store: ResultStore): string {
+  const pending = pendingSteps(states).map((state) => describePending(state, store))
+  const flakes = states.filter(hasPassed).flatMap((state) => describeFlakes(state, store))
+  const suites = SUITES.flatMap((suite) => {
+    const members = states.filter(({ step }) => step.suite === suite)
+    return members.length > 0 ? describeSuite(suite, members) : []
+  })
+  const flakyHeading = 'flaky: passed only after these failures on the same content'
+  return [...section('not passed', pending), ...section(flakyHeading, flakes), ...suites].join('\n')
+}
+
+/** Lists the last run of each step on any content, longest first. */
+export function formatDurations(states: readonly StepState[]): string {
+  const lastRuns = states.flatMap(({ step, history }) => history.slice(-1).map((result) => ({ step, ...result })))
+  lastRuns.sort((one, other) => other.durationMs - one.durationMs)
+  const lines = lastRuns.map(({ step, durationMs }) => `${formatDuration(durationMs).padStart(7)}  ${step.name}`)
+  return lines.join('\n') || 'no step has run yet'
+}

@@ -1,0 +1,64 @@
+import { existsSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { readFiles } from '../../release/fingerprint.ts'
+import { createInputFinder } from '../../release/inputs.ts'
+import { EXCLUSIVE_FILES, listSteps, STRESS_SUBJECTS } from '../../release/steps.ts'
+
+const ROOT = resolve(import.meta.dirname, '../../..')
+const ENTRY = 'test/faults/entry.test.ts'
+/** In parts, because the test bundler replaces the expression in strings too. */
+const DIRNAME = ['import', 'meta', 'dirname'].join('.')
+const FILES = {
+  'docs/design/backup.md': '',
+  'docs/operations/backup.md': 'See design/backup.md',
+  'test/faults/scenes/one.txt': '',
+  'test/lab/pods.test.ts': '',
+  'test/support/helper.ts': `run(join(${DIRNAME}, 'build.sh'))`,
+  'test/support/build.sh': 'go run "$HERE/trim.go"',
+  'test/support/trim.go': '',
+}
+
+const CASES: Record<string, string[]> = {
+  "import '../support/helper.ts'": ['test/support/build.sh', 'test/support/helper.ts', 'test/support/trim.go'],
+  "commandsBelow('operations/backup.md')": ['docs/operations/backup.md'],
+  "follow('backup.md')": ['docs/design/backup.md', 'docs/operations/backup.md'],
+  "read(join(ROOT, 'docs', page))": ['docs/design/backup.md', 'docs/operations/backup.md'],
+  [`list(join(${DIRNAME}, 'scenes'))`]: ['test/faults/scenes/one.txt'],
+  "expectTestsToPass('test/lab/pods')": ['test/lab/pods.test.ts'],
+  [`resolve(${DIRNAME}, '../..')`]: [],
+  '/** The long form of test/lab/pods.test.ts. */': [],
+}
+
+const test = suite('the inputs of a release step')
+
+for (const [code, expected] of Object.entries(CASES))
+  test(`${code} depends on ${expected.length} files`, () => {
+    const files = Object.entries({ ...FILES, [ENTRY]: code }).map(([path, text]) => [path, Buffer.from(text)] as const)
+    assert.equal(createInputFinder(new Map(files))([ENTRY]), [ENTRY, ...expected].sort())
+  })
+
+test('every file of the release suites is an input of some step, and no step depends on the whole manual', async () => {
+  const files = await readFiles(ROOT)
+  const inputs = createInputFinder(files)(['test/run.ts', ...listSteps(ROOT).map((step) => step.entryPoint)])
+  const suiteFiles = [...files.keys()].filter((path) => /^test\/(?:faults|vm|soak|conformance)\//.test(path))
+  assert.equal(
+    suiteFiles.filter((path) => !inputs.includes(path)),
+    [],
+  )
+  assert.equal(
+    inputs.filter((path) => path.startsWith('docs/design/')),
+    [],
+  )
+})
+
+test('the paths in the tables of steps exist', () => {
+  const paths = [...Object.keys(EXCLUSIVE_FILES), ...Object.entries(STRESS_SUBJECTS).flat(2)]
+  assert.equal(
+    paths.filter((path) => !existsSync(join(ROOT, path))),
+    [],
+  )
+})
+
+test.run()
