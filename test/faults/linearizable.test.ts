@@ -3,13 +3,15 @@
 import { embeddedRun, etcdRun } from '../suites/linearizable.ts'
 import { NAMESPACE_REQUIREMENTS } from '../support/lab/own-namespaces.ts'
 import { suiteOf } from '../support/requirements.ts'
+import { stressCount } from '../support/stress-count.ts'
 
-const OPERATIONS = 20_000
+const OPERATIONS = stressCount(20_000)
+const KILLS = stressCount(20)
 
 const alone = suiteOf('the API is linearizable: one server', { needs: [] })
 
-alone(`the store stays linearizable through 20 kills and ${OPERATIONS} operations`, async () => {
-  console.log(await embeddedRun(OPERATIONS, 20))
+alone(`the store stays linearizable through ${KILLS} kills and ${OPERATIONS} operations`, async () => {
+  console.log(await embeddedRun(OPERATIONS, KILLS))
 })
 
 alone.run()
@@ -20,7 +22,7 @@ const shared = suiteOf('the API is linearizable: two servers over three etcd mem
 
 shared(`${OPERATIONS} operations stay linearizable through crashes, pauses and partitions`, async () => {
   const faults = ['kill', 'pause', 'part', 'isolate', 'kill-server', 'pause-server'] as const
-  const { text } = await etcdRun({ operations: OPERATIONS, rounds: 8, faults, timeoutMs: 800_000 })
+  const { text } = await etcdRun({ operations: OPERATIONS, rounds: stressCount(8), faults, timeoutMs: 800_000 })
   console.log(text)
 })
 

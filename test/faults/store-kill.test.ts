@@ -4,9 +4,10 @@ import { suite } from 'uvu'
 import { killRounds } from '../suites/store-kills/rounds.ts'
 import { startEtcd } from '../support/etcd.ts'
 import { suiteOf } from '../support/requirements.ts'
+import { stressCount } from '../support/stress-count.ts'
 import { tempDir } from '../support/temp-dir.ts'
 
-const ROUNDS = 300
+const ROUNDS = stressCount(300)
 
 const embedded = suite('embedded store: kill -9, long')
 
