@@ -1,6 +1,5 @@
 /** Downloads a server's backup from the repository, and finds the key that decrypts it. */
 import { join } from 'node:path'
-import type { CommandContext } from '../../../bin/cli/client/session.ts'
 import { type Repository, withKey } from '../../../lib/restic/repository.ts'
 import { restic } from '../../../lib/restic/run.ts'
 import { listSnapshots, SERVER_SOURCE, type Snapshot } from '../../../lib/restic/snapshots.ts'
@@ -26,11 +25,11 @@ interface Request {
   readonly snapshotID: string
   /** A private directory for the files. */
   readonly directory: string
+  readonly onNotice: (message: string) => void
 }
 
-export async function downloadServerBackup(request: Request, context: CommandContext): Promise<DownloadedBackup> {
-  const { location, key, snapshotID, directory } = request
-  const { signal, note } = context
+export async function downloadServerBackup(request: Request, signal: AbortSignal): Promise<DownloadedBackup> {
+  const { location, key, snapshotID, directory, onNotice } = request
   const repository = withKey(location, key)
   const download = async ({ id }: Snapshot): Promise<string> => {
     await restic(repository, ['restore', id, '--no-lock', '--target', join(directory, id)], { signal })
@@ -43,7 +42,7 @@ export async function downloadServerBackup(request: Request, context: CommandCon
     const available = snapshots.map(describeSnapshot).join(', ') || 'none'
     throw new Error(`the repository has no server backup "${snapshotID}"; it has: ${available}`)
   }
-  note(`downloading the server backup ${describeSnapshot(snapshot)}`)
+  onNotice(`downloading the server backup ${describeSnapshot(snapshot)}`)
   const file = await download(snapshot)
   const ownKeys = await readKeys(file, key, signal)
   if (ownKeys) return { file, secret: key, repository, keys: ownKeys }

@@ -1,5 +1,5 @@
 /**
- * Keys involved in a backup: the control plane's keys, which it may contain, and its encryption key.
+ * Reads and restores the control plane's keys, which a backup may contain.
  *
  * `<data-dir>/pki` lets another host take over without new credentials for agents and users. The CA key can impersonate
  * anyone, so it is read only from the server's disk, never through the API.
@@ -22,16 +22,12 @@ import {
 } from '../../store/encryption/record.ts'
 import { withSecretKeys } from '../../store/encryption/sealed.ts'
 import type { KeyValue, SnapshotContent, SnapshotSource, StoredFile } from '../../store/store.ts'
-import {
-  CA_KEY,
-  CA_KEYS,
-  extractCaKeys,
-  PKI_DIRECTORY,
-  PKI_FILE_NAME,
-  parseKey,
-  readKeyFile,
-  readPkiFiles,
-} from '../key-files.ts'
+import { CA_KEY, CA_KEYS, extractCaKeys, PKI_DIRECTORY, PKI_FILE_NAME, readPkiFiles } from '../key-files.ts'
+
+export interface CaKeyLocation {
+  readonly keysFile: string | undefined
+  readonly dataDir: string | undefined
+}
 
 /** Throws if the keys are missing or unreadable. */
 export async function readPki(dataDir: string): Promise<StoredFile[]> {
@@ -77,7 +73,7 @@ export async function writePki(files: readonly StoredFile[], dataDir: string): P
  */
 export async function readStoreContent(
   store: SnapshotSource,
-  { keys: keysFile, dataDir }: { readonly keys?: string; readonly dataDir?: string },
+  { keysFile, dataDir }: CaKeyLocation,
   signal: AbortSignal,
 ): Promise<SnapshotContent> {
   const own = dataDir === undefined ? [] : CA_KEYS.map((name) => join(dataDir, PKI_DIRECTORY, name)).filter(existsSync)
@@ -112,19 +108,4 @@ export async function createKeyRewrapper(
     if (item.key !== KEY_RECORD) return item
     return { ...item, value: encodeWrappedRecord(withNewKey(readRecord(item.value, authorityKeys)), authorityKeys) }
   }
-}
-
-export const PASSPHRASE_VARIABLE = 'FLOTILLA_BACKUP_PASSPHRASE'
-
-/**
- * The backup key comes from a file or the environment, never from an argument, which `ps` would show. Undefined if
- * neither is set. Throws if the key is too short.
- */
-export async function readBackupKey(
-  keyFile: string | undefined,
-  env: Readonly<Record<string, string | undefined>>,
-): Promise<Uint8Array | undefined> {
-  if (keyFile !== undefined) return readKeyFile(keyFile)
-  const passphrase = env[PASSPHRASE_VARIABLE]
-  return passphrase ? parseKey(Buffer.from(passphrase), PASSPHRASE_VARIABLE) : undefined
 }

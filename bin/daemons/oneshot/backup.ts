@@ -1,56 +1,32 @@
 /** `flotilla backup`: writes a snapshot from a running server, a stopped server's files or an etcd cluster. */
 
-import { X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { stat } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { extractCaKeys } from '../../../api-server/backups/key-files.ts'
-import { readBackupKey, readPki, readStoreContent } from '../../../api-server/backups/offline/keys.ts'
-import { hasManagedEtcd, startEtcdCopy } from '../../../api-server/backups/offline/managed-etcd.ts'
-import { BACKUP_PATH } from '../../../api-server/http/routes/backup.ts'
-import { isRemoval } from '../../../api-server/legacy/etcd-v2/events.ts'
+import { type BackupSummary, writeBackup } from '../../../api-server/backups/offline/backup.ts'
+import { readPki } from '../../../api-server/backups/offline/keys.ts'
+import { hasManagedEtcd } from '../../../api-server/backups/offline/managed-etcd.ts'
 import {
-  CHECKPOINT_KEY,
-  decodeCheckpoint,
-  decodeHead,
-  decodeLog,
-  decodeNode,
-  INDEX_KEY,
-  LOG,
-  NODES,
-} from '../../../api-server/legacy/etcd-v2/records.ts'
-import { parentOf } from '../../../api-server/legacy/etcd-v2/tree.ts'
-import { LOGS_PREFIX } from '../../../api-server/registry/history/records.ts'
-import { readEmbeddedStore, storeDirectory } from '../../../api-server/store/embedded/embedded.ts'
-import { caFingerprint, KEY_RECORD } from '../../../api-server/store/encryption/record.ts'
-import { openExistingEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
-import { receiveSnapshot, writeSnapshot } from '../../../api-server/store/snapshot/file.ts'
-import type { KeyValue, SnapshotContent, SnapshotSource, StoredFile } from '../../../api-server/store/store.ts'
+  openEmbeddedSource,
+  openEtcdSource,
+  openManagedEtcdSource,
+  type Source,
+} from '../../../api-server/backups/offline/sources.ts'
+import { BACKUP_PATH } from '../../../api-server/http/routes/backup.ts'
+import { storeDirectory } from '../../../api-server/store/embedded/embedded.ts'
+import { receiveSnapshot } from '../../../api-server/store/snapshot/file.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { DEFAULT_DATA_DIR } from '../../../lib/os/installation.ts'
-import { keyHash, splitPemCertificates } from '../../../lib/pki/certificates.ts'
 import { openApi, UnreachableError } from '../../cli/client/api.ts'
 import type { KubeconfigChoice } from '../../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { type EtcdFlags, resolveEtcdFlags } from '../etcd-flags.ts'
 import { isDiskFull } from '../full-disk.ts'
+import { readBackupKey } from './backup-key.ts'
 
 export interface BackupFlags extends SourceFlags {
   readonly encryptWith?: string
   readonly withPki?: boolean
   readonly output?: string
-}
-
-interface Summary extends BackupCounts {
-  readonly file: string
-  readonly from: string
-  /** The store's identifier, assigned when it was created. */
-  readonly store?: string | undefined
-  /** The store revision, in decimal. */
-  readonly revision: string
-  readonly bytes: number
-  readonly encrypted: boolean
-  readonly pki: boolean
 }
 
 export async function backup(
@@ -62,21 +38,13 @@ export async function backup(
   if (!existsSync(directory)) throw new Error(`cannot write the backup: directory ${directory} does not exist`)
   const secret = await readBackupKey(flags.encryptWith, env)
   const dataDir = flags.dataDir || env.FLOTILLA_DATA_DIR || DEFAULT_DATA_DIR
-  const files = flags.withPki ? await readPki(dataDir) : []
+  const pki = flags.withPki ? { files: await readPki(dataDir), dataDir } : undefined
   const source = await openSource(flags, { env, signal, note, fallbackPath: `${resolve(file)}.etcd-copy` })
   try {
-    const origin = { files, dataDir, from: source.from, isSameDirectory: source.isInDataDir === true }
-    const checked = flags.withPki ? verifyKeysMatch(source.content.items, origin) : source.content.items
-    const { items, tally } = countItems(checked)
-    const content = { ...source.content, items, files }
-    await writeSnapshot(file, content, { signal, ...(secret && { secret }) }).catch((cause: unknown) => {
+    const summary = await writeBackup(file, source, { pki, secret, signal }).catch((cause: unknown) => {
       if (!isDiskFull(cause)) throw cause
       throw new Error(`cannot write ${resolve(file)} because its disk is full: name a file on another disk`, { cause })
     })
-    const { size } = await stat(file)
-    const facts = { file: resolve(file), from: source.from, revision: String(content.revision), bytes: size }
-    const { store } = source.content
-    const summary: Summary = { ...facts, ...tally(), store, encrypted: secret !== undefined, pki: files.length > 0 }
     await print(flags.output === 'json' ? JSON.stringify(summary) : formatBackupSummary(summary))
     const keys = [source.content.hasSecretKeys && 'its Secrets', summary.pki && 'the control plane'].filter(Boolean)
     if (keys.length > 0 && !summary.encrypted)
@@ -98,7 +66,7 @@ function formatBackupSummary({
   objects,
   v2Keys,
   v2Index,
-}: Summary): string {
+}: BackupSummary): string {
   const how = [encrypted ? 'encrypted' : 'not encrypted', pki ? 'with' : 'without'].join(', ')
   const lines = [
     `${file}: ${bytes} bytes, ${how} the keys of the control plane`,
@@ -113,15 +81,6 @@ interface SourceFlags extends KubeconfigChoice, EtcdFlags {
   /** Path to the CA key, for reading a store without its server. */
   readonly keys?: string
   readonly etcdBinary?: string
-}
-
-interface Source {
-  readonly content: SnapshotContent
-  /** A description for messages, such as "the server at https://…". */
-  readonly from: string
-  /** Read from the files in `--data-dir`. */
-  readonly isInDataDir?: boolean
-  close(): Promise<void>
 }
 
 /** The server is silent while it reads a large value or waits for etcd. */
@@ -164,52 +123,17 @@ async function fromDisk(dataDir: string, flags: SourceFlags, context: Context): 
     throw new Error(
       `no server is running for ${dataDir} and it contains no store; for an external etcd, pass --etcd-endpoints`,
     )
-  const source =
-    chosen === 'etcd'
-      ? await fromManagedEtcd(dataDir, flags, context)
-      : await contentOf(
-          await readEmbeddedStore(dataDir, context.note),
-          `the files in ${dataDir}`,
-          flags,
-          context.signal,
-        )
-  return { ...source, isInDataDir: true }
-}
-
-async function fromManagedEtcd(
-  dataDir: string,
-  flags: SourceFlags,
-  { fallbackPath, signal }: Context,
-): Promise<Source> {
-  const own = await startEtcdCopy({ dataDir, binary: flags.etcdBinary }, fallbackPath, signal)
-  try {
-    const source = await contentOf(await openExistingEtcdStore(own.etcd), `the etcd in ${dataDir}`, flags, signal)
-    return { ...source, close: () => source.close().finally(() => own.stop()) }
-  } catch (error) {
-    await own.stop()
-    throw error
-  }
+  const options = { dataDir, keysFile: flags.keys, signal: context.signal }
+  if (chosen === 'embedded') return openEmbeddedSource(dataDir, context.note, options)
+  const { createLog } = await import('../daemon.ts')
+  const member = { dataDir, binary: flags.etcdBinary, log: createLog('error', 'etcd') }
+  return openManagedEtcdSource(member, context.fallbackPath, options)
 }
 
 async function fromEtcd(flags: SourceFlags, signal: AbortSignal): Promise<Source> {
   const etcd = await resolveEtcdFlags({ ...flags, store: 'etcd' })
   if (etcd === undefined) throw new Error('--store etcd needs --etcd-endpoints https://HOST:2379,…')
-  return contentOf(await openExistingEtcdStore(etcd), `the etcd at ${etcd.endpoints.join(', ')}`, flags, signal)
-}
-
-async function contentOf(
-  store: SnapshotSource,
-  from: string,
-  flags: SourceFlags,
-  signal: AbortSignal,
-): Promise<Source> {
-  const close = async () => store[Symbol.asyncDispose]()
-  try {
-    return { content: await readStoreContent(store, flags, signal), from, close }
-  } catch (error) {
-    await close()
-    throw error
-  }
+  return openEtcdSource(etcd, { dataDir: flags.dataDir, keysFile: flags.keys, signal })
 }
 
 async function fromServer(flags: KubeconfigChoice, env: Environment, signal: AbortSignal): Promise<Source> {
@@ -236,121 +160,4 @@ async function* explainInterruption(stream: AsyncIterable<Uint8Array>): AsyncGen
     if (!(error instanceof UnreachableError)) throw error
     throw new Error('the backup was interrupted and no file was written: run it again', { cause: error })
   }
-}
-
-/** The summary counts objects and v2 keys, which mean more to users than store keys. */
-interface BackupCounts {
-  /** Kubernetes and Flotilla objects. */
-  readonly objects: number
-  /** Keys of the etcd v2 API that have a value. */
-  readonly v2Keys: number
-  /** X-Etcd-Index; 0 where that API was never written to. */
-  readonly v2Index: number
-}
-
-/** Counts items as they pass through. Call `tally` after the last one. */
-function countItems(items: Iterable<KeyValue> | AsyncIterable<KeyValue>): {
-  readonly items: AsyncIterable<KeyValue>
-  tally(): BackupCounts
-} {
-  let objects = 0
-  const v2 = new V2Keys()
-  async function* passing() {
-    for await (const item of items) {
-      if (item.key.startsWith('/r/')) objects += Number(item.key !== KEY_RECORD && !item.key.startsWith(LOGS_PREFIX))
-      else v2.note(item)
-      yield item
-    }
-  }
-  return { items: passing(), tally: () => ({ objects, v2Keys: v2.count, v2Index: v2.index }) }
-}
-
-/**
- * Counts etcd v2 keys. Stored nodes lag behind the log, so newer log records take precedence. The key order
- * (checkpoint, index, log, nodes) makes one pass sufficient.
- */
-class V2Keys {
-  index = 0
-  #checkpoint = 0
-  #count = 0
-  /** Keys changed since the checkpoint, and whether each has a value. */
-  readonly #newer = new Map<string, boolean>()
-  readonly #removed = new Set<string>()
-
-  get count(): number {
-    return this.#count + [...this.#newer.values()].filter((hasValue) => hasValue).length
-  }
-
-  note({ key, value }: KeyValue): void {
-    if (key === CHECKPOINT_KEY) this.#checkpoint = decodeCheckpoint(value)
-    else if (key === INDEX_KEY) this.index = decodeHead(value).index
-    else if (key.startsWith(LOG.start)) this.#noteLog(value)
-    else if (key.startsWith(NODES.start)) this.#noteNode(value)
-  }
-
-  #noteLog(value: Uint8Array): void {
-    const { entries, puts } = decodeLog(value)
-    if ((entries.at(-1)?.index ?? 0) <= this.#checkpoint) return
-    for (const entry of entries) if (isRemoval(entry)) this.#remove(entry.key)
-    for (const node of puts) this.#newer.set(node.key, node.value !== undefined)
-  }
-
-  #remove(key: string): void {
-    this.#removed.add(key)
-    for (const other of [...this.#newer.keys()]) if (other === key || isWithin(other, key)) this.#newer.delete(other)
-  }
-
-  #noteNode(value: Uint8Array): void {
-    const { key, value: content } = decodeNode(value)
-    if (content === undefined || this.#newer.has(key)) return
-    for (let at = key; at !== '/'; at = parentOf(at)) if (this.#removed.has(at)) return
-    this.#count++
-  }
-}
-
-function isWithin(key: string, directory: string): boolean {
-  return key.startsWith(`${directory}/`)
-}
-
-/** Servers publish their CA in every namespace. Tenants cannot write to this one. */
-const PUBLISHED_CA = '/r/core/configmaps/kube-system/kube-root-ca.crt'
-
-interface KeyOrigin {
-  readonly files: readonly StoredFile[]
-  readonly dataDir: string
-  /** The source of the objects, for messages. */
-  readonly from: string
-  /** The objects are read from the files in `dataDir`. */
-  readonly isSameDirectory: boolean
-}
-
-/**
- * `backup --with-pki` reads keys from a directory and objects from a server or store. Both must be of one fleet. Passes
- * the items through, and throws before their end unless the keys belong to the fleet's CA.
- */
-async function* verifyKeysMatch(items: SnapshotContent['items'], origin: KeyOrigin): AsyncGenerator<KeyValue> {
-  const { files, dataDir, from, isSameDirectory } = origin
-  // While the CA is being replaced, either side may have two.
-  const own = extractCaKeys(files).map(caFingerprint)
-  const keys = `the keys in ${join(dataDir, 'pki')}`
-  let isVerified = false
-  for await (const item of items) {
-    const published = item.key === PUBLISHED_CA ? publishedAuthorities(item.value) : []
-    if (published.length > 0 && !published.some((hash) => own.includes(hash)))
-      throw new Error(
-        `${keys} belong to another fleet: their CA is ${own[0]}, but ${from} uses ${published[0]}. No backup was written. Run this on a server of that fleet with its --data-dir, or omit --with-pki`,
-      )
-    isVerified ||= published.length > 0
-    yield item
-  }
-  // A store that only older releases have served has no such ConfigMap.
-  if (!isVerified && !isSameDirectory)
-    throw new Error(
-      `cannot verify that ${keys} belong to ${from}: ConfigMap kube-system/kube-root-ca.crt has no certificate. No backup was written. Start the server so that it publishes its CA, or omit --with-pki`,
-    )
-}
-
-function publishedAuthorities(configMap: Uint8Array): string[] {
-  const { data } = JSON.parse(Buffer.from(configMap).toString()) as { data?: Record<string, string> }
-  return splitPemCertificates(data?.['ca.crt'] ?? '').map((pem) => keyHash(new X509Certificate(pem).publicKey))
 }

@@ -1,0 +1,95 @@
+/** Restores a verified backup into the store and the data directory of a stopped server. */
+import { existsSync, renameSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { migratedStoreDirectory, readEmbeddedStore, storeDirectory } from '../../store/embedded/embedded.ts'
+import { acquireLock } from '../../store/embedded/owner-lock.ts'
+import type { RestoreOptions, VerifiedSnapshot } from '../../store/snapshot/file.ts'
+import type { KeyValue, StoredFile } from '../../store/store.ts'
+import type { DownloadedBackup } from './download.ts'
+import { checkPki, createKeyRewrapper, writePki } from './keys.ts'
+import { Safeguards } from './safeguards.ts'
+import type { Target } from './targets.ts'
+
+interface RestoreRequest {
+  readonly file: string
+  readonly verified: VerifiedSnapshot
+  /** Set if the file came from the repository. */
+  readonly download: DownloadedBackup | undefined
+  readonly target: Target
+  /** Receives the control plane's keys. */
+  readonly dataDir: string | undefined
+  readonly onNotice: (message: string) => void
+}
+
+interface RestoreResult {
+  readonly revision: bigint
+  readonly keys: number
+  /** The data directory had control plane keys before the restore. */
+  readonly hadPki: boolean
+  /** The backup repository, which the restored fleet only reads. */
+  readonly repositoryUrl: string | undefined
+}
+
+export async function restoreBackup(request: RestoreRequest, options: RestoreOptions): Promise<RestoreResult> {
+  const { file, verified, download, target, dataDir } = request
+  const { storedFiles } = verified
+  if (dataDir) await checkPki(storedFiles, dataDir, options.force ?? false)
+  const onFiles = async (files: readonly StoredFile[]): Promise<void> => {
+    if (dataDir) await writePki(files, dataDir)
+  }
+  // Checked first, because restoring Secrets creates a CA if there is none.
+  const hadPki = dataDir !== undefined && existsSync(join(dataDir, 'pki'))
+  const rewrap = dataDir && verified.hasSecretKeys ? await createKeyRewrapper(dataDir, storedFiles) : undefined
+  const safeguards = (await isMigration(request)) ? undefined : new Safeguards(verified, download, new Date())
+  const transform = (item: KeyValue): KeyValue => {
+    const safe = safeguards?.apply(item) ?? item
+    return rewrap?.(safe) ?? safe
+  }
+  try {
+    const { revision, keys } = await retireEmbeddedStore(request, () =>
+      target.run(file, { ...options, transform, verified, onFiles }),
+    )
+    return { revision, keys, hadPki, repositoryUrl: safeguards?.repositoryUrl }
+  } catch (error) {
+    // A new CA would conflict with the keys of the next backup.
+    if (dataDir && !hadPki && storedFiles.length === 0) rmSync(join(dataDir, 'pki'), { recursive: true, force: true })
+    throw error
+  }
+}
+
+/** Whether the backup is the present content of the embedded store that etcd replaces. */
+async function isMigration({ verified, download, target, dataDir }: RestoreRequest): Promise<boolean> {
+  if (target.store !== 'etcd' || !dataDir || download) return false
+  try {
+    await using embedded = await readEmbeddedStore(dataDir, () => {})
+    const content = await embedded.readAll()
+    content.release?.()
+    return content.store === verified.store && content.revision === verified.revision
+  } catch {
+    return false // the store is absent or unreadable
+  }
+}
+
+/**
+ * Runs `restore`. If it restores into etcd, an embedded store is locked meanwhile and renamed afterwards. Otherwise a
+ * server started without `--store etcd` would serve stale data, and a backup would treat it as current. Throws if a
+ * server has that store open.
+ */
+async function retireEmbeddedStore<T>(request: RestoreRequest, restore: () => Promise<T>): Promise<T> {
+  const { target, dataDir, onNotice } = request
+  if (target.store !== 'etcd' || !dataDir) return restore()
+  const directory = storeDirectory(dataDir)
+  if (!existsSync(directory)) return restore()
+  const retiredPath = migratedStoreDirectory(dataDir)
+  const release = acquireLock(join(directory, 'owner'))
+  try {
+    const result = await restore()
+    rmSync(retiredPath, { recursive: true, force: true })
+    renameSync(directory, retiredPath)
+    rmSync(join(retiredPath, 'owner'), { force: true })
+    onNotice(`moved the old store in ${dataDir} to ${retiredPath}: delete it once the restore is verified`)
+    return result
+  } finally {
+    release()
+  }
+}
