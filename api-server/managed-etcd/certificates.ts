@@ -18,7 +18,7 @@ import {
   writeCertificate,
   writeKey,
 } from '../../lib/pki/certificates.ts'
-import type { ControlPlaneCredentials } from '../http/routes/control-plane.ts'
+import type { ControlPlaneCredentials } from '../../lib/server-api/control-plane.ts'
 import { OLD_CA_NAME } from '../pki/authorities.ts'
 import type { ClientRequest, Pki } from '../pki/files.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'

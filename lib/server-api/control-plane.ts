@@ -1,4 +1,5 @@
-/** The API that administers the managed etcd cluster. */
+/** The API that administers the managed etcd cluster and admits new servers. */
+import type { KeyPair } from '../pki/certificates.ts'
 
 export const CONTROL_PLANE_PATH = '/flotilla.dev/control-plane'
 
@@ -23,4 +24,13 @@ export interface Condition {
   readonly type: 'Available' | 'FaultTolerant' | 'SpaceLeft'
   readonly status: 'True' | 'False'
   readonly message: string
+}
+
+/** The CA in PEM format, and the endpoints of the etcd members. */
+export interface ControlPlaneCredentials {
+  readonly caCertificate: string
+  readonly caKey: string
+  /** The old CA, during a rotation. */
+  readonly old?: KeyPair | undefined
+  readonly endpoints: readonly string[]
 }

@@ -29,33 +29,17 @@ function target({ from, specifier }: Import): string {
   return posix.normalize(posix.join(posix.dirname(from), specifier))
 }
 
-/** The source layers, most specific first. A file belongs to the first one that contains it. */
-const PARTS = [
-  'crds',
-  'lib',
-  'controllers',
-  'node-agent',
-  'api-server/store',
-  'api-server/registry',
-  'api-server/auth',
-  'api-server/legacy/etcd-v2',
-  'api-server/legacy',
-  'api-server/http',
-  'api-server/diagnosis',
-  'api-server/dry-run',
-  'api-server',
-  'bin/console/page',
-  'bin',
-  'test',
-] as const
-
-type Part = (typeof PARTS)[number]
-
 /** Top-level api-server files that an API uses (such as its version) must be leaves; the cycle check enforces it. */
 const SERVER_API = ['crds', 'lib', 'api-server', 'api-server/auth', 'api-server/registry'] as const
 
-/** The other layers that each layer may import. `*` allows all. */
-const MAY_USE: Readonly<Record<Part, readonly (Part | '*')[]>> = {
+/** The API client, sessions and output that commands are built on. */
+const COMMAND_BASE = ['crds', 'lib', 'bin/cli/client', 'bin/cli/terminal'] as const
+
+/**
+ * The layers, and the paths that each may import besides itself. A path does not include the layers nested in it. `*`
+ * allows all.
+ */
+const MAY_USE: Readonly<Record<string, readonly string[]>> = {
   crds: [],
   lib: ['crds'],
   controllers: ['crds', 'lib'],
@@ -80,22 +64,86 @@ const MAY_USE: Readonly<Record<Part, readonly (Part | '*')[]>> = {
   ],
   // The page runs in a browser, so it must not depend on the programs.
   'bin/console/page': ['crds', 'lib'],
-  bin: ['*'],
+  'bin/console': [...COMMAND_BASE, 'api-server/address.ts', 'api-server/main.ts'],
+  'bin/cli': ['crds', 'lib'],
+  'bin/daemons': [
+    ...COMMAND_BASE,
+    'api-server',
+    'api-server/registry',
+    'controllers/main.ts',
+    'node-agent',
+    'bin/console/server',
+  ],
+  'bin/daemons/oneshot': [
+    'crds',
+    'lib',
+    'api-server/backups',
+    'api-server/diagnosis',
+    'api-server/store',
+    'controllers/rebalance',
+    'node-agent/update',
+    'bin/cli',
+    'bin/daemons',
+  ],
+  'bin/install': [
+    ...COMMAND_BASE,
+    'api-server/backups',
+    'api-server/managed-etcd',
+    'node-agent',
+    'bin/cli/etcd-v2',
+    'bin/daemons',
+  ],
+  'bin/os': [...COMMAND_BASE, 'node-agent/update', 'bin/cli/update', 'bin/install/cloud-config.ts'],
+  'bin/lab': ['crds', 'lib', 'bin/os/host'],
+  'bin/up': [
+    ...COMMAND_BASE,
+    'api-server/main.ts',
+    'api-server/registry',
+    'node-agent',
+    'bin/console/server',
+    'bin/daemons',
+    'bin/lab',
+    'bin/os/host',
+  ],
+  'bin/program.ts': [
+    'lib',
+    'bin/cli',
+    'bin/console',
+    'bin/daemons',
+    'bin/daemons/oneshot',
+    'bin/install',
+    'bin/os',
+    'bin/up',
+  ],
+  'bin/flotilla.ts': ['lib', 'bin/cli/terminal', 'bin/daemons', 'bin/program.ts'],
+  // The reference pages are generated from the kinds, the metrics and the commands.
+  'bin/scripts': ['crds', 'lib', 'api-server/http/server/metrics.ts', 'bin/console/build.mjs', 'bin/program.ts'],
+  // A new directory or entry point needs a rule of its own.
+  bin: [],
   test: ['*'],
 }
 
-function partOf(path: string): Part | undefined {
-  return PARTS.find((part) => path.startsWith(`${part}/`))
+const LAYERS_INNERMOST_FIRST = Object.keys(MAY_USE).toSorted((a, b) => b.length - a.length)
+
+function isWithin(path: string, parent: string): boolean {
+  return path === parent || path.startsWith(`${parent}/`)
 }
 
-function arrowProblem(each: Import): string | undefined {
+function findLayer(path: string): string | undefined {
+  return LAYERS_INNERMOST_FIRST.find((layer) => isWithin(path, layer))
+}
+
+function layerProblem(each: Import): string | undefined {
   const to = target(each)
-  const [user, used] = [partOf(each.from), partOf(to)]
-  if (user === undefined || user === used) return undefined
+  const fromLayer = findLayer(each.from)
+  const toLayer = findLayer(to)
+  if (fromLayer === undefined || fromLayer === toLayer) return undefined
   if (to === 'package.json') return undefined // it holds the version
-  if (used === undefined) return `${each.from}: imports ${to}, which is outside the parts of the source`
-  if (MAY_USE[user].some((allowed) => allowed === '*' || allowed === used)) return undefined
-  return `${each.from}: imports ${to}, but ${user} may use only ${['itself', ...MAY_USE[user]].join(', ')}`
+  if (toLayer === undefined) return `${each.from}: imports ${to}, which is outside the parts of the source`
+  const allowed = MAY_USE[fromLayer] ?? []
+  const coversTarget = (path: string): boolean => isWithin(to, path) && findLayer(path) === toLayer
+  if (allowed.includes('*') || allowed.some(coversTarget)) return undefined
+  return `${each.from}: imports ${to}, but ${fromLayer} may use only ${['itself', ...allowed].join(', ')}`
 }
 
 function suffixProblem({ from, specifier }: Import): string | undefined {
@@ -124,9 +172,9 @@ function edgesOf(imports: readonly Import[]): Map<string, string[]> {
   return edges
 }
 
-/** Finds the pairs of directories in api-server that import each other. */
+/** Finds the pairs of directories in api-server or bin that import each other. */
 function mutualDirectories(imports: readonly Import[]): string[] {
-  const directoryOf = (path: string) => /^api-server\/[^/]+(?=\/)/.exec(path)?.[0]
+  const directoryOf = (path: string) => /^(?:api-server|bin)\/[^/]+(?=\/)/.exec(path)?.[0]
   const pairs = imports.map((each) => [directoryOf(each.from), directoryOf(target(each))] as const)
   const edges = new Set(pairs.map((pair) => pair.join(' and ')))
   const mutual = pairs.filter(([from, to]) => from && to && from < to && edges.has(`${to} and ${from}`))
@@ -137,7 +185,7 @@ function mutualDirectories(imports: readonly Import[]): string[] {
 export function importRules(sources: readonly Source[]): Outcome {
   const scripts = sources.filter(({ path }) => /\.(?:tsx?|mjs)$/.test(path))
   const imports = scripts.flatMap(importsOf).filter(({ specifier }) => isOurs(specifier))
-  const single = imports.flatMap((each) => [arrowProblem(each), suffixProblem(each)])
+  const single = imports.flatMap((each) => [layerProblem(each), suffixProblem(each)])
   const cycles = cyclesAmong(edgesOf(imports)).map((cycle) => `import cycle: ${cycle.join(' → ')}`)
   const problems = [...single.filter((problem) => problem !== undefined), ...cycles, ...mutualDirectories(imports)]
   return { problems, looked: `${imports.length} imports of ${scripts.length} files` }

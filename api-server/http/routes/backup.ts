@@ -5,13 +5,12 @@
 import type { ServerResponse } from 'node:http'
 import type { FastifyInstance, FastifyReply } from 'fastify'
 import { MASTERS_GROUP } from '../../../crds/access/identity.ts'
+import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
 import { forbidden, methodNotAllowed, tooManyRequests, unauthorized } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'
 import { drained } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
-
-export const BACKUP_PATH = '/flotilla.dev/backup'
 
 /** Each running backup makes the store retain an old revision. */
 const MAX_CONCURRENT_BACKUPS = 2

@@ -5,23 +5,13 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
 import { MASTERS_GROUP } from '../../../crds/access/identity.ts'
-import type { KeyPair } from '../../../lib/pki/certificates.ts'
-import { CONTROL_PLANE_PATH } from '../../../lib/server-api/control-plane.ts'
+import { CONTROL_PLANE_PATH, type ControlPlaneCredentials } from '../../../lib/server-api/control-plane.ts'
 import { forbidden, methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import type { Access } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import type { Caller } from '../request.ts'
 import { addRoute } from '../server/route.ts'
 import type { HealthCheck } from './non-resource-routes.ts'
-
-/** The CA in PEM format, and the endpoints of the etcd members. */
-export interface ControlPlaneCredentials {
-  readonly caCertificate: string
-  readonly caKey: string
-  /** The old CA, during a rotation. */
-  readonly old?: KeyPair | undefined
-  readonly endpoints: readonly string[]
-}
 
 /** Results are sent as JSON. Calls reject with a StatusError for errors that the client can correct. */
 export interface ControlPlane {

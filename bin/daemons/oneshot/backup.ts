@@ -11,11 +11,11 @@ import {
   openManagedEtcdSource,
   type Source,
 } from '../../../api-server/backups/offline/sources.ts'
-import { BACKUP_PATH } from '../../../api-server/http/routes/backup.ts'
 import { storeDirectory } from '../../../api-server/store/embedded/embedded.ts'
 import { receiveSnapshot } from '../../../api-server/store/snapshot/file.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { DEFAULT_DATA_DIR } from '../../../lib/os/installation.ts'
+import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
 import { openApi, UnreachableError } from '../../cli/client/api.ts'
 import type { KubeconfigChoice } from '../../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../../cli/client/session.ts'

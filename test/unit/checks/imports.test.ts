@@ -43,7 +43,13 @@ const allowed: readonly [string, string][] = [
   ['api-server/main.ts', './store/open.ts'],
   ['api-server/http/documents.ts', '../version.ts'],
   ['node-agent/main.ts', '../package.json'],
-  ['bin/up.ts', '../node-agent/main.ts'],
+  ['bin/up/up.ts', '../../node-agent/main.ts'],
+  ['bin/cli/units/cat.ts', '../../../lib/client/client.ts'],
+  ['bin/daemons/controllers.ts', '../../controllers/main.ts'],
+  ['bin/daemons/oneshot/backup.ts', '../../../api-server/backups/offline/backup.ts'],
+  ['bin/install/install.ts', '../cli/client/api.ts'],
+  ['bin/lab/lab.ts', '../os/host/boot-choice.ts'],
+  ['bin/program.ts', './daemons/oneshot/commands.ts'],
   ['bin/console/page/data/api.ts', '../../../../lib/client/api-error.ts'],
   ['bin/console/page/kinds.ts', '../../../crds/kind/kind.ts'],
   ['test/unit/a.test.ts', '../../api-server/main.ts'],
@@ -70,6 +76,28 @@ const refused: readonly [string, string][] = [
   ['bin/console/page/kinds.ts', '../../../api-server/diagnosis/index.ts'],
   ['bin/console/page/kinds.ts', '../../../node-agent/main.ts'],
   ['api-server/main.ts', '../test/support/until.ts'],
+  ['bin/cli/units/cat.ts', '../../../api-server/main.ts'],
+  ['bin/cli/units/cat.ts', '../../../controllers/main.ts'],
+  ['bin/cli/units/cat.ts', '../../../node-agent/main.ts'],
+  ['bin/cli/units/cat.ts', '../../daemons/flags.ts'],
+  ['bin/cli/units/cat.ts', '../../install/install.ts'],
+  ['bin/cli/units/cat.ts', '../../lab/lab.ts'],
+  ['bin/cli/units/cat.ts', '../../os/layout.ts'],
+  ['bin/cli/units/cat.ts', '../../up/up.ts'],
+  ['bin/cli/units/cat.ts', '../../program.ts'],
+  ['bin/console/server/app.ts', '../../daemons/flags.ts'],
+  ['bin/daemons/server.ts', '../install/install.ts'],
+  ['bin/daemons/controllers.ts', '../../controllers/scheduler/plan.ts'],
+  ['bin/daemons/oneshot/backup.ts', '../../../api-server/main.ts'],
+  ['bin/install/install.ts', '../os/layout.ts'],
+  ['bin/install/install.ts', '../daemons/oneshot/backup.ts'],
+  ['bin/os/commands.ts', '../lab/lab.ts'],
+  ['bin/lab/lab.ts', '../up/up.ts'],
+  ['bin/lab/lab.ts', '../os/hostname.ts'],
+  ['bin/up/up.ts', '../install/install.ts'],
+  ['bin/scripts/reference.ts', '../../node-agent/main.ts'],
+  ['bin/program.ts', '../api-server/main.ts'],
+  ['bin/unlisted/commands.ts', '../../lib/client/client.ts'],
 ]
 for (const [from, to] of refused) {
   test(`${from} may not import ${to}`, () => assert.is(importRules([importing(from, to)]).problems.length, 1))
@@ -78,6 +106,13 @@ for (const [from, to] of refused) {
 test('type imports follow the same rules', () => {
   const text = "import type { A } from '../api-server/main.ts'\n"
   assert.is(importRules([{ path: 'controllers/main.ts', text }]).problems.length, 1)
+})
+
+test('dynamic imports follow the same rules, and the problem names the rule', () => {
+  const text = `await import(${JSON.stringify('../daemons/flags.ts')})`
+  assert.equal(importRules([{ path: 'bin/cli/a.ts', text }]).problems, [
+    'bin/cli/a.ts: imports bin/daemons/flags.ts, but bin/cli may use only itself, crds, lib',
+  ])
 })
 
 test('an import must have a file extension', () => {
