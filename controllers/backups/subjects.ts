@@ -3,12 +3,12 @@ import { type BackupPolicy, policyFor } from '../../crds/backup/backup-policy.ts
 import {
   type BackupSource,
   type BackupStatus,
+  backupSourceKey,
   backupsOf,
   IMPORTED,
   isFinished,
   sourceFor,
   sourceKey,
-  sourceOf,
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
@@ -51,8 +51,6 @@ export interface BackupSet {
 
 const MAX_WARNINGS = 5
 
-const bySource = (backup: Readonly<VolumeBackup>): string => sourceKey(sourceOf(backup))
-
 /** An interrupted import never finishes, and must not block the schedule. */
 export function isActive(backup: Readonly<VolumeBackup>): boolean {
   return !isFinished(backup) && !backup.metadata.annotations?.[IMPORTED]
@@ -69,7 +67,7 @@ export function findPolicy({ metadata }: Subject, { policies }: Context): Readon
 /** Newest first. */
 export function findHistory({ metadata }: Subject, { backups }: Context): Readonly<VolumeBackup>[] {
   const source = sourceFor(metadata)
-  const all = backupsOf(backups.inGroup(bySource, sourceKey(source)), source)
+  const all = backupsOf(backups.inGroup(backupSourceKey, sourceKey(source)), source)
   return all.filter((backup) => isFinished(backup) || isActive(backup))
 }
 

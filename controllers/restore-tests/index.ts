@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto'
 import { policyFor } from '../../crds/backup/backup-policy.ts'
 import { type BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repository.ts'
+import { setSources } from '../../crds/backup/backup-set.ts'
 import { RestoreTest, type RestoreTestStatus } from '../../crds/backup/restore-test.ts'
 import {
   isTestAssigned,
@@ -35,7 +36,7 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { NOT_ENABLED } from '../../lib/restic/repository.ts'
 import { type Context as BackupContext, findSubject } from '../backups/subjects.ts'
 import { addIsolatedPod } from './application.ts'
-import { failed, type Observed, pending, planTest, setSources, superviseTest } from './plan.ts'
+import { failed, type Observed, pending, planTest, superviseTest } from './plan.ts'
 import { selectTestsToKeep, testDueAtMs, testEndMs } from './schedule.ts'
 
 /** The caller starts the informers. */

@@ -1,4 +1,6 @@
 /** Decides what a restore test restores, where it runs, and when it has lost its machine. Pure. */
+
+import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
 import { acceptEmptyCommand, findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
 import {
   DEFAULT_COMMAND_TIMEOUT_SECONDS,
@@ -46,12 +48,6 @@ export function pending(message: string): RestoreTestStatus {
   return { phase: 'Pending', message }
 }
 
-/** The source, followed by the others that were saved with this backup. */
-export function setSources(source: BackupSource, { status }: Backup): BackupSource[] {
-  const names = new Set([source.name, ...(status?.setMembers ?? [])])
-  return [...names].map((name) => ({ ...source, name }))
-}
-
 export function planTest(test: Test, observed: Observed): Plan {
   const { nowMs } = observed
   const source = requestedSource(test)
@@ -61,8 +57,7 @@ export function planTest(test: Test, observed: Observed): Plan {
   if (newest === undefined) return { status: failed(`there is no backup; ${takeBackup}`, nowMs) }
 
   const members = setSources(source, newest)
-  const isInSet = ({ status }: Backup): boolean => status?.setID === newest.status?.setID
-  const backups = members.flatMap((member) => observed.backups(member).find(isInSet) ?? []).map(toTestedBackup)
+  const backups = members.flatMap((member) => findSetMember(observed.backups(member), newest) ?? []).map(toTestedBackup)
   const selection = { backups, snapshotTime: newest.status?.snapshotTime, startTime: new Date(nowMs).toISOString() }
   const refuse = (message: string): Plan => ({ status: { ...selection, ...failed(message, nowMs) } })
   const missing = members.find(({ name }) => !backups.some(({ sourceName }) => sourceName === name))

@@ -116,7 +116,9 @@ function checkTransfer(object: ApiObject, previous: ApiObject | undefined): Viol
   return []
 }
 
-export function transferOperation({ spec }: Readonly<VolumeTransfer>): 'Move' | 'Restore' | 'Revert' {
+type OperationFields = Pick<VolumeTransfer['spec'], 'backupName' | 'revertTransferName'>
+
+export function transferOperation({ spec }: { readonly spec: OperationFields }): 'Move' | 'Restore' | 'Revert' {
   if (spec.backupName) return 'Restore'
   return spec.revertTransferName ? 'Revert' : 'Move'
 }

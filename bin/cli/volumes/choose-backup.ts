@@ -1,4 +1,6 @@
 /** Chooses the backups of a restore. Pure. */
+
+import { findSetMember, setSources } from '../../../crds/backup/backup-set.ts'
 import { findSuddenlyEmpty } from '../../../crds/backup/empty-backups.ts'
 import {
   type BackupSource,
@@ -79,14 +81,13 @@ function describe(backup: Backup): string {
 
 /** The backups that were taken at the same instant, starting with this one. Throws if one is missing. */
 export function findSet(all: readonly Backup[], backup: Backup): Backup[] {
-  const source = sourceOf(backup)
-  const { setID, setMembers = [] } = backup.status ?? {}
-  const findMember = (name: string): Backup => {
-    const member = completedBackups(all, { ...source, name }).find(({ status }) => status?.setID === setID)
+  const [, ...otherSources] = setSources(sourceOf(backup), backup)
+  const findMember = (source: BackupSource): Backup => {
+    const member = findSetMember(completedBackups(all, source), backup)
     if (member) return member
     throw new BackupNotFoundError(
-      `the backup of pvc/${name} from the same instant is missing; choose another backup, or restore only this claim with --as NAME`,
+      `the backup of pvc/${source.name} from the same instant is missing; choose another backup, or restore only this claim with --as NAME`,
     )
   }
-  return [backup, ...setMembers.filter((name) => name !== source.name).map(findMember)]
+  return [backup, ...otherSources.map(findMember)]
 }

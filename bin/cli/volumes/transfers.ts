@@ -1,7 +1,7 @@
 /** Creates VolumeTransfers and reports their progress. A transfer continues after Ctrl-C. */
 import { randomUUID } from 'node:crypto'
 import { type BackupSource, backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import { isFinished, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { isFinished, transferOperation, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { collectionPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
@@ -25,6 +25,7 @@ export interface TransferRequest {
 const POLL_MS = 250
 const BYTES_EVERY_MS = 4_000
 const NO_CONTROLLER_AFTER_MS = 5_000
+const PAST_TENSE = { Move: 'moved', Restore: 'restored', Revert: 'reverted' } as const
 const STEPS: Steps = {
   Stopping: 'stopping the pods that use it',
   Finishing: 'completing the copy',
@@ -73,12 +74,6 @@ export function affects(target: BackupSource, { metadata, spec, status }: Volume
   return spec.unitName === target.name || (status?.units ?? []).includes(target.name)
 }
 
-function describeOperation(spec: TransferRequest['spec']): { readonly noun: string; readonly done: string } {
-  if (spec.backupName) return { noun: 'restore', done: 'restored' }
-  if (spec.revertTransferName) return { noun: 'revert', done: 'reverted' }
-  return { noun: 'move', done: 'moved' }
-}
-
 function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferRequest): boolean {
   const fields = ['backupName', 'revertTransferName', 'machineName', 'allowPartial'] as const
   const hasSameTarget = sourceKey(transferTarget(transfer)) === sourceKey(target)
@@ -90,7 +85,7 @@ async function create(
   { target, spec }: TransferRequest,
   group: Spec['group'],
 ): Promise<VolumeTransfer> {
-  const metadata = { generateName: `${describeOperation(spec).noun}-${backupNamePrefix(target)}` }
+  const metadata = { generateName: `${transferOperation({ spec }).toLowerCase()}-${backupNamePrefix(target)}` }
   const subject = target.kind === 'Unit' ? { unitName: target.name } : { claimName: target.name }
   const body = { apiVersion: 'flotilla.dev/v1', kind: TRANSFERS.kind, metadata, spec: { ...subject, ...spec, group } }
   // An older server would drop the fields that it does not know, and take a revert for a move.
@@ -116,7 +111,7 @@ async function follow(session: Session, created: VolumeTransfer, print: Print): 
     }
     transfer = await poll(session, transfer)
   }
-  const { done } = describeOperation(transfer.spec)
+  const done = PAST_TENSE[transferOperation(transfer)]
   const { phase, message } = transfer.status ?? {}
   if (phase === 'Failed') session.out.note(printable(`error: ${label} was not ${done}: ${message}`))
   else await print(printable(`${label} ${done}: ${message}`))
