@@ -71,7 +71,7 @@ async function ensureDefaultPolicy({ api, out, signal }: Session): Promise<void>
   const policy = { apiVersion, kind, metadata: { name: DEFAULT_POLICY }, spec: { claims: {}, units: {} } }
   await api.request('POST', collectionPath(BACKUP_POLICIES), { body: policy, signal }).catch(ignoreApiError(409))
   const covered = policies.length > 0 ? 'all claims and Units without another policy' : 'all claims and Units'
-  await out.line(`Created backuppolicy/default: ${covered} are backed up now, and then every 6 hours.`)
+  await out.line(`Created backuppolicy/default: ${covered} are scheduled for a backup now and every 6 hours.`)
 }
 
 export async function disableBackups(session: Session): Promise<void> {

@@ -133,7 +133,7 @@ test('the default policy is created beside a narrower one, but not again after i
   await using storage = await startRestServer()
   await using server = await startProduct(['server'])
   await server.admin.create(BackupPolicy, { metadata: { name: 'shop' }, spec: { claims: { namespaces: ['shop'] } } })
-  assert.match(await enable(server, storage), 'Created backuppolicy/default')
+  assert.match(await enable(server, storage), /Created backuppolicy\/default: .* are scheduled for a backup/)
   await server.admin.delete(BackupPolicy, 'default')
   assert.match(await enable(server, storage), 'is not recreated')
 })
