@@ -1,7 +1,7 @@
 /** Finds the etcd binary and decides whether its version may run. */
-import { execFile } from 'node:child_process'
 import { accessSync, constants } from 'node:fs'
 import { delimiter, join } from 'node:path'
+import { run } from '../../lib/os/command.ts'
 
 /** ETCD_* variables would override the flags, and a proxy would intercept traffic between members. */
 export function environment(): NodeJS.ProcessEnv {
@@ -23,10 +23,11 @@ const VERSION = /^etcd Version: ((\d+)\.(\d+)\S*)/m
 
 /** Returns the version. Throws unless `binary` is a supported etcd. Call it before the binary gets any data. */
 export async function checkEtcd(binary: string, wantsDiscovery: boolean): Promise<string> {
-  const output = await new Promise<string>((resolve) => {
-    const options = { timeout: VERSION_TIMEOUT_MS, env: environment(), killSignal: 'SIGKILL' } as const
-    execFile(binary, ['--version'], options, (_, stdout, stderr) => resolve(`${stdout}${stderr}`))
-  })
+  const options = { timeoutMs: VERSION_TIMEOUT_MS, env: environment(), cwd: '.', truncateOutput: true }
+  const output = await run(binary, ['--version'], options).then(
+    ({ stdout, stderr }) => stdout + stderr,
+    () => '', // reported below as not being etcd
+  )
   const problem = checkEtcdVersion(output, wantsDiscovery)
   if (problem !== undefined) throw new Error(`${binary} ${problem}`)
   return VERSION.exec(output)?.[1] ?? ''

@@ -2,18 +2,18 @@
  * `flotilla install` and `uninstall`: manages Flotilla's systemd services. Unit files come from manifests/install,
  * unless a package provides them.
  */
-import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, realpath, rm } from 'node:fs/promises'
 import { join as joinPath } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { isDeepStrictEqual, promisify } from 'node:util'
+import { isDeepStrictEqual } from 'node:util'
 import { readMemberFile } from '../../api-server/managed-etcd/member.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { objectPath } from '../../lib/client/client.ts'
 import { serverOf } from '../../lib/client/known-servers.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { JoinCredentials } from '../../lib/join/credentials.ts'
+import { run } from '../../lib/os/command.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { findExternalAddress, findSourceAddress } from '../../lib/os/external-address.ts'
 import { readTextIfExists } from '../../lib/os/files.ts'
@@ -44,7 +44,7 @@ const PACKAGED_UNITS = '/usr/lib/systemd/system'
 const LOCAL_UNITS = '/etc/systemd/system'
 /** Marks the unit files that we wrote. Any other file belongs to the administrator. */
 const GENERATED_HEADER = /^# Settings: .* This file is replaced by upgrades\.$/m
-const SYSTEMCTL_TIMEOUT_MS = 120_000
+const SYSTEMD_TOOL_OPTIONS = { timeoutMs: 120_000, env: process.env, isForeground: true }
 /** Generous, because a managed etcd starts slowly on a busy host. A failed service is detected without waiting. */
 const READY_TIMEOUT_MS = 180_000
 const POLL_MS = 50
@@ -302,11 +302,9 @@ export async function removeSetting(part: Component, name: string): Promise<void
 }
 
 async function systemctl(...argv: readonly string[]): Promise<string> {
-  const { stdout } = await promisify(execFile)('systemctl', argv, { timeout: SYSTEMCTL_TIMEOUT_MS }).catch(
-    (error: Error & { stderr?: string }) => {
-      throw new Error(`systemctl ${argv.join(' ')}: ${error.stderr?.trim() || error.message}`, { cause: error })
-    },
-  )
+  const what = `systemctl ${argv.join(' ')}`
+  const { code, stdout, stderr } = await run('systemctl', argv, { ...SYSTEMD_TOOL_OPTIONS, what })
+  if (code !== 0) throw new Error(`${what}: ${stderr.trim() || `exit status ${code}`}`)
   return stdout.trim()
 }
 
@@ -338,7 +336,7 @@ async function waitUntilReady(part: Component, signal: AbortSignal, isReady: () 
 }
 
 async function readLastError(part: Component): Promise<string> {
-  const { stdout } = await promisify(execFile)('journalctl', ['-u', serviceOf(part), '-o', 'cat', '-n', '50'])
+  const { stdout } = await run('journalctl', ['-u', serviceOf(part), '-o', 'cat', '-n', '50'], SYSTEMD_TOOL_OPTIONS)
   const errorLine = stdout.split('\n').findLast((line) => line.startsWith('flotilla: '))
   return errorLine?.replace('flotilla: ', '') ?? `see "journalctl -u flotilla-${part}"`
 }

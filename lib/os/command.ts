@@ -1,10 +1,13 @@
-/** Runs system tools (ip, nsenter, systemctl) with a deadline, an output limit and cancellation. */
+/** Runs a program to completion, with a deadline, an output limit and cancellation. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { scaledTimeout } from '../time/timeouts.ts'
+import { tryKill } from './signals.ts'
 
 export interface CommandResult {
   /** The exit status, or 128 + n for signal n. */
   readonly code: number
+  /** Present if a signal terminated the command. */
+  readonly killedBy?: NodeJS.Signals
   readonly stdout: string
   readonly stderr: string
 }
@@ -13,10 +16,18 @@ export interface CommandOptions {
   /** For a host of normal speed; it is scaled by the lease. */
   readonly timeoutMs?: number
   /** Written to standard input, which is then closed. */
-  readonly input?: string
+  readonly input?: string | Uint8Array
   /** Limit on stdout and stderr combined. If it is exceeded, the command is killed and the call rejects. */
   readonly maxOutputBytes?: number
+  /** Discards the output beyond the limit instead, and lets the command finish. */
+  readonly truncateOutput?: boolean
+  /** Of the output. Latin-1 preserves bytes that are not valid UTF-8. */
+  readonly encoding?: 'utf8' | 'latin1'
+  /** Keeps the command in the caller's process group, so that Ctrl-C reaches it. Its children are then never killed. */
+  readonly isForeground?: boolean
+  /** Defaults to `toolEnv`. */
   readonly env?: NodeJS.ProcessEnv
+  /** Defaults to `/`. */
   readonly cwd?: string
   /** The name to use in errors. Defaults to the program's path. */
   readonly what?: string
@@ -36,14 +47,12 @@ export const toolEnv: NodeJS.ProcessEnv = { PATH: SYSTEM_PATH, LANG: 'C.UTF-8' }
  */
 export function run(file: string, args: readonly string[], options: CommandOptions = {}): Promise<CommandResult> {
   const timeoutMs = scaledTimeout(options.timeoutMs ?? DEFAULT_TIMEOUT_MS)
-  const { signal, input = '', cwd = '/', env = toolEnv, what = file } = options
+  const { signal, input = '', cwd = '/', env = toolEnv, what = file, isForeground = false } = options
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason)
     // A separate process group, so that its children (nsenter forks one) are killed with it.
-    const child = spawn(file, [...args], { env, cwd, detached: true, stdio: 'pipe' })
-    const output = collect(child, options.maxOutputBytes ?? DEFAULT_MAX_OUTPUT_BYTES, () =>
-      stop(new Error(`${what} exceeded its output limit`)),
-    )
+    const child = spawn(file, [...args], { env, cwd, detached: !isForeground, stdio: 'pipe' })
+    const output = collect(child, options, () => stop(new Error(`${what} exceeded its output limit`)))
     const timer = setTimeout(() => stop(new Error(`${what}: timed out after ${Math.round(timeoutMs)} ms`)), timeoutMs)
     const onAbort = (): void => stop(signal?.reason)
     const stopWaiting = (): void => {
@@ -53,6 +62,7 @@ export function run(file: string, args: readonly string[], options: CommandOptio
     // Does not wait for the exit, because a process in a frozen cgroup exits only when thawed.
     const stop = (reason: unknown): void => {
       stopWaiting()
+      if (child.pid !== undefined) tryKill(isForeground ? child.pid : -child.pid)
       abandon(child)
       reject(reason)
     }
@@ -63,7 +73,11 @@ export function run(file: string, args: readonly string[], options: CommandOptio
     })
     child.once('close', (code, signalName) => {
       stopWaiting()
-      resolve({ code: code ?? 128 + signalNumber(signalName), ...output() })
+      resolve({
+        code: code ?? 128 + signalNumber(signalName),
+        ...(signalName && { killedBy: signalName }),
+        ...output(),
+      })
     })
     child.stdin.on('error', () => {}) // EPIPE: the exit status reports the cause
     child.stdin.end(input)
@@ -77,32 +91,36 @@ export async function runOrThrow(file: string, args: readonly string[], options:
   return stdout
 }
 
-function collect(child: ChildProcessWithoutNullStreams, maxBytes: number, onOverflow: () => void) {
+/** Whether `run` rejected because the program is not installed. */
+export function isProgramMissing(error: unknown): boolean {
+  const cause = error instanceof Error ? (error.cause as NodeJS.ErrnoException | undefined) : undefined
+  return cause?.code === 'ENOENT'
+}
+
+function collect(
+  child: ChildProcessWithoutNullStreams,
+  options: CommandOptions,
+  onOverflow: () => void,
+): () => Pick<CommandResult, 'stdout' | 'stderr'> {
+  const { maxOutputBytes: maxBytes = DEFAULT_MAX_OUTPUT_BYTES, truncateOutput, encoding } = options
   const chunks = { stdout: [] as Buffer[], stderr: [] as Buffer[] }
   let bytes = 0
   for (const stream of ['stdout', 'stderr'] as const) {
     child[stream].on('data', (chunk: Buffer) => {
       bytes += chunk.length
       if (bytes <= maxBytes) chunks[stream].push(chunk)
-      else if (bytes - chunk.length <= maxBytes) onOverflow()
+      else if (!truncateOutput && bytes - chunk.length <= maxBytes) onOverflow()
     })
   }
-  return () => ({ stdout: Buffer.concat(chunks.stdout).toString(), stderr: Buffer.concat(chunks.stderr).toString() })
+  return () => ({
+    stdout: Buffer.concat(chunks.stdout).toString(encoding),
+    stderr: Buffer.concat(chunks.stderr).toString(encoding),
+  })
 }
 
 function abandon(child: ChildProcessWithoutNullStreams): void {
-  killGroup(child.pid)
   for (const stream of [child.stdin, child.stdout, child.stderr]) stream.destroy()
   child.unref()
-}
-
-function killGroup(pid: number | undefined): void {
-  if (pid === undefined) return
-  try {
-    process.kill(-pid, 'SIGKILL')
-  } catch {
-    // ESRCH: already gone
-  }
 }
 
 function signalNumber(name: NodeJS.Signals | null): number {

@@ -1,5 +1,4 @@
 /** Reads the machine's properties, at startup and for each status report. */
-import { execFile } from 'node:child_process'
 import { readFile } from 'node:fs/promises'
 import {
   arch,
@@ -10,9 +9,9 @@ import {
   release,
   totalmem,
 } from 'node:os'
-import { promisify } from 'node:util'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { parseEnclosingRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
+import { runOrThrow } from '../../lib/os/command.ts'
 import { findExternalAddress } from '../../lib/os/external-address.ts'
 import { isPodNetworkLink } from '../network/names.ts'
 
@@ -135,7 +134,7 @@ export function parseOsRelease(text: string): ReadonlyMap<string, string> {
 
 async function readSystemdVersion(): Promise<string | undefined> {
   try {
-    const { stdout } = await promisify(execFile)('systemctl', ['--version'], { timeout: SYSTEMCTL_DEADLINE_MS })
+    const stdout = await runOrThrow('systemctl', ['--version'], { env: process.env, timeoutMs: SYSTEMCTL_DEADLINE_MS })
     return /^systemd (\S+)/.exec(stdout)?.[1]
   } catch {
     // The version is informational; D-Bus works without systemctl.

@@ -4,9 +4,10 @@
  * Under systemd it runs as a transient service, so it has its own cgroup, is outside the agent's memory limit, and
  * leaves no processes behind. Elsewhere it is a child in its own process group, which is killed as a whole.
  */
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { homedir } from 'node:os'
+import { run } from '../../lib/os/command.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { type WindowSize, withTerminal } from './terminal.ts'
 
@@ -49,9 +50,9 @@ function runAsService({ kind, command, stdin, service }: CommandOptions): Runnin
     stdin,
   )
   const kill = once(() => {
-    execFile('systemctl', [...scope, '--no-block', 'stop', unit], { timeout: SYSTEMCTL_DEADLINE_MS }, () => {
-      child.kill('SIGTERM')
-    })
+    const stopClient = (): void => void child.kill('SIGTERM')
+    const args = [...scope, '--no-block', 'stop', unit]
+    run('systemctl', args, { env: process.env, timeoutMs: SYSTEMCTL_DEADLINE_MS }).then(stopClient, stopClient)
   })
   return { child, kill }
 }

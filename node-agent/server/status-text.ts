@@ -1,12 +1,12 @@
 /** A unit's status as text: the output of `systemctl status`, or a short equivalent without systemd. */
-import { execFile } from 'node:child_process'
 import type { ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
+import { run } from '../../lib/os/command.ts'
 import type { UnitDriver } from '../units/driver.ts'
 
 const DEADLINE_MS = 5_000
 const MAX_BYTES = 256 * 1024
 /** Exit codes 3 and 4 mean an inactive or unknown unit, not a failure of systemctl. */
-const STATUS_EXIT_CODES: ReadonlySet<unknown> = new Set([0, 3, 4])
+const STATUS_EXIT_CODES: ReadonlySet<number> = new Set([3, 4])
 
 /** Excludes the log, which is requested separately. Rejects with systemctl's error message. */
 export async function statusText(driver: UnitDriver, unitName: string, signal: AbortSignal): Promise<string> {
@@ -15,20 +15,13 @@ export async function statusText(driver: UnitDriver, unitName: string, signal: A
   return `${statusHead(unitName, observed.get(unitName))}${explanation ? `     Reason: ${explanation}\n` : ''}`
 }
 
-function runSystemctlStatus(kind: 'system' | 'user', unitName: string, signal: AbortSignal): Promise<string> {
+async function runSystemctlStatus(kind: 'system' | 'user', unitName: string, signal: AbortSignal): Promise<string> {
   const args = [`--${kind}`, 'status', '--no-pager', '--full', '--lines=0', '--', unitName]
   const env = { ...process.env, SYSTEMD_COLORS: '0', SYSTEMD_URLIFY: '0', LC_ALL: 'C.UTF-8', COLUMNS: '160' }
-  return new Promise((resolve, reject) => {
-    execFile(
-      'systemctl',
-      args,
-      { env, signal, timeout: DEADLINE_MS, maxBuffer: MAX_BYTES },
-      (error, stdout, stderr) => {
-        if (error === null || (STATUS_EXIT_CODES.has(error.code) && stdout !== '')) resolve(stdout)
-        else reject(new Error(`systemctl status: ${stderr.trim() || error.message}`))
-      },
-    )
-  })
+  const options = { what: 'systemctl status', env, timeoutMs: DEADLINE_MS, maxOutputBytes: MAX_BYTES, signal }
+  const { code, stdout, stderr } = await run('systemctl', args, options)
+  if (code === 0 || (STATUS_EXIT_CODES.has(code) && stdout !== '')) return stdout
+  throw new Error(`systemctl status: ${stderr.trim() || `exit status ${code}`}`)
 }
 
 function statusHead(unitName: string, seen: ObservedUnit | undefined): string {

@@ -2,10 +2,10 @@
  * Allocates a pseudo-terminal with script(1), which avoids a native module. The terminal first prints its device name,
  * which is needed for resizing. Input and output are held until then, because input would be echoed.
  */
-import { execFile } from 'node:child_process'
 import { constants } from 'node:fs'
 import { access } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
+import { run } from '../../lib/os/command.ts'
 
 export interface WindowSize {
   readonly rows: number
@@ -127,9 +127,7 @@ function createResizer() {
 }
 
 /** Ignores errors: they mean that the terminal has closed, which the command's exit reports. */
-function stty(device: string, { rows, columns }: WindowSize): Promise<void> {
+async function stty(device: string, { rows, columns }: WindowSize): Promise<void> {
   const args = ['-F', device, 'rows', String(rows), 'columns', String(columns)]
-  return new Promise((resolve) => {
-    execFile('stty', args, { timeout: STTY_DEADLINE_MS }, () => resolve())
-  })
+  await run('stty', args, { env: process.env, timeoutMs: STTY_DEADLINE_MS }).catch(() => undefined)
 }

@@ -5,15 +5,13 @@
  * Encryption uses the host key (/var/lib/systemd/credential.secret), which systemd creates on first use. The TPM is not
  * used, because a firmware update must not prevent services from starting.
  */
-import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { text } from 'node:stream/consumers'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import { limiter } from '../../lib/async/limiter.ts'
+import { isProgramMissing, run } from '../../lib/os/command.ts'
 import { replaceSynced, syncDirectory } from '../../lib/os/durable-file.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
 import { type ObjectWatcherOptions, valueAt, watchObjectsByName } from '../object-watcher.ts'
 import type { Sources } from './render.ts'
 
@@ -168,23 +166,14 @@ export type Encrypt = (credential: string, plain: Uint8Array, signal: AbortSigna
 
 const DEADLINE_MS = 10_000
 
-export const encryptForHost: Encrypt = (credential, plain, signal) =>
-  withDeadline(signal, DEADLINE_MS, async (within) => {
-    const args = ['encrypt', '--with-key=host', `--name=${credential}`, '-', '-']
-    const child = spawn('systemd-creds', args, { stdio: ['pipe', 'pipe', 'pipe'], signal: within })
-    const exit = new Promise<number | null>((resolve, reject) => {
-      child.once('error', (error) => reject(explainSpawnError(error)))
-      child.once('close', resolve)
-    })
-    // A child that exits early closes the pipe; its stderr is the more useful error.
-    child.stdin.on('error', () => undefined)
-    child.stdin.end(plain)
-    const [code, blob, stderrText] = await Promise.all([exit, text(child.stdout), text(child.stderr)])
-    if (code !== 0) throw new Error(`systemd-creds: ${stderrText.trim() || `exit status ${code}`}`)
-    return blob
+export const encryptForHost: Encrypt = async (credential, plain, signal) => {
+  const args = ['encrypt', '--with-key=host', `--name=${credential}`, '-', '-']
+  const options = { input: plain, env: process.env, timeoutMs: DEADLINE_MS, signal }
+  const { code, stdout, stderr } = await run('systemd-creds', args, options).catch((error: unknown) => {
+    throw isProgramMissing(error)
+      ? new Error('systemd-creds is not installed; it requires systemd 250 or later')
+      : error
   })
-
-function explainSpawnError(error: Error): Error {
-  const isMissing = (error as NodeJS.ErrnoException).code === 'ENOENT'
-  return isMissing ? new Error('systemd-creds is not installed; it requires systemd 250 or later') : error
+  if (code !== 0) throw new Error(`systemd-creds: ${stderr.trim() || `exit status ${code}`}`)
+  return stdout
 }

@@ -1,10 +1,9 @@
 /** Lists listening sockets with `ss` from iproute2. The cgroup of each socket identifies its unit. */
-import { execFile } from 'node:child_process'
-import { promisify } from 'node:util'
+
+import { runOrThrow } from '../../../lib/os/command.ts'
 import type { ListeningSocket } from '../driver.ts'
 
 const DEADLINE_MS = 5_000
-const MAX_OUTPUT_BYTES = 4 * 1024 * 1024
 
 /** Undefined if `ss` is missing or has no cgroup support (before 5.8). */
 export async function listeningSockets(
@@ -12,8 +11,7 @@ export async function listeningSockets(
   signal: AbortSignal,
 ): Promise<readonly ListeningSocket[] | undefined> {
   try {
-    const options = { signal, timeout: DEADLINE_MS, maxBuffer: MAX_OUTPUT_BYTES }
-    const { stdout } = await promisify(execFile)('ss', ['-Hltun', '--cgroup'], options)
+    const stdout = await runOrThrow('ss', ['-Hltun', '--cgroup'], { env: process.env, timeoutMs: DEADLINE_MS, signal })
     return parseSockets(stdout, ownGroup)
   } catch {
     return undefined

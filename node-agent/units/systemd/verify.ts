@@ -4,10 +4,10 @@
  * Only load failures reject a file. Other warnings do not: systemd ignores unknown keys, a missing program may exist by
  * the time the unit starts, and a missing dependency fails the start job without affecting the running unit.
  */
-import { spawn } from 'node:child_process'
 import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { isProgramMissing, run } from '../../../lib/os/command.ts'
 import type { UnitFile } from '../driver.ts'
 
 /** A run takes about 15 ms, for one unit or thirty. */
@@ -30,8 +30,7 @@ export function verifier({ log, ...options }: VerifyOptions & { readonly log: Lo
     try {
       return await verifyUnits(files, options)
     } catch (error) {
-      const { code, syscall = '' } = error as NodeJS.ErrnoException
-      const isMissing = code === 'ENOENT' && syscall.startsWith('spawn')
+      const isMissing = isProgramMissing(error)
       const units = files.map(({ name }) => name)
       log.warn({ err: error, units }, isMissing ? 'replaced without systemd-analyze verify' : 'not verified')
       const why = `not replaced, because it could not be verified: ${(error as Error).message}`
@@ -124,24 +123,15 @@ function isUnprepared(line: string, name: string): boolean {
 }
 
 /** Returns stderr. The exit status only indicates that there were warnings. */
-function runSystemdAnalyze(args: readonly string[]): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const child = spawn('systemd-analyze', args, {
-      stdio: ['ignore', 'ignore', 'pipe'],
-      env: { ...process.env, SYSTEMD_LOG_LEVEL: 'info', SYSTEMD_COLORS: '0', LC_ALL: 'C.UTF-8' },
-      timeout: DEADLINE_MS,
-      killSignal: 'SIGKILL',
-    })
-    const chunks: Buffer[] = []
-    let bytes = 0
-    child.stderr.on('data', (chunk: Buffer) => {
-      bytes += chunk.length
-      if (bytes <= MAX_OUTPUT_BYTES) chunks.push(chunk)
-    })
-    child.on('error', reject)
-    child.on('close', (_code, signal) => {
-      if (signal === null) resolve(Buffer.concat(chunks).toString('utf8'))
-      else reject(new Error(`systemd-analyze verify was killed by ${signal}`))
-    })
+async function runSystemdAnalyze(args: readonly string[]): Promise<string> {
+  const { stderr, killedBy } = await run('systemd-analyze', args, {
+    what: 'systemd-analyze verify',
+    env: { ...process.env, SYSTEMD_LOG_LEVEL: 'info', SYSTEMD_COLORS: '0', LC_ALL: 'C.UTF-8' },
+    cwd: '.',
+    timeoutMs: DEADLINE_MS,
+    maxOutputBytes: MAX_OUTPUT_BYTES,
+    truncateOutput: true,
   })
+  if (killedBy) throw new Error(`systemd-analyze verify was killed by ${killedBy}`)
+  return stderr
 }

@@ -1,7 +1,5 @@
 /** Queries a directory tree with system tools. */
-import { execFile } from 'node:child_process'
-import { promisify } from 'node:util'
-import { toolEnv } from '../../../lib/os/command.ts'
+import { run } from '../../../lib/os/command.ts'
 
 /** `.` or `./NAME…` in Latin-1, which has one character for each byte. File names need not be valid UTF-8. */
 export type TreePath = string
@@ -16,7 +14,7 @@ const LARGE_FILE_SIZE = '+8M'
 const MIN_ALLOCATED_SHARE = 0.9
 /** Omits security labels and the attributes of a file system, which the target assigns itself. */
 const COMPARED_ATTRIBUTES = '^(user\\.|trusted\\.overlay\\.|security\\.capability$|system\\.posix_acl_)'
-const LIMITS = { timeout: 3_600_000, maxBuffer: 64 * 1024 ** 2 }
+const QUERY_OPTIONS = { timeoutMs: 3_600_000, maxOutputBytes: 64 * 1024 ** 2, encoding: 'latin1' } as const
 const COMMAND_NOT_FOUND = 127
 
 export function absolutePath(root: string, path: TreePath): Buffer {
@@ -36,9 +34,10 @@ export function unescapeOctal(text: string): string {
 /** The large regular files that have no hard links. The list may be incomplete if the tree changes meanwhile. */
 export async function findLargeFiles(root: string, signal: AbortSignal): Promise<LargeFile[]> {
   const args = ['.', '-type', 'f', '-links', '1', '-size', LARGE_FILE_SIZE, '-printf', '%S %p\\0']
-  const output = await query('find', args, { root, signal }).catch((error: { stdout?: string }) => error.stdout ?? '')
+  const options = { ...QUERY_OPTIONS, cwd: root, truncateOutput: true, signal }
+  const { stdout } = await run('find', args, options).catch(() => ({ stdout: '' }))
   signal.throwIfAborted()
-  const records = output.split('\0').slice(0, -1)
+  const records = stdout.split('\0').slice(0, -1)
   return records.map((record) => ({
     path: record.slice(record.indexOf(' ') + 1),
     isSparse: Number.parseFloat(record) < MIN_ALLOCATED_SHARE,
@@ -51,12 +50,11 @@ export async function readAttributes(
   paths: readonly TreePath[],
 ): Promise<Map<TreePath, string> | undefined> {
   const flags = ['--dump', '--no-dereference', '--absolute-names', '--encoding=hex', `--match=${COMPARED_ATTRIBUTES}`]
-  try {
-    return parseAttributes(await query('xargs', ['-0', '-r', 'getfattr', ...flags], { root, paths }))
-  } catch (error) {
-    if ((error as { code?: unknown }).code === COMMAND_NOT_FOUND) return undefined
-    throw error
-  }
+  const options = { ...QUERY_OPTIONS, cwd: root, input: encodePaths(paths) }
+  const { code, stdout, stderr } = await run('xargs', ['-0', '-r', 'getfattr', ...flags], options)
+  if (code === COMMAND_NOT_FOUND) return undefined
+  if (code !== 0) throw new Error(`getfattr failed (${code}): ${stderr.trim()}`)
+  return parseAttributes(stdout)
 }
 
 function parseAttributes(dump: string): Map<TreePath, string> {
@@ -67,18 +65,4 @@ function parseAttributes(dump: string): Map<TreePath, string> {
     attributes.set(path, lines.sort().join('\n'))
   }
   return attributes
-}
-
-interface QueryOptions {
-  readonly root: string
-  readonly paths?: readonly TreePath[]
-  readonly signal?: AbortSignal
-}
-
-/** Unlike `run`, it keeps bytes that are not valid UTF-8. */
-async function query(file: string, args: string[], { root, paths = [], signal }: QueryOptions): Promise<string> {
-  const running = promisify(execFile)(file, args, { ...LIMITS, cwd: root, env: toolEnv, encoding: 'latin1', signal })
-  running.child.stdin?.on('error', () => {}) // EPIPE: the exit status reports the cause
-  running.child.stdin?.end(encodePaths(paths))
-  return (await running).stdout
 }

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { run, runOrThrow } from '../../../../lib/os/command.ts'
+import { isProgramMissing, run, runOrThrow } from '../../../../lib/os/command.ts'
 import { takeLock, tryLock } from '../../../../lib/os/socket-lock.ts'
 import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 import { until } from '../../../support/until.ts'
@@ -51,6 +51,32 @@ test('an abort kills the command and reports the reason', async () => {
 test('output beyond the limit kills the command and is discarded', async () => {
   assert.match(await message(run('yes', [], { maxOutputBytes: 1_000 })), /yes exceeded its output limit/)
   assert.is((await run('sh', ['-c', 'printf %01000d 0'], { maxOutputBytes: 1_000 })).stdout.length, 1_000)
+})
+
+test('a command whose output is truncated runs to its end', async () => {
+  const options = { maxOutputBytes: 100_000, truncateOutput: true }
+  const { code, stdout } = await run('sh', ['-c', 'head -c 1000000 /dev/zero; exit 3'], options)
+  assert.is(code, 3)
+  assert.ok(stdout.length > 0 && stdout.length <= options.maxOutputBytes)
+})
+
+test('Latin-1 preserves bytes that are not valid UTF-8', async () => {
+  assert.is(await runOrThrow('cat', [], { input: Buffer.from([0xff, 0]), encoding: 'latin1' }), '\xff\0')
+})
+
+test('only a foreground command does not lead its own process group', async () => {
+  const isGroupLeader = async (isForeground: boolean): Promise<boolean> => {
+    const [pid, , , , group] = (await runOrThrow('cat', ['/proc/self/stat'], { isForeground })).split(' ')
+    return pid === group
+  }
+  assert.is(await isGroupLeader(true), false)
+  assert.is(await isGroupLeader(false), true)
+})
+
+test('a missing program and a fatal signal can be told from other failures', async () => {
+  assert.is(await run('flotilla-no-such-program', []).catch(isProgramMissing), true)
+  assert.is(await run('/dev/null', []).catch(isProgramMissing), false)
+  assert.is((await run('sh', ['-c', 'kill $$'])).killedBy, 'SIGTERM')
 })
 
 test('a command may exit without reading its input', async () => {
