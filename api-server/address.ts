@@ -1,3 +1,4 @@
+import { bracketed } from '../lib/http/host.ts'
 export interface Address {
   readonly host: string
   readonly port: number
@@ -12,7 +13,7 @@ export function parseAddress(text: string): Address | undefined {
 }
 
 export function addressText({ host, port }: Address): string {
-  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
+  return `${bracketed(host)}:${port}`
 }
 
 export function parseListen(listen: string): Address {

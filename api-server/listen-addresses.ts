@@ -1,6 +1,7 @@
 /** Derives the URLs, the published address and the certificate names of a server from its listen addresses. */
 import { hostname } from 'node:os'
 import { CLUSTER_NAMES } from '../crds/subnet/cluster-address.ts'
+import { bracketed } from '../lib/http/host.ts'
 import type { Address } from './address.ts'
 import { advertisedHost } from './managed-etcd/addresses.ts'
 
@@ -37,5 +38,5 @@ export function certificateNames(clusterIp: string, hosts: readonly string[]): s
 export function urlOf(host: string, address: string | { port: number } | null): string {
   const port = typeof address === 'object' ? address?.port : undefined
   const shown = host === '0.0.0.0' || host === '::' ? '127.0.0.1' : host
-  return `https://${shown.includes(':') ? `[${shown}]` : shown}:${port}`
+  return `https://${bracketed(shown)}:${port}`
 }

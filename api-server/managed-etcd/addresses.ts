@@ -2,6 +2,7 @@
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, isIPv6, type Server } from 'node:net'
+import { bracketed } from '../../lib/http/host.ts'
 import { findExternalAddress, findSourceAddress } from '../../lib/os/external-address.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import type { MemberFile } from './member.ts'
@@ -196,5 +197,5 @@ function hostAndPort(listen: string): { readonly host: string; readonly port: nu
 }
 
 function hostPort(host: string, port: number): string {
-  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
+  return `${bracketed(host)}:${port}`
 }

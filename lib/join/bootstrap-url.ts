@@ -7,6 +7,7 @@ import { hkdfSync } from 'node:crypto'
 import { isIPv6 } from 'node:net'
 import { parseToken, type TokenParts } from '../../crds/access/bootstrap-token.ts'
 import { parseServiceRange } from '../../crds/subnet/service-range.ts'
+import { bracketed } from '../http/host.ts'
 
 /** `peers` are `HOST:PORT`. `discovery` has no fragment. */
 export type Location = { readonly peers: readonly string[] } | { readonly discovery: string }
@@ -101,7 +102,7 @@ export function parseAddress(text: string): Address | undefined {
   return host === undefined || port < 1 || port > 65_535 ? undefined : { host, port }
 }
 
-export const formatAddress = ({ host, port }: Address): string => `${isIPv6(host) ? `[${host}]` : host}:${port}`
+export const formatAddress = ({ host, port }: Address): string => `${bracketed(host)}:${port}`
 
 /** Returns the normalized URL of one cluster's directory in a discovery service. */
 export function parseDiscoveryUrl(text: string): string {

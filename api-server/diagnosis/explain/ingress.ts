@@ -9,6 +9,7 @@ import { readAcmeSettings } from '../../../lib/acme/settings.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { describeCertificate, type Finding, FORBIDDEN } from '../../../lib/diagnosis/certificate.ts'
 import type { Explanation } from '../../../lib/diagnosis/report.ts'
+import { bracketed } from '../../../lib/http/host.ts'
 import { describeCertManagerFix, usesCertManager } from '../../../lib/ingress/acme.ts'
 import { resolvePort } from '../../../lib/ingress/backends.ts'
 import {
@@ -272,5 +273,5 @@ function tryCommand({ verdict: { ingress, routes, tls } }: IngressSnapshot): str
   const host = routes.find((route) => route.host !== '' && !route.host.startsWith('*'))?.host
   if (host === undefined || address === undefined) return []
   const [scheme, port] = tls.some(({ hosts }) => hosts.includes(host)) ? ['https', 443] : ['http', 80]
-  return [`curl --resolve ${host}:${port}:${address.includes(':') ? `[${address}]` : address} ${scheme}://${host}/`]
+  return [`curl --resolve ${host}:${port}:${bracketed(address)} ${scheme}://${host}/`]
 }

@@ -7,6 +7,7 @@ import { createServer as createTlsServer, type ServerOptions, type Server as Tls
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
 import { ETCD_V2_USER, type Identity, MASTERS_GROUP, machineOf } from '../../../crds/access/identity.ts'
+import { bracketed } from '../../../lib/http/host.ts'
 import {
   LENIENT_PARSER_OPTIONS,
   manageConnections,
@@ -74,7 +75,7 @@ export async function listenEtcdV2(
   const address = server.address()
   const bound = typeof address === 'object' && address ? address.port : port
   return {
-    url: `${tls ? 'https' : 'http'}://${host.includes(':') ? `[${host}]` : host}:${bound}`,
+    url: `${tls ? 'https' : 'http'}://${bracketed(host)}:${bound}`,
     close: () => connections.close(fastPath?.close),
   }
 }

@@ -5,6 +5,7 @@
 import { once } from 'node:events'
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import type { Identity } from '../../../crds/access/identity.ts'
+import { bracketed } from '../../../lib/http/host.ts'
 import {
   LENIENT_PARSER_OPTIONS,
   manageConnections,
@@ -54,7 +55,7 @@ function urlOf(server: Server, at: ListenAddress): string {
   if ('socket' in at) return `unix://${at.socket}`
   const address = server.address()
   const port = typeof address === 'object' && address ? address.port : at.port
-  return `http://${at.host.includes(':') ? `[${at.host}]` : at.host}:${port}`
+  return `http://${bracketed(at.host)}:${port}`
 }
 
 interface FleetTlsHandler {

@@ -18,6 +18,7 @@ import { humanDuration } from '../../../crds/kind/age.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
+import { bracketed } from '../../../lib/http/host.ts'
 import { formatJoinCommand, formatJoinUrl } from '../../../lib/join/credentials.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
 import { CONTROL_PLANE_PATH } from '../../../lib/server-api/control-plane.ts'
@@ -103,7 +104,7 @@ export async function reachableServer({ api, out, signal }: Session): Promise<st
   const remote = urls.filter(({ host }) => !LOOPBACK.test(host))
   // Prefers the server that has just responded, because a lost one stays listed for some seconds.
   const found = remote.find(({ host }) => own.includes(host) || api.server.includes(`//${host}:`)) ?? remote[0]
-  if (found) return `https://${found.host.includes(':') ? `[${found.host}]` : found.host}:${found.port}`
+  if (found) return `https://${bracketed(found.host)}:${found.port}`
   if (LOOPBACK.test(new URL(api.server).hostname.replace(/^\[(.*)\]$/, '$1')))
     out.note('the server listens only on loopback: start it with --listen 0.0.0.0:6443 before other hosts join')
   return api.server

@@ -1,5 +1,4 @@
 /** The `wireguard` backend's part of a round. */
-import { isIPv6 } from 'node:net'
 import { addressText } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
 import type { Lease, Network, SubnetAnalysis } from '../../../crds/subnet/subnet-network.ts'
@@ -10,6 +9,7 @@ import {
   sessionsOf,
   type WireguardPeer,
 } from '../../../crds/subnet/wireguard.ts'
+import { bracketed } from '../../../lib/http/host.ts'
 import { tunnelOf, type Uplink } from '../mesh.ts'
 import type { TunnelHosts } from '../names.ts'
 import { ensureDevice } from './device.ts'
@@ -55,7 +55,7 @@ export async function setUpWireguard(
     const rotations = [network.root, subnet].map(({ metadata }) => metadata.annotations?.[ROTATE_KEY_ANNOTATION])
     const key = await ensureKey(dataDir, [machineName, machineID, subnet.metadata.name, ...rotations])
     const endpoints = [...new Set([address ?? '', uplink.address, uplink.ipv6 ?? ''])]
-      .map((host) => (isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`))
+      .map((host) => `${bracketed(host)}:${port}`)
       .filter((endpoint) => isValidEndpoint(endpoint, network))
     published = { publicKey: key.publicKey, endpoints }
     const isNew = await ensureDevice()

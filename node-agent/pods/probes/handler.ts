@@ -1,5 +1,6 @@
 /** The exec, httpGet, tcpSocket and grpc handlers of probes and lifecycle hooks, evaluated by the kubelet's rules. */
-import { connect, isIPv6 } from 'node:net'
+import { connect } from 'node:net'
+import { bracketed } from '../../../lib/http/host.ts'
 import { DeadlineError, withDeadline } from '../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { type Engine, EngineUnavailableError } from '../engine.ts'
@@ -75,10 +76,6 @@ function describeHandler({ exec, httpGet, tcpSocket, grpc }: Handler, target: Ha
 function urlOf({ scheme, host, port, path = '/' }: NonNullable<Handler['httpGet']>, target: HandlerTarget): URL {
   const origin = `${scheme === 'HTTPS' ? 'https' : 'http'}://${bracketed(host || target.address)}:${portOf(port, target)}`
   return new URL(origin + (path.startsWith('/') ? path : `/${path}`))
-}
-
-function bracketed(address: string): string {
-  return isIPv6(address) ? `[${address}]` : address
 }
 
 function portOf(port: string | number, { container }: HandlerTarget): number {

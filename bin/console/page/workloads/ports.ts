@@ -4,6 +4,7 @@ import type { UnitSockets } from '../../../../crds/machine/listening-sockets.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { isParent } from '../../../../crds/unit/unit-set.ts'
+import { bracketed } from '../../../../lib/http/host.ts'
 import { hrefOf } from '../hrefs.ts'
 
 export interface PortListener {
@@ -67,7 +68,7 @@ export function machineOn(port: number, { metadata: { name }, status }: Readonly
 }
 
 function formatAddress({ address, port, protocol }: UnitSockets[number]): string {
-  return `${address.includes(':') ? `[${address}]` : address}:${port} ${protocol}`
+  return `${bracketed(address)}:${port} ${protocol}`
 }
 
 /** `8080`, `port 8080` and `:8080`. */
