@@ -1,10 +1,9 @@
 /** POSTs a review to an admission or conversion webhook, which is a URL or a Service. */
 
-import type { IncomingMessage } from 'node:http'
-import { Agent, request } from 'node:https'
+import { Agent } from 'node:https'
 import { parseJson, toJson } from '../../lib/encoding/json.ts'
-import { readResponseBody } from '../../lib/http/response-body.ts'
-import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
+import { type HttpOptions, type HttpResponse, httpRequest } from '../../lib/http/request.ts'
+import { DeadlineError } from '../../lib/time/deadline.ts'
 import type { BackendDialer } from './dialer.ts'
 import { createServiceAgent, serviceHost } from './service-agent.ts'
 
@@ -37,10 +36,15 @@ export class WebhookClient {
     const url = `${urlOf(config)}?timeout=${timeoutSeconds}s`
     const body = toJson(review)
     try {
-      const agent = this.#poolFor(config)
-      return await withDeadline(undefined, timeoutSeconds * 1000, async (signal) =>
-        readJson(await send(url, agent, body, signal)),
-      )
+      const options: HttpOptions = {
+        method: 'POST',
+        headers: { 'content-type': 'application/json', accept: 'application/json' },
+        body,
+        timeoutMs: timeoutSeconds * 1000,
+        connection: { agent: this.#poolFor(config) },
+        retryStaleConnection: true, // webhooks must tolerate repeated calls
+      }
+      return await httpRequest(url, options, readJson)
     } catch (error) {
       const cause = error instanceof DeadlineError ? 'context deadline exceeded' : (error as Error).message
       throw new Error(`Post "${url}": ${cause}`)
@@ -74,30 +78,10 @@ function urlOf({ url = '', service }: ClientConfig): string {
   return service ? `https://${serviceHost(service)}:${service.port ?? 443}${service.path ?? '/'}` : url
 }
 
-/** Repeats a request whose pooled connection the webhook had just closed. Webhooks must tolerate repeated calls. */
-function send(url: string, agent: Agent, body: string, signal: AbortSignal): Promise<IncomingMessage> {
-  const headers = { 'content-type': 'application/json', accept: 'application/json' }
-  return new Promise((resolve, reject) => {
-    let hasResponse = false
-    const outgoing = request(url, { method: 'POST', agent, headers, signal }, (incoming) => {
-      hasResponse = true
-      resolve(incoming)
-    })
-    outgoing.on('error', (error: NodeJS.ErrnoException) => {
-      const isStale = outgoing.reusedSocket && !hasResponse && ['ECONNRESET', 'EPIPE'].includes(error.code ?? '')
-      if (isStale && !signal.aborted) resolve(send(url, agent, body, signal))
-      else reject(error)
-    })
-    outgoing.end(body)
-  })
-}
-
-async function readJson(incoming: IncomingMessage): Promise<unknown> {
-  const text = (await readResponseBody(incoming, MAX_RESPONSE_BYTES)).toString()
-  const { statusCode = 0 } = incoming
+async function readJson(response: HttpResponse): Promise<unknown> {
+  const text = (await response.read(MAX_RESPONSE_BYTES)).toString()
   const excerpt = JSON.stringify(text.slice(0, MAX_ERROR_LENGTH))
-  if (statusCode < 200 || statusCode > 299)
-    throw new Error(`the webhook responded with status ${statusCode}: ${excerpt}`)
+  if (!response.ok) throw new Error(`the webhook responded with status ${response.status}: ${excerpt}`)
   try {
     return parseJson(text)
   } catch {

@@ -1,9 +1,8 @@
 /** Calls a secret URL. No error contains any part of it, or of the response body, which may repeat it. */
-import { request as httpRequest, type IncomingMessage, STATUS_CODES } from 'node:http'
-import { request as httpsRequest } from 'node:https'
+import { STATUS_CODES } from 'node:http'
 import { isWebhookUrl } from '../../crds/notification/receiver.ts'
-import { readTruncatedText } from '../../lib/http/response-body.ts'
-import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
+import { type HttpOptions, type HttpResponse, httpRequest } from '../../lib/http/request.ts'
+import { DeadlineError } from '../../lib/time/deadline.ts'
 
 export interface Payload {
   readonly headers: Readonly<Record<string, string>>
@@ -15,30 +14,42 @@ export interface Payload {
 /** `error` is empty after a success. */
 type Outcome = { readonly error: string; readonly retryAfterMs?: number }
 
+const TIMEOUT_MS = 10_000
+const MAX_BODY_BYTES = 4_096
+
 /** POSTs the payload, or GETs without one. A user and password in the URL become basic authentication. Never rejects. */
 export async function callWebhook(address: string, signal: AbortSignal, payload?: Payload): Promise<Outcome> {
   if (!isWebhookUrl(address)) return { error: 'its Secret has no valid URL' }
   const url = new URL(address)
   if (url.pathname === '/') url.pathname = payload?.defaultPath ?? '/'
-  return await withDeadline(signal, 10_000, (call) => exchange(url, call, payload)).catch((error) => ({
-    error:
-      error instanceof DeadlineError ? 'no response within 10 s' : `the request failed (${error.code ?? error.name})`,
-  }))
+  const options: HttpOptions = {
+    method: payload ? 'POST' : 'GET',
+    headers: { 'user-agent': 'flotilla', ...payload?.headers },
+    body: payload?.body,
+    timeoutMs: TIMEOUT_MS,
+    connection: { agent: false },
+    signal,
+  }
+  try {
+    return await httpRequest(url, options, payload ? checkStatus : checkHeartbeat)
+  } catch (error) {
+    if (error instanceof DeadlineError) return { error: `no response within ${TIMEOUT_MS / 1_000} s` }
+    const { code, name } = error as NodeJS.ErrnoException
+    return { error: `the request failed (${code ?? name})` }
+  }
 }
 
-async function exchange(url: URL, signal: AbortSignal, payload: Payload | undefined): Promise<Outcome> {
-  const headers = { 'user-agent': 'flotilla', ...payload?.headers }
-  const options = { method: payload ? 'POST' : 'GET', headers, agent: false, signal }
-  const request = (url.protocol === 'https:' ? httpsRequest : httpRequest)(url, options)
-  const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    request.on('error', reject).once('response', resolve).end(payload?.body)
-  })
-  const [code, retryAfter] = [response.statusCode ?? 0, response.headers['retry-after'] ?? '']
-  // Healthchecks.io answers 200 for an unknown check. For a message, a slow body must not cause a repeat.
-  const isUnknown = !payload && (await readTruncatedText(response, 4_096)) === 'OK (not found)'
-  request.destroy()
-  if (code >= 200 && code < 300) return { error: isUnknown ? 'the check does not exist' : '' }
-  const hint = code < 400 ? '; redirects are not followed, so use the final URL' : ''
+/** Does not read the body, because a slow one must not cause a message to be repeated. */
+function checkStatus({ ok, status, headers }: HttpResponse): Outcome {
+  if (ok) return { error: '' }
+  const hint = status < 400 ? '; redirects are not followed, so use the final URL' : ''
+  const retryAfter = headers['retry-after'] ?? ''
   const retryAfterMs = Number(retryAfter) * 1_000 || Date.parse(retryAfter) - Date.now() || 0
-  return { error: `the response was ${code} ${STATUS_CODES[code] ?? 'Unknown'}${hint}`, retryAfterMs }
+  return { error: `the response was ${status} ${STATUS_CODES[status] ?? 'Unknown'}${hint}`, retryAfterMs }
+}
+
+/** Healthchecks.io answers 200 for an unknown check. */
+async function checkHeartbeat(response: HttpResponse): Promise<Outcome> {
+  const text = await response.readTruncatedText(MAX_BODY_BYTES)
+  return response.ok && text === 'OK (not found)' ? { error: 'the check does not exist' } : checkStatus(response)
 }

@@ -1,7 +1,6 @@
 /** Obtains a certificate: loads the account, prepares the responses to its challenges, and places the order. */
 
 import { setMaxListeners } from 'node:events'
-import { get } from 'node:http'
 import { IngressClass } from '../../crds/kubernetes/network.ts'
 import { EAB_KEY } from '../../lib/acme/credentials.ts'
 import type { Request } from '../../lib/acme/requests.ts'
@@ -9,11 +8,12 @@ import { checkSettings, type Settings } from '../../lib/acme/settings.ts'
 import { checkNamespace, findZone } from '../../lib/acme/zones.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
+import { bracketed } from '../../lib/http/host.ts'
+import { httpRequest } from '../../lib/http/request.ts'
 import { ACME_THUMBPRINT, CHALLENGE_PATH } from '../../lib/ingress/acme.ts'
 import { CLASS_NAME } from '../../lib/ingress/class.ts'
 import { certificateId, type KeyPair } from '../../lib/pki/certificates.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
 import { delayAccount, loadAccount, readCredential } from './account.ts'
 import { RefusedError } from './errors.ts'
 import type { OrderOptions } from './order.ts'
@@ -136,18 +136,16 @@ async function waitForChallengeAnswers(check: SelfCheck, signal: AbortSignal): P
   return [...pending.keys()]
 }
 
-function answers({ port, thumbprint }: SelfCheck, address: string, host: string, parent: AbortSignal) {
-  const request = { host: address, port, path: CHALLENGE_PATH + TOKEN, headers: { host }, agent: false }
-  const ask = (signal: AbortSignal) =>
-    new Promise<boolean>((resolve, reject) => {
-      get({ ...request, signal }, (response) => {
-        let body = ''
-        response.on('data', (chunk: Buffer) => {
-          body += chunk.toString()
-          if (body.length > MAX_BODY_LENGTH) response.destroy()
-        })
-        response.on('error', reject).on('close', () => resolve(body.trim() === `${TOKEN}.${thumbprint}`))
-      }).on('error', reject)
-    })
-  return withDeadline(parent, REQUEST_TIMEOUT_MS, ask).catch(() => false)
+async function answers(
+  { port, thumbprint }: SelfCheck,
+  address: string,
+  host: string,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const url = `http://${bracketed(address)}:${port}${CHALLENGE_PATH}${TOKEN}`
+  const options = { headers: { host }, timeoutMs: REQUEST_TIMEOUT_MS, connection: { agent: false }, signal }
+  const body = await httpRequest(url, options, (response) => response.readTruncatedText(MAX_BODY_LENGTH)).catch(
+    () => '',
+  )
+  return body.trim() === `${TOKEN}.${thumbprint}`
 }

@@ -13,9 +13,8 @@ import type { Informer } from '../../lib/client/informer.ts'
 import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { readResponseBody } from '../../lib/http/response-body.ts'
+import { type HttpResponse, httpRequest, WEB_HEADERS } from '../../lib/http/request.ts'
 import { aborted, systemClock } from '../../lib/time/clock.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
 import { ChannelError, type ChannelIndex, verifyIndex } from '../../lib/update/channel-index.ts'
 import type { UpdateOptions } from './options.ts'
 import type { Status } from './report.ts'
@@ -126,26 +125,29 @@ function fileUrl({ url, name }: Channel, file = `${name}.json`): string {
 
 async function readIndex(channel: Channel, now: Date, signal: AbortSignal): Promise<ChannelIndex | ChannelError> {
   try {
-    const text = await withDeadline(signal, TIMEOUT_MS, (cut) => download(fileUrl(channel), cut))
+    const text = await download(fileUrl(channel), signal)
     return verifyIndex(text, { channel: channel.name, keyring: channel.keyring ?? (await hostKeyring()), now })
   } catch (error) {
     signal.throwIfAborted()
     if (error instanceof ChannelError) return error
-    // `fetch` reports the network error as the cause.
-    const { message, code } = ((error as Error).cause ?? error) as NodeJS.ErrnoException
+    const { message, code } = error as NodeJS.ErrnoException
     return new ChannelError('Unreachable', `is unreachable: ${message || code}; check spec.channel.url`)
   }
 }
 
-async function download(url: string, signal: AbortSignal): Promise<string> {
-  const { ok, status, body } = await fetch(url, { signal, headers: { 'cache-control': 'no-cache' } })
-  if (!ok || body === null) {
-    await body?.cancel()
+function download(url: string, signal: AbortSignal): Promise<string> {
+  const headers = { ...WEB_HEADERS, 'cache-control': 'no-cache' }
+  const options = { headers, timeoutMs: TIMEOUT_MS, followRedirects: true, decompress: true, signal }
+  return httpRequest(url, options, readIndexText)
+}
+
+async function readIndexText({ ok, status, read }: HttpResponse): Promise<string> {
+  if (!ok || status === 204) {
     const hint = status === 404 ? '; check spec.channel, or publish a release with "flotilla os publish"' : ''
     throw new ChannelError('Unreachable', `returned status ${status}${hint}`)
   }
   const tooLarge = () => new ChannelError('InvalidIndex', `is larger than ${MAX_INDEX_BYTES} bytes`)
-  return (await readResponseBody(body, MAX_INDEX_BYTES, tooLarge)).toString()
+  return (await read(MAX_INDEX_BYTES, tooLarge)).toString()
 }
 
 function hostKeyring(): Promise<string> {

@@ -1,13 +1,8 @@
-import type { ClientRequest, IncomingMessage } from 'node:http'
-
-/** Ends the request, and resolves once the response headers have arrived. */
-export function awaitResponse(request: ClientRequest): Promise<IncomingMessage> {
-  return new Promise((resolve, reject) => request.on('error', reject).once('response', resolve).end())
-}
+/** Reads streams into memory, up to a limit. */
 
 /** Reads a whole response body. Stops reading and throws `tooLarge()` as soon as it exceeds `maxBytes`. */
 export async function readResponseBody(
-  body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  body: AsyncIterable<Uint8Array>,
   maxBytes: number,
   tooLarge = (): Error => new Error(`the response is larger than ${maxBytes} bytes`),
 ): Promise<Buffer> {
@@ -21,14 +16,14 @@ export async function readResponseBody(
   return Buffer.concat(chunks)
 }
 
-/** Reads the chunks of a body that fit into `maxBytes` as text, and discards the rest. */
+/** Reads the first `maxBytes` of a body as text, and discards the rest. */
 export async function readTruncatedText(body: AsyncIterable<Uint8Array>, maxBytes: number): Promise<string> {
   const chunks: Uint8Array[] = []
   let bytes = 0
   for await (const chunk of body) {
     bytes += chunk.length
-    if (bytes > maxBytes) break
     chunks.push(chunk)
+    if (bytes >= maxBytes) break
   }
-  return Buffer.concat(chunks).toString()
+  return Buffer.concat(chunks).subarray(0, maxBytes).toString()
 }

@@ -2,8 +2,8 @@
 
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
-import { readResponseBody } from '../../lib/http/response-body.ts'
+import { retry } from '../../lib/async/retry.ts'
+import { type HttpResponse, httpRequest, WEB_HEADERS } from '../../lib/http/request.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import { MAX_BYTES } from './format.ts'
@@ -75,37 +75,52 @@ async function download(url: string, signal: AbortSignal, options: FetchOptions 
   } = options
   if (!/^https?:\/\//.test(url) || !URL.canParse(url))
     throw new Error(`${url} is not a valid cloud-config URL: it must begin with http:// or https://`)
-  return withDeadline(signal, timeoutMs, async (deadline) => {
-    const response = await fetchUnthrottled(url, { method, headers, signal: deadline })
+  const readBody = async (response: HttpResponse): Promise<Buffer | undefined> => {
     if (response.status === 404 || notFoundStatuses.includes(response.status)) return undefined
-    if (response.status >= 500 || response.status === 429 || response.status === 408)
-      throw new Error(`the server returned ${response.status}`)
+    if (response.status === 429) throw new ThrottledError(response.headers['retry-after'])
+    if (response.status >= 500 || response.status === 408) throw new Error(`the server returned ${response.status}`)
     if (!response.ok) throw new RangeError(`${url} returned ${response.status}: check that the file is at this URL`)
     const tooLarge = () => new RangeError(`${url} sends more than ${Math.floor(maxBytes / 1024 / 1024)} MiB`)
-    return readResponseBody(response.body ?? [], maxBytes, tooLarge)
-  }).catch((cause: Error) => {
+    return await response.read(maxBytes, tooLarge)
+  }
+  const request = {
+    method,
+    headers: { ...WEB_HEADERS, ...headers },
+    timeoutMs,
+    followRedirects: true,
+    decompress: true,
+  }
+  // The timeout also limits all attempts together.
+  return withDeadline(signal, timeoutMs, (deadline) =>
+    retryThrottled(() => httpRequest(url, { ...request, signal: deadline }, readBody), deadline),
+  ).catch((cause: Error) => {
     if (signal.aborted || cause instanceof RangeError) throw cause
-    const why = cause.cause instanceof Error ? cause.cause.message : cause.message
-    throw new SourceUnavailableError(`${url} cannot be fetched: ${why}`, { cause })
+    throw new SourceUnavailableError(`${url} cannot be fetched: ${cause.message}`, { cause })
   })
 }
 
 const THROTTLED_ATTEMPTS = 4
 const MAX_RETRY_AFTER_MS = 5_000
 
-/** Repeats a throttled request, because starting over would repeat the burst of requests that caused it. */
-async function fetchUnthrottled(
-  url: string,
-  request: RequestInit & { readonly signal: AbortSignal },
-): Promise<Response> {
-  for (let attempt = 1; ; attempt++) {
-    const response = await fetch(url, request)
-    const seconds = Number(response.headers.get('retry-after') ?? Number.NaN)
-    const delayMs = seconds >= 0 ? seconds * 1_000 : attempt * 500
-    if (response.status !== 429 || attempt === THROTTLED_ATTEMPTS || delayMs > MAX_RETRY_AFTER_MS) return response
-    await response.body?.cancel()
-    await delay(delayMs, undefined, { signal: request.signal })
+class ThrottledError extends Error {
+  /** Undefined unless the Retry-After header is a number of seconds. */
+  readonly retryAfterMs: number | undefined
+
+  constructor(retryAfter: string | undefined) {
+    super('the server returned 429')
+    const seconds = Number(retryAfter)
+    this.retryAfterMs = seconds >= 0 ? seconds * 1_000 : undefined
   }
+}
+
+/** Repeats a throttled request, because starting over would repeat the burst of requests that caused it. */
+function retryThrottled<T>(request: () => Promise<T>, signal: AbortSignal): Promise<T> {
+  return retry(request, {
+    attempts: THROTTLED_ATTEMPTS,
+    isRetryable: (error) => error instanceof ThrottledError && (error.retryAfterMs ?? 0) <= MAX_RETRY_AFTER_MS,
+    delayMs: (attempt, error) => (error as ThrottledError).retryAfterMs ?? attempt * 500,
+    signal,
+  })
 }
 
 async function read(path: string): Promise<Buffer | undefined> {

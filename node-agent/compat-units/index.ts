@@ -1,6 +1,5 @@
 /** Reports to the stand-in units when the agent's subsystems are ready. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import { request } from 'node:http'
 import { dirname } from 'node:path'
 import type { Logger } from 'pino'
 import { Machine } from '../../crds/machine/machine.ts'
@@ -8,7 +7,8 @@ import type { ApiReader } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { createBackoff } from '../../lib/controller/queue.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
-import { awaitResponse } from '../../lib/http/response-body.ts'
+import { bracketed } from '../../lib/http/host.ts'
+import { httpRequest } from '../../lib/http/request.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import type { Address } from '../etcd-v2-forward/server-settings.ts'
@@ -76,7 +76,6 @@ async function reportReadiness(options: CompatUnitOptions, network: Network, sig
 
 /** Takes the same path as a client: through the local listener to a server and its store. */
 async function isEtcdHealthy({ host, port }: Address, signal: AbortSignal): Promise<boolean> {
-  const response = await awaitResponse(request({ host, port, path: '/health', agent: false, signal }))
-  response.on('error', () => undefined).resume()
-  return response.statusCode === 200
+  const options = { timeoutMs: PROBE_TIMEOUT_MS, connection: { agent: false }, signal }
+  return await httpRequest(`http://${bracketed(host)}:${port}/health`, options, ({ status }) => status === 200)
 }

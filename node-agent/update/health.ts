@@ -150,7 +150,7 @@ const MAX_LISTED = 5
 
 async function httpGate({ port, path = '/' }: NonNullable<Gate['http']>, signal: AbortSignal) {
   const url = new URL(`http://127.0.0.1:${port}${path.startsWith('/') ? path : `/${path}`}`)
-  const { isSuccess, message } = await get(url, [], signal)
+  const { isSuccess, message } = await get(url, [], CHECK_TIMEOUT_MS, signal)
   return isSuccess ? undefined : `${url.href}: ${message}`
 }
 

@@ -1,9 +1,9 @@
 /** Lists the workloads that the machine is expected to run, and whether each is healthy. */
-import { get } from 'node:http'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
 import { isActive } from '../../lib/agent-api/observed-unit.ts'
+import { httpRequest } from '../../lib/http/request.ts'
 import type { Workload } from '../../lib/update/health-gates.ts'
 import { openObjectCache } from '../object-cache.ts'
 import { DOCKER_SOCKET } from '../pods/engine.ts'
@@ -70,11 +70,6 @@ function evaluatePod(pod: Readonly<Pod>, observed: ObservedPod | undefined, repo
 
 /** The agent does not contact Docker on a machine without pods, so a broken Docker would otherwise go unnoticed. */
 function isDockerResponding(socketPath: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    const request = get({ socketPath, path: '/_ping', agent: false, timeout: DOCKER_TIMEOUT_MS }, (response) => {
-      resolve(response.statusCode === 200)
-      response.destroy()
-    })
-    request.on('timeout', () => request.destroy()).on('error', () => resolve(false))
-  })
+  const options = { timeoutMs: DOCKER_TIMEOUT_MS, connection: { socketPath, agent: false } }
+  return httpRequest('http://localhost/_ping', options, ({ status }) => status === 200).catch(() => false)
 }

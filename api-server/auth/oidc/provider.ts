@@ -3,10 +3,11 @@
  * they are stale, but at most once per RETRY_MS. The last keys stay valid while the provider is unreachable.
  */
 
-import { request } from 'node:https'
+import { Agent } from 'node:https'
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose'
 import type { Logger } from 'pino'
-import { awaitResponse, readResponseBody } from '../../../lib/http/response-body.ts'
+import { httpRequest } from '../../../lib/http/request.ts'
+import { DeadlineError } from '../../../lib/time/deadline.ts'
 
 const RETRY_MS = 10_000
 /** Cache lifetime of the keys, which bounds how long a revoked key is accepted. */
@@ -121,17 +122,20 @@ function endpointIn(description: Readonly<Record<string, unknown>>, name: string
 
 /** GETs a JSON object. Errors include the URL. The request has a deadline and a response size limit. */
 async function fetchProviderJson(url: string, ca: string | undefined): Promise<Readonly<Record<string, unknown>>> {
-  const signal = AbortSignal.timeout(DEADLINE_MS)
+  // An HTTPS agent refuses any other scheme.
+  const connection = { agent: new Agent({ ca }) }
+  const options = { headers: { accept: 'application/json' }, timeoutMs: DEADLINE_MS, connection }
   try {
-    const headers = { accept: 'application/json' }
-    const response = await awaitResponse(request(new URL(url), { agent: false, headers, ca, signal }))
-    const text = (await readResponseBody(response, MAX_DOCUMENT_BYTES)).toString()
-    if (response.statusCode !== 200) throw new Error(`responded with status ${response.statusCode}`)
+    const text = await httpRequest(url, options, async ({ status, read }) => {
+      const body = await read(MAX_DOCUMENT_BYTES)
+      if (status !== 200) throw new Error(`responded with status ${status}`)
+      return body.toString()
+    })
     const value: unknown = JSON.parse(text)
     if (typeof value === 'object' && value !== null) return value as Readonly<Record<string, unknown>>
     throw new Error('the response is not a JSON object')
   } catch (cause) {
-    const why = signal.aborted ? `no response within ${DEADLINE_MS / 1000} s` : (cause as Error).message
+    const why = cause instanceof DeadlineError ? `no response within ${DEADLINE_MS / 1000} s` : (cause as Error).message
     throw new Error(`${url}: ${why}`, { cause })
   }
 }

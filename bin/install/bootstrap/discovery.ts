@@ -3,10 +3,9 @@
  * the HMAC of its address, and every host is authenticated again when it is contacted.
  */
 import { createHmac } from 'node:crypto'
-import { Agent, request } from 'undici'
 import * as z from 'zod'
+import { type HttpOptions, httpRequest } from '../../../lib/http/request.ts'
 import { type BootstrapUrl, deriveKey, MAX_PEERS } from '../../../lib/join/bootstrap-url.ts'
-import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { type Endpoint, parseEndpoints } from '../../cli/etcd-v2/endpoints.ts'
 
@@ -28,7 +27,6 @@ const MAX_RESPONSE_BYTES = 1024 * 1024
 const VALUE_PREFIX = 'flotilla=https://'
 
 interface Service extends Endpoint {
-  readonly agent: Agent
   readonly signal: AbortSignal
 }
 
@@ -43,7 +41,7 @@ export async function discover(
   signal: AbortSignal,
 ): Promise<Listing> {
   const [endpoint = { url: discovery, authorization: undefined }] = parseEndpoints(discovery)
-  const service = { ...endpoint, signal, agent: new Agent({ maxResponseSize: MAX_RESPONSE_BYTES }) }
+  const service = { ...endpoint, signal }
   const secret = deriveKey(url, 'discovery')
   const keyOf = (address: string) => createHmac('sha256', secret).update(address).digest('hex').slice(0, 32)
   try {
@@ -64,8 +62,6 @@ export async function discover(
   } catch (cause) {
     const { message, code } = cause as NodeJS.ErrnoException
     throw new Error(`the discovery service ${service.url} failed: ${message || code}`, { cause })
-  } finally {
-    await service.agent.destroy()
   }
 }
 
@@ -91,20 +87,25 @@ function parseDirectory(text: string): z.output<typeof Entry>[] {
 }
 
 /** A GET, or a PUT of `value`. Rejects unless it succeeds, the key to read is missing, or the key to write exists. */
-function send({ url, authorization, agent, signal }: Service, path: string, value?: string) {
-  return withDeadline(signal, scaledTimeout(TIMEOUT_MS), async (deadline) => {
-    const isWrite = value !== undefined
-    const { statusCode: status, body } = await request(url + path, {
-      dispatcher: agent,
-      signal: deadline,
-      method: isWrite ? 'PUT' : 'GET',
-      headers: {
-        ...(authorization !== undefined && { authorization }),
-        ...(isWrite && { 'content-type': 'application/x-www-form-urlencoded' }),
-      },
-      body: isWrite ? new URLSearchParams({ value }).toString() : null,
-    })
-    const text = await body.text()
+function send(
+  { url, authorization, signal }: Service,
+  path: string,
+  value?: string,
+): Promise<{ status: number; text: string }> {
+  const isWrite = value !== undefined
+  const options: HttpOptions = {
+    method: isWrite ? 'PUT' : 'GET',
+    headers: {
+      ...(authorization !== undefined && { authorization }),
+      ...(isWrite && { 'content-type': 'application/x-www-form-urlencoded' }),
+    },
+    body: isWrite ? new URLSearchParams({ value }).toString() : undefined,
+    timeoutMs: scaledTimeout(TIMEOUT_MS),
+    connection: { agent: false },
+    signal,
+  }
+  return httpRequest(url + path, options, async ({ status, read }) => {
+    const text = (await read(MAX_RESPONSE_BYTES)).toString()
     if (status >= 300 && status !== (isWrite ? 412 : 404)) throw new Error(`it returned HTTP ${status}`)
     return { status, text }
   })

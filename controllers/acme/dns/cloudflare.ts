@@ -1,8 +1,7 @@
 /** Cloudflare's DNS API, version 4. */
 
 import type { Zone } from '../../../lib/acme/zones.ts'
-import { readResponseBody } from '../../../lib/http/response-body.ts'
-import { withDeadline } from '../../../lib/time/deadline.ts'
+import { type HttpResponse, httpRequest, WEB_HEADERS } from '../../../lib/http/request.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { type Provider, TTL_SECONDS } from './provider.ts'
 
@@ -17,19 +16,14 @@ interface Item {
   readonly name_servers?: readonly string[]
 }
 
-export async function openCloudflare({ name: domain, server }: Zone, token: string, parent: AbortSignal) {
-  const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
-  const call = (method: string, path: string, body?: object): Promise<readonly Item[]> =>
-    withDeadline(parent, TIMEOUT_MS, async (signal) => {
-      const request = { method, headers, body: body ? JSON.stringify(body) : null, redirect: 'error', signal } as const
-      const response = await fetch(server + path, request)
-      const text = (await readResponseBody(response.body ?? [], MAX_RESPONSE_BYTES)).toString()
-      const { result, errors = [] } = text.startsWith('{') ? JSON.parse(text) : { result: undefined }
-      if (response.ok && result) return result
-      throw new Error([`HTTP ${response.status}`, ...errors.map(({ message }: Error) => message)].join(': '))
-    }).catch((cause: Error) => {
-      throw new Error(`the Cloudflare request ${method} ${path} failed: ${errorMessage(cause.cause ?? cause)}`)
+export async function openCloudflare({ name: domain, server }: Zone, token: string, signal: AbortSignal) {
+  const headers = { ...WEB_HEADERS, authorization: `Bearer ${token}`, 'content-type': 'application/json' }
+  const call = (method: string, path: string, body?: object): Promise<readonly Item[]> => {
+    const options = { method, headers, body: JSON.stringify(body), timeoutMs: TIMEOUT_MS, decompress: true, signal }
+    return httpRequest(server + path, options, readResult).catch((error: unknown) => {
+      throw new Error(`the Cloudflare request ${method} ${path} failed: ${errorMessage(error)}`)
     })
+  }
   let zone: Item | undefined
   // The configured name may be a subdomain of the zone.
   for (let name = domain; !zone && name.includes('.'); name = name.slice(name.indexOf('.') + 1))
@@ -50,4 +44,12 @@ export async function openCloudflare({ name: domain, server }: Zone, token: stri
     },
     nameservers: zone.name_servers ?? [],
   } satisfies Provider
+}
+
+async function readResult({ ok, status, read }: HttpResponse): Promise<readonly Item[]> {
+  if (status >= 300 && status < 400) throw new Error('unexpected redirect')
+  const text = (await read(MAX_RESPONSE_BYTES)).toString()
+  const { result, errors = [] } = text.startsWith('{') ? JSON.parse(text) : { result: undefined }
+  if (ok && result) return result
+  throw new Error([`HTTP ${status}`, ...errors.map(({ message }: Error) => message)].join(': '))
 }

@@ -58,7 +58,7 @@ async function dispatchHandler(
     const { exitCode, output } = await engine.run(target.id, exec.command ?? [], timeoutMs, signal)
     return { isSuccess: exitCode === 0, message: output }
   }
-  if (httpGet) return get(urlOf(httpGet, target), httpGet.httpHeaders ?? [], signal)
+  if (httpGet) return get(urlOf(httpGet, target), httpGet.httpHeaders ?? [], timeoutMs, signal)
   if (tcpSocket) return open(tcpSocket.host || target.address, portOf(tcpSocket.port, target), signal)
   if (!grpc) throw new Error('no supported handler is set')
   // Loaded lazily: most machines never need it.
