@@ -5,6 +5,7 @@ import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { addressText, contains, type Ipv4Range, parseAddress, parseRange } from '../../crds/subnet/ipv4-range.ts'
 import { reservedFor, SPECIAL_RANGES } from '../../crds/subnet/service-range.ts'
 import { keyOf } from '../../lib/client/informer.ts'
+import { groupBy } from '../../lib/util/group-by.ts'
 import type { TunnelHosts } from '../network/names.ts'
 import { isHostAddress, type ServiceNetwork } from '../network/service-overlap.ts'
 
@@ -126,14 +127,7 @@ export function statesOf(services: readonly Readonly<Service>[], slices: readonl
 
 /** By `namespace/name` of the Service. */
 export function slicesByService(slices: readonly Slice[]): ReadonlyMap<string, readonly Slice[]> {
-  const found = new Map<string, Slice[]>()
-  for (const slice of slices) {
-    const key = serviceKeyOf(slice)
-    const others = found.get(key)
-    if (others) others.push(slice)
-    else found.set(key, [slice])
-  }
-  return found
+  return groupBy(slices, serviceKeyOf)
 }
 
 /** The ready backends of a Service port or, if there are none, those that are terminating but still serving. */
