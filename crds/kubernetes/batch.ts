@@ -5,7 +5,8 @@ import { age } from '../kind/age.ts'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.ts'
 import { LabelSelector, ObjectMeta } from '../kind/metadata.ts'
 import { isRecord, type Json, recordAt, recordsAt } from '../kind/record.ts'
-import { isTimeZone, parseSchedule } from './cron-schedule.ts'
+import { isTimeZone } from '../kind/time-zone.ts'
+import { parseSchedule } from './cron-schedule.ts'
 import {
   applyTemplateDefaults,
   checkTemplate,

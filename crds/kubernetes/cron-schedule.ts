@@ -2,6 +2,7 @@
  * Parses CronJob schedules as Kubernetes does: five cron fields, or a descriptor such as `@daily`. Schedules match
  * wall-clock time in their zone, so a time that daylight saving skips never fires and a repeated one fires twice. Pure.
  */
+import { type WallClock, wallClock } from '../kind/time-zone.ts'
 
 export interface Schedule {
   /** The first start after `afterMs`, or undefined if there is none within five years, as for February 30. */
@@ -61,16 +62,8 @@ export function parseSchedule(text: string, timeZone = 'UTC'): Schedule | string
   if (at >= 0) return `${JSON.stringify(parts[at])} is not a valid ${FIELDS[at]?.name}`
   const [minutes, hours, daysOfMonth, months, daysOfWeek] = fields as Values[]
   const wanted = { minutes, hours, daysOfMonth, months, daysOfWeek } as Wanted
-  const wallOf = wallClock(timeZone)
-  return { next: (afterMs) => nextOf(wanted, wallOf, afterMs) }
-}
-
-export function isTimeZone(name: string): boolean {
-  try {
-    return name !== '' && wallClock(name) !== undefined
-  } catch {
-    return false
-  }
+  const toWallMs = wallClock(timeZone)
+  return { next: (afterMs) => nextOf(wanted, toWallMs, afterMs) }
 }
 
 /** Whole seconds, at least one. */
@@ -119,13 +112,10 @@ const SEARCH_HORIZON_MS = 5 * 366 * 24 * HOUR_MS
 /** From this hour on, the search advances hourly, because daylight saving can shorten or lengthen a day. */
 const LATE_HOUR = 21
 
-/** Returns the wall-clock time, expressed as a UTC date. */
-type WallOf = (timeMs: number) => Date
-
-function nextOf(wanted: Wanted, wallOf: WallOf, afterMs: number): number | undefined {
+function nextOf(wanted: Wanted, toWallMs: WallClock, afterMs: number): number | undefined {
   let timeMs = (Math.floor(afterMs / MINUTE_MS) + 1) * MINUTE_MS
   while (timeMs <= afterMs + SEARCH_HORIZON_MS) {
-    const wall = wallOf(timeMs)
+    const wall = new Date(toWallMs(timeMs))
     const [hour, minute] = [wall.getUTCHours(), wall.getUTCMinutes()]
     const toNextHourMs = HOUR_MS - minute * MINUTE_MS
     if (!isDay(wanted, wall)) timeMs += toNextHourMs + Math.max(0, LATE_HOUR - hour - 1) * HOUR_MS
@@ -141,16 +131,4 @@ function isDay({ months, daysOfMonth, daysOfWeek }: Wanted, wall: Date): boolean
   if (!months.set.has(wall.getUTCMonth() + 1)) return false
   const [byDate, byWeekday] = [daysOfMonth.set.has(wall.getUTCDate()), daysOfWeek.set.has(wall.getUTCDay())]
   return daysOfMonth.isAny || daysOfWeek.isAny ? byDate && byWeekday : byDate || byWeekday
-}
-
-function wallClock(timeZone: string): WallOf {
-  if (timeZone === 'UTC') return (timeMs) => new Date(timeMs)
-  const parts = ['year', 'month', 'day', 'hour', 'minute'] as const
-  const options = Object.fromEntries(parts.map((part) => [part, 'numeric']))
-  const format = new Intl.DateTimeFormat('en-US', { ...options, timeZone, hourCycle: 'h23' })
-  return (timeMs) => {
-    // The format is always 12/31/2026, 23:59.
-    const [month = 0, day = 0, year = 0, hour = 0, minute = 0] = format.format(timeMs).split(/\D+/).map(Number)
-    return new Date(Date.UTC(year, month - 1, day, hour, minute))
-  }
 }

@@ -7,6 +7,7 @@
  * start time that is skipped is delayed by the shift, and one that occurs twice uses the first occurrence.
  */
 import { durationOr } from '../kind/duration.ts'
+import { isTimeZone, wallClock } from '../kind/time-zone.ts'
 
 export interface Window {
   readonly start: string
@@ -85,7 +86,7 @@ function spansAround(windows: readonly Window[], atMs: number): Span[] {
     windows.flatMap((window) => {
       const rule = readWindow(window)
       if (typeof rule === 'string') return []
-      const today = Math.floor(wallMs(atMs, rule.timezone) / DAY_MS)
+      const today = Math.floor(wallClock(rule.timezone)(atMs) / DAY_MS)
       const days = Array.from({ length: 2 * WEEK_DAYS + 3 }, (_, index) => today - WEEK_DAYS - 1 + index)
       return days
         .filter((day) => rule.days.has(new Date(day * DAY_MS).getUTCDay()))
@@ -128,7 +129,7 @@ function readWindow({ start, length, days, timezone = 'UTC' }: Window): WindowRu
   if (day !== undefined && days !== undefined)
     return `the day is specified both in start "${start}" and in days; remove one`
   if (numbers?.length === 0) return 'days must not be empty'
-  if (!isZone(timezone)) return `unknown time zone "${timezone}"; use a name such as Europe/Berlin`
+  if (!isTimeZone(timezone)) return `unknown time zone "${timezone}"; use a name such as Europe/Berlin`
   const lengthMs = durationOr(length, undefined)
   const maxLengthMs = day === undefined ? DAY_MS : WEEK_DAYS * DAY_MS
   if (lengthMs === undefined) return `length "${length}" is not a valid duration; use a value such as 90m or 1h30m`
@@ -150,7 +151,7 @@ function spanOfBlackout(blackout: Blackout): Span {
 }
 
 function readBlackout({ start, end, timezone = 'UTC' }: Blackout): Span | string {
-  if (!isZone(timezone)) return `unknown time zone "${timezone}"; use a name such as Europe/Berlin`
+  if (!isTimeZone(timezone)) return `unknown time zone "${timezone}"; use a name such as Europe/Berlin`
   const startMs = parseInstant(start, 0, timezone)
   const endMs = parseInstant(end, DAY_MS, timezone)
   if (startMs === undefined) return `start "${start}" ${INVALID_DATE}`
@@ -171,55 +172,14 @@ function parseInstant(text: string, dayMs: number, timezone: string): number | u
   return Number.isNaN(atMs) ? undefined : atMs
 }
 
-const formats = new Map<string, Intl.DateTimeFormat>()
-
-function formatOf(timezone: string): Intl.DateTimeFormat {
-  const known = formats.get(timezone)
-  if (known) return known
-  const format = new Intl.DateTimeFormat('en-US', {
-    timeZone: timezone,
-    hourCycle: 'h23',
-    year: 'numeric',
-    month: 'numeric',
-    day: 'numeric',
-    hour: 'numeric',
-    minute: 'numeric',
-    second: 'numeric',
-  })
-  formats.set(timezone, format)
-  return format
-}
-
-function isZone(timezone: string): boolean {
-  try {
-    formatOf(timezone)
-    return true
-  } catch {
-    // RangeError: no such zone.
-    return false
-  }
-}
-
-/** The wall-clock time in the zone, expressed as a UTC timestamp. */
-function wallMs(atMs: number, timezone: string): number {
-  const parts = Object.fromEntries(
-    formatOf(timezone)
-      .formatToParts(atMs)
-      .map(({ type, value }) => [type, Number(value)]),
-  )
-  const { year = 0, month = 1, day, hour, minute, second } = parts
-  return Date.UTC(year, month - 1, day, hour, minute, second)
-}
-
 /**
- * The inverse of `wallMs`. An ambiguous time yields its first occurrence, and a skipped time is delayed by the shift.
+ * The inverse of `wallClock`. An ambiguous time yields its first occurrence, and a skipped time is delayed by the shift.
  */
 function instantOf(shownMs: number, timezone: string): number {
-  const offsetMs = (atMs: number): number => wallMs(atMs, timezone) - atMs
+  const toWallMs = wallClock(timezone)
+  const offsetMs = (atMs: number): number => toWallMs(atMs) - atMs
   const before = shownMs - offsetMs(shownMs - DAY_MS)
   const after = shownMs - offsetMs(shownMs + DAY_MS)
-  const [first = before] = [before, after]
-    .filter((atMs) => wallMs(atMs, timezone) === shownMs)
-    .toSorted((a, b) => a - b)
+  const [first = before] = [before, after].filter((atMs) => toWallMs(atMs) === shownMs).toSorted((a, b) => a - b)
   return first
 }

@@ -1,4 +1,6 @@
 /** Translates cloud-init's keys into the form that the checks and the plan share with Ignition. Pure. */
+
+import { isTimeZone } from '../../../crds/kind/time-zone.ts'
 import { type CheckContext, checkConfig } from '../check.ts'
 import type { CloudConfig, LinkStep, Provisioning, Script } from '../schema.ts'
 import { translateAccounts } from './accounts.ts'
@@ -29,21 +31,13 @@ export function translateCloudConfig(
 function timezoneLink({ timezone }: CloudConfig, { offsetOf, findings, host }: CheckContext): LinkStep[] {
   if (timezone === undefined) return []
   const target = `/usr/share/zoneinfo/${timezone}`
-  if (host ? host.entry(target) && !host.hasDirectory(target) : isKnownTimeZone(timezone))
+  if (host ? host.entry(target) && !host.hasDirectory(target) : isTimeZone(timezone))
     return [{ do: 'link', path: '/etc/localtime', target, isHard: false }]
   findings.warn(
     offsetOf('timezone'),
     `the time zone ${timezone} is unknown and is ignored: see "timedatectl list-timezones"`,
   )
   return []
-}
-
-function isKnownTimeZone(timeZone: string): boolean {
-  try {
-    return Boolean(new Intl.DateTimeFormat('en', { timeZone }))
-  } catch {
-    return false
-  }
 }
 
 /** Text is a line of shell, and a list is one command with its arguments. A failed line does not stop the rest. */

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { isTimeZone, parseSchedule } from '../../../../crds/kubernetes/cron-schedule.ts'
+import { isTimeZone } from '../../../../crds/kind/time-zone.ts'
+import { parseSchedule } from '../../../../crds/kubernetes/cron-schedule.ts'
 
 const test = suite('schedules of CronJobs')
 
