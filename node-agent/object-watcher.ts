@@ -6,6 +6,8 @@ import type { Logger } from 'pino'
 import type { Kind, ObjectOf } from '../crds/kind/kind.ts'
 import type { ApiReader } from '../lib/client/client.ts'
 import { createInformer } from '../lib/client/informer.ts'
+import { DONE, type Result } from '../lib/controller/controller.ts'
+import { AGAIN, createLoop } from '../lib/controller/loop.ts'
 import { fieldEquals } from '../lib/http/query.ts'
 import { sleep, systemClock } from '../lib/time/clock.ts'
 
@@ -38,7 +40,7 @@ export interface ObjectWatcherOptions<K extends Kind> {
 interface WatchEntry<T> {
   state: WatchedState<T>
   readonly stopping: AbortController
-  readonly onReceive: () => void
+  readonly wake: () => void
 }
 
 /** A sync normally takes milliseconds; only after this delay is the cause investigated. */
@@ -59,13 +61,14 @@ export function watchObjectsByName<K extends Kind>(options: ObjectWatcherOptions
       for (const name of names) if (!followed.has(name)) followed.set(name, startWatch(name, options))
     },
     get: (name) => followed.get(name)?.state ?? { isSynced: false },
-    reprocess: (name) => followed.get(name)?.onReceive(),
+    reprocess: (name) => followed.get(name)?.wake(),
   }
 }
 
 function startWatch<K extends Kind>(name: string, options: ObjectWatcherOptions<K>): WatchEntry<ObjectOf<K>> {
   const { client, kind, namespace, log, onChange } = options
   const stopping = new AbortController()
+  const loop = createLoop()
   const where = namespace === undefined ? {} : { namespace }
   const informer = createInformer({
     client,
@@ -73,7 +76,7 @@ function startWatch<K extends Kind>(name: string, options: ObjectWatcherOptions<
     log,
     ...where,
     fieldSelector: fieldEquals('metadata.name', name),
-    onChange: () => entry.onReceive(),
+    onChange: loop.wake,
   })
   const notify = (known: WatchedState<ObjectOf<K>>): void => {
     if (stopping.signal.aborted) return
@@ -81,23 +84,27 @@ function startWatch<K extends Kind>(name: string, options: ObjectWatcherOptions<
     onChange()
   }
   let isReady = false
-  const onReceive = serializeRuns(async () => {
-    if (!isReady || stopping.signal.aborted) return
+  const sync = async (): Promise<Result> => {
+    if (!isReady) return DONE
     const object = informer.get(namespace === undefined ? name : `${namespace}/${name}`)
     try {
       await options.onReceive(name, object)
       notify({ isSynced: true, object })
+      return DONE
     } catch (error) {
       log.warn({ kind: kind.kind, name, err: error }, 'failed to store a referenced object')
       notify({ isSynced: false, error: (error as Error).message })
-      if (await sleep(systemClock, RETRY_MS, stopping.signal)) onReceive()
+      // `reprocess` would cut a requeue delay short.
+      await sleep(systemClock, RETRY_MS, stopping.signal)
+      return AGAIN
     }
-  })
-  const entry: WatchEntry<ObjectOf<K>> = { state: { isSynced: false }, stopping, onReceive }
+  }
+  const entry: WatchEntry<ObjectOf<K>> = { state: { isSynced: false }, stopping, wake: loop.wake }
   void informer.ready.then(() => {
     isReady = true
-    onReceive()
+    loop.wake()
   })
+  void loop.run({ sync }, stopping.signal)
   void informer.start(stopping.signal)
   void probe(name, options, stopping.signal, () => isReady, notify)
   return entry
@@ -117,24 +124,6 @@ async function probe<K extends Kind>(
     } catch (error) {
       if (!isReady()) notify({ isSynced: false, error: (error as Error).message })
     }
-  }
-}
-
-/** Runs `work` serially. Calls during a run are coalesced into one further run. */
-function serializeRuns(work: () => Promise<void>): () => void {
-  let isRunning = false
-  let isRequested = false
-  const run = async (): Promise<void> => {
-    isRunning = true
-    while (isRequested) {
-      isRequested = false
-      await work()
-    }
-    isRunning = false
-  }
-  return () => {
-    isRequested = true
-    if (!isRunning) void run()
   }
 }
 

@@ -13,10 +13,13 @@ import { join } from 'node:path'
 import * as dnsPacket from 'dns-packet'
 import type { Logger } from 'pino'
 import { DEFAULT_SERVICE_RANGE } from '../../crds/subnet/service-range.ts'
+import { childController } from '../../lib/async/abort.ts'
 import { limiter } from '../../lib/async/limiter.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
-import { createWaker } from '../waker.ts'
+import { createWarnOnce } from '../warn-once.ts'
 import { ensureDnsAddress } from './address.ts'
 import { framed } from './exchange.ts'
 import { createForwarder, type Forwarder } from './forward.ts'
@@ -61,30 +64,31 @@ export async function serveDns(
 ): Promise<void> {
   let names = buildZone(new Map())
   let address: string | undefined
-  let listening = new AbortController()
-  const waker = createWaker()
+  let listening: AbortController | undefined
+  const loop = createLoop()
   const onState = createStateWriter(dataDir, log)
   const following = followFiles(dataDir, signal, (zone, next) => {
     names = zone ?? names
     if (next === address) return
     address = next
-    listening.abort()
-    waker.wake()
+    listening?.abort()
+    loop.wake()
   })
-  signal.addEventListener('abort', () => listening.abort(), { once: true })
-  let lastReported: string | undefined
-  while (!signal.aborted) {
-    listening = new AbortController()
-    if (address !== undefined) {
-      const forwarder = createForwarder({ resolvConf, ownAddress: address, onState, log })
-      const resolve = createResolver(() => names, forwarder)
-      await listen(address, resolve, forwarder.prepare, listening.signal).catch((error: Error) => {
-        if (error.message !== lastReported) log.warn({ err: error }, 'the DNS server cannot listen; retrying')
-        lastReported = error.message
-      })
+  const sync = async (): Promise<Result> => {
+    if (address === undefined) return DONE
+    const forwarder = createForwarder({ resolvConf, ownAddress: address, onState, log })
+    const resolve = createResolver(() => names, forwarder)
+    listening = childController(signal)
+    try {
+      await listen(address, resolve, forwarder.prepare, listening.signal)
+    } finally {
+      listening.abort()
     }
-    await waker.wait(RETRY_MS, signal)
+    return DONE
   }
+  const warnOnce = createWarnOnce(log)
+  const onError = (error: unknown): void => warnOnce('the DNS server cannot listen; retrying', error)
+  await loop.run({ sync, resyncMs: RETRY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
   await following
 }
 
@@ -102,20 +106,22 @@ async function followFiles(
   signal: AbortSignal,
   onRead: (zone: DnsZone | undefined, address: string | undefined) => void,
 ): Promise<void> {
-  const kept = createCheckpoint<StoredRecords>(dataDir, RECORDS_FILE, systemClock.monotonicMs)
+  const recordsFile = createCheckpoint<StoredRecords>(dataDir, RECORDS_FILE, systemClock.monotonicMs)
   const addressFile = createCheckpoint<StoredAddress>(dataDir, ADDRESS_FILE, systemClock.monotonicMs)
   const directory = join(dataDir, 'agent')
-  const waker = createWaker()
+  const loop = createLoop()
   await mkdir(directory, { recursive: true, mode: 0o700 })
   const watcher = watch(directory, (_, name) => {
-    if (name === `${RECORDS_FILE}.json` || name === `${ADDRESS_FILE}.json`) waker.wake()
+    if (name === `${RECORDS_FILE}.json` || name === `${ADDRESS_FILE}.json`) loop.wake()
   })
-  watcher.on('error', waker.wake)
-  while (!signal.aborted) {
-    const found = await kept.read()
-    onRead(found && buildZone(new Map(found)), ((await addressFile.read()) ?? DEFAULT_ADDRESS).address)
-    await waker.wait(READ_EVERY_MS, signal)
+  watcher.on('error', loop.wake)
+  const sync = async (): Promise<Result> => {
+    const records = await recordsFile.read()
+    const { address } = (await addressFile.read()) ?? DEFAULT_ADDRESS
+    onRead(records && buildZone(new Map(records)), address)
+    return DONE
   }
+  await loop.run({ sync, resyncMs: READ_EVERY_MS }, signal)
   watcher.close()
 }
 

@@ -6,9 +6,10 @@ import { chown, lstat, readFile } from 'node:fs/promises'
 import type { ServerResponse } from 'node:http'
 import { basename } from 'node:path'
 import type { Logger } from 'pino'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { listenOnSocket } from '../../lib/os/unix-socket.ts'
-import { createWaker } from '../waker.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createRelayServer, isBelow, type RelayedApi, type Upstream } from './forward.ts'
 import { send } from './relay.ts'
@@ -38,22 +39,22 @@ const FLEET_V1: RelayedApi = {
 export function fleetSocket(options: FleetSocketOptions): Runnable {
   const { path, serverSettings, log } = options
   const start = async (signal: AbortSignal): Promise<void> => {
-    const [waker, warnOnce] = [createWaker(), createWarnOnce(log)]
+    const loop = createLoop()
     const { server, close } = createRelayServer(FLEET_V1, { ...options, allowedHosts: 'any' })
-    watchServerSettings(serverSettings, waker.wake, signal)
-    const round = async (): Promise<void> => {
-      const { FLOTILLA_FLEET_LISTEN: ofServer = '' } = await readServerSettings(serverSettings)
-      const isWanted = !ofServer.includes(`/${basename(path)}`)
+    watchServerSettings(serverSettings, loop.wake, signal)
+    const sync = async (): Promise<Result> => {
+      const { FLOTILLA_FLEET_LISTEN: serverListen = '' } = await readServerSettings(serverSettings)
+      const isWanted = !serverListen.includes(`/${basename(path)}`)
       if (server.listening && !(isWanted && (await lstat(path).catch(() => undefined)))) await close()
-      if (!isWanted) return
+      if (!isWanted) return DONE
       if (!server.listening) await listenOnSocket(server, path, 0o600)
       const uid = (await uidOf(USER)) ?? process.getuid?.() ?? 0
       if ((await lstat(path)).uid !== uid) await chown(path, uid, -1)
+      return DONE
     }
-    while (!signal.aborted) {
-      await round().catch((error: unknown) => warnOnce(`cannot serve fleetctl on ${path}; retrying`, error))
-      await waker.wait(RESYNC_MS, signal)
-    }
+    const warnOnce = createWarnOnce(log)
+    const onError = (error: unknown): void => warnOnce(`cannot serve fleetctl on ${path}; retrying`, error)
+    await loop.run({ sync, resyncMs: RESYNC_MS, retry: { delayMs: RESYNC_MS, onError } }, signal)
     await close()
   }
   return { name: 'fleet socket', start }

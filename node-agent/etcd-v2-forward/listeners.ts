@@ -1,10 +1,11 @@
 /** Keeps the agent's listeners for legacy clients open. An unavailable address does not prevent the agent from running. */
 import type { Logger } from 'pino'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { MachineTls, Renewal } from '../machine/certificate.ts'
 import { follow } from '../network/kernel.ts'
-import { createWaker } from '../waker.ts'
 import { type BridgeOptions, bridgeAddresses, createBridgeGuard } from './bridge.ts'
 import { fleetSocket } from './fleet-socket.ts'
 import { type Forward, type ForwardOptions, forwardEtcdV2, type Upstream } from './forward.ts'
@@ -57,27 +58,31 @@ function etcdV2Listeners(options: LegacyOptions): Runnable {
   const { listen, bridgePorts = [], serverSettings, log, retryMs = RETRY_MS } = options
   const machine = bridgePorts.length > 0 ? options.machine : undefined
   const start = async (signal: AbortSignal): Promise<void> => {
-    const waker = createWaker()
+    const loop = createLoop()
     const guard = machine && createBridgeGuard(machine, signal)
     const listeners = createListenerSet(options)
-    watchServerSettings(serverSettings, waker.wake, signal)
-    const following = machine && followAddresses(waker.wake, signal)
-    const round = async (): Promise<boolean> => {
+    watchServerSettings(serverSettings, loop.wake, signal)
+    const following = machine && followAddresses(loop.wake, signal)
+    /** Resolves with whether all addresses are served. */
+    const updateListeners = async (): Promise<boolean> => {
       const settings = await readServerSettings(serverSettings)
       const isFree = (address: Address) => !isReservedByServer(address, settings)
       const guarded = (machine ? await bridgeAddresses(bridgePorts, machine.address()) : [])
         .filter((address) => isFree(address) && !listen.some((other) => overlaps(other, address)))
         .map((address) => ({ ...address, guard }))
-      return listeners.keep([...listen.filter((each) => each.port !== ETCD_CLIENT_PORT || isFree(each)), ...guarded])
+      const unguarded = listen.filter((address) => address.port !== ETCD_CLIENT_PORT || isFree(address))
+      return listeners.keep([...unguarded, ...guarded])
     }
-    while (!signal.aborted) {
+    const sync = async (): Promise<Result> => {
       const isStarting = machine?.address() === ''
-      const isComplete = await round().catch((error: unknown) => {
+      const isComplete = await updateListeners().catch((error: unknown) => {
         log.warn({ err: error }, 'cannot determine the addresses for etcd v2 clients; retrying')
         return false
       })
-      await waker.wait(isStarting ? STARTUP_MS : isComplete ? RESYNC_MS : retryMs, signal)
+      if (isStarting) return { requeueAfterMs: STARTUP_MS }
+      return isComplete ? DONE : { requeueAfterMs: retryMs }
     }
+    await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
     await Promise.all([listeners.keep([]), following])
   }
   return { name: 'etcd v2', start }

@@ -3,8 +3,10 @@ import { setMaxListeners } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import * as kinds from '../../crds/kubernetes/network.ts'
+import { childController } from '../../lib/async/abort.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
-import { createBackoff } from '../../lib/controller/queue.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import { challengeThumbprint } from '../../lib/ingress/acme.ts'
 import { CLASS_NAME, type Ingress, type IngressClass } from '../../lib/ingress/class.ts'
 import {
@@ -16,8 +18,7 @@ import {
 } from '../../lib/ingress/plan.ts'
 import { readFrontProxies } from '../../lib/ingress/proxies.ts'
 import { createProblemReporter } from '../../lib/ingress/report.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
-import { createWaker } from '../waker.ts'
+import { systemClock } from '../../lib/time/clock.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createLogReader } from './access-log.ts'
 import { planProxy } from './plan.ts'
@@ -28,6 +29,7 @@ import { type IngressOptions, type ProxyState, ProxyUnavailable } from './state.
 
 /** No event signals a freed port, a newly installed HAProxy or a stopped one. */
 const RESYNC_MS = 5_000
+const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 const COALESCE_MS = 10
 /** How long a restarted agent leaves the running proxy alone while it waits for Secrets. */
 const SECRETS_WAIT_MS = 60_000
@@ -40,16 +42,13 @@ export async function serveIngresses(
   signal: AbortSignal,
 ): Promise<void> {
   const { client, driver, network, traffic, log } = options
-  const stopping = new AbortController()
+  const stopping = childController(signal)
   setMaxListeners(0, stopping.signal)
-  const stop = () => stopping.abort()
-  signal.addEventListener('abort', stop, { once: true })
-  if (signal.aborted) stop()
-  const waker = createWaker()
+  const loop = createLoop()
   let plan: IngressPlan | undefined
   const replan = (): void => {
     plan = undefined
-    waker.wake()
+    loop.wake()
   }
   const classes = createInformer({ client, kind: kinds.IngressClass, onChange: replan, log })
   const unsubscribe = ingresses.subscribe(replan)
@@ -57,58 +56,50 @@ export async function serveIngresses(
   await Promise.race([classes.ready, watching])
   const hasSystemd = driver.kind === 'system'
   const proxy = createProxy(hasSystemd, network.services)
-  const sync = createSync(options, proxy, waker.wake, stopping.signal)
-  const [failures, warnOnce] = [createBackoff({ firstMs: 250, maxMs: RESYNC_MS }), createWarnOnce(log)]
-  const warnOfLog = createWarnOnce(log)
+  const routes = createRouteSync(options, proxy, loop.wake, stopping.signal)
+  const warnOnce = createWarnOnce(log)
   const accessLog = createLogReader((requests) =>
-    traffic.record(requests).catch((error: unknown) => warnOfLog('failed to write an access log', error)),
+    traffic.record(requests).catch((error: unknown) => warnOnce('failed to write an access log', error)),
   )
   let state: ProxyState | null | undefined
   const publish = (next: ProxyState | null): void => {
     if (!isDeepStrictEqual(next, state)) options.onState(next)
     state = next
   }
-  const pass = async (current: IngressPlan): Promise<number | undefined> => {
-    if (![...current.verdicts.values()].some(isHandledByBuiltInController)) {
+  let isLastSync = false
+  const sync = async (): Promise<Result> => {
+    if (plan === undefined) {
+      plan = planIngresses(ingresses.list(), classes.list())
+      traffic
+        .retain([...plan.verdicts.values()])
+        .catch((error: unknown) => warnOnce('failed to delete an access log', error))
+    }
+    isLastSync = plan.verdicts.size === 0
+    if (isLastSync) loop.wake() // ends the run promptly, even if this sync fails
+    if (![...plan.verdicts.values()].some(isHandledByBuiltInController)) {
       if (hasSystemd || proxy.isInstalled) await proxy.remove()
-      sync.release()
-      return void publish(null)
+      routes.release()
+      publish(null)
+      return DONE
     }
     if (!hasSystemd && !network.localRange())
       throw new ProxyUnavailable('NoNetwork', 'the agent needs to run as root, with systemd or a pod network')
-    const afterMs = await sync.apply(current, classes.get(CLASS_NAME)).finally(accessLog.sync)
+    const requeueAfterMs = await routes.apply(plan, classes.get(CLASS_NAME)).finally(accessLog.sync)
     if (proxy.isRunning) publish(SERVING)
-    return afterMs
+    return { requeueAfterMs }
   }
-  while (!signal.aborted) {
-    let afterMs = RESYNC_MS
-    const isNew = plan === undefined
-    plan ??= planIngresses(ingresses.list(), classes.list())
-    const { verdicts } = plan
-    if (isNew)
-      traffic
-        .retain([...verdicts.values()])
-        .catch((error: unknown) => warnOfLog('failed to delete an access log', error))
-    try {
-      afterMs = (await pass(plan)) ?? RESYNC_MS
-      failures.reset()
-    } catch (error) {
-      if (signal.aborted) break
-      warnOnce('failed to update the ingress proxy', error)
-      publish(failureState(error, proxy.isRunning))
-      afterMs = failures.nextMs()
-    }
-    if (verdicts.size === 0) break
-    await waker.wait(afterMs, signal)
-    await sleep(systemClock, COALESCE_MS, signal)
+  const onError = (error: unknown): void => {
+    warnOnce('failed to update the ingress proxy', error)
+    publish(failureState(error, proxy.isRunning))
   }
+  const retry = { delayMs: RETRY, onError }
+  await loop.run({ sync, resyncMs: RESYNC_MS, retry, coalesceMs: COALESCE_MS, until: () => isLastSync }, signal)
   unsubscribe()
   accessLog.close()
-  signal.removeEventListener('abort', stop)
-  stop()
+  stopping.abort()
   if (proxy.isInstalled && (options.isTemporary || !hasSystemd))
     await proxy.remove().catch((error: unknown) => warnOnce('failed to stop the ingress proxy', error))
-  await Promise.all([watching, sync.ended()])
+  await Promise.all([watching, routes.ended()])
 }
 
 function failureState(error: unknown, isRunning: boolean): ProxyState {
@@ -118,7 +109,7 @@ function failureState(error: unknown, isRunning: boolean): ProxyState {
 }
 
 /** Starts its watches on first use, because the Ingresses may all belong to another controller. */
-function createSync(
+function createRouteSync(
   { client, events, network, log }: IngressOptions,
   proxy: IngressProxy,
   onChange: () => void,

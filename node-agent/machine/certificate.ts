@@ -7,12 +7,13 @@ import type { Logger } from 'pino'
 import { MACHINE_SIGNER } from '../../crds/access/bootstrap-token.ts'
 import { CertificateSigningRequest } from '../../crds/index.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import type { Result } from '../../lib/controller/controller.ts'
+import { AGAIN, createLoop } from '../../lib/controller/loop.ts'
 import { createBackoff } from '../../lib/controller/queue.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { createCsr, keyHash, renewalDueMs, type Subject, splitPemCertificates } from '../../lib/pki/certificates.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
-import { createWaker } from '../waker.ts'
 
 export interface CertificateOptions {
   /** Authenticated with a join token or as the machine. */
@@ -103,14 +104,42 @@ const CA_ROTATION_BACKOFF = { firstMs: 1_000, maxMs: 300_000 }
 export function certificateRenewal(options: RenewalOptions): Renewal {
   const { tls, log } = options
   const listeners: ((tls: MachineTls) => void)[] = []
-  const waker = createWaker()
+  const loop = createLoop()
   let own = tls
   let wanted: string | undefined
-  const isWanted = () => wanted !== undefined && wanted !== authoritiesOf(own).join()
-  const renew = async (signal: AbortSignal): Promise<void> => {
-    own = await renewCertificate(options, own, signal)
-    log.info({ until: new X509Certificate(own.cert).validTo }, "renewed the machine's certificate")
-    for (const listener of listeners) listener(own)
+  const isRotationPending = () => wanted !== undefined && wanted !== authoritiesOf(own).join()
+  /** Resolves with whether it succeeded. */
+  const tryRenew = async (signal: AbortSignal): Promise<boolean> => {
+    const { validTo: until } = new X509Certificate(own.cert)
+    try {
+      own = await renewCertificate(options, own, signal)
+      log.info({ until: new X509Certificate(own.cert).validTo }, "renewed the machine's certificate")
+      for (const listener of listeners) listener(own)
+      return true
+    } catch (error) {
+      // An expired certificate cannot renew itself, which the heartbeat reports. Retries pick up a new join.
+      const level = Date.parse(until) <= Date.now() ? 'debug' : 'warn'
+      if (!signal.aborted) log[level]({ err: error, until }, "failed to renew the machine's certificate; will retry")
+      return false
+    }
+  }
+  const rotationBackoff = createBackoff(CA_ROTATION_BACKOFF)
+  const sync = async (signal: AbortSignal): Promise<Result> => {
+    const current = new X509Certificate(own.cert)
+    const dueInMs = renewalDueMs(current) - Date.now()
+    if (dueInMs > 0 && !isRotationPending()) {
+      rotationBackoff.reset()
+      return { requeueAfterMs: Math.min(dueInMs, MAX_SLEEP_MS) }
+    }
+    const isRenewed = await tryRenew(signal)
+    if (isRotationPending()) {
+      // The signing server may not know all CAs yet. Every `setAuthorities` would cut a requeue delay short.
+      await sleep(systemClock, rotationBackoff.nextMs(), signal)
+      return AGAIN
+    }
+    // A new certificate is due at once if this host's clock is far ahead.
+    const isStillDue = !isRenewed || renewalDueMs(new X509Certificate(own.cert)) <= Date.now()
+    return isStillDue ? { requeueAfterMs: retryMs(current) } : AGAIN
   }
   return {
     name: 'certificate renewal',
@@ -119,39 +148,13 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
     },
     setAuthorities: (authorities) => {
       wanted = authorities.join()
-      if (isWanted()) waker.wake()
+      if (isRotationPending()) loop.wake()
     },
     subscribe: (listener) => {
       listeners.push(listener)
       if (own !== tls) listener(own)
     },
-    start: async (signal) => {
-      const backoff = createBackoff(CA_ROTATION_BACKOFF)
-      while (!signal.aborted) {
-        const current = new X509Certificate(own.cert)
-        const dueInMs = renewalDueMs(current) - Date.now()
-        if (dueInMs > 0 && !isWanted()) {
-          backoff.reset()
-          await waker.wait(Math.min(dueInMs, MAX_SLEEP_MS), signal)
-          continue
-        }
-        const isRenewed = await renew(signal).then(
-          () => true,
-          (error: unknown) => {
-            const { validTo: until } = current
-            // An expired certificate cannot renew itself, which the heartbeat reports. Retries pick up a new join.
-            const level = Date.parse(until) <= Date.now() ? 'debug' : 'warn'
-            if (!signal.aborted)
-              log[level]({ err: error, until }, "failed to renew the machine's certificate; will retry")
-          },
-        )
-        // The signing server may not know all CAs yet.
-        if (isWanted()) await sleep(systemClock, backoff.nextMs(), signal)
-        // A new certificate is due at once if this host's clock is far ahead.
-        else if (!isRenewed || renewalDueMs(new X509Certificate(own.cert)) <= Date.now())
-          await waker.wait(retryMs(current), signal)
-      }
-    },
+    start: (signal) => loop.run({ sync: () => sync(signal) }, signal),
   }
 }
 

@@ -33,6 +33,7 @@ export function heartbeat(options: HeartbeatOptions): Runnable {
   return { name: 'heartbeat', start: (signal) => runHeartbeat(options, signal) }
 }
 
+/** Not a `Loop`, whose delays start when a sync ends: a slow or failed request must not postpone the next renewal. */
 async function runHeartbeat(options: HeartbeatOptions, signal: AbortSignal): Promise<void> {
   const everyMs = options.leaseDurationMs / RENEWALS_PER_LEASE
   let failures = 0

@@ -11,11 +11,12 @@ import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
-import { createWaker, type Waker } from '../waker.ts'
 import { hasValidLease } from './heartbeat.ts'
 import { type MachineFacts, statusChange } from './status.ts'
 
@@ -105,8 +106,9 @@ export interface Registration extends Runnable {
 }
 
 interface RegistrationState {
-  readonly waker: Waker
-  readonly renewal: Waker
+  readonly loop: Loop
+  /** Resolves at the first renewal of the lease. */
+  readonly renewed: Promise<void>
   /** The Machine as last read or written. */
   known: Readonly<Machine> | undefined
 }
@@ -119,10 +121,14 @@ const FIRST_RENEWAL_MS = 1_000
 const COALESCE_MS = 50
 
 export function registration(options: RegistrationOptions): Registration {
-  const state: RegistrationState = { waker: createWaker(), renewal: createWaker(), known: undefined }
-  const { wake } = state.waker
+  let markRenewed = (): void => {}
+  const renewed = new Promise<void>((resolve) => {
+    markRenewed = resolve
+  })
+  const state: RegistrationState = { loop: createLoop(), renewed, known: undefined }
+  const { wake } = state.loop
   const onLeaseRenewed = (): void => {
-    state.renewal.wake()
+    markRenewed()
     if (needsLease(state.known)) wake()
   }
   return { name: 'registration', wake, onLeaseRenewed, start: (signal) => run(options, state, signal) }
@@ -134,7 +140,7 @@ function needsLease(machine: Readonly<Machine> | undefined): boolean {
 
 async function run(options: RegistrationOptions, state: RegistrationState, signal: AbortSignal): Promise<void> {
   const { client, machineName, onMachine, log } = options
-  const { waker } = state
+  const { loop } = state
   const informer = createInformer({
     client,
     log,
@@ -143,32 +149,26 @@ async function run(options: RegistrationOptions, state: RegistrationState, signa
     onChange: () => {
       const machine = informer.get(machineName)
       if (machine) onMachine?.(machine)
-      waker.wake()
+      loop.wake()
     },
   })
   const watching = informer.start(signal)
-  const firstRenewal = state.renewal.wait(FIRST_RENEWAL_MS, signal)
+  const firstRenewal = Promise.race([state.renewed, sleep(systemClock, FIRST_RENEWAL_MS, signal)])
   const checkLease = () => firstRenewal.then(() => hasValidLease(options, signal))
   let lastLogged: string | undefined
-  const reportError = (error: unknown): void => {
+  const onError = (error: unknown): void => {
     const why = String(error)
     log[why === lastLogged ? 'debug' : 'warn']({ err: error }, 'failed to register the machine')
     lastLogged = why
   }
-  while (!signal.aborted) {
-    let afterMs = RETRY_MS
-    try {
-      // Register without waiting for the watch, so that scheduling can begin sooner.
-      state.known = newest(informer.get(machineName), state.known)
-      state.known = await register(options, state.known, checkLease, signal)
-      if (!needsLease(state.known)) afterMs = RESYNC_MS
-    } catch (error) {
-      if (!signal.aborted) reportError(error)
-    }
-    await waker.wait(afterMs, signal)
-    await sleep(systemClock, COALESCE_MS, signal)
-    if (informer.get(machineName) === undefined) state.known = undefined
+  const sync = async (): Promise<Result> => {
+    // Register without waiting for the watch, so that scheduling can begin sooner.
+    const cached = informer.get(machineName)
+    state.known = cached === undefined ? undefined : newest(cached, state.known)
+    state.known = await register(options, state.known, checkLease, signal)
+    return needsLease(state.known) ? { requeueAfterMs: RETRY_MS } : DONE
   }
+  await loop.run({ sync, resyncMs: RESYNC_MS, retry: { delayMs: RETRY_MS, onError }, coalesceMs: COALESCE_MS }, signal)
   await watching
 }
 

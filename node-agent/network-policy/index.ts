@@ -4,15 +4,15 @@
  */
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { childController } from '../../lib/async/abort.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
-import { createBackoff } from '../../lib/controller/queue.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { ensureBridgeFilter, hasBridgeFilter } from '../network/bridge-filter.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import { ContainerError } from '../pods/start-failure.ts'
-import { createWaker, type Waker } from '../waker.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { fetchPolicies, type PolicyCache, watchPolicies } from './known-policies.ts'
 import { type PolicySnapshot, plan, type Rules } from './plan.ts'
@@ -47,25 +47,30 @@ const RESYNC_MS = 10_000
 const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 /** Changes are batched for this long, or for a multiple of the last round's duration. */
 const COALESCE_MS = 20
-const REST = 4
+const COALESCE_FACTOR = 4
 /** Timeout for the first list of the fleet's pods, after which the container's start is retried. */
 const CATCH_UP_MS = 30_000
 
 /** The rules stay when the agent stops, so traffic is still filtered. */
 export function createPolicies(options: PoliciesOptions): Policies {
   const { network } = options
-  const waker = createWaker()
+  const loop = createLoop()
   const syncer = createPolicySyncer(options)
   return {
     name: 'policies',
     start: async (signal) => {
-      const ends = [network.subscribe(waker.wake), network.subscribeToRules(createMonitorHandler(syncer.table, waker))]
-      while (!signal.aborted) {
-        if (network.localRange()) await serve(options, syncer, waker, signal)
-        else await waker.wait(RESYNC_MS, signal)
+      const unsubscribes = [
+        network.subscribe(loop.wake),
+        network.subscribeToRules(createMonitorHandler(syncer.table, loop)),
+      ]
+      const sync = async (): Promise<Result> => {
+        if (!network.localRange()) return DONE
+        await serve(options, syncer, loop, signal)
+        return AGAIN
       }
+      await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
       syncer.follow(undefined)
-      for (const end of ends) end()
+      for (const unsubscribe of unsubscribes) unsubscribe()
     },
     enforce: async (pod, address) => {
       if (!pod.spec.hostNetwork) await guard(options, syncer, pod, address)
@@ -150,25 +155,32 @@ function createPolicySyncer({ log, network }: PoliciesOptions) {
 }
 
 /** Runs until the machine leaves the pod network. */
-async function serve(options: PoliciesOptions, syncer: PolicySyncer, waker: Waker, signal: AbortSignal): Promise<void> {
+async function serve(options: PoliciesOptions, syncer: PolicySyncer, loop: Loop, signal: AbortSignal): Promise<void> {
   const { network, isTemporary } = options
-  const leaving = new AbortController()
-  const leave = () => leaving.abort()
-  signal.addEventListener('abort', leave, { once: true })
+  const leaving = childController(signal)
   const sources = { subnets: network.subnets, starting: syncer.starting.list }
-  const known = watchPolicies({ ...options, ...sources, onChange: waker.wake }, leaving.signal)
+  const known = watchPolicies({ ...options, ...sources, onChange: loop.wake }, leaving.signal)
   syncer.follow(known)
   await known.ready
-  const pause = createBackoff(RETRY)
-  while (network.localRange() && !signal.aborted) {
-    const begunMs = systemClock.monotonicMs()
-    const afterMs = await round(syncer, known, pause)
-    const tookMs = systemClock.monotonicMs() - begunMs
-    await waker.wait(afterMs, signal)
-    await sleep(systemClock, Math.max(COALESCE_MS, REST * tookMs), signal)
+  const sync = async (): Promise<Result> => {
+    await syncer.settle()
+    syncer.report(undefined)
+    await known
+      .saveCheckpoint()
+      .catch((error: unknown) => syncer.warnOnce('cannot save NetworkPolicies to disk', error))
+    return DONE
   }
-  signal.removeEventListener('abort', leave)
-  leave()
+  await loop.run(
+    {
+      sync,
+      resyncMs: RESYNC_MS,
+      retry: { delayMs: RETRY, onError: syncer.report },
+      coalesceMs: (syncMs) => Math.max(COALESCE_MS, COALESCE_FACTOR * syncMs),
+      until: () => !network.localRange(),
+    },
+    signal,
+  )
+  leaving.abort()
   await known.stopped
   if (!signal.aborted) syncer.report(undefined)
   syncer.follow(undefined)
@@ -176,29 +188,9 @@ async function serve(options: PoliciesOptions, syncer: PolicySyncer, waker: Wake
   await (signal.aborted ? known.saveCheckpoint(true) : known.removeCheckpoint()).catch(() => undefined) // the API server is the source of truth
 }
 
-/** Resolves with the delay until the next round. */
-async function round(
-  syncer: PolicySyncer,
-  known: PolicyCache,
-  pause: ReturnType<typeof createBackoff>,
-): Promise<number> {
-  try {
-    await syncer.settle()
-    syncer.report(undefined)
-    await known
-      .saveCheckpoint()
-      .catch((error: unknown) => syncer.warnOnce('cannot save NetworkPolicies to disk', error))
-    pause.reset()
-    return RESYNC_MS
-  } catch (error) {
-    syncer.report(error)
-    return pause.nextMs()
-  }
-}
-
-function createMonitorHandler(table: PolicyTable, waker: Waker): PolicyTable['onMonitorLine'] {
+function createMonitorHandler(table: PolicyTable, loop: Loop): PolicyTable['onMonitorLine'] {
   return (line) => {
-    if (table.onMonitorLine(line)) waker.wake()
+    if (table.onMonitorLine(line)) loop.wake()
     return false // the network's own table is unaffected
   }
 }

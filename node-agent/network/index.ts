@@ -12,11 +12,11 @@ import { DEFAULT_SERVICE_RANGE, SERVICE_RANGE_OVERLAP } from '../../crds/subnet/
 import { Subnet } from '../../crds/subnet/subnet.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
-import { createBackoff } from '../../lib/controller/queue.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
-import { createWaker, type Waker } from '../waker.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createDockerOverlay, type OverlayState } from './docker/index.ts'
 import type { TunnelHosts } from './names.ts'
@@ -88,8 +88,8 @@ const COALESCE = { minMs: 50, maxMs: 1_000 }
 
 export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   const { client, log, dataDir, serverWaitMs = 5_000 } = options
-  const waker = createWaker()
-  const informer = createInformer({ client, log, kind: Subnet, onChange: waker.wake })
+  const { wake, run } = createLoop()
+  const informer = createInformer({ client, log, kind: Subnet, onChange: wake })
   const checkpoint = createCheckpoint<readonly Subnet[]>(dataDir, SUBNETS_FILE, systemClock.monotonicMs)
   const table = createTable()
   const { notify, settle, ...listeners } = createListeners()
@@ -100,14 +100,14 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   const monitorFanOut = createMonitorFanOut(table)
   const synced = informer.ready.then(() => {
     isSynced = true
-    waker.wake()
+    wake()
   })
   const onChange = (): void => {
     notify()
-    waker.wake()
+    wake()
   }
   const serviceRange = watchServiceRange(options, subnets, onChange)
-  const wireguard = createWireguardMonitor(waker.wake)
+  const wireguard = createWireguardMonitor(wake)
   const reconciler = createReconciler({
     ...options,
     wireguard,
@@ -128,12 +128,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     onKernelChange: onChange,
   })
   const status = createStatus(options, serviceRange.current)
-  const probe = createProbe({
-    ...options,
-    target: reconciler.probeTarget,
-    onVerdict: status.setProbe,
-    onMiss: waker.wake,
-  })
+  const probe = createProbe({ ...options, target: reconciler.probeTarget, onVerdict: status.setProbe, onMiss: wake })
   const overlay = createDockerOverlay({
     ...options,
     target: () => dockerTarget(reconciler.localRange()) ?? (isAbsent() ? 'none' : undefined),
@@ -142,7 +137,19 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
       notify()
     },
   })
-  const round = createRound(status.setSetup, reconciler.reconcile)
+  const sync = async (signal: AbortSignal): Promise<Result> => {
+    try {
+      serviceRange.refresh()
+      // A server that has sent the Subnets is about to send the Service range.
+      if (!isSynced || serviceRange.isKnown()) status.setSetup(await reconciler.reconcile(signal))
+      return DONE
+    } finally {
+      if (isAbsent()) {
+        settle()
+        overlay.wake()
+      }
+    }
+  }
   const start = async (signal: AbortSignal): Promise<void> => {
     const following = informer.start(signal)
     const others = [probe, overlay, serviceRange, wireguard].map((part) => part.start(signal))
@@ -150,17 +157,8 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     checkpointed = await checkpoint.read()
     // Without a checkpoint there is nothing to fall back on, so wait for the API server.
     await Promise.race([synced, checkpointed ? sleep(systemClock, serverWaitMs, signal) : following])
-    while (!signal.aborted) {
-      const begunMs = systemClock.monotonicMs()
-      serviceRange.refresh()
-      // A server that has sent the Subnets is about to send the Service range.
-      const afterMs = isSynced && !serviceRange.isKnown() ? RESYNC_MS : await round(signal)
-      if (isAbsent()) {
-        settle()
-        overlay.wake()
-      }
-      await waitForNextRound(waker, afterMs, systemClock.monotonicMs() - begunMs, signal)
-    }
+    const retry = { delayMs: RETRY, onError: status.reportSetupError }
+    await run({ sync: () => sync(signal), resyncMs: RESYNC_MS, retry, coalesceMs }, signal)
     await Promise.all([following, ...others])
     await reconciler.stop()
   }
@@ -183,9 +181,8 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   }
 }
 
-async function waitForNextRound(waker: Waker, afterMs: number, tookMs: number, signal: AbortSignal): Promise<void> {
-  await waker.wait(afterMs, signal)
-  await sleep(systemClock, Math.min(Math.max(COALESCE.minMs, tookMs), COALESCE.maxMs), signal)
+function coalesceMs(syncMs: number): number {
+  return Math.min(Math.max(COALESCE.minMs, syncMs), COALESCE.maxMs)
 }
 
 /** The overlay compares its targets by identity. */
@@ -261,11 +258,12 @@ function createStatus({ log, onState }: NetworkOptions, services: () => ServiceN
     docker = state
     update()
   }
+  const reportSetupError = (error: unknown): void => set('setup')({ isReady: false, message: reasonOf(error) })
   const reportPolicyError = (error: unknown): void => {
     const message = `cannot enforce NetworkPolicies: ${reasonOf(error)}`
     set('policies')(error === undefined ? undefined : { isReady: false, reason: 'PoliciesNotEnforced', message })
   }
-  return { setSetup: set('setup'), setProbe: set('probe'), setDocker, reportPolicyError }
+  return { setSetup: set('setup'), setProbe: set('probe'), setDocker, reportSetupError, reportPolicyError }
 }
 
 /** Readiness waits for an imminent restart of Docker. Pods work whether or not its default bridge has joined. */
@@ -281,24 +279,6 @@ function withServices(state: NetworkState, { cidr, warning }: ServiceNetwork): N
     ...(cidr !== DEFAULT_SERVICE_RANGE.cidr && { serviceCIDR: cidr }),
     ...(warning && { message: `${state.message}; ${warning}` }),
     ...(warning && state.isReady && !state.reason && { reason: SERVICE_RANGE_OVERLAP }),
-  }
-}
-
-/** The returned function runs one round, and resolves with how long to wait for the next. */
-function createRound(
-  report: (state: NetworkState | undefined) => void,
-  reconcile: (signal: AbortSignal) => Promise<NetworkState | undefined>,
-) {
-  const backoff = createBackoff(RETRY)
-  return async (signal: AbortSignal): Promise<number> => {
-    try {
-      report(await reconcile(signal))
-      backoff.reset()
-      return RESYNC_MS
-    } catch (error) {
-      if (!signal.aborted) report({ isReady: false, message: reasonOf(error) })
-      return backoff.nextMs()
-    }
   }
 }
 

@@ -7,11 +7,12 @@ import type { Subnet } from '../../crds/subnet/subnet.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { readHostNetworks } from '../../lib/os/host-networks.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { type Checkpoint, createCheckpoint } from '../last-known.ts'
-import { createWaker } from '../waker.ts'
 import { machineAddresses, planServiceNetwork, type ServiceNetwork, withoutOverlap } from './service-overlap.ts'
 
 export interface ServiceRangeOptions {
@@ -43,14 +44,14 @@ export function watchServiceRange(
   subnets: () => readonly Readonly<Subnet>[],
   onChange: () => void,
 ): ServiceRangeWatcher {
-  const waker = createWaker()
+  const loop = createLoop()
   const fieldSelector = fieldEquals('metadata.name', 'kubernetes')
   const informer = createInformer({
     client,
     kind: Service,
     namespace: 'default',
     fieldSelector,
-    onChange: waker.wake,
+    onChange: loop.wake,
     log,
   })
   const checkpoint = serviceRangeCheckpoint(dataDir)
@@ -73,18 +74,19 @@ export function watchServiceRange(
     let isSynced = false
     void informer.ready.then(() => {
       isSynced = true
-      waker.wake()
+      loop.wake()
     })
     range = await checkpoint.read()
-    while (!signal.aborted) {
+    const sync = async (): Promise<Result> => {
       if (isSynced) range = publishedServiceRange(informer.list()[0]) ?? range ?? DEFAULT_SERVICE_RANGE
       refresh()
       if (range)
         await checkpoint
           .save(range, true)
           .catch((err: unknown) => log.warn({ err }, 'failed to checkpoint the Service range'))
-      await waker.wait(RESYNC_MS, signal)
+      return DONE
     }
+    await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
     await watching
   }
   return { start, refresh, current: () => current, isKnown: () => isKnown }

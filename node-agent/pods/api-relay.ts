@@ -10,11 +10,12 @@ import type { Logger } from 'pino'
 import type { buildConnector } from 'undici'
 import { CLUSTER_PORT } from '../../crds/subnet/cluster-address.ts'
 import { failOver, type ServerList } from '../../lib/client/server-list.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
-import { errorMessage } from '../../lib/util/errors.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import { claimableAddress } from '../network/service-overlap.ts'
-import { createWaker } from '../waker.ts'
+import { createWarnOnce } from '../warn-once.ts'
 
 interface RelayOptions {
   readonly servers: ServerList
@@ -31,33 +32,29 @@ const DEVICE = ['dev', 'lo']
 /** Runs until `signal` fires, then removes the address. */
 export async function relayApi({ servers, network, log }: RelayOptions, signal: AbortSignal): Promise<void> {
   const wanted = () => (network.isServiceRangeKnown() ? claimableAddress(network.services(), 'apiAddress') : undefined)
-  const waker = createWaker()
+  const loop = createLoop()
   let address: string | undefined
-  let serving = new AbortController()
+  let serving: AbortController | undefined
   const unsubscribe = network.subscribe(() => {
     if (wanted() === address) return
-    serving.abort()
-    waker.wake()
+    serving?.abort()
+    loop.wake()
   })
-  signal.addEventListener('abort', () => serving.abort(), { once: true })
-  let lastLogged: string | undefined
-  while (!signal.aborted) {
+  signal.addEventListener('abort', () => serving?.abort(), { once: true })
+  const sync = async (): Promise<Result> => {
     address = wanted()
     serving = new AbortController()
-    try {
-      if (address !== undefined) await serve(address, servers, serving.signal)
-      // An agent that crashed may have left it behind.
-      else if (network.isServiceRangeKnown())
-        await run('ip', ['address', 'delete', `${network.services().apiAddress}/32`, ...DEVICE])
-    } catch (error) {
-      // Another agent on this host may hold the address; keep retrying to take over.
-      const why = errorMessage(error)
-      if (why !== lastLogged && !signal.aborted)
-        log.warn({ err: error }, 'API relay failed; pods cannot reach the API through this agent')
-      lastLogged = why
-    }
-    await waker.wait(RETRY_MS, signal)
+    if (address !== undefined) await serve(address, servers, serving.signal)
+    // An agent that crashed may have left it behind.
+    else if (network.isServiceRangeKnown())
+      await run('ip', ['address', 'delete', `${network.services().apiAddress}/32`, ...DEVICE])
+    return DONE
   }
+  const warnOnce = createWarnOnce(log)
+  const onError = (error: unknown): void =>
+    warnOnce('API relay failed; pods cannot reach the API through this agent', error)
+  // Another agent on this host may hold the address; keep retrying to take over.
+  await loop.run({ sync, resyncMs: RETRY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
   unsubscribe()
 }
 

@@ -2,7 +2,8 @@
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { toleratesPressure } from '../../crds/machine/machine-pressure.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { runLoop } from '../../lib/controller/loop.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
@@ -75,16 +76,17 @@ export function createPressureAdmission(pressure: PressureMonitor | undefined): 
 export async function runEvictions(options: EvictionOptions): Promise<void> {
   const { pressure, log, signal } = options
   const state: EvictionState = { isImageDirectoryKnown: false, evicted: new Set(), released: new Set() }
-  while (await sleep(systemClock, MONITOR_INTERVAL_MS, signal)) {
+  const sync = async (): Promise<Result> => {
     const uids = options.pods().map(uidOf)
     state.evicted = new Set(uids.filter((uid) => state.evicted.has(uid)))
-    try {
-      // An eviction for a limit may already end the shortage.
-      if (!(await enforceLimits(state, options)) && pressure) await relievePressure(pressure, state, options)
-    } catch (error) {
-      if (!signal.aborted) log.warn({ err: error }, 'eviction check failed')
-    }
+    const hasEvicted = await enforceLimits(state, options)
+    // An eviction for a limit may already end the shortage.
+    if (!hasEvicted && pressure) await relievePressure(pressure, state, options)
+    return DONE
   }
+  const onError = (err: unknown): void => log.warn({ err }, 'eviction check failed')
+  const retry = { delayMs: MONITOR_INTERVAL_MS, onError }
+  await runLoop({ sync, initialDelayMs: MONITOR_INTERVAL_MS, resyncMs: MONITOR_INTERVAL_MS, retry }, signal)
 }
 
 function isUp({ containers }: ObservedPod): boolean {

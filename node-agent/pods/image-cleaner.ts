@@ -6,8 +6,9 @@ import { mkdir, readFile, statfs } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
 import { limiter } from '../../lib/async/limiter.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { runLoop } from '../../lib/controller/loop.ts'
 import { replaceSynced } from '../../lib/os/durable-file.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { findDockerDirectories } from './docker-directories.ts'
 import type { Engine } from './engine.ts'
@@ -66,14 +67,13 @@ export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: 
     },
     clean: (highThreshold, lowThreshold) => serialize(() => clean(highThreshold, lowThreshold)),
     run: async (signal) => {
-      do {
-        try {
-          const gone = await withDeadline(signal, CLEAN_MS, () => serialize(() => clean(HIGH_THRESHOLD, LOW_THRESHOLD)))
-          if (gone.length > 0) log.info({ images: gone }, 'removed unused images to free disk space')
-        } catch (error) {
-          if (!signal.aborted) log.warn({ err: error }, 'image garbage collection failed')
-        }
-      } while (await sleep(systemClock, EVERY_MS, signal))
+      const sync = async (): Promise<Result> => {
+        const gone = await withDeadline(signal, CLEAN_MS, () => serialize(() => clean(HIGH_THRESHOLD, LOW_THRESHOLD)))
+        if (gone.length > 0) log.info({ images: gone }, 'removed unused images to free disk space')
+        return DONE
+      }
+      const onError = (err: unknown): void => log.warn({ err }, 'image garbage collection failed')
+      await runLoop({ sync, resyncMs: EVERY_MS, retry: { delayMs: EVERY_MS, onError } }, signal)
     },
   }
 }

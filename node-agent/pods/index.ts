@@ -3,6 +3,7 @@ import { setMaxListeners } from 'node:events'
 import { Pod } from '../../crds/kubernetes/index.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import type { Source } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
@@ -10,14 +11,13 @@ import { boundObjects } from '../bound-objects.ts'
 import { openObjectCache } from '../object-cache.ts'
 import type { StaticObjectSource } from '../static/index.ts'
 import { reconcileMirrors } from '../static/mirrors.ts'
-import { createWaker } from '../waker.ts'
 import { openPodManager } from './known-pods.ts'
 import { type ReconcilerOptions, reconcile } from './reconciler.ts'
 import { openRecords } from './records.ts'
 import { createPodStatusWriter } from './status-writer.ts'
 import { watchClaimedVolumes } from './volumes/claimed.ts'
 
-export interface PodsOptions extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'writer' | 'waker'> {
+export interface PodsOptions extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'writer' | 'loop'> {
   /** Static pods, which run independently of the API server. */
   readonly staticPods: StaticObjectSource<Pod>
   /** Reports changes of the transfers that create volume directories on this machine. */
@@ -37,14 +37,14 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
   // Every call in flight listens to the signal, and Node.js warns of a leak above ten listeners.
   setMaxListeners(0, signal)
   const { client, machineName, dataDir, staticPods, log } = options
-  const waker = createWaker()
+  const loop = createLoop()
   const informer = createInformer({
     client,
     kind: Pod,
     fieldSelector: fieldEquals('spec.nodeName', machineName),
     onChange: () => {
       bound.invalidate()
-      waker.wake()
+      loop.wake()
     },
     log,
   })
@@ -53,7 +53,7 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
   let hasServerWaitExpired = false
   void sleep(systemClock, options.serverWaitMs ?? SERVER_WAIT_MS, signal).then(() => {
     hasServerWaitExpired = true
-    waker.wake()
+    loop.wake()
   })
   const pods = await openPodManager({
     bound,
@@ -64,14 +64,14 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
     log,
   })
   const records = await openRecords(dataDir, log)
-  void informer.ready.then(waker.wake)
-  const unsubscribe = staticPods.subscribe(waker.wake)
-  const writer = createPodStatusWriter({ client, pods: bound, wake: waker.wake, log, signal })
-  const claimed = watchClaimedVolumes({ ...options, onChange: waker.wake, signal })
+  void informer.ready.then(loop.wake)
+  const unsubscribe = staticPods.subscribe(loop.wake)
+  const writer = createPodStatusWriter({ client, pods: bound, wake: loop.wake, log, signal })
+  const claimed = watchClaimedVolumes({ ...options, onChange: loop.wake, signal })
   const mirrors = reconcileMirrors({ client, kind: Pod, machineName, informer, staticObjects: staticPods, log }, signal)
   await Promise.all([
     informer.start(signal),
-    reconcile({ ...options, pods, claimed, records, writer, waker }, signal),
+    reconcile({ ...options, pods, claimed, records, writer, loop }, signal),
     mirrors,
   ])
   unsubscribe()

@@ -8,11 +8,14 @@ import { setImmediate } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { childController } from '../../lib/async/abort.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
+import { AGAIN, type Loop, runLoop } from '../../lib/controller/loop.ts'
 import { equalsIgnoringNulls } from '../../lib/encoding/json.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { DeadlineError } from '../../lib/time/deadline.ts'
@@ -20,7 +23,6 @@ import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../network-policy/index.ts'
 import type { MachineServices } from '../services/index.ts'
-import type { Waker } from '../waker.ts'
 import { relayApi } from './api-relay.ts'
 import { createPodContents, type PodContents } from './contents.ts'
 import { type Engine, type EngineState, EngineUnavailableError, idleEngineState, openEngine } from './engine.ts'
@@ -72,7 +74,7 @@ export interface ReconcilerOptions {
   readonly claimed: ClaimedVolumes
   readonly records: Records
   readonly writer: PodStatusWriter
-  readonly waker: Waker
+  readonly loop: Loop
   readonly log: Logger
   readonly socketPath?: string
   /** Names and `prefix*` patterns that pods may set in addition to the safe sysctls. */
@@ -111,35 +113,32 @@ const ORPHAN_GRACE_SECONDS = 1
 const REJECTIONS = ['OutOfpods', 'SysctlForbidden', 'NodePorts']
 
 export async function reconcile(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
-  const { pods, waker, socketPath, onEngine, onPods } = options
-  while (!signal.aborted) {
-    if (pods.hasPods()) await whilePodsExist(options, signal)
-    else {
-      onEngine?.(idleEngineState(socketPath))
-      onPods?.([])
-      await waker.wait(RESYNC_MS, signal)
+  const { pods, loop, socketPath, onEngine, onPods } = options
+  const sync = async (): Promise<Result> => {
+    if (pods.hasPods()) {
+      await whilePodsExist(options, signal)
+      return AGAIN
     }
+    onEngine?.(idleEngineState(socketPath))
+    onPods?.([])
+    return DONE
   }
+  await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
 }
 
 /** The relay keeps running while Docker is unavailable, because the containers may too. */
 async function whilePodsExist(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
   const { pods, servers, network, socketPath, log } = options
-  const leaving = new AbortController()
-  const leave = () => leaving.abort()
-  signal.addEventListener('abort', leave, { once: true })
+  const leaving = childController(signal)
   const relaying = servers && relayApi({ servers, network, log }, leaving.signal)
-  while (pods.hasPods() && !signal.aborted) {
-    try {
-      await withEngine(await openEngine(socketPath), options, signal)
-    } catch (error) {
-      if (signal.aborted) break
-      reportFailure(error, options)
-      await sleep(systemClock, ENGINE_RETRY_MS, signal)
-    }
+  const sync = async (): Promise<Result> => {
+    await withEngine(await openEngine(socketPath), options, signal)
+    return AGAIN
   }
-  signal.removeEventListener('abort', leave)
-  leave()
+  const onError = (error: unknown): void => reportFailure(error, options)
+  // A loop of its own, so that changes of pods do not speed up the attempts to connect.
+  await runLoop({ sync, retry: { delayMs: ENGINE_RETRY_MS, onError }, until: () => !pods.hasPods() }, signal)
+  leaving.abort()
   await relaying
 }
 
@@ -152,45 +151,54 @@ function reportFailure(error: unknown, { log, onEngine }: ReconcilerOptions): vo
 
 /** Runs until shortly after the last pod is gone, or until Docker becomes unavailable. */
 async function withEngine(engine: Engine, options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
-  const { pods, waker } = options
-  const leaving = new AbortController()
+  const { pods, loop } = options
+  const leaving = childController(signal)
   setMaxListeners(0, leaving.signal)
-  const leave = () => leaving.abort()
-  signal.addEventListener('abort', leave, { once: true })
   const workers = new Map<string, PodWorkerState>()
   const images = createImageCleaner(engine, options.dataDir, options.log)
   const tools = createTools(engine, images, options, workers, leaving.signal)
-  const unsubscribes = [options.network.subscribe(waker.wake), options.pressure?.subscribe(waker.wake)]
+  const unsubscribes = [options.network.subscribe(loop.wake), options.pressure?.subscribe(loop.wake)]
   const following = Promise.all([
-    watchDocker(engine, waker.wake, leaving.signal),
+    watchDocker(engine, loop.wake, leaving.signal),
     images.run(leaving.signal),
     runEvictions({ ...options, ...tools, images, pods: pods.list, observed: () => tools.observed }),
     orderShutdown(options.log, leaving.signal),
   ])
   try {
-    let lastPodMs = performance.now()
-    while (performance.now() - lastPodMs < LINGER_MS && !signal.aborted) {
-      const begunMs = performance.now()
-      const requeueAtMs = await round(options, workers, tools).catch((error: unknown) => {
-        if (error instanceof EngineUnavailableError || signal.aborted) throw error
-        // A slow Docker is still working on the steps in flight: forgetting them would run them twice.
-        reportFailure(error, options)
-        return Date.now() + ENGINE_RETRY_MS
-      })
-      const tookMs = performance.now() - begunMs
-      if (tookMs > MIN_REST_MS) await sleep(systemClock, Math.min(tookMs, MAX_REST_MS), signal)
-      else await setImmediate()
-      const hadPods = pods.hasPods()
-      await waker.wait(Math.max(0, Math.min(hadPods ? RESYNC_MS : LINGER_MS, requeueAtMs - Date.now())), signal)
-      if (hadPods || pods.hasPods()) lastPodMs = performance.now()
-    }
+    await runRounds(options, () => round(options, workers, tools), signal)
   } finally {
-    signal.removeEventListener('abort', leave)
-    leave()
+    leaving.abort()
     tools.probes.retainOnly(new Set())
     for (const unsubscribe of unsubscribes) unsubscribe?.()
     await Promise.all([following, signal.aborted && stopPodsAtShutdown(pods.list(), tools)])
   }
+}
+
+/** Runs until the machine has had no pods for LINGER_MS. Rejects if Docker becomes unavailable. */
+function runRounds(options: ReconcilerOptions, runRound: () => Promise<number>, signal: AbortSignal): Promise<void> {
+  const { pods, loop } = options
+  let hadPods = true
+  let lastPodMs = performance.now()
+  const hasLingered = (): boolean => {
+    if (hadPods || pods.hasPods()) lastPodMs = performance.now()
+    return performance.now() - lastPodMs >= LINGER_MS
+  }
+  const sync = async (): Promise<Result> => {
+    const startedMs = performance.now()
+    const requeueAtMs = await runRound().catch((error: unknown) => {
+      if (error instanceof EngineUnavailableError || signal.aborted) throw error
+      // A slow Docker is still working on the steps in flight: forgetting them would run them twice.
+      reportFailure(error, options)
+      return Date.now() + ENGINE_RETRY_MS
+    })
+    const tookMs = performance.now() - startedMs
+    if (tookMs > MIN_REST_MS) await sleep(systemClock, Math.min(tookMs, MAX_REST_MS), signal)
+    else await setImmediate()
+    hadPods = pods.hasPods()
+    const dueInMs = Math.max(1, requeueAtMs - Date.now())
+    return { requeueAfterMs: Math.min(dueInMs, hadPods ? RESYNC_MS : LINGER_MS) }
+  }
+  return loop.run({ sync, until: hasLingered }, signal)
 }
 
 /** Wakes the loop on each Docker event, and when the event stream ends. */
@@ -208,9 +216,10 @@ async function watchDocker(engine: Engine, wake: () => void, signal: AbortSignal
 
 /** Returns the time at which the next round is due even if nothing changes. */
 async function round(options: ReconcilerOptions, workers: Map<string, PodWorkerState>, tools: Tools): Promise<number> {
-  const { pods, waker } = options
+  const { pods, loop } = options
   // Read before listing: pods that arrive during this round must not be mistaken for orphans.
-  const [areSynced, copied] = [pods.hasSynced(), pods.checkpointedUids()]
+  const areSynced = pods.hasSynced()
+  const copied = pods.checkpointedUids()
   const listed = pods.list()
   tools.observation.number += 1
   const listing = tools.records.observe(tools.engine, listed)
@@ -247,7 +256,7 @@ async function round(options: ReconcilerOptions, workers: Map<string, PodWorkerS
     if (known.has(uid) || !(areSynced || isStaticUid(uid))) continue
     const orphan = observed.get(uid) ?? emptyObservedPod(uid)
     const steps = planOrphan(orphan, ORPHAN_GRACE_SECONDS)
-    startSteps(steps, stepTargetOf(undefined, orphan), ensurePodState(uid, workers), tools, waker.wake)
+    startSteps(steps, stepTargetOf(undefined, orphan), ensurePodState(uid, workers), tools, loop.wake)
   }
   return requeueAtMs
 }
@@ -262,7 +271,7 @@ function syncPod(
   pod: Readonly<Pod>,
   observed: ObservedPod,
   memory: PodWorkerState,
-  { pods, writer, waker, address, network }: ReconcilerOptions,
+  { pods, writer, loop, address, network }: ReconcilerOptions,
   tools: Tools,
 ): number {
   const { startFailures, backoffsMs, terminationMessages, evictionMessage, isPressureVictim } = memory
@@ -298,7 +307,7 @@ function syncPod(
   // A server that has sent the pods is about to send the Service range. Without one, a static pod must still start.
   const hasServiceRange = network.isServiceRangeKnown() || !pods.hasSynced()
   const possible = hasNetwork && hasServiceRange ? steps : steps.filter((step) => step.do !== 'make sandbox')
-  startSteps(possible, stepTargetOf(pod, observed), memory, tools, waker.wake)
+  startSteps(possible, stepTargetOf(pod, observed), memory, tools, loop.wake)
   return requeueAtMs ?? Number.POSITIVE_INFINITY
 }
 
@@ -323,10 +332,10 @@ function createTools(
   workers: Map<string, PodWorkerState>,
   signal: AbortSignal,
 ): Tools {
-  const { client, events, pods, waker, address, log } = options
+  const { client, events, pods, loop, address, log } = options
   const onEvent: StepDependencies['onEvent'] = ({ metadata }, type, reason, message) =>
     events.record({ apiVersion: 'v1', kind: 'Pod', metadata }, { type, reason, message })
-  const contents = createPodContents({ ...options, engine, onChange: waker.wake, signal })
+  const contents = createPodContents({ ...options, engine, onChange: loop.wake, signal })
   return {
     engine,
     records: options.records,
@@ -348,10 +357,10 @@ function createTools(
       if (memory === undefined || memory.evictionMessage !== undefined) return
       onEvent(pod, 'Warning', 'Evicted', message)
       Object.assign(memory, { evictionMessage: message, isPressureVictim })
-      waker.wake()
+      loop.wake()
     },
-    probes: createProbes({ engine, address, onEvent, onChange: waker.wake, signal }),
-    hooks: createHooks({ engine, onStarted: waker.wake, signal }),
+    probes: createProbes({ engine, address, onEvent, onChange: loop.wake, signal }),
+    hooks: createHooks({ engine, onStarted: loop.wake, signal }),
     terminationMessages: createTerminationMessages(engine, options.dataDir),
     address,
     forget: async (uid) => {

@@ -3,51 +3,50 @@ import { setMaxListeners } from 'node:events'
 import { RestoreTest, type RestoreTestStatus } from '../../crds/backup/restore-test.ts'
 import { isTestAssigned } from '../../crds/backup/restore-test-history.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { createWaker } from '../waker.ts'
 import { type Host, removeScratch, runTest } from './run.ts'
 
 type Test = Readonly<RestoreTest>
 
 /** A test starts over after a restart of the agent, but not forever, because it may be the cause. */
 const MAX_ATTEMPTS = 2
-const WAIT_MS = { idle: 3_600_000, retry: 5_000 }
+const RESYNC_MS = 3_600_000
+const RETRY_MS = 5_000
 
 export function restoreTestsRunnable(host: Host): Runnable {
   const { client, name, log } = host
-  const waker = createWaker()
+  const loop = createLoop()
   const fieldSelector = fieldEquals('status.machineName', name)
-  const tests = createInformer({ client, kind: RestoreTest, fieldSelector, onChange: waker.wake, log })
+  const tests = createInformer({ client, kind: RestoreTest, fieldSelector, onChange: loop.wake, log })
   /** Keeps a test from running again while the server or the cache does not have its result. */
   let last: { readonly test: Test; readonly result: RestoreTestStatus } | undefined
 
-  const reconcile = async (signal: AbortSignal): Promise<void> => {
+  const sync = async (signal: AbortSignal): Promise<Result> => {
     const test = tests.list().find(isTestAssigned)
-    if (test === undefined) return removeScratch(host)
+    if (test === undefined) {
+      await removeScratch(host)
+      return DONE
+    }
     if (last === undefined || last.test.metadata.uid !== test.metadata.uid) {
       const result = await attempt(test, tests, host, signal)
       last = { test, result: { ...result, completionTime: new Date().toISOString() } }
     }
     if (!signal.aborted && isStillAssigned(test, tests)) await report(test, last.result, host)
+    return DONE
   }
-  // Unlike a controller, the loop finishes its cleanup before the agent exits.
-  const loop = async (signal: AbortSignal): Promise<void> => {
-    while (!signal.aborted) {
-      try {
-        await reconcile(signal)
-        await waker.wait(WAIT_MS.idle, signal)
-      } catch (error) {
-        log.warn({ err: error }, 'failed to report or clean up a restore test, will retry')
-        await waker.wait(WAIT_MS.retry, signal)
-      }
-    }
-  }
+  const onError = (err: unknown): void => log.warn({ err }, 'failed to report or clean up a restore test, will retry')
+  const retry = { delayMs: RETRY_MS, onError }
   return {
     name: 'restore tests',
     start: async (signal) => {
-      await Promise.all([tests.start(signal), loop(signal)])
+      await Promise.all([
+        tests.start(signal),
+        loop.run({ sync: () => sync(signal), resyncMs: RESYNC_MS, retry }, signal),
+      ])
     },
   }
 }

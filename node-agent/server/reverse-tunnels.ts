@@ -21,10 +21,11 @@ import type { KnownServers } from '../../lib/client/known-servers.ts'
 import type { ServerAddress } from '../../lib/client/server-list.ts'
 import { upgradeConnection } from '../../lib/client/upgrade.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import { createBackoff } from '../../lib/controller/queue.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { createWaker } from '../waker.ts'
 
 interface ReverseTunnelOptions {
   readonly kubeconfig: KubeConfig
@@ -45,7 +46,6 @@ const UPGRADE = { path: REVERSE_TUNNEL_PATH, protocol: REVERSE_TUNNEL_PROTOCOL }
 const BACKOFF = { firstMs: 100, maxMs: 3_000 }
 /** Limits the rate of attempts if every tunnel closes at once. */
 const MIN_INTERVAL_MS = 100
-const IDLE_INTERVAL_MS = 3_600_000
 
 const addressOf = ({ host, port }: ServerAddress): string => `${host}:${port}`
 
@@ -55,7 +55,7 @@ export class ReverseTunnels {
   readonly #dialing = new Set<string>()
   /** The last logged failure of each address. */
   readonly #failures = new Map<string, string>()
-  readonly #waker = createWaker()
+  readonly #loop = createLoop()
   readonly #backoff = createBackoff(BACKOFF)
   /** Undefined while all servers connect directly. */
   #condition: Condition | undefined
@@ -65,25 +65,28 @@ export class ReverseTunnels {
   }
 
   onMachineChange({ status }: Readonly<Machine>): void {
-    const [before, found] = [this.#condition, findCondition(status?.conditions, REACHABLE)]
+    const before = this.#condition
+    const found = findCondition(status?.conditions, REACHABLE)
     this.#condition = found?.reason === REACHABLE_REASONS.direct ? undefined : found
     if (this.#condition && this.#condition.message !== before?.message) this.#retryNow()
   }
 
   /** Passes the servers' connections to `accept` until `signal` aborts. */
   async run(accept: Accept, signal: AbortSignal): Promise<void> {
-    while (await sleep(systemClock, MIN_INTERVAL_MS, signal)) {
+    const sync = async (): Promise<Result> => {
       if (this.#condition) this.#openMissing(accept, signal)
       else for (const { socket, streams } of this.#tunnels) if (streams === 0) socket.destroy()
       const isIdle = this.#condition === undefined && this.#tunnels.size === 0
-      await this.#waker.wait(isIdle ? IDLE_INTERVAL_MS : this.#backoff.nextMs(), signal)
+      return isIdle ? DONE : { requeueAfterMs: this.#backoff.nextMs() }
     }
+    await sleep(systemClock, MIN_INTERVAL_MS, signal)
+    await this.#loop.run({ sync, coalesceMs: MIN_INTERVAL_MS }, signal)
     for (const { socket } of this.#tunnels) socket.destroy()
   }
 
   #retryNow(): void {
     this.#backoff.reset()
-    this.#waker.wake()
+    this.#loop.wake()
   }
 
   /** The kubeconfig's address may be a load balancer, so it is dialed until every server has a tunnel. */

@@ -9,13 +9,16 @@ import type { Logger } from 'pino'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { parseRange } from '../../crds/subnet/ipv4-range.ts'
+import { childController } from '../../lib/async/abort.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import { createBackoff } from '../../lib/controller/queue.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { createDnsManager } from '../dns/index.ts'
 import type { DnsState } from '../dns/name-servers.ts'
@@ -24,7 +27,6 @@ import type { MachineNetwork, OwnRange } from '../network/index.ts'
 import { allowLoopback } from '../network/kernel.ts'
 import type { Elements } from '../network/listing.ts'
 import { isDockerBridge, isPodNetworkLink } from '../network/names.ts'
-import { createWaker, type Waker } from '../waker.ts'
 import { createWarnOnce, type WarnOnce } from '../warn-once.ts'
 import { createBridge } from './bridge.ts'
 import { createConnections } from './connections.ts'
@@ -75,7 +77,7 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
     known = next
     following.emit('change')
   }
-  const waker = createWaker()
+  const loop = createLoop()
   // A restarted agent keeps forwarding them until it has listed the pods, which may wait for Docker.
   const checkpoint = createCheckpoint<readonly HostPort[]>(options.dataDir, 'host-ports', systemClock.monotonicMs)
   const serialize = limiter(1)
@@ -85,12 +87,12 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
     async start(signal) {
       const saved = await checkpoint.read()
       hostPorts ??= saved ?? []
-      await run({ ...options, onKnown, hostPorts: () => hostPorts ?? [] }, waker, signal)
+      await run({ ...options, onKnown, hostPorts: () => hostPorts ?? [] }, loop, signal)
     },
     forwardHostPorts(ports) {
       if (isDeepStrictEqual(ports, hostPorts)) return
       hostPorts = ports
-      waker.wake()
+      loop.wake()
       serialize(() => checkpoint.save(ports, true)).catch((err: unknown) =>
         options.log.warn({ err }, 'failed to checkpoint host ports'),
       )
@@ -108,45 +110,53 @@ type RunOptions = ServicesOptions & {
   readonly hostPorts: () => readonly HostPort[]
 }
 
-async function run(options: RunOptions, waker: Waker, signal: AbortSignal): Promise<void> {
-  const unsubscribe = options.network.subscribe(waker.wake)
-  while (!signal.aborted) {
-    if (options.network.localRange()) await serve(options, waker, signal)
-    else await waker.wait(RESYNC_MS, signal)
+async function run(options: RunOptions, loop: Loop, signal: AbortSignal): Promise<void> {
+  const unsubscribe = options.network.subscribe(loop.wake)
+  const sync = async (): Promise<Result> => {
+    if (!options.network.localRange()) return DONE
+    await serve(options, loop, signal)
+    return AGAIN
   }
+  await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
   unsubscribe()
 }
 
 /** Runs until the machine leaves the pod network. */
-async function serve(options: RunOptions, waker: Waker, signal: AbortSignal): Promise<void> {
-  const leaving = new AbortController()
-  const leave = () => leaving.abort()
-  signal.addEventListener('abort', leave, { once: true })
-  const known = watchServices({ ...options, onChange: waker.wake }, leaving.signal)
+async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Promise<void> {
+  const { network } = options
+  const leaving = childController(signal)
+  const known = watchServices({ ...options, onChange: loop.wake }, leaving.signal)
   options.onKnown(known)
   const warnOnce = createWarnOnce(options.log)
   const proxier = createProxier(options, warnOnce, leaving.signal)
-  const names = createDnsManager({ ...options, onState: options.onDnsState }, leaving.signal)
-  const failures = createBackoff(RETRY)
+  const dns = createDnsManager({ ...options, onState: options.onDnsState }, leaving.signal)
   await known.ready
-  for (let own = options.network.localRange(); own && !signal.aborted; own = options.network.localRange()) {
-    let afterMs = failures.nextMs()
-    const naming = names.sync(known.forDns()).catch((error: unknown) => warnOnce('failed to update DNS records', error))
+  const sync = async (): Promise<Result> => {
+    const localRange = network.localRange()
+    if (!localRange) return DONE
+    const dnsSynced = dns
+      .sync(known.forDns())
+      .catch((error: unknown) => warnOnce('failed to update DNS records', error))
     try {
-      afterMs = await proxier.apply(known, own)
-      failures.reset()
-    } catch (error) {
-      warnOnce('failed to update Service rules', error)
+      return await proxier.apply(known, localRange)
+    } finally {
+      await dnsSynced
+      await known.checkpoint().catch((error: unknown) => warnOnce('failed to checkpoint Services', error))
     }
-    await naming
-    await known.checkpoint().catch((error: unknown) => warnOnce('failed to checkpoint Services', error))
-    await waker.wait(afterMs, signal)
-    await sleep(systemClock, COALESCE_MS, signal)
   }
-  signal.removeEventListener('abort', leave)
+  await loop.run(
+    {
+      sync,
+      resyncMs: RESYNC_MS,
+      retry: { delayMs: RETRY, onError: (error) => warnOnce('failed to update Service rules', error) },
+      coalesceMs: COALESCE_MS,
+      until: () => !network.localRange(),
+    },
+    signal,
+  )
   options.onKnown(undefined)
-  leave()
-  await Promise.all([known.stopped, proxier.idle(), names.stop(!signal.aborted)])
+  leaving.abort()
+  await Promise.all([known.stopped, proxier.idle(), dns.stop(!signal.aborted)])
   await (signal.aborted ? known.checkpoint(true) : known.removeCheckpoint()).catch(() => undefined) // the API server is the source of truth
 }
 
@@ -155,7 +165,7 @@ function createProxier(
   warnOnce: WarnOnce,
   signal: AbortSignal,
 ) {
-  const pause = createBackoff(RETRY)
+  const listenerBackoff = createBackoff(RETRY)
   const bridge = createBridge(systemClock.monotonicMs)
   const connections = createConnections((error) =>
     warnOnce(
@@ -163,14 +173,18 @@ function createProxier(
       error,
     ),
   )
-  let former: Objects['slices'] = []
+  let appliedSlices: Objects['slices'] = []
   const updateFrontends = createFrontendIndex()
-  let [listensAt, checkedAtMs, isAwaited] = [createListeners(), systemClock.monotonicMs(), false]
-  /** Resolves with the delay until the next round. */
-  const apply = async (known: ServiceCache, own: OwnRange): Promise<number> => {
+  let listensAt = createListeners()
+  let checkedAtMs = systemClock.monotonicMs()
+  let isAwaitingListener = false
+  const apply = async (known: ServiceCache, own: OwnRange): Promise<Result> => {
     const { slices, unitPorts = [] } = known.objects()
     const nowMs = systemClock.monotonicMs()
-    if (isAwaited || nowMs - checkedAtMs > LISTENERS_MS) [listensAt, checkedAtMs] = [createListeners(), nowMs]
+    if (isAwaitingListener || nowMs - checkedAtMs > LISTENERS_MS) {
+      listensAt = createListeners()
+      checkedAtMs = nowMs
+    }
     const machine = { ...describeMachine(machineName, own, network), hostPorts: hostPorts() }
     const { context, frontends } = updateFrontends(known.takeChanges(), { machine, unitPorts, listensAt })
     let before: Elements = new Map()
@@ -178,7 +192,8 @@ function createProxier(
       before = there
       return buildElements(frontends, there)
     })
-    if (after === undefined) return RETRY.firstMs // the network is about to create the table, or has just removed it
+    // The network is about to create the table, or has just removed it.
+    if (after === undefined) return { requeueAfterMs: RETRY.firstMs }
     await allowLoopback(
       machine.hostPorts.length > 0 || context.units.some(({ endpoint }) => isLoopback(endpoint)),
       own.docker !== undefined,
@@ -188,13 +203,15 @@ function createProxier(
       .catch((error: unknown) =>
         warnOnce('failed to configure the pod bridge; pods may not reach local endpoints through Services', error),
       )
-    const were = former
-    connections.clearStale(before, after, (address) => isLost(client, machineOf(were, address), machineName, signal))
-    former = slices
-    isAwaited = context.units.some(({ protocol, port }) => !listensAt(protocol, port))
-    if (isAwaited) return pause.nextMs()
-    pause.reset()
-    return RESYNC_MS
+    const previousSlices = appliedSlices
+    connections.clearStale(before, after, (address) =>
+      isLost(client, machineOf(previousSlices, address), machineName, signal),
+    )
+    appliedSlices = slices
+    isAwaitingListener = context.units.some(({ protocol, port }) => !listensAt(protocol, port))
+    if (isAwaitingListener) return { requeueAfterMs: listenerBackoff.nextMs() }
+    listenerBackoff.reset()
+    return DONE
   }
   return { apply, idle: connections.idle }
 }

@@ -9,9 +9,10 @@ import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { keyOf } from '../../lib/client/informer.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
-import { createWaker } from '../waker.ts'
 import { type ManifestFile, readManifestDirectory, WRITE_SETTLE_MS, watchManifestDirectory } from './directory.ts'
 import { type Manifest, readManifest } from './manifest.ts'
 
@@ -53,19 +54,18 @@ interface LoadedManifest {
 }
 
 const MAX_OBJECTS = 500
-/** The wait when no change is pending. */
-const IDLE_WAIT_MS = 3_600_000
+const RESYNC_MS = 3_600_000
 const EMPTY_MANIFEST: Manifest = { pods: [], units: [] }
 
 /** Resolves after the first read, so that no static object is stopped because its file has not been read yet. */
 export async function openStaticObjects(options: Options): Promise<StaticObjects> {
   const { directory, log, onState } = options
-  const waker = createWaker()
+  const loop = createLoop()
   const listeners = new Set<() => void>()
   const files = await openFiles(options)
   let state: ManifestState = { files: 0, errors: [] }
   let all = EMPTY_MANIFEST
-  const reload = async (): Promise<boolean> => {
+  const sync = async (): Promise<Result> => {
     const { manifest, isBeingWritten, ...now } = await files.read()
     for (const problem of now.errors)
       if (!state.errors.includes(problem))
@@ -77,20 +77,20 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
       log.info({ folder: directory, pods: all.pods.length, units: all.units.length }, 'loaded static manifests')
       for (const listener of listeners) listener()
     }
-    return isBeingWritten
-  }
-  const rounds = async (signal: AbortSignal): Promise<void> => {
-    while (!signal.aborted) await waker.wait((await reload()) ? WRITE_SETTLE_MS : IDLE_WAIT_MS, signal)
+    return isBeingWritten ? { requeueAfterMs: WRITE_SETTLE_MS } : DONE
   }
   const subscribe = (listener: () => void) => {
     listeners.add(listener)
     return () => listeners.delete(listener)
   }
-  await reload()
+  await sync()
   return {
     name: 'static objects',
     start: async (signal) => {
-      await Promise.all([watchManifestDirectory(directory, waker.wake, { log, signal }), rounds(signal)])
+      await Promise.all([
+        watchManifestDirectory(directory, loop.wake, { log, signal }),
+        loop.run({ sync, resyncMs: RESYNC_MS }, signal),
+      ])
     },
     pods: { list: () => all.pods, subscribe },
     units: { list: () => all.units, subscribe },

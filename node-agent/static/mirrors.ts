@@ -12,11 +12,12 @@ import { limiter } from '../../lib/async/limiter.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient, Draft } from '../../lib/client/client.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
-import { createBackoff } from '../../lib/controller/queue.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import { canonicalJson } from '../../lib/encoding/json.ts'
 import { aborted } from '../../lib/time/clock.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
 import { uidOf } from '../bound-objects.ts'
-import { createWaker } from '../waker.ts'
 import type { StaticObjectSource } from './index.ts'
 
 interface MirrorsOptions<K extends Kind> {
@@ -40,11 +41,10 @@ const RETRY = { firstMs: 500, maxMs: 30_000 }
 /** Runs until `signal` aborts, retrying on errors. The mirrors remain afterward. */
 export async function reconcileMirrors<K extends Kind>(options: MirrorsOptions<K>, signal: AbortSignal): Promise<void> {
   const { kind, informer, staticObjects, log } = options
-  const waker = createWaker()
-  const backoff = createBackoff(RETRY)
+  const loop = createLoop()
   const limit = limiter(MAX_CONCURRENCY)
-  const unsubscribes = [informer.subscribe(waker.wake), staticObjects.subscribe(waker.wake)]
-  let last = { failure: '', times: 0 }
+  const unsubscribes = [informer.subscribe(loop.wake), staticObjects.subscribe(loop.wake)]
+  let last: { readonly failure: string; readonly times: number } | undefined
   const attempt = async (action: Action): Promise<string | undefined> => {
     try {
       await applyMirrorAction(action, options, signal)
@@ -53,17 +53,22 @@ export async function reconcileMirrors<K extends Kind>(options: MirrorsOptions<K
       return `${kind.kind} ${keyOf(action.object)}: ${(error as Error).message}`
     }
   }
-  await Promise.race([informer.ready, aborted(signal)])
-  while (!signal.aborted) {
+  const sync = async (): Promise<Result> => {
     const actions = planMirrors(objectsIn(staticObjects), objectsIn(informer))
-    const failures = (await Promise.all(actions.map((action) => limit(() => attempt(action))))).filter(Boolean)
-    const failure = failures[0] ?? ''
-    last = { failure, times: failure === last.failure ? last.times + 1 : 1 }
-    // The first failure may only mean that the informer has not seen our previous write.
-    if (failure !== '' && last.times === 2) log.warn({ failure }, 'failed to sync the mirror of a static object')
-    if (failure === '') backoff.reset()
-    await waker.wait(failure === '' ? RESYNC_MS : backoff.nextMs(), signal)
+    const outcomes = await Promise.all(actions.map((action) => limit(() => attempt(action))))
+    const failure = outcomes.find((outcome) => outcome !== undefined)
+    if (failure !== undefined) throw new Error(failure)
+    last = undefined
+    return DONE
   }
+  const onError = (error: unknown): void => {
+    const failure = errorMessage(error)
+    last = { failure, times: failure === last?.failure ? last.times + 1 : 1 }
+    // The first failure may only mean that the informer has not seen our previous write.
+    if (last.times === 2) log.warn({ failure }, 'failed to sync the mirror of a static object')
+  }
+  await Promise.race([informer.ready, aborted(signal)])
+  await loop.run({ sync, resyncMs: RESYNC_MS, retry: { delayMs: RETRY, onError } }, signal)
   for (const unsubscribe of unsubscribes) unsubscribe()
 }
 

@@ -5,13 +5,13 @@ import { Unit } from '../../crds/unit/unit.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
 import type { StaticObjectSource } from '../static/index.ts'
 import { reconcileMirrors } from '../static/mirrors.ts'
-import { createWaker } from '../waker.ts'
 import { type AgentState, createAgentState, openRecords } from './agent-state.ts'
 import { createBoundUnits, unitNameOf } from './bound-units.ts'
 import { createClaims } from './claims.ts'
@@ -57,8 +57,8 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   // Every in-flight write adds a listener, exceeding the ten at which Node warns of a leak.
   setMaxListeners(MAX_WRITES, signal)
   const { client, machineName, driver, dataDir, epoch, log, exclusive, staticUnits, onDriverError } = options
-  const waker = createWaker()
-  const { wake } = waker
+  const loop = createLoop()
+  const { wake } = loop
   const informer = createInformer({
     client,
     kind: Unit,
@@ -112,7 +112,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   }
   const rounds = async (): Promise<void> => {
     await waitForInitialSync(informer, options.serverWaitMs ?? SERVER_WAIT_MS, signal)
-    await reconcile(reconciler, waker, signal)
+    await reconcile(reconciler, loop, signal)
     await drainWrites([claims.idle(), statusWriter.idle()])
   }
   const unsubscribe = staticUnits.subscribe(wake)

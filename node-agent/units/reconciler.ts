@@ -5,8 +5,8 @@
  * Owns everything that the driver has installed. Reads the Units scheduled here and writes their holder through
  * `claims`. The status writer reports the rest of the status.
  */
-import { sleep, systemClock } from '../../lib/time/clock.ts'
-import type { Waker } from '../waker.ts'
+import type { Result } from '../../lib/controller/controller.ts'
+import { AGAIN, type Loop } from '../../lib/controller/loop.ts'
 import type { AgentState } from './agent-state.ts'
 import { type ApplyDeps, apply } from './apply.ts'
 import type { BoundUnits } from './bound-units.ts'
@@ -34,13 +34,6 @@ export interface ReconcilerDeps extends Omit<ApplyDeps, 'unit'> {
   readonly onDriverError: (problem: string | undefined) => void
 }
 
-interface PassResult {
-  /** The pass changed something, so another must observe the result immediately. */
-  readonly requeue: boolean
-  /** Maximum delay before the next pass. */
-  readonly requeueAfterMs: number
-}
-
 const RESYNC_MS = 10_000
 const RETRY_MS = 1_000
 /** While a start is not visible yet: its first query may be deferred, and it may time out. */
@@ -49,28 +42,19 @@ const START_POLL_MS = 50
 const COALESCE_MS = 3
 
 /** Runs until `signal` aborts. Never rejects: errors are logged, reported and retried in the next pass. */
-export async function reconcile(deps: ReconcilerDeps, waker: Waker, signal: AbortSignal): Promise<void> {
-  while (!signal.aborted) {
-    const { requeue, requeueAfterMs } = await tryPass(deps)
-    if (requeue) continue
-    await waker.wait(requeueAfterMs, signal)
-    await sleep(systemClock, COALESCE_MS, signal)
-  }
+export function reconcile(deps: ReconcilerDeps, loop: Loop, signal: AbortSignal): Promise<void> {
+  const retry = { delayMs: RETRY_MS, onError: (error: unknown) => handleFailure(error, deps) }
+  return loop.run({ sync: () => runPass(deps), retry, coalesceMs: COALESCE_MS }, signal)
 }
 
-async function tryPass(deps: ReconcilerDeps): Promise<PassResult> {
-  try {
-    return await runPass(deps)
-  } catch (error) {
-    deps.state.needsResync = true
-    const isUnavailable = error instanceof DriverUnavailableError
-    if (isUnavailable) deps.onDriverError(error.message)
-    deps.log[isUnavailable ? 'warn' : 'error']({ err: error }, 'failed to reconcile units')
-    return { requeue: false, requeueAfterMs: RETRY_MS }
-  }
+function handleFailure(error: unknown, { state, onDriverError, log }: ReconcilerDeps): void {
+  state.needsResync = true
+  const isUnavailable = error instanceof DriverUnavailableError
+  if (isUnavailable) onDriverError(error.message)
+  log[isUnavailable ? 'warn' : 'error']({ err: error }, 'failed to reconcile units')
 }
 
-async function runPass(deps: ReconcilerDeps): Promise<PassResult> {
+async function runPass(deps: ReconcilerDeps): Promise<Result> {
   const { driver, state, units, templates, claims, isOnline, onDriverError, onReconciled } = deps
   const observation = await observe(driver, state, observeInput(deps))
   onDriverError(undefined)
@@ -105,10 +89,11 @@ function observeInput(deps: ReconcilerDeps): ObserveInput {
 }
 
 /** The manager signals when a stop completes; an immediate pass would only repeat the request. */
-function scheduleNextPass(done: readonly Action[], { state, nowMs }: ReconcilerDeps): PassResult {
+function scheduleNextPass(done: readonly Action[], { state, nowMs }: ReconcilerDeps): Result {
+  const hasChanges = done.some(({ do: verb }) => verb !== 'stop' && verb !== 'keep')
+  if (hasChanges) return AGAIN
   const isStopping = done.some(({ do: verb }) => verb === 'stop')
-  const requeue = done.some(({ do: verb }) => verb !== 'stop' && verb !== 'keep')
-  return { requeue, requeueAfterMs: Math.min(isStopping ? RETRY_MS : RESYNC_MS, nextCheckMs(state, nowMs())) }
+  return { requeueAfterMs: Math.min(isStopping ? RETRY_MS : RESYNC_MS, nextCheckMs(state, nowMs())) }
 }
 
 function nextCheckMs(state: AgentState, nowMs: number): number {

@@ -14,12 +14,13 @@ import { isSameRelease } from '../../crds/update-policy/release.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
+import type { Result } from '../../lib/controller/controller.ts'
+import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, monotonicUs } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { UnitDriver } from '../units/driver.ts'
-import { createWaker, type Waker } from '../waker.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { openDownloads } from './download.ts'
 import { openScopedDownloads } from './download-process.ts'
@@ -61,8 +62,7 @@ export interface MachineUpdates extends Runnable {
 /** Bounds the wait for an unreachable server, because a trial boot may need to be evaluated. */
 const SERVER_WAIT_MS = 5_000
 const RETRY_MS = 5_000
-/** The wait when nothing is due. Timers cannot exceed 24 days. */
-const IDLE_WAIT_MS = 86_400_000
+const RESYNC_MS = 86_400_000
 const PROGRESS_INTERVAL_MS = 5_000
 /** Consecutive failures before the status reports them. */
 const FAILURES_BEFORE_REPORT = 6
@@ -78,7 +78,7 @@ export function machineUpdates(options: UpdatesOptions): MachineUpdates {
 }
 
 interface MachineObserver {
-  readonly waker: Waker
+  readonly loop: Loop
   readonly onMachineChange: (machine: Readonly<Machine>) => void
   readonly request: () => UpdateRequest
   /** Undefined until an API server has answered. */
@@ -88,36 +88,37 @@ interface MachineObserver {
 }
 
 function createMachineObserver(bootID: string): MachineObserver {
-  const waker = createWaker()
+  const loop = createLoop()
   let lastSeen: Readonly<Machine> | undefined
-  let cut: AbortController | undefined
+  let inProgress: AbortController | undefined
   const toUpdateRequest = (machine: Readonly<Machine> | undefined): UpdateRequest => ({
     desired: machine?.spec?.desiredUpdate,
     isRebootRequested: machine !== undefined && wantsReboot({ ...machine, status: { ...machine.status, bootID } }),
     generation: machine?.metadata.generation,
   })
   return {
-    waker,
+    loop,
     request: () => toUpdateRequest(lastSeen),
     machine: () => lastSeen,
     onMachineChange: (machine) => {
-      const [before, now] = [toUpdateRequest(lastSeen), toUpdateRequest(machine)]
+      const before = toUpdateRequest(lastSeen)
+      const now = toUpdateRequest(machine)
       const isFirst = lastSeen === undefined
       lastSeen = machine
       if (!isSameRelease(before.desired ?? {}, now.desired ?? {}) || before.desired?.url !== now.desired?.url)
-        cut?.abort(RELEASE_CHANGED)
-      if (isFirst || !isDeepStrictEqual(before, now)) waker.wake()
+        inProgress?.abort(RELEASE_CHANGED)
+      if (isFirst || !isDeepStrictEqual(before, now)) loop.wake()
     },
     whileDesired: async (signal, work) => {
       const own = new AbortController()
-      cut = own
+      inProgress = own
       const stop = (): void => own.abort(signal.reason)
       signal.addEventListener('abort', stop, { once: true })
       if (signal.aborted) stop()
       try {
         return await work(own.signal)
       } finally {
-        cut = undefined
+        inProgress = undefined
         signal.removeEventListener('abort', stop)
       }
     },
@@ -137,8 +138,7 @@ async function run(options: UpdatesOptions, observer: MachineObserver, signal: A
   const reporter = createStatusReporter(about, onState)
   const updater = await open(options, found.engine, observer, reporter)
   const following =
-    found.engine.name === 'packages' ? watchRebootRequired(observer.waker.wake, { log, signal }) : undefined
-  await observer.waker.wait(SERVER_WAIT_MS, signal)
+    found.engine.name === 'packages' ? watchRebootRequired(observer.loop.wake, { log, signal }) : undefined
   await runUpdateLoop(
     options,
     observer,
@@ -237,21 +237,26 @@ async function runUpdateLoop(
   signal: AbortSignal,
 ): Promise<void> {
   const warnOnce = createWarnOnce(log)
-  while (!signal.aborted) {
-    let againMs: number | undefined = RETRY_MS
-    try {
-      const request = observer.request()
-      againMs = await observer.whileDesired(signal, (cut) =>
-        updater.round(request, () => readRules(client, request, cut), cut),
-      )
-      if (hasSlots) await writeFile(HEARTBEAT_FILE, '\n')
-    } catch (error) {
-      if (signal.aborted || error === RELEASE_CHANGED) continue
-      warnOnce('update step failed', error)
-      reporter.reportError(error)
-    }
-    if (againMs !== 0) await observer.waker.wait(againMs ?? IDLE_WAIT_MS, signal)
+  const onError = (error: unknown): void => {
+    warnOnce('update step failed', error)
+    reporter.reportError(error)
   }
+  const sync = async (): Promise<Result> => {
+    const request = observer.request()
+    try {
+      const requeueAfterMs = await observer.whileDesired(signal, (roundSignal) =>
+        updater.round(request, () => readRules(client, request, roundSignal), roundSignal),
+      )
+      // A failed write must not postpone the next step.
+      if (hasSlots) await writeFile(HEARTBEAT_FILE, '\n').catch(onError)
+      return { requeueAfterMs }
+    } catch (error) {
+      if (error === RELEASE_CHANGED) return AGAIN
+      throw error
+    }
+  }
+  const retry = { delayMs: RETRY_MS, onError }
+  await observer.loop.run({ sync, initialDelayMs: SERVER_WAIT_MS, resyncMs: RESYNC_MS, retry }, signal)
 }
 
 /** Reads the policy on demand: a watch would send every machine each reboot lock change of all the others. */

@@ -8,11 +8,12 @@ import type Dockerode from 'dockerode'
 import type { Logger } from 'pino'
 import type { DockerOverlayReason } from '../../../crds/machine/docker-overlay.ts'
 import { overlap, parseEnclosingRange } from '../../../crds/subnet/ipv4-range.ts'
+import { DONE, type Result } from '../../../lib/controller/controller.ts'
+import { createLoop } from '../../../lib/controller/loop.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { DOCKER_SOCKET, openEngine } from '../../pods/engine.ts'
 import { bridgeSubnet, removeBridge } from '../../pods/network/links.ts'
-import { createWaker } from '../../waker.ts'
 import { createWarnOnce } from '../../warn-once.ts'
 import type { LocalRange } from '../reconciler.ts'
 import {
@@ -61,39 +62,43 @@ const MAX_RESTARTS = 3
 type Outcome = OverlayState & { readonly isBrief?: true }
 
 export function createDockerOverlay(options: OverlayOptions) {
-  const waker = createWaker()
+  const loop = createLoop()
   const waiters: (() => void)[] = []
   /** `state` is undefined until a round for the target has settled. */
   let current: (Attempt & { readonly sinceMs: number; state?: OverlayState }) | undefined
   const isSettled = () => !options.target() || (current?.target === options.target() && current?.state !== undefined)
   const round = createRound(options)
-  /** Resolves with the delay until the next round. */
-  const sync = async (target: Attempt['target']): Promise<number> => {
+  const syncTarget = async (target: Attempt['target']): Promise<Result> => {
     if (current?.target !== target) {
       current = { target, restarts: 0, sinceMs: systemClock.monotonicMs() }
       options.onState(undefined)
     }
     const { isBrief, ...state } = await round(current)
-    if (isBrief && systemClock.monotonicMs() - current.sinceMs < scaledTimeout(PATIENCE_MS)) return BUSY_MS
+    if (isBrief && systemClock.monotonicMs() - current.sinceMs < scaledTimeout(PATIENCE_MS))
+      return { requeueAfterMs: BUSY_MS }
     if (options.target() === target && !isDeepStrictEqual(state, current.state)) {
       current.state = state
       options.onState(state)
     }
-    return state.reason ? PENDING_MS : RESYNC_MS
+    return state.reason ? { requeueAfterMs: PENDING_MS } : DONE
+  }
+  const releaseWaiters = (): void => {
+    for (const resolve of waiters.splice(0)) resolve()
+  }
+  const sync = async (): Promise<Result> => {
+    const target = options.target()
+    const result = target === undefined ? DONE : await syncTarget(target)
+    if (isSettled()) releaseWaiters()
+    return result
   }
   const start = async (signal: AbortSignal): Promise<void> => {
-    while (!signal.aborted) {
-      const target = options.target()
-      const afterMs = target === undefined ? RESYNC_MS : await sync(target)
-      if (isSettled()) for (const resolve of waiters.splice(0)) resolve()
-      await waker.wait(afterMs, signal)
-    }
-    for (const resolve of waiters.splice(0)) resolve()
+    await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
+    releaseWaiters()
   }
   return {
     start,
     /** Call when the target may have changed. */
-    wake: waker.wake,
+    wake: loop.wake,
     isSettled,
     /** Resolves once no restart of Docker is imminent for the current range. */
     settled: async (): Promise<void> => {
@@ -122,7 +127,8 @@ function createRound({ dockerOverlay, dataDir, log }: OverlayOptions) {
   const warnOnce = createWarnOnce(log)
   const shared = { file: daemonFile(dataDir), docker: async () => (await openEngine()).docker, log }
   return async (attempt: Attempt): Promise<Outcome> => {
-    const [{ target }, tools] = [attempt, { ...shared, attempt }]
+    const { target } = attempt
+    const tools = { ...shared, attempt }
     try {
       if (dockerOverlay && target !== 'none') return await joinOverlay(overlaySettings(target), tools)
       if ((await shared.file.restore()) && dockerOverlay) await restartIfIdle(tools)
@@ -208,6 +214,7 @@ async function restartIfIdle({ docker }: Tools): Promise<void> {
 
 /** Removes the pod bridge unless it is known to be elsewhere. Resolves with false if pods still use it. */
 async function releaseRange(bip: string, docker: Dockerode | undefined): Promise<boolean> {
-  const [pods, wanted] = [await bridgeSubnet(), parseEnclosingRange(bip)]
+  const pods = await bridgeSubnet()
+  const wanted = parseEnclosingRange(bip)
   return (pods && wanted && !overlap(pods, wanted)) || removeBridge(docker)
 }

@@ -5,9 +5,11 @@
  */
 import { Resolver } from 'node:dns/promises'
 import { isDeepStrictEqual } from 'node:util'
+import { childController } from '../../../lib/async/abort.ts'
 import type { ApiReader } from '../../../lib/client/client.ts'
-import { systemClock } from '../../../lib/time/clock.ts'
-import { createWaker } from '../../waker.ts'
+import { DONE, type Result } from '../../../lib/controller/controller.ts'
+import { createLoop } from '../../../lib/controller/loop.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { ensureBridgeFilter } from '../bridge-filter.ts'
 import { reservedAddresses } from '../names.ts'
 import { type Answer, type Exchange, openExchange, PROBED_NAME } from './exchange.ts'
@@ -34,23 +36,24 @@ const MIN_TIMEOUT_MS = 2_000
 const TIMEOUTS_PER_LEASE = 8
 
 export function createProbe(options: ProbeOptions) {
-  const waker = createWaker()
+  const loop = createLoop()
   const start = async (signal: AbortSignal): Promise<void> => {
     const prober = createProber(options)
-    while (!signal.aborted) {
+    const sync = async (): Promise<Result> => {
       const target = options.target()
       if (target === undefined) {
         await prober.close()
         options.onVerdict(undefined)
+        return DONE
       }
-      const begunMs = systemClock.monotonicMs()
-      const isSuspicious = target !== undefined && (await prober.probe(target, signal))
-      const afterMs = isSuspicious ? timeoutOf(options) - (systemClock.monotonicMs() - begunMs) : INTERVAL_MS
-      await waker.wait(Math.max(0, afterMs), signal)
+      const deadlineMs = systemClock.monotonicMs() + timeoutOf(options)
+      const isSuspicious = await prober.probe(target, signal)
+      return isSuspicious ? { requeueAfterMs: Math.max(1, deadlineMs - systemClock.monotonicMs()) } : DONE
     }
+    await loop.run({ sync, resyncMs: INTERVAL_MS }, signal)
     await prober.close()
   }
-  return { start, wake: waker.wake }
+  return { start, wake: loop.wake }
 }
 
 function timeoutOf({ leaseDurationMs = 0 }: ProbeOptions): number {
@@ -60,7 +63,9 @@ function timeoutOf({ leaseDurationMs = 0 }: ProbeOptions): number {
 function createProber(options: ProbeOptions) {
   const link = createLink(timeoutOf(options))
   const peers = createPeers(options.client)
-  let [dnsMisses, serviceMisses, setupFailures] = [0, 0, 0]
+  let dnsMisses = 0
+  let serviceMisses = 0
+  let setupFailures = 0
   const exchange = async (target: ProbeTarget, wiring: NamespaceConfig, signal: AbortSignal) => {
     await link.ensure(wiring, dnsMisses + serviceMisses > 0, signal)
     const sample = peers.sample(target.peers)
@@ -126,11 +131,12 @@ function createLink(timeoutMs: number) {
   /** A late answer counts for the next probe: the path works, and the host is slow. */
   const answers = new Set<Answer>()
   let expected: readonly Answer[] = []
-  const arrival = createWaker()
+  let waiting: AbortController | undefined
+  const hasAllAnswers = (): boolean => expected.every((answer) => answers.has(answer))
   const onAnswer = (answer: Answer): void => {
     if (!expected.includes(answer)) return
     answers.add(answer)
-    arrival.wake()
+    if (hasAllAnswers()) waiting?.abort()
   }
   const close = async (): Promise<void> => {
     if (open === undefined) return
@@ -156,9 +162,9 @@ function createLink(timeoutMs: number) {
       const large = peers.flatMap(({ address, answersLargePackets }) => (answersLargePackets ? `large ${address}` : []))
       expected = [...local, ...large, ...addresses.flatMap((address) => [`reply ${address}`, `callback ${address}`])]
       open?.exchange.send(addresses)
-      const endMs = systemClock.monotonicMs() + timeoutMs
-      while (!signal.aborted && systemClock.monotonicMs() < endMs && !expected.every((each) => answers.has(each)))
-        await arrival.wait(endMs - systemClock.monotonicMs(), signal)
+      waiting = childController(signal)
+      if (!hasAllAnswers()) await sleep(systemClock, timeoutMs, waiting.signal)
+      waiting.abort()
       const arrived = new Set(answers)
       answers.clear()
       return arrived

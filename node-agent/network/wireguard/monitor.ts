@@ -2,8 +2,9 @@
 import { createSocket, type Socket } from 'node:dgram'
 import { isDeepStrictEqual } from 'node:util'
 import { limiter } from '../../../lib/async/limiter.ts'
+import { DONE, type Result } from '../../../lib/controller/controller.ts'
+import { createLoop } from '../../../lib/controller/loop.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
-import { createWaker } from '../../waker.ts'
 import { PROBE_PORT } from '../names.ts'
 import { configureDevice, readDevice } from './device.ts'
 import { type Activity, type DeviceConfig, DISCONNECTED_AFTER_POLLS, planDevice, planRecovery } from './plan.ts'
@@ -19,11 +20,11 @@ export interface WireguardMonitor {
 }
 
 const POLL_MS = 2_000
-const IDLE_MS = 3_600_000
 
 /** Calls `onChange` when `disconnected` changes, or when the device has to be configured again. */
 export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
-  const [serialize, waker] = [limiter(1), createWaker()]
+  const serialize = limiter(1)
+  const loop = createLoop()
   let applied: DeviceConfig | undefined
   let activity: ReadonlyMap<string, Activity> = new Map()
   let disconnected: readonly string[] | undefined
@@ -46,6 +47,12 @@ export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
     applied = undefined // the next round repairs the device, or reports the error
     onChange()
   }
+  const sync = async (): Promise<Result> => {
+    await serialize(async () => {
+      if (applied) await poll(applied).catch(onFailure)
+    })
+    return applied ? { requeueAfterMs: POLL_MS } : DONE
+  }
   return {
     peers: () => applied?.peers,
     disconnected: () => disconnected,
@@ -53,16 +60,15 @@ export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
       serialize(async () => {
         const before = applied
         applied = undefined
-        if (config === undefined) [activity, disconnected] = [new Map(), undefined]
-        else await configureDevice(planDevice(config, before && !isNewDevice ? before : await readDevice(), activity))
+        if (config === undefined) {
+          activity = new Map()
+          disconnected = undefined
+        } else await configureDevice(planDevice(config, before && !isNewDevice ? before : await readDevice(), activity))
         applied = config
-        if (config && !before) waker.wake()
+        if (config && !before) loop.wake()
       }),
     start: async (signal) => {
-      while (!signal.aborted) {
-        await serialize(async () => applied && poll(applied).catch(onFailure))
-        await waker.wait(applied ? POLL_MS : IDLE_MS, signal)
-      }
+      await loop.run({ sync }, signal)
       socket?.close()
     },
   }
