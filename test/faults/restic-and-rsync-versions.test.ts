@@ -3,10 +3,10 @@
 import { readdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import * as assert from 'uvu/assert'
-import { DATA_REQUIREMENTS } from '../support/lab/data-fleet.ts'
 import { overlayPackages } from '../support/lab/debian-packages.ts'
 import { runProcess } from '../support/process.ts'
 import { suiteOf } from '../support/requirements.ts'
+import { DATA_REQUIREMENTS } from './data/lab.ts'
 
 overlayPackages(
   { name: 'restic-trixie', suite: 'trixie', packages: ['restic'] },

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import type { Message } from '../../api-server/notifications/message.ts'
-import { runCommand } from '../integration/cli/run.ts'
+import { runCommand } from './cli.ts'
 
 /** The secret part of every receiver's URL. */
 export const TOKEN = 'T0K3N-of-the-webhook'

@@ -5,10 +5,10 @@ import { readdirSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { BackupPolicy, BackupRepository, PersistentVolumeClaim, VolumeBackup } from '../../../crds/index.ts'
-import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { type StorageProxy, startStorageProxy } from '../../support/storage-proxy.ts'
 import { until } from '../../support/until.ts'
+import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from './lab.ts'
 
 const test = suiteOf('taking backups', { needs: DATA_REQUIREMENTS })
 /** At any instant, the log is ahead of the data by at most one line. */

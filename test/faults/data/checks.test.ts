@@ -4,10 +4,10 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { BackupPolicy, BackupRepository, RestoreTest } from '../../../crds/index.ts'
-import { DATA_REQUIREMENTS, type DataFleet, otherMachine, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
 import { startReceiver } from '../../support/receiver.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
+import { DATA_REQUIREMENTS, type DataFleet, otherMachine, SLOW, startDataFleet } from './lab.ts'
 
 const test = suiteOf('restore tests', { needs: DATA_REQUIREMENTS })
 const SCRATCH = '/var/lib/flotilla/agent/restore-tests'

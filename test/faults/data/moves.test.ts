@@ -2,10 +2,10 @@
 /** Moves of real databases and of Units' state, through the commands. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/index.ts'
-import { DATA_REQUIREMENTS, type DataFleet, otherMachine, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
 import { isActive } from '../../support/lab/lab-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
+import { DATA_REQUIREMENTS, type DataFleet, otherMachine, SLOW, startDataFleet } from './lab.ts'
 
 const test = suiteOf('moves', { needs: [...DATA_REQUIREMENTS, 'postgresql', 'sqlite'] })
 let fleet: DataFleet

@@ -3,11 +3,11 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { BackupRepository } from '../../../crds/index.ts'
-import { DATA_REQUIREMENTS, otherMachine, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
 import { flotilla, startProduct } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
+import { DATA_REQUIREMENTS, otherMachine, SLOW, startDataFleet } from './lab.ts'
 
 const test = suiteOf('a restored server and newer volumes', { needs: DATA_REQUIREMENTS })
 

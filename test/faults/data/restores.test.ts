@@ -6,11 +6,11 @@ import * as assert from 'uvu/assert'
 import { BackupPolicy } from '../../../crds/index.ts'
 import { isSettled } from '../../../lib/workloads/unit-state.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
-import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
 import { runProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
+import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from './lab.ts'
 
 const test = suiteOf('restores', { needs: [...DATA_REQUIREMENTS, 'helm'] })
 let fleet: DataFleet

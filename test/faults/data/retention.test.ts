@@ -6,9 +6,9 @@ import * as assert from 'uvu/assert'
 import { ACCEPT_EMPTY } from '../../../crds/backup/empty-backups.ts'
 import { IMPORTED } from '../../../crds/backup/volume-backup.ts'
 import { BackupPolicy, Namespace, VolumeBackup } from '../../../crds/index.ts'
-import { eventually, type RepositoryFleet, startRepositoryFleet } from '../../support/repository-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { eventually, type RepositoryFleet, startRepositoryFleet } from './repository.ts'
 
 const test = suiteOf('backup retention', { needs: ['restic', 'rclone'] })
 const LONG_AGO = new Date(0).toISOString()

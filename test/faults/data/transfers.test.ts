@@ -4,9 +4,9 @@ import * as assert from 'uvu/assert'
 import { PersistentVolume, PersistentVolumeClaim, VolumeTransfer } from '../../../crds/index.ts'
 import { isFinished, KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
-import { DATA_REQUIREMENTS, type DataFleet, otherMachine, SLOW, startDataFleet } from '../../support/lab/data-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
+import { DATA_REQUIREMENTS, type DataFleet, otherMachine, SLOW, startDataFleet } from './lab.ts'
 
 const test = suiteOf('volume transfers', { needs: DATA_REQUIREMENTS })
 const VOLUMES = '/var/lib/flotilla/agent/volumes'

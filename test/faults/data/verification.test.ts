@@ -5,8 +5,8 @@ import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { FIRST_PASS } from '../../../lib/restic/snapshots.ts'
-import { eventually, type RepositoryFleet, startRepositoryFleet } from '../../support/repository-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { eventually, type RepositoryFleet, startRepositoryFleet } from './repository.ts'
 
 const test = suiteOf('verification of the backup repository', { needs: ['restic', 'rclone'] })
 const DUE = { lastAttemptTime: new Date(0).toISOString() }

@@ -2,7 +2,7 @@
 import * as assert from 'uvu/assert'
 import type { Message } from '../../../api-server/notifications/message.ts'
 import { type FleetReport, formatRef } from '../../../lib/diagnosis/report.ts'
-import { runCommand } from '../../integration/cli/run.ts'
+import { runCommand } from '../../support/cli.ts'
 import type { Receiver } from '../../support/receiver.ts'
 import { until } from '../../support/until.ts'
 

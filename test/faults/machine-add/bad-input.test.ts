@@ -3,7 +3,7 @@
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { startApi } from '../../integration/api/raw.ts'
+import { startApi } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { openSshHosts, PASSWORD, type Reply, type SshHosts } from './hosts.ts'

@@ -2,7 +2,7 @@
 /** `apply --atomic`, `restart`, `top` and `journal` on machines with systemd and Docker. */
 import * as assert from 'uvu/assert'
 import { PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import { type Run, type RunningCommand, startCommand } from '../../integration/cli/run.ts'
+import { type Run, type RunningCommand, startCommand } from '../../support/cli.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
 import { findNodeBinary } from '../../support/pods/host-mounted-pod.ts'
 import { suiteOf } from '../../support/requirements.ts'

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { WebSocket } from 'ws'
+import { type Api, bindRole, type Caller, type Json, RBAC, startApi } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { type Api, bindRole, type Caller, type Json, RBAC, startApi } from '../api/raw.ts'
 
 const test = suite('values in user action Events')
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'

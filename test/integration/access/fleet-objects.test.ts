@@ -1,7 +1,7 @@
 /** Permissions in the `default` namespace do not reach the objects there that the whole fleet depends on. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, EVENTS, LEASES, MERGE, startApi, UNITS } from '../api/raw.ts'
+import { type Api, EVENTS, LEASES, MERGE, startApi, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('fleet objects in the default namespace')
 const RBAC = '/apis/rbac.authorization.k8s.io/v1'

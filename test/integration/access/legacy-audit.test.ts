@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Api, type Json, startApi } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { type Api, type Json, startApi } from '../api/raw.ts'
 
 const test = suite('auditing the legacy APIs')
 const LISTEN = { legacyListen: '127.0.0.1:0', fleetListen: '127.0.0.1:0' }

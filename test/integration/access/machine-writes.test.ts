@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
-import { type Api, type Caller, MACHINES, MERGE, RBAC, startApi, UNITS, unitBody } from '../api/raw.ts'
+import { type Api, type Caller, MACHINES, MERGE, RBAC, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
 
 const test = suite('write permissions of machines')
 

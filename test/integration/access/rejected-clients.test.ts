@@ -8,9 +8,19 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { API_AUDIENCE, createAccountTokens, type KubernetesClaim } from '../../../api-server/auth/account-tokens.ts'
 import { openPki } from '../../../api-server/pki/files.ts'
+import {
+  type Answer,
+  type Api,
+  type Ask,
+  type Json,
+  LEASES,
+  MACHINES,
+  MERGE,
+  startApi,
+  UNITS,
+} from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { type Answer, type Api, type Ask, type Json, LEASES, MACHINES, MERGE, startApi, UNITS } from '../api/raw.ts'
 
 const test = suite('auditing of rejected clients')
 const ACCOUNTS = '/api/v1/namespaces/default/serviceaccounts'

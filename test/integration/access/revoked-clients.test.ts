@@ -11,9 +11,9 @@ import { newUserToken, userTokenName, userTokenSecret } from '../../../crds/acce
 import { ClusterRoleBinding, Secret, ServiceAccount } from '../../../crds/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { NAMESPACES, UNITS, WatchReader } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
-import { NAMESPACES, UNITS, WatchReader } from '../api/raw.ts'
 import { startFleet, type TestFleet } from '../cli/fleet.ts'
 
 const test = suite('revoked clients')

@@ -3,8 +3,8 @@ import { createLocalJWKSet, jwtVerify } from 'jose'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { generatePrivateKey, signCaCertificate, validity } from '../../../lib/pki/certificates.ts'
+import { type Api, startApi } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { type Api, startApi } from '../api/raw.ts'
 
 const test = suite('ServiceAccount token Secrets')
 const SECRETS = '/api/v1/namespaces/default/secrets'

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { storeKey } from '../../../api-server/registry/entry.ts'
+import { type Api, type Json, MERGE, startApi, watchOf } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { collection, cronTab, cronTabs, customKinds, DEFINITIONS, definitionAt } from '../api/custom-kinds.ts'
-import { type Api, type Json, MERGE, startApi, watchOf } from '../api/raw.ts'
 import { type Handler, startWebhookServer, type WebhookServer } from './webhook-server.ts'
 
 const test = suite('conversion webhooks')

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { flotilla } from '../../support/product.ts'
+import { type Json, MERGE, NAMESPACES, startApi } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { type Json, MERGE, NAMESPACES, startApi } from '../api/raw.ts'
 import { podBody, warningsOf } from './support.ts'
 import { REGISTRATION, ruleFor, webhookOf } from './webhook-server.ts'
 

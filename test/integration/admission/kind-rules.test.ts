@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Lease } from '../../../crds/kubernetes/lease.ts'
-import { type Api, type Json, LEASES, MERGE, startApi } from '../api/raw.ts'
+import { type Api, type Json, LEASES, MERGE, startApi } from '../../support/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('validation rules of the built-in kinds')

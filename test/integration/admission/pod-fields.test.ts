@@ -5,7 +5,17 @@ import { CONTROLLERS_USER } from '../../../crds/access/identity.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Deployment } from '../../../crds/kubernetes/apps.ts'
 import { requestsOf } from '../../../crds/kubernetes/pod/requests.ts'
-import { type Answer, type Api, EVENTS, type Json, LEASES, MERGE, startApi, UNITS, unitBody } from '../api/raw.ts'
+import {
+  type Answer,
+  type Api,
+  EVENTS,
+  type Json,
+  LEASES,
+  MERGE,
+  startApi,
+  UNITS,
+  unitBody,
+} from '../../support/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('validation of pods and selectors')

@@ -5,9 +5,9 @@ import * as assert from 'uvu/assert'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Namespace } from '../../../crds/kubernetes/namespace.ts'
 import { flotilla } from '../../support/product.ts'
+import { type Answer, type Api, type Json, MERGE, NAMESPACES, STRATEGIC, startApi } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { type Answer, type Api, type Json, MERGE, NAMESPACES, STRATEGIC, startApi } from '../api/raw.ts'
 import { editStored, podBody, warningsOf, workloadBody } from './support.ts'
 
 const test = suite('Pod Security Admission')

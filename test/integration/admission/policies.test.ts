@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, type Json, NAMESPACES, startApi, UNITS } from '../api/raw.ts'
+import { type Api, type Json, NAMESPACES, startApi, UNITS } from '../../support/raw-api.ts'
 import { warningsOf, workloadBody } from './support.ts'
 import { REGISTRATION, ruleFor } from './webhook-server.ts'
 

@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
 import { startEtcd } from '../../support/etcd.ts'
+import { NAMESPACES, startApi } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { NAMESPACES, startApi } from '../api/raw.ts'
 
 const test = suiteOf('ResourceQuota on two servers over one etcd', { needs: ['etcd'] })
 

@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Api, type Json, MERGE, NAMESPACES, startApi } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { cronTab, customKinds } from '../api/custom-kinds.ts'
-import { type Api, type Json, MERGE, NAMESPACES, startApi } from '../api/raw.ts'
 import { podBody } from './support.ts'
 
 const test = suite('ResourceQuota, LimitRange and the default IngressClass')

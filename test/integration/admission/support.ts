@@ -1,6 +1,6 @@
 import { managedFieldsOf, objectOf, storeKey } from '../../../api-server/registry/entry.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
-import type { Answer, Api, Json } from '../api/raw.ts'
+import type { Answer, Api, Json } from '../../support/raw-api.ts'
 
 export function podBody(name: string, spec: object = {}, container: object = {}): Json {
   return { metadata: { name }, spec: { containers: [{ name: 'c', image: 'app:1', ...container }], ...spec } }

@@ -4,7 +4,7 @@ import type { Kind } from '../../../crds/kind/kind.ts'
 import { Deployment, StatefulSet } from '../../../crds/kubernetes/apps.ts'
 import { Job } from '../../../crds/kubernetes/batch.ts'
 import { applyPodDefaults } from '../../../crds/kubernetes/pod/pod-defaults.ts'
-import { type Answer, type Api, type Json, MERGE, STRATEGIC, startApi } from '../api/raw.ts'
+import { type Answer, type Api, type Json, MERGE, STRATEGIC, startApi } from '../../support/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('pod-only defaults in templates')

@@ -6,8 +6,8 @@ import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { ConfigMap, Lease } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { DEFAULT_CONNECTIONS } from '../../../lib/client/credentials.ts'
+import { type Api, type Json, MACHINES, MERGE, NAMESPACES, startApi, UNITS } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { type Api, type Json, MACHINES, MERGE, NAMESPACES, startApi, UNITS } from '../api/raw.ts'
 import { podBody, warningsOf, workloadBody } from './support.ts'
 import {
   denied,

@@ -4,8 +4,8 @@
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Api, type Json, MERGE, RBAC, STRATEGIC, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { type Api, type Json, MERGE, RBAC, STRATEGIC, startApi, UNITS, unitBody } from './raw.ts'
 
 const test = suite<{ api: Api }>('responses match kube-apiserver')
 

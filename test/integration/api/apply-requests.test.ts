@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../../api-server/registry/managed-fields/ownership.ts'
-import { type Api, type Ask, JSON_PATCH, type Json, LEASES, MERGE, startApi, UNITS } from './raw.ts'
+import { type Api, type Ask, JSON_PATCH, type Json, LEASES, MERGE, startApi, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('server-side apply requests')
 

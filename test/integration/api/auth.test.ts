@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Answer, type Api, bindRole, type Caller, MERGE, RBAC, startApi, UNITS } from './raw.ts'
+import { type Answer, type Api, bindRole, type Caller, MERGE, RBAC, startApi, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('authorization and reviews')
 

@@ -5,10 +5,20 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
+import {
+  type Answer,
+  type Api,
+  EVENTS,
+  MACHINES,
+  MERGE,
+  STRATEGIC,
+  startApi,
+  UNITS,
+  unitBody,
+} from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { within } from '../../support/within.ts'
 import { THERE } from '../bad-requests/fixtures.ts'
-import { type Answer, type Api, EVENTS, MACHINES, MERGE, STRATEGIC, startApi, UNITS, unitBody } from './raw.ts'
 
 const test = suite<{ api: Api }>('bad input')
 

@@ -1,10 +1,10 @@
 /** Every bad request gets the exact Kubernetes Status, stores nothing and leaves the server running. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Answer, type Api, type Caller, startApi } from '../../support/raw-api.ts'
 import { prepare, THERE } from '../bad-requests/fixtures.ts'
 import { BAD_REQUESTS } from '../bad-requests/index.ts'
 import type { ExpectedStatus, Row, Who } from '../bad-requests/row.ts'
-import { type Answer, type Api, type Caller, startApi } from './raw.ts'
 
 const FEWEST_ROWS = 220
 

@@ -2,9 +2,9 @@
 import type { TLSSocket } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Api, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
-import { type Api, startApi, UNITS, unitBody } from './raw.ts'
 
 const test = suite<{ api: Api }>('connections to the API')
 

@@ -1,11 +1,11 @@
 /** Custom resources through the API while their CRDs are created and changed. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Api, type Json, MERGE, NAMESPACES, startApi, watchOf } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 import { collection, cronTab, cronTabs, customKinds, DEFINITIONS, definitionAt, SOON_MS } from './custom-kinds.ts'
-import { type Api, type Json, MERGE, NAMESPACES, startApi, watchOf } from './raw.ts'
 
 const test = suite('custom resources')
 let api: Api

@@ -5,9 +5,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { prefixRange } from '../../../api-server/store/store.ts'
+import { type Api, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
 import { within } from '../../support/within.ts'
 import { collection, cronTab, cronTabs, customKinds, DEFINITIONS, definitionAt, SOON_MS } from './custom-kinds.ts'
-import { type Api, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from './raw.ts'
 
 const test = suite('CustomResourceDefinitions')
 let api: Api

@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { KINDS } from '../../../crds/index.ts'
-import { type Api, EVENTS, type Json, startApi, UNITS, unitBody } from './raw.ts'
+import { type Api, EVENTS, type Json, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
 
 const test = suite<{ api: Api }>('discovery and response formats')
 

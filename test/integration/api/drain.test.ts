@@ -1,7 +1,16 @@
 /** The API as `kubectl drain` sees it, request by request. No controllers run, so nothing is moved. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Answer, type Api, bindRole, type Caller, MACHINES, MERGE, startApi, UNITS } from './raw.ts'
+import {
+  type Answer,
+  type Api,
+  bindRole,
+  type Caller,
+  MACHINES,
+  MERGE,
+  startApi,
+  UNITS,
+} from '../../support/raw-api.ts'
 
 const test = suite('units as seen by kubectl drain')
 const ROLES = '/apis/rbac.authorization.k8s.io/v1/clusterroles'

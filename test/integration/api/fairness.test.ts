@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { ConfigMap } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
+import { type Api, type Caller, LEASES, MERGE, startApi } from '../../support/raw-api.ts'
 import { within } from '../../support/within.ts'
-import { type Api, type Caller, LEASES, MERGE, startApi } from './raw.ts'
 
 const test = suite('priority and fairness')
 

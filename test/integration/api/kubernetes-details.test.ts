@@ -3,9 +3,9 @@ import protobuf from 'protobufjs/light.js'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { PROTOBUF } from '../../../api-server/http/body.ts'
+import { type Api, JSON_PATCH, type Json, LEASES, MACHINES, MERGE, STRATEGIC, startApi } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { podBody, warningsOf, workloadBody } from '../admission/support.ts'
-import { type Api, JSON_PATCH, type Json, LEASES, MACHINES, MERGE, STRATEGIC, startApi } from './raw.ts'
 
 const test = suite('details of the Kubernetes API')
 

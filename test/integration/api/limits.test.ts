@@ -3,8 +3,8 @@ import { connect as connectTcp, type Socket } from 'node:net'
 import { type ConnectionOptions, connect as connectTls } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Api, startApi, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
 import { within } from '../../support/within.ts'
-import { type Api, startApi, UNITS, unitBody, watchOf } from './raw.ts'
 
 const test = suite<{ api: Api }>('slow clients')
 

@@ -2,9 +2,9 @@
 import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Answer, type Api, LEASES, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
 import { APPLY, CONFIG_MAPS, PROTOBUF, THERE } from '../bad-requests/fixtures.ts'
 import { json, mutatedProtobuf, patch, path, request, selector, token } from '../random/arbitraries.ts'
-import { type Answer, type Api, LEASES, startApi, UNITS, unitBody } from './raw.ts'
 
 const test = suite<{ api: Api; builtIns: string }>('random input')
 const MAP = `${CONFIG_MAPS}/map`

@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Answer, type Api, bindRole, type Caller, type Json, startApi, UNITS } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { type Answer, type Api, bindRole, type Caller, type Json, startApi, UNITS } from './raw.ts'
 
 const test = suite('audit log, metrics and health')
 

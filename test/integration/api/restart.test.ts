@@ -6,9 +6,9 @@ import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
 import { BUNDLE } from '../../support/product.ts'
+import { type Api, clientOf, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { type Api, clientOf, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from './raw.ts'
 
 const test = suite('restarts')
 

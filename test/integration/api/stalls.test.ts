@@ -6,8 +6,8 @@ import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setTimeout as rest } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Api, type Ask, JSON_PATCH, MERGE, STRATEGIC, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
 import { APPLY, CONFIG_MAPS, POD, PODS, PROTOBUF, podBody, THERE } from '../bad-requests/fixtures.ts'
-import { type Api, type Ask, JSON_PATCH, MERGE, STRATEGIC, startApi, UNITS, unitBody } from './raw.ts'
 
 const test = suite<{ api: Api }>('expensive requests')
 

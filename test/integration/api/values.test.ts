@@ -1,8 +1,17 @@
 /** Values are preserved by every write method. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import {
+  type Answer,
+  type Api,
+  JSON_PATCH,
+  type Json,
+  MERGE,
+  STRATEGIC,
+  startApi,
+  watchOf,
+} from '../../support/raw-api.ts'
 import { customKinds, DEFINITIONS } from './custom-kinds.ts'
-import { type Answer, type Api, JSON_PATCH, type Json, MERGE, STRATEGIC, startApi, watchOf } from './raw.ts'
 
 const test = suite('values round-trip through the API')
 let api: Api

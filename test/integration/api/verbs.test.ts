@@ -1,7 +1,6 @@
 /** Kubernetes semantics of get, list, create, update, patch and delete, over TLS and on both stores. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { until } from '../../support/until.ts'
 import {
   type Answer,
   type Api,
@@ -14,7 +13,8 @@ import {
   startApi,
   UNITS,
   unitBody,
-} from './raw.ts'
+} from '../../support/raw-api.ts'
+import { until } from '../../support/until.ts'
 
 let count = 0
 const fresh = () => `u${++count}.service`

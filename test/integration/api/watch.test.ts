@@ -7,9 +7,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { WebSocket } from 'ws'
 import { Unit } from '../../../crds/index.ts'
+import { type Api, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
-import { type Api, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from './raw.ts'
 
 const test = suite<{ api: Api }>('watches over TLS')
 

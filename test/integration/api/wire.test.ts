@@ -4,8 +4,8 @@
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Api, startApi } from '../../support/raw-api.ts'
 import { within } from '../../support/within.ts'
-import { type Api, startApi } from './raw.ts'
 
 const test = suite<{ api: Api }>('HTTP framing')
 

@@ -1,7 +1,7 @@
 /** Validation and immutable fields of CustomResourceDefinitions. */
 
+import { type Json, MERGE } from '../../support/raw-api.ts'
 import { cronTabs, DEFINITIONS, definitionAt } from '../api/custom-kinds.ts'
-import { type Json, MERGE } from '../api/raw.ts'
 import { forbidden, invalid, type Row, required, row, unsupported, wrong } from './row.ts'
 
 /** The group of the existing definition. */

@@ -1,8 +1,6 @@
 /** Paths and preexisting objects that the bad requests refer to. */
 
 import * as assert from 'uvu/assert'
-import { until } from '../../support/until.ts'
-import { cronTabs, DEFINITIONS } from '../api/custom-kinds.ts'
 import {
   type Api,
   type Ask,
@@ -15,7 +13,9 @@ import {
   RBAC,
   UNITS,
   unitBody,
-} from '../api/raw.ts'
+} from '../../support/raw-api.ts'
+import { until } from '../../support/until.ts'
+import { cronTabs, DEFINITIONS } from '../api/custom-kinds.ts'
 import { THERE_GROUP } from './definitions.ts'
 import type { Who } from './row.ts'
 

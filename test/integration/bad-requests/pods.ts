@@ -1,5 +1,5 @@
 /** Validation and immutable fields of Pods. */
-import { MERGE, STRATEGIC } from '../api/raw.ts'
+import { MERGE, STRATEGIC } from '../../support/raw-api.ts'
 import { container, POD, PODS, podBody } from './fixtures.ts'
 import {
   duplicate,

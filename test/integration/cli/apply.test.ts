@@ -5,12 +5,12 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { type Run, type RunOptions, runCommand } from '../../support/cli.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { startFleet, type TestFleet } from './fleet.ts'
 import { manifest } from './manifest.ts'
-import { type Run, type RunOptions, runCommand } from './run.ts'
 
 const test = suite('flotilla apply')
 let fleet: TestFleet

@@ -12,11 +12,11 @@ import {
 } from '../../../crds/kubernetes/index.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { isActive } from '../../../lib/workloads/unit-state.ts'
+import { runCommand } from '../../support/cli.ts'
 import { until } from '../../support/until.ts'
 import { commandsFor, config, core, pending, SLEEP, unit } from './atomic-manifests.ts'
 import { openBreakableEndpoint } from './breakable-endpoint.ts'
 import { startFleet, type TestFleet } from './fleet.ts'
-import { runCommand } from './run.ts'
 
 const test = suite('flotilla apply --atomic')
 const IN_DEFAULT = { namespace: 'default' }

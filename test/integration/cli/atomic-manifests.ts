@@ -1,8 +1,8 @@
 /** Manifests and commands that the tests of `apply --atomic` share. */
 import * as assert from 'uvu/assert'
-import type { Json } from '../api/raw.ts'
+import { type Run, type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
+import type { Json } from '../../support/raw-api.ts'
 import type { TestFleet } from './fleet.ts'
-import { type Run, type RunningCommand, runCommand, startCommand } from './run.ts'
 
 export const SLEEP = 'exec sleep 1000'
 export const unit = (name: string, script: string, spec: object = {}) => ({

@@ -10,12 +10,12 @@ import { Lease, Machine, Pod } from '../../../crds/index.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { DIAGNOSIS_PATH, type FleetReport, formatRef, type ObjectReport } from '../../../lib/diagnosis/report.ts'
+import { runCommand } from '../../support/cli.ts'
 import { machine } from '../../support/objects.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { deployment, inNamespace, listOf, manifest, podSpec, service } from '../../support/workload-objects.ts'
 import { startFleet, type TestFleet } from './fleet.ts'
-import { runCommand } from './run.ts'
 
 const test = suite('diagnosis')
 const RBAC = 'rbac.authorization.k8s.io'

@@ -3,10 +3,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { type Run, type RunOptions, runCommand, startCommand } from '../../support/cli.ts'
 import { until } from '../../support/until.ts'
 import { openBreakableEndpoint } from './breakable-endpoint.ts'
 import { startFleet, type TestFleet } from './fleet.ts'
-import { type Run, type RunOptions, runCommand, startCommand } from './run.ts'
 
 const test = suite('the command, with a machine')
 let fleet: TestFleet

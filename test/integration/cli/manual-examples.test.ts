@@ -7,8 +7,8 @@ import { parse } from 'yaml'
 import { loadConfig } from '../../../bin/os/build/config.ts'
 import { runProcess } from '../../support/process.ts'
 import { BUNDLE } from '../../support/product.ts'
+import { type Api, startApi } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { type Api, startApi } from '../api/raw.ts'
 
 const test = suite('examples in the manual')
 const ROOT = resolve(import.meta.dirname, '../../..')

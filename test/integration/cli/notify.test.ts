@@ -6,11 +6,11 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
+import { runCommand } from '../../support/cli.ts'
 import { type Receiver, startReceiver, TOKEN } from '../../support/receiver.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { ingress, listOf } from '../../support/workload-objects.ts'
-import { runCommand } from './run.ts'
 
 const test = suite('notify')
 const INGRESS = 'ingress/default/shop'

@@ -10,10 +10,10 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { REBOOT_REQUEST } from '../../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { type Run, type RunOptions, runCommand, startCommand } from '../../support/cli.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { startFleet, type TestFleet } from './fleet.ts'
 import { manifest } from './manifest.ts'
-import { type Run, type RunOptions, runCommand, startCommand } from './run.ts'
 
 const test = suite('the command, with a server')
 let fleet: TestFleet

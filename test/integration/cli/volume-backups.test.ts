@@ -23,12 +23,12 @@ import { loadRepository } from '../../../lib/restic/repository.ts'
 import { restoreSnapshot } from '../../../lib/restic/restore.ts'
 import { restic } from '../../../lib/restic/run.ts'
 import { type Storage, startRestServer } from '../../support/backup-repository.ts'
+import { runCommand } from '../../support/cli.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { startFleet, type TestFleet } from './fleet.ts'
-import { runCommand } from './run.ts'
 
 const test = suiteOf('volume backups', { needs: ['restic', 'rclone'] })
 const step = scenario(test)

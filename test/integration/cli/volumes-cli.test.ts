@@ -8,10 +8,10 @@ import { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernete
 import { Machine } from '../../../crds/machine/machine.ts'
 import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER } from '../../../crds/machine/volume-directories.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
+import { runCommand } from '../../support/cli.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { startFleet, type TestFleet } from './fleet.ts'
-import { runCommand } from './run.ts'
 
 const test = suite('volumes that depend on one machine')
 const SIZE = { storage: '1Mi' }

@@ -6,7 +6,7 @@ import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { importClientNode } from '../../support/client-node.ts'
 import { Relay } from '../../support/moving-relay.ts'
-import { type Api, startApi } from '../api/raw.ts'
+import { type Api, startApi } from '../../support/raw-api.ts'
 
 export const PATH = '/api/v1/namespaces/default/configmaps'
 const AGAIN_MS = 50

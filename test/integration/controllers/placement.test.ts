@@ -7,12 +7,12 @@ import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { createControllers } from '../../../controllers/main.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import { runCommand } from '../../support/cli.ts'
 import { bindKubectl } from '../../support/expect-kubectl.ts'
 import { registerSimulatedMachine, SIMULATED_LEASE_MS } from '../../support/fakes/simulated-machine.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { runCommand } from '../cli/run.ts'
 
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('placement, with kubectl')

@@ -7,8 +7,8 @@ import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { type EtcdV2Client, etcdV2Client } from '../../support/etcd-v2/json-client.ts'
 import { type Locksmith, locksmith } from '../../support/etcd-v2/locksmith.ts'
 import { firstStatus } from '../../support/fakes/simulated-update.ts'
+import { type Api, MACHINES, MERGE, startApi } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { type Api, MACHINES, MERGE, startApi } from '../api/raw.ts'
 
 const test = suite('reboot locks for legacy clients')
 

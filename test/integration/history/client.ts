@@ -1,7 +1,7 @@
 /** Requests that the history tests share. Each fails the test unless the server accepts it. */
 import * as assert from 'uvu/assert'
 import type { History, UndoRequest, UndoResult } from '../../../lib/history/api.ts'
-import { type Api, type Ask, type Json, MERGE } from '../api/raw.ts'
+import { type Api, type Ask, type Json, MERGE } from '../../support/raw-api.ts'
 
 export const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 export const SECRETS = '/api/v1/namespaces/default/secrets'

@@ -3,9 +3,9 @@ import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
+import { type Api, startApi } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { type Api, startApi } from '../api/raw.ts'
 import { base64, CONFIG_MAPS, historyClient, SECRETS } from './client.ts'
 
 const test = suiteOf('history on etcd', { needs: ['etcd'] })

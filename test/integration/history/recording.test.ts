@@ -2,9 +2,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { prefixRange } from '../../../api-server/store/store.ts'
+import { runCommand } from '../../support/cli.ts'
+import { type Api, bindRole, LEASES, NAMESPACES, RBAC, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { type Api, bindRole, LEASES, NAMESPACES, RBAC, startApi, UNITS, unitBody } from '../api/raw.ts'
-import { runCommand } from '../cli/run.ts'
 import {
   base64,
   CONFIG_MAPS,

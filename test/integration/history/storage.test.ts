@@ -6,10 +6,10 @@ import * as assert from 'uvu/assert'
 import { HISTORY_LIMITS } from '../../../api-server/registry/history/archive.ts'
 import { sweepHistory } from '../../../api-server/registry/history/retention.ts'
 import { prefixRange } from '../../../api-server/store/store.ts'
+import { runCommand } from '../../support/cli.ts'
+import { type Api, NAMESPACES, startApi } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { type Api, NAMESPACES, startApi } from '../api/raw.ts'
-import { runCommand } from '../cli/run.ts'
 import { base64, CONFIG_MAPS, historyClient, SECRETS } from './client.ts'
 
 const test = suite('stored history')

@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { canonicalJson } from '../../../lib/encoding/json.ts'
 import { type Random, seeded } from '../../support/random.ts'
+import { type Api, type Json, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
 import { collection, cronTab, customKinds } from '../api/custom-kinds.ts'
-import { type Api, type Json, startApi, UNITS, unitBody } from '../api/raw.ts'
 import { base64, CONFIG_MAPS, DEPLOYMENTS, deployment, historyClient, SECRETS, SERVICES } from './client.ts'
 
 const SEEDS = Number(process.env.HISTORY_SEEDS ?? 2)

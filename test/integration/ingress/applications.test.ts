@@ -12,6 +12,7 @@ import { WebSocket, WebSocketServer } from 'ws'
 import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
 import { IngressClass } from '../../../crds/kubernetes/network.ts'
 import { IS_DEFAULT } from '../../../lib/ingress/class.ts'
+import { runCommand } from '../../support/cli.ts'
 import { driveStage, outcome } from '../../support/ingress/drive.ts'
 import { echo, listen, received, selfSigned } from '../../support/ingress/echo.ts'
 import { send } from '../../support/ingress/objects.ts'
@@ -19,7 +20,6 @@ import { ADDRESS, STAGE_REQUIREMENTS, type Stage, startStage } from '../../suppo
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { runCommand } from '../cli/run.ts'
 
 moveToOwnNetwork()
 const test = suiteOf('the Ingresses of applications', { needs: STAGE_REQUIREMENTS })

@@ -9,6 +9,7 @@ import * as assert from 'uvu/assert'
 import { WebSocket, WebSocketServer } from 'ws'
 import { IngressClass } from '../../../crds/kubernetes/network.ts'
 import { sendCommand } from '../../../node-agent/ingress/admin-socket.ts'
+import { runCommand } from '../../support/cli.ts'
 import { driveStage, outcome } from '../../support/ingress/drive.ts'
 import { echo, listen, received, selfSigned } from '../../support/ingress/echo.ts'
 import { pathTo, ruleOf, send } from '../../support/ingress/objects.ts'
@@ -16,7 +17,6 @@ import { ADDRESS, STAGE_REQUIREMENTS, type Stage, startStage } from '../../suppo
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { runCommand } from '../cli/run.ts'
 
 moveToOwnNetwork()
 const test = suiteOf('ingress connections', { needs: STAGE_REQUIREMENTS })

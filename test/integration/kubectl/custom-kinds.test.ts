@@ -6,10 +6,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type BoundKubectl, createKubectlScenario } from '../../support/expect-kubectl.ts'
 import { kubectls } from '../../support/kubectl.ts'
+import { type Api, type Json, startApi } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { collection, cronTab, cronTabs } from '../api/custom-kinds.ts'
-import { type Api, type Json, startApi } from '../api/raw.ts'
 
 const test = suite('kubectl with custom resources')
 const { step, declare } = createKubectlScenario(test, await kubectls())

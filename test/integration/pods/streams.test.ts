@@ -14,6 +14,7 @@ import { loadKubeconfig } from '../../../bin/cli/client/kubeconfig.ts'
 import { Deployment, Pod } from '../../../crds/kubernetes/index.ts'
 import { LABEL } from '../../../node-agent/pods/engine.ts'
 import { CHANNEL, unframe } from '../../../node-agent/server/channels.ts'
+import { runCommand } from '../../support/cli.ts'
 import { importClientNode } from '../../support/client-node.ts'
 import { type KubectlRunOptions, kubectls } from '../../support/kubectl.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
@@ -23,7 +24,6 @@ import { runProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { runCommand } from '../cli/run.ts'
 
 const test = suiteOf('kubectl streams to pods', { needs: ['root', 'docker', 'namespaces'] })
 const clients = await kubectls()

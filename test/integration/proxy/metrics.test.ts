@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ClusterRoleBinding, Machine } from '../../../crds/index.ts'
-import { clientOf } from '../api/raw.ts'
+import { clientOf } from '../../support/raw-api.ts'
 import { startFleet, type TestFleet } from '../cli/fleet.ts'
 
 const test = suite("an agent's metrics")

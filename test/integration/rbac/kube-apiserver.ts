@@ -8,10 +8,10 @@ import { writeKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import { startEtcd } from '../../support/etcd.ts'
 import { type RunningProcess, runProcess, startProcess } from '../../support/process.ts'
+import { type Api, clientOf } from '../../support/raw-api.ts'
 import { commandPath } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { type Api, clientOf } from '../api/raw.ts'
 
 export interface KubeApiServer extends AsyncDisposable {
   /** `v1.34.3` */

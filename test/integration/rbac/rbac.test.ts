@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { kubectls } from '../../support/kubectl.ts'
-import { type Api, startApi } from '../api/raw.ts'
+import { type Api, startApi } from '../../support/raw-api.ts'
 import { type Asked, createObjects, PARTS, type Part } from './answers.ts'
 import { type Answers, RECORDED } from './recorded.ts'
 

@@ -6,7 +6,7 @@
  */
 import { writeFileSync } from 'node:fs'
 import { kubectls } from '../../support/kubectl.ts'
-import { clientOf } from '../api/raw.ts'
+import { clientOf } from '../../support/raw-api.ts'
 import { createObjects, PARTS } from './answers.ts'
 import { startKubeApiServer } from './kube-apiserver.ts'
 import { type Answers, RECORDED } from './recorded.ts'

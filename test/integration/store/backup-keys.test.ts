@@ -6,9 +6,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { flotilla } from '../../support/product.ts'
+import { startApi } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { startApi } from '../api/raw.ts'
 
 const test = suite('backup with keys')
 

@@ -4,8 +4,8 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Api, type Json, startApi } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { type Api, type Json, startApi } from '../api/raw.ts'
 
 const test = suite('damaged store log')
 

@@ -6,9 +6,9 @@ import * as assert from 'uvu/assert'
 import { openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
 import { put } from '../../suites/store-backend.ts'
 import { startEtcd } from '../../support/etcd.ts'
+import { NAMESPACES, startApi, WatchReader } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { NAMESPACES, startApi, WatchReader } from '../api/raw.ts'
 import { watching } from './watching.ts'
 
 const test = suiteOf('etcd store: replays of history', { needs: ['etcd'] })

@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
 import { startEtcd } from '../../support/etcd.ts'
 import { openFaultyNetwork } from '../../support/faulty-network.ts'
+import { JSON_PATCH, MERGE, NAMESPACES, startApi } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { JSON_PATCH, MERGE, NAMESPACES, startApi } from '../api/raw.ts'
 
 const test = suiteOf('a server that is cut off from etcd', { needs: ['etcd'] })
 const MAPS = `${NAMESPACES}/default/configmaps`

@@ -3,8 +3,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_DEPTH } from '../../../lib/encoding/json-scan.ts'
+import { type Answer, type Api, JSON_PATCH, type Json, MERGE, startApi } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { type Answer, type Api, JSON_PATCH, type Json, MERGE, startApi } from '../api/raw.ts'
 
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 const THINGS = '/apis/example.com/v1/things'

@@ -1,9 +1,9 @@
 /** The command run inside the test's process, with streams of its own. */
 import { PassThrough, Readable } from 'node:stream'
 import type { Command } from 'commander'
-import type { InputStream, Io, OutputStream } from '../../../bin/cli/terminal/io.ts'
-import { createProgram } from '../../../bin/program.ts'
-import { type UntilOptions, until } from '../../support/until.ts'
+import type { InputStream, Io, OutputStream } from '../../bin/cli/terminal/io.ts'
+import { createProgram } from '../../bin/program.ts'
+import { type UntilOptions, until } from './until.ts'
 
 export interface Run {
   readonly code: number
