@@ -1,14 +1,10 @@
-/** A real API server on a free loopback port, and raw requests that no client library normalizes. */
+/** Raw requests to an API server, which no client library normalizes. */
 import { once } from 'node:events'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { Agent, type RequestOptions, request } from 'node:https'
 import { connect, type TLSSocket } from 'node:tls'
-import pino from 'pino'
-import type { Limits } from '../../api-server/http/server/tls-server.ts'
-import { type ApiServer, startApiServer } from '../../api-server/main.ts'
 import { parseJson, toJson } from '../../lib/encoding/json.ts'
 import type { KeyPair } from '../../lib/pki/certificates.ts'
-import { tempDir } from './temp-dir.ts'
 import { within } from './within.ts'
 
 export const UNITS = '/apis/flotilla.dev/v1/units'
@@ -21,7 +17,7 @@ export const MERGE = 'application/merge-patch+json'
 export const JSON_PATCH = 'application/json-patch+json'
 export const STRATEGIC = 'application/strategic-merge-patch+json'
 
-// biome-ignore lint/suspicious/noExplicitAny: an answer is looked at field by field, whatever it is
+// biome-ignore lint/suspicious/noExplicitAny: tests inspect arbitrary responses field by field
 export type Json = any
 
 export interface Answer {
@@ -44,85 +40,52 @@ export interface Caller {
   readonly tls: RequestOptions
 }
 
-export interface Api extends AsyncDisposable {
-  readonly server: ApiServer
-  readonly port: number
-  readonly dataDir: string
-  readonly admin: Caller
+export interface RawClient {
+  /** The default caller. */
+  readonly adminCaller: Caller
   readonly anonymous: Caller
   caller(pair: KeyPair | undefined): Caller
-  ask(method: string, path: string, ask?: Ask): Promise<Answer>
+  ask(method: string, path: string, options?: Ask): Promise<Answer>
   /** Resolves with the response headers, before the body arrives. */
-  open(path: string, ask?: Ask): Promise<IncomingMessage>
+  open(path: string, options?: Ask): Promise<IncomingMessage>
   /** A TLS connection with the administrator's certificate, for bytes that no HTTP client would send. */
   connect(): Promise<TLSSocket>
 }
 
-export interface ApiOptions {
-  readonly limits?: Partial<Limits>
-  readonly store?: 'embedded' | 'etcd' | 'memory'
-  readonly etcd?: { readonly endpoints: readonly string[] }
-  readonly dataDir?: string
-  readonly legacyListen?: string
-  readonly fleetListen?: string
-  readonly audit?: { readonly withEtcdKeys: boolean }
-}
-
 const ANSWER_TIMEOUT_MS = 15_000
 
-/** A client alone, for a server in another process. */
-export function clientOf(port: number, ca: string, pair: KeyPair): Pick<Api, 'ask'> & { close(): void } {
-  const caller = callerOf(port, ca, pair)
-  return { ask: asking(caller), close: () => caller.agent.destroy() }
-}
-
-function callerOf(port: number, ca: string, pair: KeyPair | undefined): Caller {
-  const tls = { host: '127.0.0.1', port, ca, ...(pair && { cert: pair.certificate, key: pair.key }) }
-  return { tls, agent: new Agent({ keepAlive: true, ...tls }) }
-}
-
-const asking =
-  (caller: Caller): Api['ask'] =>
-  (method, path, ask = {}) => {
-    const answer = send(ask.as ?? caller, method, path, ask).then(answerOf)
-    return within(ANSWER_TIMEOUT_MS, answer, `an answer to ${method} ${path.slice(0, 200)}`)
-  }
-
-export async function startApi({ store = 'memory', dataDir = tempDir(), ...more }: ApiOptions = {}): Promise<Api> {
-  const log = pino({ level: process.env.API_LOG ?? 'silent' })
-  const server = await startApiServer({ dataDir, listen: '127.0.0.1:0', store, log, ...more })
-  const port = Number(new URL(server.url).port)
-  const callers: Caller[] = []
+/** A client of the server on this loopback port. */
+export function createRawClient(port: number, ca: string, adminPair: KeyPair): RawClient & { close(): void } {
+  const agents: Agent[] = []
   const caller = (pair: KeyPair | undefined): Caller => {
-    const made = callerOf(port, server.pki.caCertificate, pair)
-    callers.push(made)
-    return made
+    const tls = { host: '127.0.0.1', port, ca, ...(pair && { cert: pair.certificate, key: pair.key }) }
+    const agent = new Agent({ keepAlive: true, ...tls })
+    agents.push(agent)
+    return { tls, agent }
   }
-  const admin = caller(await server.pki.adminCredentials())
+  const adminCaller = caller(adminPair)
   return {
-    server,
-    port,
-    dataDir,
-    admin,
+    adminCaller,
     anonymous: caller(undefined),
     caller,
-    open: (path, ask = {}) => send(ask.as ?? admin, 'GET', path, ask),
-    ask: asking(admin),
+    open: (path, options = {}) => send(options.as ?? adminCaller, 'GET', path, options),
+    ask: (method, path, options = {}) => {
+      const response = send(options.as ?? adminCaller, method, path, options).then(answerOf)
+      return within(ANSWER_TIMEOUT_MS, response, `a response to ${method} ${path.slice(0, 200)}`)
+    },
     connect: async () => {
-      const { cert, key } = admin.tls
-      const socket = connect({ host: '127.0.0.1', port, ca: server.pki.caCertificate, cert, key })
+      const socket = connect({ host: '127.0.0.1', port, ca, cert: adminPair.certificate, key: adminPair.key })
       await once(socket, 'secureConnect')
       return socket
     },
-    async [Symbol.asyncDispose]() {
-      await server.close()
-      for (const { agent } of callers) agent.destroy()
+    close: () => {
+      for (const agent of agents) agent.destroy()
     },
   }
 }
 
-function send({ agent, tls }: Caller, method: string, path: string, ask: Ask): Promise<IncomingMessage> {
-  const { body, headers = {}, type = 'application/json' } = ask
+function send({ agent, tls }: Caller, method: string, path: string, options: Ask): Promise<IncomingMessage> {
+  const { body, headers = {}, type = 'application/json' } = options
   const bytes = body === undefined ? undefined : Buffer.isBuffer(body) ? body : Buffer.from(textOf(body))
   const length = bytes && { 'content-length': String(bytes.length) }
   const contentType = bytes && type !== null && { 'content-type': type }
@@ -188,8 +151,8 @@ export class WatchReader {
   }
 }
 
-export async function watchOf(api: Api, path: string, ask?: Ask): Promise<WatchReader> {
-  return new WatchReader(await within(5_000, api.open(path, ask), `the head of ${path}`))
+export async function watchOf(api: RawClient, path: string, options?: Ask): Promise<WatchReader> {
+  return new WatchReader(await within(5_000, api.open(path, options), `the head of ${path}`))
 }
 
 export function unitBody(name: string, spec: Record<string, unknown> = {}, metadata: Record<string, unknown> = {}) {
@@ -204,7 +167,7 @@ export function unitBody(name: string, spec: Record<string, unknown> = {}, metad
 export const RBAC = '/apis/rbac.authorization.k8s.io/v1'
 
 /** Grants a user a ClusterRole cluster-wide. */
-export function bindRole(api: Api, name: string, role: string, user: string): Promise<Answer> {
+export function bindRole(api: RawClient, name: string, role: string, user: string): Promise<Answer> {
   const body = {
     metadata: { name },
     roleRef: { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: role },

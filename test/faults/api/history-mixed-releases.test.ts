@@ -5,10 +5,11 @@ import { join, resolve } from 'node:path'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { base64, CONFIG_MAPS, historyClient, SECRETS } from '../../integration/history/client.ts'
+import { startTestServer } from '../../support/api-server.ts'
 import { startEtcd } from '../../support/etcd.ts'
 import { runProcess } from '../../support/process.ts'
 import { startProduct } from '../../support/product.ts'
-import { clientOf, startApi } from '../../support/raw-api.ts'
+import { createRawClient } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -35,7 +36,7 @@ async function startOld(dataDir: string, ...flags: string[]) {
   const product = await startProduct(['server', ...flags], { dataDir, program })
   const pki = await openPki(dataDir)
   const port = Number(new URL(product.endpoints.api ?? '').port)
-  const client = clientOf(port, pki.caCertificate, await pki.adminCredentials())
+  const client = createRawClient(port, pki.caCertificate, await pki.adminCredentials())
   const stop = async () => {
     client.close()
     await product.stop()
@@ -45,7 +46,7 @@ async function startOld(dataDir: string, ...flags: string[]) {
 
 test('an old server serves objects with history metadata unchanged, and its writes have no author', async () => {
   await using etcd = await startEtcd()
-  await using api = await startApi({ store: 'etcd', etcd: { endpoints: [etcd.url] } })
+  await using api = await startTestServer({ store: 'etcd', etcd: { endpoints: [etcd.url] } })
   const current = historyClient(() => api)
   const dataDir = tempDir()
   cpSync(join(api.dataDir, 'pki'), join(dataDir, 'pki'), { recursive: true })
@@ -64,7 +65,7 @@ test('after a rollback and an old restore, history remains except for the values
   const [dataDir, restored, file] = [tempDir(), tempDir(), join(tempDir(), 'backup')]
   const paths = [`${CONFIG_MAPS}/a`, `${SECRETS}/a`] as const
   {
-    await using api = await startApi({ store: 'embedded', dataDir })
+    await using api = await startTestServer({ store: 'embedded', dataDir })
     const current = historyClient(() => api)
     for (const collection of [CONFIG_MAPS, SECRETS])
       await current.create(collection, { metadata: { name: 'a' }, data: { n: base64('1') } })
@@ -79,7 +80,7 @@ test('after a rollback and an old restore, history remains except for the values
     await using old = await startOld(restored)
     await until(async () => !(await old.get(KEYS)).isRotating, { what: 'the old server replaces the keys' })
   }
-  await using api = await startApi({ store: 'embedded', dataDir: restored })
+  await using api = await startTestServer({ store: 'embedded', dataDir: restored })
   const current = historyClient(() => api)
   assert.is((await current.undo(paths[0])).action, 'Updated')
   assert.match((await api.ask('POST', `${paths[1]}/undo`)).text, 'was not kept')

@@ -3,7 +3,7 @@
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { startApi } from '../../support/raw-api.ts'
+import { startTestServer } from '../../support/api-server.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { openSshHosts, PASSWORD, type Reply, type SshHosts } from './hosts.ts'
@@ -134,8 +134,8 @@ step('Ctrl-C during the installation, a full disk and a held dpkg lock affect on
 
 step("a package of another version than the fleet's is refused, and so is a host of another fleet", async () => {
   await fails('root@b --package newer.deb', /^root@b: error: the fleet runs \S+, not 99\.0\.0/m)
-  await using other = await startApi()
-  await fails(`root@a --kubeconfig ${other.server.kubeconfigPath}`, /^root@a: error: it belongs to another fleet/m)
+  await using other = await startTestServer()
+  await fails(`root@a --kubeconfig ${other.kubeconfigPath}`, /^root@a: error: it belongs to another fleet/m)
 })
 
 step(

@@ -7,10 +7,10 @@ import type { TLSSocket } from 'node:tls'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { type AgentEndpoint, serveAgent } from '../../../node-agent/server/server.ts'
 import { createMachineStats } from '../../../node-agent/stats/index.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type FakeUnitDriver, openFakeDriver } from '../../support/fakes/fake-driver.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { within } from '../../support/within.ts'
@@ -20,7 +20,7 @@ const log = pino({ level: 'silent' })
 /** A stream must be opened within this time, even if the host stalls. */
 const LIFE_SECONDS = 10
 const stopping = new AbortController()
-let server: ApiServer
+let server: TestServer
 let driver: FakeUnitDriver
 let agentEndpoint: AgentEndpoint
 
@@ -30,7 +30,7 @@ test.before(async () => {
   const pki = await openPki(dataDir)
   const own = await pki.serverCredentials(['flotilla'])
   const tls = { cert: own.certificate, key: own.key, ca: pki.caCertificate }
-  server = await startApiServer({ dataDir, listen: any, legacyListen: any, etcdV2: { tls }, store: 'memory', log })
+  server = await startTestServer({ dataDir, listen: any, legacyListen: any, etcdV2: { tls } })
   driver = await openFakeDriver()
   await driver.install([{ name: 'a.service', content: '[Service]\nExecStart=/bin/sleep infinity\n' }])
   const load = createMachineStats({ machineName: 'm1', driver, pods: () => [], dataDir: tempDir() })

@@ -3,7 +3,8 @@ import { once } from 'node:events'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { WebSocket } from 'ws'
-import { type Api, bindRole, type Caller, type Json, RBAC, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { bindRole, type Caller, type Json, RBAC } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('values in user action Events')
@@ -12,13 +13,13 @@ const CORE = '/api/v1/namespaces/default/events'
 const EVENT_APIS = [CORE, '/apis/events.k8s.io/v1/namespaces/default/events']
 const MERGE = 'application/merge-patch+json'
 const acceptAs = (form: string) => `application/json;as=${form};g=meta.k8s.io;v=v1`
-let api: Api
+let api: TestServer
 /** May do anything with Events, and get only the ConfigMap `open`. */
 let reader: Caller
 
 test.before(async () => {
-  api = await startApi()
-  reader = api.caller(await api.server.pki.issueClient({ commonName: 'reader' }))
+  api = await startTestServer()
+  reader = api.caller(await api.pki.issueClient({ commonName: 'reader' }))
   const rules = [
     { apiGroups: ['', 'events.k8s.io'], resources: ['events'], verbs: ['*'] },
     { apiGroups: [''], resources: ['configmaps'], resourceNames: ['open'], verbs: ['get'] },
@@ -65,7 +66,7 @@ test('concurrent watchers each get their own version of a new Event', async () =
     await once(socket, 'open')
     return { first }
   }
-  const watchers = [await watch(api.admin), await watch(reader), await watch(api.admin)]
+  const watchers = [await watch(api.adminCaller), await watch(reader), await watch(api.adminCaller)]
   await edit('live')
   const messages = await Promise.all(watchers.map(({ first }) => first))
   assert.equal(

@@ -1,7 +1,8 @@
 /** Permissions in the `default` namespace do not reach the objects there that the whole fleet depends on. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, EVENTS, LEASES, MERGE, startApi, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { EVENTS, LEASES, MERGE, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('fleet objects in the default namespace')
 const RBAC = '/apis/rbac.authorization.k8s.io/v1'
@@ -10,7 +11,7 @@ const SLICES = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices'
 const tenant = { 'impersonate-user': 'tenant' }
 const operator = { 'impersonate-user': 'operator' }
 
-let api: Api
+let api: TestServer
 
 async function create(path: string, body: object): Promise<void> {
   const { code, text } = await api.ask('POST', path, { body })
@@ -24,7 +25,7 @@ const binding = (name: string) => ({
 })
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
   await create(`${RBAC}/namespaces/default/rolebindings`, binding('tenant'))
   await create(`${RBAC}/clusterrolebindings`, binding('operator'))
   await create(UNITS, {

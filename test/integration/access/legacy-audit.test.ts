@@ -3,17 +3,18 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, type Json, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import type { Json } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('auditing the legacy APIs')
 const LISTEN = { legacyListen: '127.0.0.1:0', fleetListen: '127.0.0.1:0' }
 const FLOTILLA = '/apis/flotilla.dev/v1'
 const UNIT = { desiredState: 'loaded', options: [{ section: 'Service', name: 'ExecStart', value: '/bin/hunter2' }] }
-let api: Api
+let api: TestServer
 
 test.before(async () => {
-  api = await startApi(LISTEN)
+  api = await startTestServer(LISTEN)
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -22,10 +23,10 @@ async function send(url: string, method: string, body?: object, headers = {}): P
   await (await fetch(url, { method, headers: all, body: body ? JSON.stringify(body) : null })).text()
 }
 
-const putKey = (key: string, value: unknown, { server } = api) =>
+const putKey = (key: string, value: unknown, server = api) =>
   send(`${server.etcdV2Url}/v2/keys${key}?value=${encodeURIComponent(JSON.stringify(value))}`, 'PUT')
 
-const readLog = ({ dataDir }: Api) => readFileSync(join(dataDir, 'audit.log'), 'utf8')
+const readLog = ({ dataDir }: TestServer) => readFileSync(join(dataDir, 'audit.log'), 'utf8')
 
 /** Waits for `count` lines whose path matches. */
 function lines(path: RegExp, count: number, of = api): Promise<Json[]> {
@@ -40,7 +41,7 @@ function lines(path: RegExp, count: number, of = api): Promise<Json[]> {
 const summary = ({ api, user, verb, resource, name, code }: Json) => [api, user, verb, resource, name, code].join(' ')
 
 test('unit writes on the fleet listener are logged, without reads or content', async () => {
-  const url = `${api.server.fleetV1Url}/fleet/v1/units/local.service`
+  const url = `${api.fleetV1Url}/fleet/v1/units/local.service`
   await send(url, 'PUT', UNIT)
   await send(url, 'GET')
   await send(url, 'PUT', { desiredState: 'launched' })
@@ -77,7 +78,7 @@ test('a metadata patch has a line for each machine', async () => {
     await api.ask('PATCH', `${FLOTILLA}/machines/${name}/status`, patch)
   }
   const patch = Object.values(machines).map((id) => ({ op: 'add', path: `/${id}/metadata/a`, value: { value: 'b' } }))
-  await send(`${api.server.fleetV1Url}/fleet/v1/machines`, 'PATCH', patch)
+  await send(`${api.fleetV1Url}/fleet/v1/machines`, 'PATCH', patch)
   assert.equal((await lines(/v1\/machines/, 2)).map(summary), [
     'fleet-v1 flotilla:legacy-fleet patch machines m1 204',
     'fleet-v1 flotilla:legacy-fleet patch machines m2 204',
@@ -89,7 +90,7 @@ test('reboot locks are logged, through FleetLock and locksmith', async () => {
     body: { metadata: { name: 'web' }, spec: { maxUnavailable: 5 } },
   })
   const body = { client_params: { id: 'host-1', group: 'web' } }
-  await send(`${api.server.etcdV2Url}/fleetlock/v1/pre-reboot`, 'POST', body, { 'fleet-lock-protocol': 'true' })
+  await send(`${api.etcdV2Url}/fleetlock/v1/pre-reboot`, 'POST', body, { 'fleet-lock-protocol': 'true' })
   await putKey('/coreos.com/updateengine/rebootlock/groups/web/semaphore', { semaphore: 2, max: 2, holders: [] })
   const found = await lines(/lock/, 2)
   assert.equal(found.map(summary), [
@@ -102,8 +103,8 @@ test('reboot locks are logged, through FleetLock and locksmith', async () => {
 test("flannel's keys and etcd users are logged, but ordinary keys are not", async () => {
   await putKey('/ordinary', 'hunter2')
   await putKey('/coreos%2Ecom/network/config', { Network: '10.9.0.0/16' })
-  await send(`${api.server.etcdV2Url}/v2/keys/coreos.com/network?recursive=true`, 'DELETE')
-  await send(`${api.server.etcdV2Url}/v2/auth/users/root`, 'PUT', { user: 'root', password: 'hunter2' })
+  await send(`${api.etcdV2Url}/v2/keys/coreos.com/network?recursive=true`, 'DELETE')
+  await send(`${api.etcdV2Url}/v2/auth/users/root`, 'PUT', { user: 'root', password: 'hunter2' })
   assert.equal((await lines(/ordinary|network|auth/, 3)).map(summary), [
     'etcd-v2 flotilla:legacy-v2 create subnets flannel 201',
     'etcd-v2 flotilla:legacy-v2 delete subnets  200',
@@ -113,7 +114,7 @@ test("flannel's keys and etcd users are logged, but ordinary keys are not", asyn
 })
 
 test('ordinary keys are logged on request, without their values', async () => {
-  await using other = await startApi({ ...LISTEN, audit: { withEtcdKeys: true } })
+  await using other = await startTestServer({ ...LISTEN, audit: { withEtcdKeys: true } })
   await putKey('/ordinary', 'hunter2', other)
   const [line] = await lines(/ordinary/, 1, other)
   assert.equal([line.path, line.code], ['/v2/keys/ordinary', 201])

@@ -2,7 +2,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
-import { type Api, type Caller, MACHINES, MERGE, RBAC, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Caller, MACHINES, MERGE, RBAC, UNITS, unitBody } from '../../support/raw-api.ts'
 
 const test = suite('write permissions of machines')
 
@@ -17,11 +18,11 @@ const FLEET = '/fleet/v1'
 
 const ID = { m1: '1'.repeat(32), m2: '2'.repeat(32) } as const
 
-let api: Api
+let api: TestServer
 let m1: Caller
 
 async function join(name: keyof typeof ID): Promise<Caller> {
-  const pair = await api.server.pki.issueClient({ commonName: `machine:${name}`, organizations: [MACHINES_GROUP] })
+  const pair = await api.pki.issueClient({ commonName: `machine:${name}`, organizations: [MACHINES_GROUP] })
   await api.ask('POST', MACHINES, { body: { metadata: { name } } })
   const status = { keyHashes: [pair.keyHash], machineID: ID[name] }
   assert.is((await api.ask('PATCH', `${MACHINES}/${name}/status`, { type: MERGE, body: { status } })).code, 200)
@@ -34,7 +35,7 @@ const leased = (cidr: string, machineName: string) => ({
 })
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
   m1 = await join('m1')
   await join('m2')
   for (const name of ['m1', 'm2']) {

@@ -8,27 +8,18 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { API_AUDIENCE, createAccountTokens, type KubernetesClaim } from '../../../api-server/auth/account-tokens.ts'
 import { openPki } from '../../../api-server/pki/files.ts'
-import {
-  type Answer,
-  type Api,
-  type Ask,
-  type Json,
-  LEASES,
-  MACHINES,
-  MERGE,
-  startApi,
-  UNITS,
-} from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, type Ask, type Json, LEASES, MACHINES, MERGE, UNITS } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('auditing of rejected clients')
 const ACCOUNTS = '/api/v1/namespaces/default/serviceaccounts'
-let api: Api
+let api: TestServer
 let holder: KubernetesClaim
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
   holder = { namespace: 'default', serviceaccount: await made('robot') }
 })
 test.after(async () => api[Symbol.asyncDispose]())
@@ -50,7 +41,7 @@ const recorded = (says: (line: Json) => boolean, what: string, of = api): Promis
   until(async () => lines(of).findLast(says), { what: `a line of ${what}` })
 
 const sign = (whose = holder, terms = {}) =>
-  createAccountTokens(api.server.pki.tokenKeys).sign(whose, {
+  createAccountTokens(api.pki.tokenKeys).sign(whose, {
     audiences: [API_AUDIENCE],
     issuedMs: Date.now(),
     seconds: 3_600,
@@ -122,7 +113,7 @@ test('foreign and expired certificates are audited', async () => {
   assert.is((await api.ask('GET', UNITS, { as: foreign })).code, 401)
   const { claimed } = await recorded((each) => /CN=admin/.test(each.claimed?.certificate ?? ''), 'the stranger')
   assert.match(claimed.certificate, /O=system:masters/)
-  const old = api.caller(await api.server.pki.issueClient({ commonName: 'old', organizations: [], days: 0 }))
+  const old = api.caller(await api.pki.issueClient({ commonName: 'old', organizations: [], days: 0 }))
   assert.is((await api.ask('GET', UNITS, { as: old })).code, 401)
   assert.match(
     (await recorded((each) => /CN=old/.test(each.claimed?.certificate ?? ''), 'the old one')).why,
@@ -131,7 +122,7 @@ test('foreign and expired certificates are audited', async () => {
 })
 
 test('a machine that accesses objects of another machine is audited', async () => {
-  const admitted = await api.server.pki.issueClient({ commonName: 'machine:m1', organizations: ['flotilla:machines'] })
+  const admitted = await api.pki.issueClient({ commonName: 'machine:m1', organizations: ['flotilla:machines'] })
   await api.ask('POST', MACHINES, { body: { metadata: { name: 'm1' } } })
   const status = { status: { keyHashes: [admitted.keyHash] } }
   assert.is((await api.ask('PATCH', `${MACHINES}/m1/status`, { body: status, type: MERGE })).code, 200)
@@ -150,7 +141,7 @@ test('oversized bodies, timeouts and TLS failures are audited', async () => {
   assert.is((await api.ask('POST', UNITS, { body: Buffer.alloc(4 * 1024 * 1024, ' ') })).code, 413)
   assert.is((await recorded((each) => each.code === 413, 'the large body')).user, 'admin')
   // A separate server, because a stall would make these timeouts hit ordinary requests too.
-  await using strict = await startApi({ limits: { headersMs: 1_000, requestMs: 1_000, checkEveryMs: 100 } })
+  await using strict = await startTestServer({ limits: { headersMs: 1_000, requestMs: 1_000, checkEveryMs: 100 } })
   const slowBody = await strict.connect()
   slowBody.on('error', () => undefined).resume()
   slowBody.write(`POST ${UNITS} HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n{`)
@@ -173,7 +164,7 @@ test('a flood of rejected requests from one address is aggregated into a few aud
   Object.assign(caller.agent.options, { localAddress: addressOf(200) })
   const headers = { authorization: 'Bearer nothing' }
   for (let at = 0; at < 200; at++) await api.ask('POST', UNITS, { as: caller, headers, body: {} })
-  await api.server.close()
+  await api.close()
   const told = lines()
     .slice(before)
     .filter(({ source }) => source === addressOf(200))

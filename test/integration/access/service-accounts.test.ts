@@ -1,10 +1,9 @@
 /** ServiceAccount tokens with a real kubectl, from creation to revocation. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type BoundKubectl, bindKubectl } from '../../support/expect-kubectl.ts'
 import { type Kubectl, kubectls } from '../../support/kubectl.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -12,13 +11,12 @@ import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suiteOf('service accounts', { needs: ['kubectl 1.32'] })
 
-let server: ApiServer
+let server: TestServer
 let client: Kubectl
 let admin: BoundKubectl
 
 const dataDir = tempDir()
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-const start = () => startApiServer({ dataDir, listen: '127.0.0.1:0', store: 'embedded', log })
+const start = () => startTestServer({ dataDir, store: 'embedded' })
 
 test.before(async () => {
   server = await start()

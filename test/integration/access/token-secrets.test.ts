@@ -3,16 +3,16 @@ import { createLocalJWKSet, jwtVerify } from 'jose'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { generatePrivateKey, signCaCertificate, validity } from '../../../lib/pki/certificates.ts'
-import { type Api, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('ServiceAccount token Secrets')
 const SECRETS = '/api/v1/namespaces/default/secrets'
 const ACCOUNTS = '/api/v1/namespaces/default/serviceaccounts'
-let api: Api
+let api: TestServer
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -39,7 +39,7 @@ test('a Secret is filled once its ServiceAccount exists, and deleting it revokes
   await createSecret('deployer')
   await createAccount('deployer')
   const { token, ...others } = await dataOf('deployer')
-  assert.equal(others, { 'ca.crt': api.server.pki.caCertificate, namespace: 'default' })
+  assert.equal(others, { 'ca.crt': api.pki.caCertificate, namespace: 'default' })
   assert.match(
     (await askWith(token, SECRETS)).body.message,
     'User "system:serviceaccount:default:deployer" cannot list',
@@ -77,11 +77,11 @@ test('the published keys verify a token, and only ServiceAccounts may read them 
 })
 
 test('a CA rotation replaces the token and the front-proxy CA', async () => {
-  await using own = await startApi()
+  await using own = await startTestServer()
   await createAccount('kept', own)
   await createSecret('kept', {}, own)
   const before = await dataOf('kept', own)
-  const { registry, pki } = own.server
+  const { registry, pki } = own
   const stored = (plural: string, key: string) => {
     const kind = registry.feed.kinds.find('', 'v1', plural)
     return JSON.parse(String(kind && registry.feed.cache(kind).entries.get(key)?.bytes)).data

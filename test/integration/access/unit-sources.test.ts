@@ -4,33 +4,31 @@ import { randomUUID } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { ConfigMap, Secret } from '../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import type { Encrypt } from '../../../node-agent/units/secrets.ts'
 import { openUnitSources, type UnitSources } from '../../../node-agent/units/sources.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { log } from '../../support/log.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('ConfigMap and Secret sources of units')
 const IN_DEFAULT = { namespace: 'default' }
 /** Only the requests to systemd matter here; test/lab/unit-files.test.ts covers the real one. */
 const reversed: Encrypt = async (credential, plain) => `${credential}:${Buffer.from(plain).reverse().toString()}`
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
 })
 test.after(async () => {
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 function unit(spec: Partial<Unit['spec']>): Unit {

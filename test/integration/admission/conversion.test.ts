@@ -1,19 +1,20 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { storeKey } from '../../../api-server/registry/entry.ts'
-import { type Api, type Json, MERGE, startApi, watchOf } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Json, MERGE, watchOf } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { collection, cronTab, cronTabs, customKinds, DEFINITIONS, definitionAt } from '../api/custom-kinds.ts'
 import { type Handler, startWebhookServer, type WebhookServer } from './webhook-server.ts'
 
 const test = suite('conversion webhooks')
-let api: Api
+let api: TestServer
 let server: WebhookServer
 const kinds = customKinds(() => api)
 
 test.before(async () => {
-  api = await startApi()
-  server = await startWebhookServer(api.server.pki)
+  api = await startTestServer()
+  server = await startWebhookServer(api.pki)
 })
 test.after(async () => {
   server.close()
@@ -47,7 +48,7 @@ const get = async (path: string) => (await api.ask('GET', path)).body
 const patch = (path: string, body: Json) => api.ask('PATCH', path, { body, type: MERGE })
 
 async function stored(group: string, name: string): Promise<Json> {
-  const { store, feed } = api.server.registry
+  const { store, feed } = api.registry
   const { kv } = await store.get(storeKey(feed.cache({ key: `${group}/v1/crontabs` }).kind, 'default', name))
   return JSON.parse(Buffer.from(kv?.value ?? []).toString())
 }
@@ -88,7 +89,7 @@ test('after the storage version changes, a deletion keeps the content and a rewr
   await patch(definitionAt(group), {
     spec: { versions: versions.map((one: Json) => ({ ...one, storage: !one.storage })) },
   })
-  await until(() => api.server.registry.feed.kinds.find(group, 'v1', 'crontabs')?.storedAs.endsWith('beta1'), {
+  await until(() => api.registry.feed.kinds.find(group, 'v1', 'crontabs')?.storedAs.endsWith('beta1'), {
     what: 'the new storage version',
   })
   await api.ask('DELETE', `${beta}/a`)

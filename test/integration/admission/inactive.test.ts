@@ -1,7 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { startTestServer } from '../../support/api-server.ts'
 import { flotilla } from '../../support/product.ts'
-import { type Json, MERGE, NAMESPACES, startApi } from '../../support/raw-api.ts'
+import { type Json, MERGE, NAMESPACES } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { podBody, warningsOf } from './support.ts'
 import { REGISTRATION, ruleFor, webhookOf } from './webhook-server.ts'
@@ -41,24 +42,24 @@ const OTHERS: Readonly<Record<string, Json>> = {
 test('inactive admission objects are marked once, listed by status, and enforced once unmarked', async () => {
   const dataDir = tempDir()
   {
-    await using earlier = await startApi({ store: 'embedded', dataDir })
+    await using earlier = await startTestServer({ store: 'embedded', dataDir })
     for (const [path, body] of Object.entries({ ...BLOCKERS, ...OTHERS })) {
       const { code, text } = await earlier.ask('POST', path, { body: { metadata: { name: 'old' }, ...body } })
       assert.is(code, 201, text)
     }
     // Neither the store nor a backup of an earlier release has this key.
-    await earlier.server.registry.store.txn({
+    await earlier.registry.store.txn({
       compare: [],
       operations: [{ do: 'delete', key: '/once/stored-only-kinds-inactive' }],
     })
   }
   {
-    await using api = await startApi({ store: 'embedded', dataDir })
+    await using api = await startTestServer({ store: 'embedded', dataDir })
     const tryPod = async () => (await api.ask('POST', `${DEFAULT}/pods?dryRun=All`, { body: podBody('p') })).code
     const mark = (path: string, value: string | null) =>
       api.ask('PATCH', `${path}/old`, { type: MERGE, body: { metadata: { annotations: { [INACTIVE]: value } } } })
     assert.is(await tryPod(), 201)
-    const { stdout } = await flotilla(['status'], { kubeconfig: api.server.kubeconfigPath })
+    const { stdout } = await flotilla(['status'], { kubeconfig: api.kubeconfigPath })
     assert.is(stdout.match(/kubectl annotate /g)?.length, 7, stdout)
     assert.match(stdout, `kubectl annotate -n default resourcequota/old ${INACTIVE}-`)
     for (const path of Object.keys(BLOCKERS)) {
@@ -68,7 +69,7 @@ test('inactive admission objects are marked once, listed by status, and enforced
     }
     await mark(`${DEFAULT}/resourcequotas`, null)
   }
-  await using restarted = await startApi({ store: 'embedded', dataDir })
+  await using restarted = await startTestServer({ store: 'embedded', dataDir })
   assert.match((await restarted.ask('POST', `${DEFAULT}/pods`, { body: podBody('p') })).body.message, 'exceeded quota')
 })
 

@@ -3,7 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Lease } from '../../../crds/kubernetes/lease.ts'
-import { type Api, type Json, LEASES, MERGE, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Json, LEASES, MERGE } from '../../support/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('validation rules of the built-in kinds')
@@ -13,9 +14,9 @@ const at = (group: string, plural: string) => `/apis/${group}/v1/namespaces/defa
 const INGRESSES = at('networking.k8s.io', 'ingresses')
 const JOBS = at('batch', 'jobs')
 
-let api: Api
+let api: TestServer
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 

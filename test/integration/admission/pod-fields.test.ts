@@ -5,17 +5,8 @@ import { CONTROLLERS_USER } from '../../../crds/access/identity.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Deployment } from '../../../crds/kubernetes/apps.ts'
 import { requestsOf } from '../../../crds/kubernetes/pod/requests.ts'
-import {
-  type Answer,
-  type Api,
-  EVENTS,
-  type Json,
-  LEASES,
-  MERGE,
-  startApi,
-  UNITS,
-  unitBody,
-} from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, EVENTS, type Json, LEASES, MERGE, UNITS, unitBody } from '../../support/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('validation of pods and selectors')
@@ -23,9 +14,9 @@ const test = suite('validation of pods and selectors')
 const CORE = '/api/v1/namespaces/default'
 const APPS = '/apis/apps/v1/namespaces/default'
 
-let api: Api
+let api: TestServer
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -127,7 +118,7 @@ test('a stored workload with an invalid field can be updated and its controller 
     api.ask('PATCH', `${APPS}/deployments/old`, { type: MERGE, body: { spec: { template: { spec } } } })
   assert.is((await patch({ subdomain: 'web' })).code, 200)
   assert.equal(fieldsOf(await patch({ hostname: 'Web_2' })), ['spec.template.spec.hostname'])
-  const as = api.caller(await api.server.pki.issueClient({ commonName: CONTROLLERS_USER }))
+  const as = api.caller(await api.pki.issueClient({ commonName: CONTROLLERS_USER }))
   assert.is((await api.ask('POST', `${CORE}/pods`, { as, body: podBody('old-1', { hostname: 'Web_1' }) })).code, 201)
 })
 

@@ -4,8 +4,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Namespace } from '../../../crds/kubernetes/namespace.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { flotilla } from '../../support/product.ts'
-import { type Answer, type Api, type Json, MERGE, NAMESPACES, STRATEGIC, startApi } from '../../support/raw-api.ts'
+import { type Answer, type Json, MERGE, NAMESPACES, STRATEGIC } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { editStored, podBody, warningsOf, workloadBody } from './support.ts'
@@ -17,9 +18,9 @@ const INACTIVE = 'flotilla.dev/inactive'
 const HOST_PID = { hostPID: true }
 const VIOLATION = 'PodSecurity "baseline:latest": host namespaces (hostPID=true)'
 
-let api: Api
+let api: TestServer
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -121,15 +122,15 @@ test('a stricter label warns about existing pods, which can be managed but canno
 test('namespaces labeled before the upgrade only warn, and are listed, until their annotation is removed', async () => {
   const dataDir = tempDir()
   {
-    await using earlier = await startApi({ store: 'embedded', dataDir })
+    await using earlier = await startTestServer({ store: 'embedded', dataDir })
     await createNamespace('old', { enforce: 'baseline' }, earlier)
     await createNamespace('unenforced', { warn: 'baseline' }, earlier)
     // Neither the store nor a backup of an earlier release has this key.
     const operations = [{ do: 'delete', key: '/once/pod-security-namespaces-inactive' } as const]
-    await earlier.server.registry.store.txn({ compare: [], operations })
+    await earlier.registry.store.txn({ compare: [], operations })
   }
   {
-    await using upgraded = await startApi({ store: 'embedded', dataDir })
+    await using upgraded = await startTestServer({ store: 'embedded', dataDir })
     await createNamespace('new', { enforce: 'baseline' }, upgraded)
     const { items } = (await upgraded.ask('GET', NAMESPACES)).body
     const marked = items.filter(({ metadata }: Json) => metadata.annotations?.[INACTIVE] === 'true')
@@ -142,11 +143,11 @@ test('namespaces labeled before the upgrade only warn, and are listed, until the
     assert.match(warningsOf(admitted), `would violate ${VIOLATION}`)
     const command = `kubectl annotate namespace/old ${INACTIVE}-`
     assert.match(warningsOf(admitted), command)
-    assert.match((await flotilla(['status'], { kubeconfig: upgraded.server.kubeconfigPath })).stdout, command)
+    assert.match((await flotilla(['status'], { kubeconfig: upgraded.kubeconfigPath })).stdout, command)
     const activated = await patchNamespace('old', { annotations: { [INACTIVE]: null } }, upgraded)
     assert.match(warningsOf(activated), '"p: host namespaces"')
   }
-  await using restarted = await startApi({ store: 'embedded', dataDir })
+  await using restarted = await startTestServer({ store: 'embedded', dataDir })
   for (const namespace of ['old', 'new'])
     assert.is((await createPod(namespace, podBody('q', HOST_PID), restarted)).code, 403)
 })

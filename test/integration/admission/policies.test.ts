@@ -1,16 +1,17 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, type Json, NAMESPACES, startApi, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Json, NAMESPACES, UNITS } from '../../support/raw-api.ts'
 import { warningsOf, workloadBody } from './support.ts'
 import { REGISTRATION, ruleFor } from './webhook-server.ts'
 
 const test = suite('ValidatingAdmissionPolicy')
 const POLICIES = `${REGISTRATION}/validatingadmissionpolicies`
 const BINDINGS = `${REGISTRATION}/validatingadmissionpolicybindings`
-let api: Api
+let api: TestServer
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after.each(async () => {
   for (const path of [BINDINGS, POLICIES]) assert.is((await api.ask('DELETE', path)).code, 200)

@@ -1,6 +1,7 @@
 import * as assert from 'uvu/assert'
+import { startTestServer } from '../../support/api-server.ts'
 import { startEtcd } from '../../support/etcd.ts'
-import { NAMESPACES, startApi } from '../../support/raw-api.ts'
+import { NAMESPACES } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
@@ -8,7 +9,7 @@ const test = suiteOf('ResourceQuota on two servers over one etcd', { needs: ['et
 
 test('100 concurrent creates fill the quota exactly', async () => {
   await using etcd = await startEtcd()
-  const start = () => startApi({ store: 'etcd', etcd: { endpoints: [etcd.url] }, dataDir: tempDir() })
+  const start = () => startTestServer({ store: 'etcd', etcd: { endpoints: [etcd.url] }, dataDir: tempDir() })
   await using first = await start()
   await using second = await start()
   const at = `${NAMESPACES}/default`

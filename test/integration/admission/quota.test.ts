@@ -1,16 +1,17 @@
 import { isDeepStrictEqual } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, type Json, MERGE, NAMESPACES, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Json, MERGE, NAMESPACES } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { cronTab, customKinds } from '../api/custom-kinds.ts'
 import { podBody } from './support.ts'
 
 const test = suite('ResourceQuota, LimitRange and the default IngressClass')
-let api: Api
+let api: TestServer
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -65,7 +66,7 @@ test('a custom resource counts even if another server stored it before this one 
   const at = await namespaceWith('custom', 'resourcequotas', { hard: { [count]: '5' } })
   const value = Buffer.from(JSON.stringify(cronTab(group, 'a', {}, { namespace: 'custom' })))
   const key = `/r/${group}/crontabs/custom/a`
-  await api.server.registry.store.txn({ compare: [], operations: [{ do: 'put', key, value }] })
+  await api.registry.store.txn({ compare: [], operations: [{ do: 'put', key, value }] })
   await untilUsed(at, { [count]: '0' })
   // Namespaces are processed in order, so this outlasts the pass that the status write triggered.
   await untilUsed(await namespaceWith('later', 'resourcequotas', { hard: { pods: '1' } }), { pods: '0' })

@@ -1,6 +1,7 @@
 import { managedFieldsOf, objectOf, storeKey } from '../../../api-server/registry/entry.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
-import type { Answer, Api, Json } from '../../support/raw-api.ts'
+import type { TestServer } from '../../support/api-server.ts'
+import type { Answer, Json } from '../../support/raw-api.ts'
 
 export function podBody(name: string, spec: object = {}, container: object = {}): Json {
   return { metadata: { name }, spec: { containers: [{ name: 'c', image: 'app:1', ...container }], ...spec } }
@@ -18,8 +19,13 @@ export function warningsOf({ headers }: Answer): string {
 }
 
 /** Changes an object directly in the store, to what an earlier release would have stored. */
-export async function editStored(api: Api, kind: Kind, path: string, edit: (object: Json) => void): Promise<void> {
-  const { registry } = api.server
+export async function editStored(
+  api: TestServer,
+  kind: Kind,
+  path: string,
+  edit: (object: Json) => void,
+): Promise<void> {
+  const { registry } = api
   const [name = '', namespace] = path.split('/').toReversed()
   const entry = registry.get({ kind, namespace, name })
   const object = objectOf(entry)

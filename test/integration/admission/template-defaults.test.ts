@@ -4,7 +4,8 @@ import type { Kind } from '../../../crds/kind/kind.ts'
 import { Deployment, StatefulSet } from '../../../crds/kubernetes/apps.ts'
 import { Job } from '../../../crds/kubernetes/batch.ts'
 import { applyPodDefaults } from '../../../crds/kubernetes/pod/pod-defaults.ts'
-import { type Answer, type Api, type Json, MERGE, STRATEGIC, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, type Json, MERGE, STRATEGIC } from '../../support/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('pod-only defaults in templates')
@@ -13,9 +14,9 @@ const APPS = '/apis/apps/v1/namespaces/default'
 const DEPLOYMENTS = `${APPS}/deployments`
 const HOST_NETWORK = { hostNetwork: true }
 
-let api: Api
+let api: TestServer
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 

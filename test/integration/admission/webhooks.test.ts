@@ -6,7 +6,8 @@ import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { ConfigMap, Lease } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { DEFAULT_CONNECTIONS } from '../../../lib/client/credentials.ts'
-import { type Api, type Json, MACHINES, MERGE, NAMESPACES, startApi, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Json, MACHINES, MERGE, NAMESPACES, UNITS } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { podBody, warningsOf, workloadBody } from './support.ts'
 import {
@@ -23,12 +24,12 @@ import {
 const test = suite('admission webhooks')
 const DEFAULT = `${NAMESPACES}/default`
 const ALLOW: Handler = () => ({ allowed: true })
-let api: Api
+let api: TestServer
 let server: WebhookServer
 
 test.before(async () => {
-  api = await startApi()
-  server = await startWebhookServer(api.server.pki)
+  api = await startTestServer()
+  server = await startWebhookServer(api.pki)
 })
 test.after.each(async () => {
   for (const type of ['mutating', 'validating'])
@@ -252,7 +253,7 @@ test('Units are admitted, also through the fleet API', async () => {
 
 test('the failure policy decides when a webhook hangs, returns garbage or 100 MB, or has the wrong certificate', async () => {
   const megabyte = Buffer.alloc(1024 * 1024, ' ')
-  const wrongName = await startWebhookServer(api.server.pki, ['other.example.com'])
+  const wrongName = await startWebhookServer(api.pki, ['other.example.com'])
   const failures: readonly (readonly [object, RegExp])[] = [
     [server.serve('hang', () => undefined), /hang\?timeout=1s": context deadline exceeded/],
     [server.serve('stall', (_, raw) => void raw.write('{')), /context deadline exceeded/],
@@ -312,7 +313,7 @@ test('a hanging webhook on everything delays neither heartbeats nor its own remo
 })
 
 test('a Lease is renewed while hanging writes occupy every connection of its client', async () => {
-  const client = connect({ kubeconfigPath: api.server.kubeconfigPath })
+  const client = connect({ kubeconfigPath: api.kubeconfigPath })
   const held: (() => void)[] = []
   await register(
     'validating',

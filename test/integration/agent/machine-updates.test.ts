@@ -2,13 +2,11 @@
 import { createHash } from 'node:crypto'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { aborted } from '../../../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
@@ -17,17 +15,18 @@ import { registration } from '../../../node-agent/machine/registration.ts'
 import { machineUpdates } from '../../../node-agent/update/index.ts'
 import type { Phase } from '../../../node-agent/update/plan.ts'
 import type { UpdateState } from '../../../node-agent/update/status.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { FakeTwoSlots } from '../../support/fakes/fake-update-engine.ts'
+import { log } from '../../support/log.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const IMAGE = Buffer.alloc(300_000, 'release 2.0 ')
 const RELEASE = { version: '2.0', sha256: createHash('sha256').update(IMAGE).digest('hex') }
 const images = createServer((_, response) => response.end(IMAGE))
 const dataDir = tempDir()
 const machine = new FakeTwoSlots()
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 /** The faults that the machine has after its reboot. */
 let healthFailure: { readonly reason: string; readonly timeoutMs: number } | undefined
@@ -38,16 +37,15 @@ const boots: Boot[] = []
 const test = suite('the update of a machine')
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
   await new Promise<void>((resolve) => images.listen(0, '127.0.0.1', resolve))
   await admin.create(UpdatePolicy, { metadata: { name: 'all' }, spec: { soak: '1s' } as UpdatePolicy['spec'] })
 })
 test.after(async () => {
   for (const one of boots) await one.stop()
   images.close()
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 interface Boot {

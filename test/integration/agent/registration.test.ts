@@ -1,33 +1,30 @@
 /** An agent that can write its Machine reports Ready only while the server has a valid lease for it. */
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { heartbeat } from '../../../node-agent/machine/heartbeat.ts'
 import { registration } from '../../../node-agent/machine/registration.ts'
-import { tempDir } from '../../support/temp-dir.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { log } from '../../support/log.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 
 const test = suite('the registration of a machine')
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
 })
 test.after(async () => {
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 function start(runnable: Runnable): AsyncDisposable {

@@ -3,10 +3,8 @@
 import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { machineIdentity } from '../../../bin/up/machines.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
@@ -16,17 +14,18 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import { runAgent } from '../../../node-agent/main.ts'
 import type { UnitDriver } from '../../../node-agent/units/driver.ts'
 import { openUnitDriver } from '../../../node-agent/units/open.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { freePorts } from '../../support/free-ports.ts'
+import { log } from '../../support/log.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('static objects')
 const manifests = join(tempDir(), 'etc', 'manifests')
 const dataDir = tempDir()
 const serverDir = tempDir()
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 let kubeconfig: string
 let driver: UnitDriver
@@ -36,7 +35,7 @@ test.before(async () => {
   // Another test's listener could take an ephemeral port while the server is down.
   const [port] = await freePorts(1)
   // The machine has joined a fleet whose server is unreachable.
-  server = await startApiServer({ dataDir: serverDir, listen: `127.0.0.1:${port}`, store: 'embedded', log })
+  server = await startTestServer({ dataDir: serverDir, listen: `127.0.0.1:${port}`, store: 'embedded' })
   kubeconfig = (await machineIdentity(server, 'm1', server.url, '127.0.0.1')).kubeconfig
   await server.close()
   ;({ driver } = await openUnitDriver({ kind: 'process', dataDir, log }))
@@ -45,8 +44,7 @@ test.before(async () => {
 test.after(async () => {
   await agent.stop()
   await driver.close({ stopUnits: true })
-  await admin?.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 function startAgent() {
@@ -161,8 +159,8 @@ test('the objects of a broken file keep running, even after an agent restart', a
 
 test('a server that starts later shows the mirror objects and the errors of invalid manifests', async () => {
   const { host } = new URL(server.url)
-  server = await startApiServer({ dataDir: serverDir, listen: host, store: 'embedded', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer({ dataDir: serverDir, listen: host, store: 'embedded' })
+  admin = server.admin
   const { metadata, spec, status } = await mirror('web.m1.service', isRunning)
   assert.is(spec.unitName, 'web.service')
   assert.is(metadata.annotations?.['kubernetes.io/config.source'], 'file')

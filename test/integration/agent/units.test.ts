@@ -8,10 +8,8 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { KubeConfig } from '@kubernetes/client-node'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { EVENT_NAMESPACE, MACHINE_LEASES } from '../../../crds/group.ts'
 import { ConfigMap, Event, Lease } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
@@ -22,23 +20,23 @@ import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { runAgent } from '../../../node-agent/main.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type FakeUnitDriver, openFakeDriver } from '../../support/fakes/fake-driver.ts'
+import { log } from '../../support/log.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('agent: units on a machine')
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
 })
 test.after(async () => {
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 interface Agent {
@@ -427,7 +425,7 @@ async function whileRunning(
 
 /** Only the disk survives a reboot; the new service manager has no state. */
 test('without a server a machine starts its cached units, except exclusive ones', async () => {
-  const own = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
+  const own = await startTestServer()
   const parts = { client: connect({ kubeconfigPath: own.kubeconfigPath }), dataDir: tempDir() }
   const create = (name: string, failover: Unit['spec']['failover']) =>
     parts.client.create(Unit, { metadata: { name }, spec: { content: SLEEPS, machineName: 'lonely', failover } })

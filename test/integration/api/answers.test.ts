@@ -4,13 +4,14 @@
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, type Json, MERGE, RBAC, STRATEGIC, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Json, MERGE, RBAC, STRATEGIC, UNITS, unitBody } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 
-const test = suite<{ api: Api }>('responses match kube-apiserver')
+const test = suite<{ api: TestServer }>('responses match kube-apiserver')
 
 test.before(async (context) => {
-  context.api = await startApi()
+  context.api = await startTestServer()
 })
 
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
@@ -199,7 +200,7 @@ for (const [query, agent, isIndented] of READERS)
   })
 
 test('the kubernetes Service is recreated after deletion', async ({ api }) => {
-  const port = Number(new URL(api.server.url).port)
+  const port = Number(new URL(api.url).port)
   const paths = [`${DISCOVERY}/endpointslices/kubernetes`, `${IN_DEFAULT}/services/kubernetes`]
   const look = () => Promise.all(paths.map((path) => api.ask('GET', path)))
   const check = async () => {

@@ -2,17 +2,18 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../../api-server/registry/managed-fields/ownership.ts'
-import { type Api, type Ask, JSON_PATCH, type Json, LEASES, MERGE, startApi, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Ask, JSON_PATCH, type Json, LEASES, MERGE, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('server-side apply requests')
 
 const APPLY = 'application/apply-patch+yaml'
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 
-let api: Api
+let api: TestServer
 
 test.before(async () => {
-  api = await startApi({ store: 'memory' })
+  api = await startTestServer({ store: 'memory' })
 })
 
 test.after(async () => {

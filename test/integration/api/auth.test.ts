@@ -1,18 +1,19 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Answer, type Api, bindRole, type Caller, MERGE, RBAC, startApi, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, bindRole, type Caller, MERGE, RBAC, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('authorization and reviews')
 
 const AUTHORIZATION = '/apis/authorization.k8s.io/v1'
 const AUTHENTICATION = '/apis/authentication.k8s.io/v1'
 
-let api: Api
+let api: TestServer
 let alice: Caller
 
 test.before(async () => {
-  api = await startApi()
-  alice = api.caller(await api.server.pki.issueClient({ commonName: 'alice', organizations: ['devs'] }))
+  api = await startTestServer()
+  alice = api.caller(await api.pki.issueClient({ commonName: 'alice', organizations: ['devs'] }))
 })
 test.after(async () => api[Symbol.asyncDispose]())
 

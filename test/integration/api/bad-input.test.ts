@@ -5,25 +5,16 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
-import {
-  type Answer,
-  type Api,
-  EVENTS,
-  MACHINES,
-  MERGE,
-  STRATEGIC,
-  startApi,
-  UNITS,
-  unitBody,
-} from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, EVENTS, MACHINES, MERGE, STRATEGIC, UNITS, unitBody } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { within } from '../../support/within.ts'
 import { THERE } from '../bad-requests/fixtures.ts'
 
-const test = suite<{ api: Api }>('bad input')
+const test = suite<{ api: TestServer }>('bad input')
 
 test.before(async (context) => {
-  context.api = await startApi()
+  context.api = await startTestServer()
   const { ask } = context.api
   assert.is((await ask('POST', UNITS, { body: unitBody('there.service') })).code, 201)
 })
@@ -89,7 +80,7 @@ test('a connection stays usable after a body is rejected without being read', as
   assert.match(heard, /HTTP\/1\.1 200 OK[\s\S]*gitVersion/)
 })
 
-async function spoken(api: Api, text: string | Buffer): Promise<string> {
+async function spoken(api: TestServer, text: string | Buffer): Promise<string> {
   const socket = await api.connect()
   let heard = ''
   socket.setEncoding('utf8').on('data', (piece: string) => {
@@ -159,7 +150,7 @@ test('an expired certificate or one from another CA gets 401', async ({ api }) =
 })
 
 test('a user without roles gets 403 with the Kubernetes message', async ({ api }) => {
-  const as = api.caller(await api.server.pki.issueClient({ commonName: 'alice' }))
+  const as = api.caller(await api.pki.issueClient({ commonName: 'alice' }))
   checkStatus(await api.ask('GET', UNITS, { as }), {
     code: 403,
     reason: 'Forbidden',
@@ -187,9 +178,9 @@ test('a user without roles gets 403 with the Kubernetes message', async ({ api }
 })
 
 test('an unauthorized write is rejected before the body is read', async ({ api }) => {
-  const { cert, key } = api.caller(await api.server.pki.issueClient({ commonName: 'alice' })).tls
+  const { cert, key } = api.caller(await api.pki.issueClient({ commonName: 'alice' })).tls
   const { connect } = await import('node:tls')
-  const socket = connect({ host: '127.0.0.1', port: api.port, ca: api.server.pki.caCertificate, cert, key })
+  const socket = connect({ host: '127.0.0.1', port: api.port, ca: api.pki.caCertificate, cert, key })
   const answer = new Promise<string>((resolve) => socket.setEncoding('utf8').once('data', resolve))
   socket.write(
     `POST ${UNITS} HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: 1000000\r\n\r\n{`,
@@ -199,7 +190,7 @@ test('an unauthorized write is rejected before the body is read', async ({ api }
 })
 
 test('a machine certificate is valid while its key is listed, and only for its own objects', async ({ api }) => {
-  const pair = await api.server.pki.issueClient({ commonName: 'machine:m1', organizations: ['flotilla:machines'] })
+  const pair = await api.pki.issueClient({ commonName: 'machine:m1', organizations: ['flotilla:machines'] })
   const as = api.caller(pair)
   checkStatus(await api.ask('GET', UNITS, { as }), { code: 401, reason: 'Unauthorized' })
   for (const name of ['m1', 'm2'])

@@ -1,17 +1,18 @@
 /** Every bad request gets the exact Kubernetes Status, stores nothing and leaves the server running. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Answer, type Api, type Caller, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import type { Answer, Caller } from '../../support/raw-api.ts'
 import { prepare, THERE } from '../bad-requests/fixtures.ts'
 import { BAD_REQUESTS } from '../bad-requests/index.ts'
 import type { ExpectedStatus, Row, Who } from '../bad-requests/row.ts'
 
 const FEWEST_ROWS = 220
 
-const test = suite<{ api: Api; callers: Readonly<Record<Who, Caller>> }>('bad requests')
+const test = suite<{ api: TestServer; callers: Readonly<Record<Who, Caller>> }>('bad requests')
 
 test.before(async (context) => {
-  context.api = await startApi()
+  context.api = await startTestServer()
   context.callers = await prepare(context.api)
 })
 
@@ -29,11 +30,11 @@ function checkRefusal({ code, headers, body, text }: Answer, { message, ...expec
   assert.ok(text.length < 60_000, 'an answer that can be read')
 }
 
-async function isRefused(api: Api, as: Caller, { ask, refused, title: _title, ...rest }: Row): Promise<void> {
+async function isRefused(api: TestServer, as: Caller, { ask, refused, title: _title, ...rest }: Row): Promise<void> {
   const [method = '', path = ''] = ask.split(/ (.*)/s)
-  const before = api.server.registry.store.revision
+  const before = api.registry.store.revision
   checkRefusal(await api.ask(method, path, { ...rest, as }), refused)
-  assert.is(api.server.registry.store.revision, before, 'nothing is stored')
+  assert.is(api.registry.store.revision, before, 'nothing is stored')
 }
 
 const all = Object.entries(BAD_REQUESTS)

@@ -2,14 +2,15 @@
 import type { TLSSocket } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { UNITS, unitBody } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 
-const test = suite<{ api: Api }>('connections to the API')
+const test = suite<{ api: TestServer }>('connections to the API')
 
 test.before(async (context) => {
-  context.api = await startApi()
+  context.api = await startTestServer()
   assert.is((await context.api.ask('POST', UNITS, { body: unitBody('u1.service') })).code, 201)
 })
 
@@ -45,7 +46,7 @@ function answerOn(socket: TLSSocket): Promise<string> {
   return within(5_000, whole, 'an answer')
 }
 
-async function answerTo(api: Api, parts: readonly string[]): Promise<string> {
+async function answerTo(api: TestServer, parts: readonly string[]): Promise<string> {
   const socket = await api.connect()
   const answer = answerOn(socket)
   for (const part of parts) {

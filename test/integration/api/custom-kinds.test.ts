@@ -1,18 +1,19 @@
 /** Custom resources through the API while their CRDs are created and changed. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, type Json, MERGE, NAMESPACES, startApi, watchOf } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Json, MERGE, NAMESPACES, watchOf } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 import { collection, cronTab, cronTabs, customKinds, DEFINITIONS, definitionAt, SOON_MS } from './custom-kinds.ts'
 
 const test = suite('custom resources')
-let api: Api
+let api: TestServer
 const kinds = customKinds(() => api)
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -176,13 +177,13 @@ test('custom resources and their history are served immediately after a restart'
   const group = 'restart.example.com'
   const dataDir = tempDir()
   const before = api
-  api = await startApi({ store: 'embedded', dataDir })
+  api = await startTestServer({ store: 'embedded', dataDir })
   try {
     await kinds.define(group)
     const { metadata } = await kinds.made(collection(group), cronTab(group, 'a'))
     await api.ask('PATCH', `${collection(group)}/a`, { type: MERGE, body: { spec: { color: 'red' } } })
     await api[Symbol.asyncDispose]()
-    api = await startApi({ store: 'embedded', dataDir })
+    api = await startTestServer({ store: 'embedded', dataDir })
     assert.is((await api.ask('GET', `${collection(group)}/a`)).body.spec.color, 'red')
     const watch = await watchOf(api, `${collection(group)}?watch=true&resourceVersion=${metadata.resourceVersion}`)
     await until(() => watch.told.length === 1, { what: 'what came after' })

@@ -1,6 +1,7 @@
 /** A custom kind modeled on the Kubernetes documentation: two versions, columns, scale, status and rules. */
 import * as assert from 'uvu/assert'
-import type { Api, Json } from '../../support/raw-api.ts'
+import type { TestServer } from '../../support/api-server.ts'
+import type { Json } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 export const DEFINITIONS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
@@ -99,7 +100,7 @@ export interface CustomKinds {
 }
 
 /** `api` is evaluated on each call, because a test may restart its server. */
-export function customKinds(api: () => Api): CustomKinds {
+export function customKinds(api: () => TestServer): CustomKinds {
   const made = async (path: string, body: Json) => {
     const answer = await api().ask('POST', path, { body })
     assert.is(answer.code, 201, answer.text)

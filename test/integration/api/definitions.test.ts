@@ -5,16 +5,17 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { prefixRange } from '../../../api-server/store/store.ts'
-import { type Api, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Json, MERGE, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
 import { within } from '../../support/within.ts'
 import { collection, cronTab, cronTabs, customKinds, DEFINITIONS, definitionAt, SOON_MS } from './custom-kinds.ts'
 
 const test = suite('CustomResourceDefinitions')
-let api: Api
+let api: TestServer
 const kinds = customKinds(() => api)
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -55,7 +56,7 @@ test('objects created during a CRD deletion are rejected or deleted with it', as
       [],
     )
     await kinds.served('definition gone', kinds.answers(definitionAt(group), 404))
-    const { items } = await api.server.registry.store.list(prefixRange(`/r/${group}/`))
+    const { items } = await api.registry.store.list(prefixRange(`/r/${group}/`))
     assert.equal(
       items.map(({ key }) => key),
       [],

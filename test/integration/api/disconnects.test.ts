@@ -3,10 +3,9 @@ import type { Socket } from 'node:net'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startApiServer } from '../../../api-server/main.ts'
+import { startTestServer } from '../../support/api-server.ts'
 import { createCaller } from '../../support/linearizability/caller.ts'
 import { loadTarget } from '../../support/linearizability/target.ts'
-import { tempDir } from '../../support/temp-dir.ts'
 
 const RESPONDED = 'http.server.response.finish'
 
@@ -15,7 +14,7 @@ const test = suite('clients that disconnect')
 test('a connection that a partition breaks is not logged as a failed request', async () => {
   const errors: string[] = []
   const log = pino({ level: 'error' }, { write: (line) => void errors.push(line) })
-  const server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
+  const server = await startTestServer({ log })
   for (const code of ['ETIMEDOUT', 'EPIPE', 'EHOSTUNREACH']) {
     const closed = new Promise((resolve) => {
       // The kernel would take minutes to report these errors, so the test raises them on the server's socket.

@@ -4,12 +4,13 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { KINDS } from '../../../crds/index.ts'
-import { type Api, EVENTS, type Json, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { EVENTS, type Json, UNITS, unitBody } from '../../support/raw-api.ts'
 
-const test = suite<{ api: Api }>('discovery and response formats')
+const test = suite<{ api: TestServer }>('discovery and response formats')
 
 test.before(async (context) => {
-  context.api = await startApi()
+  context.api = await startTestServer()
   for (const name of ['a.service', 'b.service']) await context.api.ask('POST', UNITS, { body: unitBody(name) })
 })
 

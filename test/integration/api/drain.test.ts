@@ -1,16 +1,8 @@
 /** The API as `kubectl drain` sees it, request by request. No controllers run, so nothing is moved. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import {
-  type Answer,
-  type Api,
-  bindRole,
-  type Caller,
-  MACHINES,
-  MERGE,
-  startApi,
-  UNITS,
-} from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, bindRole, type Caller, MACHINES, MERGE, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('units as seen by kubectl drain')
 const ROLES = '/apis/rbac.authorization.k8s.io/v1/clusterroles'
@@ -18,12 +10,12 @@ const PODS = '/api/v1/namespaces/flotilla-units/pods'
 const ON_M1 = '/api/v1/pods?fieldSelector=spec.nodeName%3Dm1'
 const headers = { 'kubectl-command': 'kubectl drain' }
 
-let api: Api
+let api: TestServer
 let bob: Caller
 
 test.before(async () => {
-  api = await startApi()
-  bob = api.caller(await api.server.pki.issueClient({ commonName: 'bob', organizations: ['devs'] }))
+  api = await startTestServer()
+  bob = api.caller(await api.pki.issueClient({ commonName: 'bob', organizations: ['devs'] }))
   const rules = [{ verbs: ['*'], apiGroups: [''], resources: ['pods', 'pods/eviction', 'nodes'] }]
   await api.ask('POST', ROLES, { body: { metadata: { name: 'evictor' }, rules } })
   await bindRole(api, 'evictor', 'evictor', 'bob')

@@ -1,30 +1,27 @@
 /** Event recording, as seen through the API. */
 
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { EVENT_NAMESPACE } from '../../../crds/group.ts'
 import { Event } from '../../../crds/kubernetes/index.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { createRecorder, type EventRecorder } from '../../../lib/controller/events.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { log } from '../../support/log.ts'
 import { unit } from '../../support/objects.ts'
-import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('events')
-let server: ApiServer
+let server: TestServer
 let client: ApiClient
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  client = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  client = server.admin
 })
 test.after(async () => {
-  await client.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 async function withRecorder(use: (recorder: EventRecorder) => Promise<void>): Promise<void> {

@@ -4,7 +4,8 @@ import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { ConfigMap } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
-import { type Api, type Caller, LEASES, MERGE, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Caller, LEASES, MERGE } from '../../support/raw-api.ts'
 import { within } from '../../support/within.ts'
 
 const test = suite('priority and fairness')
@@ -19,10 +20,10 @@ const AT_ONCE = 130
 const CONNECTIONS = 7
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 
-let api: Api
+let api: TestServer
 
 async function fill(): Promise<void> {
-  const { registry } = api.server
+  const { registry } = api
   const data = { filler: 'x'.repeat(500) }
   for (let at = 0; at < OBJECTS; at += 500) {
     const names = Array.from({ length: 500 }, (_, i) => `c${at + i}`)
@@ -38,7 +39,7 @@ async function fill(): Promise<void> {
 
 /** Simulates a joining machine: its Machine records the key, and it creates its own Lease. */
 async function join(name: string): Promise<Caller> {
-  const pair = await api.server.pki.issueClient({ commonName: `machine:${name}`, organizations: ['flotilla:machines'] })
+  const pair = await api.pki.issueClient({ commonName: `machine:${name}`, organizations: ['flotilla:machines'] })
   const made = await api.ask('POST', '/apis/flotilla.dev/v1/machines', { body: { metadata: { name }, spec: {} } })
   assert.is(made.code, 201)
   const status = { status: { keyHashes: [pair.keyHash] } }
@@ -90,16 +91,14 @@ async function renewals(machine: Caller, name: string, isGoing: () => boolean): 
 }
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
   await fill()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
 test('Leases are renewed in time and other users are served while 200 clients list 10,000 objects', async () => {
   const machine = await join('m1')
-  const flooder = api.caller(
-    await api.server.pki.issueClient({ commonName: 'flooder', organizations: ['system:masters'] }),
-  )
+  const flooder = api.caller(await api.pki.issueClient({ commonName: 'flooder', organizations: ['system:masters'] }))
   const storm = flood(flooder)
   const quiet: number[] = []
   const until = performance.now() + FLOOD_MS

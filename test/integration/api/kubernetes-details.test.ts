@@ -3,7 +3,8 @@ import protobuf from 'protobufjs/light.js'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { PROTOBUF } from '../../../api-server/http/body.ts'
-import { type Api, JSON_PATCH, type Json, LEASES, MACHINES, MERGE, STRATEGIC, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { JSON_PATCH, type Json, LEASES, MACHINES, MERGE, STRATEGIC } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { podBody, warningsOf, workloadBody } from '../admission/support.ts'
 
@@ -13,9 +14,9 @@ const CORE = '/api/v1/namespaces/default'
 const APPS = '/apis/apps/v1/namespaces/default'
 const NODES = '/api/v1/nodes'
 
-let api: Api
+let api: TestServer
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 

@@ -3,10 +3,11 @@ import { connect as connectTcp, type Socket } from 'node:net'
 import { type ConnectionOptions, connect as connectTls } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, startApi, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
 import { within } from '../../support/within.ts'
 
-const test = suite<{ api: Api }>('slow clients')
+const test = suite<{ api: TestServer }>('slow clients')
 
 /** Short enough for a test, in the proportions of the real ones. */
 const limits = {
@@ -19,7 +20,7 @@ const limits = {
 }
 
 test.before(async (context) => {
-  context.api = await startApi({ limits })
+  context.api = await startTestServer({ limits })
 })
 
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
@@ -77,9 +78,10 @@ test('an idle watch is not closed by the connection timeouts', async ({ api }) =
   assert.ok(performance.now() - start > 1_500)
 })
 
-const openIdleConnections = ({ port, admin }: Api): Socket[] =>
+const openIdleConnections = ({ port, adminCaller }: TestServer): Socket[] =>
   Array.from({ length: 200 }, (_, n) => {
-    const socket: Socket = n % 2 === 0 ? connectTcp(port, '127.0.0.1') : connectTls(admin.tls as ConnectionOptions)
+    const socket: Socket =
+      n % 2 === 0 ? connectTcp(port, '127.0.0.1') : connectTls(adminCaller.tls as ConnectionOptions)
     return socket.on('error', () => undefined).resume()
   })
 
@@ -89,7 +91,7 @@ test('200 idle connections are closed', async ({ api }) => {
 
 test('200 idle connections do not block other clients', async () => {
   // The short timeouts would also close a client that waits for the handshakes of the others.
-  await using api = await startApi()
+  await using api = await startTestServer()
   const idle = openIdleConnections(api)
   try {
     for (let n = 0; n < 20; n++) assert.is((await api.ask('GET', '/version')).code, 200)
@@ -99,11 +101,11 @@ test('200 idle connections do not block other clients', async () => {
 })
 
 test('an in-flight request completes during shutdown', async () => {
-  const api = await startApi()
+  const api = await startTestServer()
   await api.ask('GET', '/version')
   const asked = Array.from({ length: 20 }, (_, n) => api.ask('POST', UNITS, { body: unitBody(`u${n}.service`) }))
   await api.ask('GET', '/version')
-  const closed = api.server.close()
+  const closed = api.close()
   const codes = (await Promise.allSettled(asked)).map((one) => (one.status === 'fulfilled' ? one.value.code : 0))
   assert.ok(
     codes.every((code) => code === 201 || code === 0),
@@ -114,12 +116,12 @@ test('an in-flight request completes during shutdown', async () => {
 })
 
 test('a client that stays connected does not block shutdown', async () => {
-  const api = await startApi({ limits })
+  const api = await startTestServer({ limits })
   const socket = await api.connect()
   socket.on('error', () => undefined)
   socket.write(`POST ${UNITS} HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n{`)
   await api.ask('GET', '/version')
-  await within(3_000, api.server.close(), 'the stop')
+  await within(3_000, api.close(), 'the stop')
 })
 
 test.run()

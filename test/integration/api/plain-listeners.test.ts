@@ -2,27 +2,24 @@
 import { request } from 'node:http'
 import { request as requestOverTls } from 'node:https'
 import { text } from 'node:stream/consumers'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { createServerList } from '../../../lib/client/server-list.ts'
 import { type Forward, forwardEtcdV2 } from '../../../node-agent/etcd-v2-forward/forward.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { RawConnection } from '../../support/etcd-v2/raw-client.ts'
-import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('listeners without TLS')
-const log = pino({ level: 'silent' })
 const FORM = { 'Content-Type': 'application/x-www-form-urlencoded' }
 const allowedHosts = ['etcd.example.com']
-let server: ApiServer
+let server: TestServer
 let forward: Forward
 let admin: { cert: string; key: string; ca: string }
 
 test.before(async () => {
   const any = '127.0.0.1:0'
   const listen = { listen: any, legacyListen: any, fleetListen: any, allowedHosts }
-  server = await startApiServer({ dataDir: tempDir(), ...listen, store: 'memory', log })
+  server = await startTestServer(listen)
   const { certificate: cert, key } = await server.pki.adminCredentials()
   admin = { cert, key, ca: server.pki.caCertificate }
   const servers = createServerList([

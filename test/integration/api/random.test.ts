@@ -2,11 +2,12 @@
 import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Answer, type Api, LEASES, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, LEASES, UNITS, unitBody } from '../../support/raw-api.ts'
 import { APPLY, CONFIG_MAPS, PROTOBUF, THERE } from '../bad-requests/fixtures.ts'
 import { json, mutatedProtobuf, patch, path, request, selector, token } from '../random/arbitraries.ts'
 
-const test = suite<{ api: Api; builtIns: string }>('random input')
+const test = suite<{ api: TestServer; builtIns: string }>('random input')
 const MAP = `${CONFIG_MAPS}/map`
 
 /** Run counts, and time limits for a busy host. */
@@ -14,7 +15,7 @@ const LIMITS = { seed: 10, endOnFailure: true, interruptAfterTimeLimit: 3_000 } 
 
 test.before(async (context) => {
   context.builtIns = builtIns()
-  context.api = await startApi()
+  context.api = await startTestServer()
   const { ask } = context.api
   await ask('POST', UNITS, { body: unitBody('there.service') })
   await ask('POST', UNITS, { body: unitBody('web@.service', { replicas: 2 }) })

@@ -2,19 +2,20 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Answer, type Api, bindRole, type Caller, type Json, startApi, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, bindRole, type Caller, type Json, UNITS } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('audit log, metrics and health')
 
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 
-let api: Api
+let api: TestServer
 let alice: Caller
 
 test.before(async () => {
-  api = await startApi()
-  alice = api.caller(await api.server.pki.issueClient({ commonName: 'alice', organizations: ['devs'] }))
+  api = await startTestServer()
+  alice = api.caller(await api.pki.issueClient({ commonName: 'alice', organizations: ['devs'] }))
 })
 test.after(async () => api[Symbol.asyncDispose]())
 

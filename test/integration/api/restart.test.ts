@@ -4,20 +4,21 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
 import { BUNDLE } from '../../support/product.ts'
-import { type Api, clientOf, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
+import { createRawClient, type Json, MERGE, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('restarts')
 
-const made = async (api: Pick<Api, 'ask'>, name: string): Promise<Json> =>
+const made = async (api: Pick<TestServer, 'ask'>, name: string): Promise<Json> =>
   (await api.ask('POST', UNITS, { body: unitBody(name) })).body
 
 test('resource versions continue after a restart, and a watch resumes across it', async () => {
   const dataDir = tempDir()
-  const before = await startApi({ store: 'embedded', dataDir })
+  const before = await startTestServer({ store: 'embedded', dataDir })
   const first = await made(before, 'a.service')
   const second = (
     await before.ask('PATCH', `${UNITS}/a.service`, { type: MERGE, body: { spec: { desiredState: 'loaded' } } })
@@ -27,7 +28,7 @@ test('resource versions continue after a restart, and a watch resumes across it'
   const list = (await before.ask('GET', UNITS)).body
   await before[Symbol.asyncDispose]()
 
-  const after = await startApi({ store: 'embedded', dataDir })
+  const after = await startTestServer({ store: 'embedded', dataDir })
   assert.equal((await after.ask('GET', `${UNITS}/a.service`)).body, second)
   assert.equal((await after.ask('GET', UNITS)).body.items, list.items)
   const watch = await watchOf(after, `${UNITS}?watch=1&resourceVersion=${first.metadata.resourceVersion}`)
@@ -46,13 +47,13 @@ test('resource versions continue after a restart, and a watch resumes across it'
 
 test('a paginated list continues across a restart at the version of its first page', async () => {
   const dataDir = tempDir()
-  const before = await startApi({ store: 'embedded', dataDir })
+  const before = await startTestServer({ store: 'embedded', dataDir })
   for (const name of ['a', 'b', 'c', 'd', 'e']) await made(before, `${name}.service`)
   const first = (await before.ask('GET', `${UNITS}?limit=2`)).body
   await before.ask('DELETE', `${UNITS}/d.service`)
   await before[Symbol.asyncDispose]()
 
-  const after = await startApi({ store: 'embedded', dataDir })
+  const after = await startTestServer({ store: 'embedded', dataDir })
   const rest = (await after.ask('GET', `${UNITS}?limit=9&continue=${first.metadata.continue}`)).body
   assert.equal(
     [...first.items, ...rest.items].map(({ metadata }: Json) => metadata.name),
@@ -65,34 +66,34 @@ test('a paginated list continues across a restart at the version of its first pa
 test('UpdatePolicies from an earlier release are paused on the first start only', async () => {
   const dataDir = tempDir()
   const policies = '/apis/flotilla.dev/v1/updatepolicies'
-  const isPaused = async (api: Api) => (await api.ask('GET', `${policies}/nightly`)).body.spec.paused
+  const isPaused = async (api: TestServer) => (await api.ask('GET', `${policies}/nightly`)).body.spec.paused
   {
-    await using earlier = await startApi({ store: 'embedded', dataDir })
+    await using earlier = await startTestServer({ store: 'embedded', dataDir })
     await earlier.ask('POST', policies, { body: { metadata: { name: 'nightly' }, spec: { strategy: 'reboot' } } })
     // Such a release did not write this data.
     const operations = [{ do: 'delete', key: '/once/update-policies-paused' } as const]
-    await earlier.server.registry.store.txn({ compare: [], operations })
+    await earlier.registry.store.txn({ compare: [], operations })
   }
   {
-    await using first = await startApi({ store: 'embedded', dataDir })
+    await using first = await startTestServer({ store: 'embedded', dataDir })
     assert.is(await isPaused(first), true)
     await first.ask('PATCH', `${policies}/nightly`, { type: MERGE, body: { spec: { paused: false } } })
   }
-  await using next = await startApi({ store: 'embedded', dataDir })
+  await using next = await startTestServer({ store: 'embedded', dataDir })
   assert.is(await isPaused(next), false)
 })
 
 test('watches and pages older than the retained history get 410', async () => {
   const dataDir = tempDir()
-  const before = await startApi({ store: 'embedded', dataDir })
+  const before = await startTestServer({ store: 'embedded', dataDir })
   for (const name of ['a', 'b', 'c']) await made(before, `${name}.service`)
   const { metadata } = (await before.ask('GET', `${UNITS}?limit=1`)).body
   await before.ask('DELETE', `${UNITS}/c.service`)
-  const { store } = before.server.registry
+  const { store } = before.registry
   await store.compact(store.revision)
   await before[Symbol.asyncDispose]()
 
-  const after = await startApi({ store: 'embedded', dataDir })
+  const after = await startTestServer({ store: 'embedded', dataDir })
   const watch = await watchOf(after, `${UNITS}?watch=1&resourceVersion=${metadata.resourceVersion}`)
   assert.is(await watch.ended, 'clean')
   assert.equal(
@@ -111,7 +112,7 @@ test('watches and pages older than the retained history get 410', async () => {
 
 async function startProcessServer(
   dataDir: string,
-): Promise<{ process: RunningProcess; api: Pick<Api, 'ask'> & { close(): void } }> {
+): Promise<{ process: RunningProcess; api: Pick<TestServer, 'ask'> & { close(): void } }> {
   const flags = ['server', '--data-dir', dataDir, '--listen', '127.0.0.1:0']
   const process_ = await startProcess([process.execPath, BUNDLE, ...flags])
   await process_.waitForLine(/^ready: kubeconfig /, { timeoutMs: 20_000 })
@@ -119,7 +120,7 @@ async function startProcessServer(
   const pki = await openPki(dataDir)
   return {
     process: process_,
-    api: clientOf(Number(new URL(url).port), pki.caCertificate, await pki.adminCredentials()),
+    api: createRawClient(Number(new URL(url).port), pki.caCertificate, await pki.adminCredentials()),
   }
 }
 

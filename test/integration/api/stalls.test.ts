@@ -6,10 +6,11 @@ import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setTimeout as rest } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, type Ask, JSON_PATCH, MERGE, STRATEGIC, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Ask, JSON_PATCH, MERGE, STRATEGIC, UNITS, unitBody } from '../../support/raw-api.ts'
 import { APPLY, CONFIG_MAPS, POD, PODS, PROTOBUF, podBody, THERE } from '../bad-requests/fixtures.ts'
 
-const test = suite<{ api: Api }>('expensive requests')
+const test = suite<{ api: TestServer }>('expensive requests')
 
 /** Less than a machine's lease. Without their bounds these requests take minutes. */
 const LONGEST_STALL_MS = 5_000
@@ -18,7 +19,7 @@ const ATTEMPTS = 4
 const RESOLUTION_MS = 2
 
 test.before(async (context) => {
-  context.api = await startApi()
+  context.api = await startTestServer()
   const { ask } = context.api
   assert.is((await ask('POST', UNITS, { body: unitBody('there.service') })).code, 201)
   assert.is((await ask('POST', CONFIG_MAPS, { body: { metadata: { name: 'map' } } })).code, 201)
@@ -173,7 +174,7 @@ const REQUESTS: Readonly<Record<string, Busy>> = {
 }
 
 /** The longest event loop iteration while the request was served. */
-async function stallOf(api: Api, { ask, with: sent, codes }: Busy): Promise<number> {
+async function stallOf(api: TestServer, { ask, with: sent, codes }: Busy): Promise<number> {
   const [method = '', path = ''] = ask.split(/ (.*)/s)
   const delay = monitorEventLoopDelay({ resolution: RESOLUTION_MS })
   delay.enable()

@@ -1,33 +1,30 @@
 /** User action Events and dry-run predictions, as kubectl shows them. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { bindKubectl } from '../../support/expect-kubectl.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('user actions')
 const [client] = await kubectls()
 if (!client) throw new Error('there is no kubectl')
 const kubectl = bindKubectl(client, () => server.kubeconfigPath)
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
 })
 test.after(async () => {
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 const WEB = `

@@ -1,24 +1,16 @@
 /** Values are preserved by every write method. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import {
-  type Answer,
-  type Api,
-  JSON_PATCH,
-  type Json,
-  MERGE,
-  STRATEGIC,
-  startApi,
-  watchOf,
-} from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, JSON_PATCH, type Json, MERGE, STRATEGIC, watchOf } from '../../support/raw-api.ts'
 import { customKinds, DEFINITIONS } from './custom-kinds.ts'
 
 const test = suite('values round-trip through the API')
-let api: Api
+let api: TestServer
 const kinds = customKinds(() => api)
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
   await kinds.made(DEFINITIONS, LOGS)
   await kinds.served('logs', kinds.answers(LOG, 200))
 })

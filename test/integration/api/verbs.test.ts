@@ -1,16 +1,15 @@
 /** Kubernetes semantics of get, list, create, update, patch and delete, over TLS and on both stores. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import {
   type Answer,
-  type Api,
   JSON_PATCH,
   type Json,
   LEASES,
   MERGE,
   NAMESPACES,
   STRATEGIC,
-  startApi,
   UNITS,
   unitBody,
 } from '../../support/raw-api.ts'
@@ -20,7 +19,7 @@ let count = 0
 const fresh = () => `u${++count}.service`
 
 async function made(
-  api: Api,
+  api: TestServer,
   metadata: Record<string, unknown> = {},
   spec: Record<string, unknown> = {},
   name = fresh(),
@@ -30,9 +29,10 @@ async function made(
   return { name, path: `${UNITS}/${name}`, object: body as Json }
 }
 
-const merge = (api: Api, path: string, body: unknown): Promise<Answer> => api.ask('PATCH', path, { type: MERGE, body })
+const merge = (api: TestServer, path: string, body: unknown): Promise<Answer> =>
+  api.ask('PATCH', path, { type: MERGE, body })
 
-const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
+const PROMISES: Readonly<Record<string, (api: TestServer) => Promise<void>>> = {
   'a create returns the stored object': async (api) => {
     const { path, object } = await made(api, { labels: { a: 'b' } })
     const { uid, creationTimestamp, resourceVersion, generation } = object.metadata
@@ -288,9 +288,9 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
 }
 
 for (const store of ['memory', 'embedded'] as const) {
-  const test = suite<{ api: Api }>(`verbs: ${store}`)
+  const test = suite<{ api: TestServer }>(`verbs: ${store}`)
   test.before(async (context) => {
-    context.api = await startApi({ store })
+    context.api = await startTestServer({ store })
   })
   test.after(async ({ api }) => api[Symbol.asyncDispose]())
   for (const [title, check] of Object.entries(PROMISES)) test(title, ({ api }) => check(api))

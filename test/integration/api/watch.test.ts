@@ -7,26 +7,31 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { WebSocket } from 'ws'
 import { Unit } from '../../../crds/index.ts'
-import { type Api, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Json, MERGE, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 
-const test = suite<{ api: Api }>('watches over TLS')
+const test = suite<{ api: TestServer }>('watches over TLS')
 
 test.before(async (context) => {
-  context.api = await startApi()
+  context.api = await startTestServer()
 })
 
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
 
 let count = 0
-async function made(api: Api, labels: Record<string, string> = {}, spec: Record<string, unknown> = {}): Promise<Json> {
+async function made(
+  api: TestServer,
+  labels: Record<string, string> = {},
+  spec: Record<string, unknown> = {},
+): Promise<Json> {
   const body = unitBody(`w${++count}.service`, spec, { labels })
   return (await api.ask('POST', UNITS, { body })).body
 }
 
 const pathOf = (unit: Json) => `${UNITS}/${unit.metadata.name}`
-const relabel = (api: Api, unit: Json, labels: Record<string, string | null>) =>
+const relabel = (api: TestServer, unit: Json, labels: Record<string, string | null>) =>
   api.ask('PATCH', pathOf(unit), { type: MERGE, body: { metadata: { labels } } })
 const has = (reader: { events: readonly unknown[] }, events: number) =>
   until(() => reader.events.length >= events, { what: `${events} events` })
@@ -56,8 +61,8 @@ test('any watch value except "false" and "0" starts a watch', async ({ api }) =>
 })
 
 /** Opens a watch as Java clients do, and returns the received data and how it closed. */
-function socketOf(api: Api, query: string, protocols: string[] = []) {
-  const { ca, cert, key } = api.admin.tls
+function socketOf(api: TestServer, query: string, protocols: string[] = []) {
+  const { ca, cert, key } = api.adminCaller.tls
   const origin = `https://127.0.0.1:${api.port}`
   const socket = new WebSocket(`wss://127.0.0.1:${api.port}${UNITS}?${query}`, protocols, { ca, cert, key, origin })
   const told: string[] = []
@@ -196,7 +201,7 @@ test('bookmarks are sent only on request, including one before the end', async (
     [asked.events.length, bookmark?.type, bookmark?.object.kind, bookmark?.object.metadata.creationTimestamp],
     [1, 'BOOKMARK', 'Unit', null],
   )
-  assert.is(bookmark?.object.metadata.resourceVersion, String(api.server.registry.feed.revision))
+  assert.is(bookmark?.object.metadata.resourceVersion, String(api.registry.feed.revision))
 })
 
 test('a streaming list marks the end of its initial events', async ({ api }) => {
@@ -214,7 +219,7 @@ test('a streaming list marks the end of its initial events', async ({ api }) => 
 test('an expired resourceVersion is reported as an event before a clean end', async ({ api }) => {
   const unit = await made(api)
   for (let n = 0; n < 5; n++) await relabel(api, unit, { n: String(n) })
-  const { registry } = api.server
+  const { registry } = api
   await registry.store.compact(registry.store.revision)
   registry.feed.cache(Unit).reset(registry.feed.revision)
   const watch = await watchOf(api, `${UNITS}?watch=1&resourceVersion=2`)
@@ -251,7 +256,7 @@ test('a Table watch has one row per event, and only the first defines the column
 
 test('HTTP/1.0 is served without chunks', async ({ api }) => {
   // Both writes precede the watch, so that neither races with its start or its timeout.
-  const from = api.server.registry.feed.revision
+  const from = api.registry.feed.revision
   await relabel(api, await made(api, { old: 'http' }), { a: 'b' })
   const socket = await api.connect()
   let heard = ''
@@ -271,7 +276,7 @@ test('HTTP/1.0 is served without chunks', async ({ api }) => {
 })
 
 test('a slow client receives all 30 MB of initial events and the writes made meanwhile', async () => {
-  const api = await startApi()
+  const api = await startTestServer()
   const content = 'x'.repeat(250_000)
   for (let n = 0; n < 120; n++) await api.ask('POST', UNITS, { body: unitBody(`big${n}.service`, { content }) })
   const response = await api.open(`${UNITS}?watch=1`)
@@ -299,12 +304,12 @@ test('a slow client receives all 30 MB of initial events and the writes made mea
 const OWN_WATCHERS = 2
 
 test('a watcher that stops reading is disconnected, and its buffer is bounded', async () => {
-  const api = await startApi()
-  const { cert, key } = api.admin.tls
-  const socket = connect({ host: '127.0.0.1', port: api.port, ca: api.server.pki.caCertificate, cert, key })
+  const api = await startTestServer()
+  const { cert, key } = api.adminCaller.tls
+  const socket = connect({ host: '127.0.0.1', port: api.port, ca: api.pki.caCertificate, cert, key })
   socket.on('error', () => undefined).pause()
   socket.write(`GET ${UNITS}?watch=1 HTTP/1.1\r\nhost: x\r\n\r\n`)
-  const { watchers } = api.server.registry.feed.cache(Unit)
+  const { watchers } = api.registry.feed.cache(Unit)
   await until(() => watchers.size > OWN_WATCHERS, { what: 'the watch' })
   await api.ask('POST', UNITS, { body: unitBody('big.service') })
   let sent = 0
@@ -319,7 +324,7 @@ test('a watcher that stops reading is disconnected, and its buffer is bounded', 
 })
 
 test('a disconnected watcher is removed', async ({ api }) => {
-  const { watchers } = api.server.registry.feed.cache(Unit)
+  const { watchers } = api.registry.feed.cache(Unit)
   await until(() => watchers.size === OWN_WATCHERS, { what: 'earlier watches to be forgotten' })
   const watches = await Promise.all(Array.from({ length: 20 }, () => watchOf(api, `${UNITS}?watch=1`)))
   assert.is(watchers.size, OWN_WATCHERS + 20)
@@ -344,10 +349,10 @@ test('100 watchers receive every change once and in order', async ({ api }) => {
 })
 
 test('shutdown ends watches cleanly, with a bookmark if requested', async () => {
-  const api = await startApi()
+  const api = await startTestServer()
   const watch = await watchOf(api, `${UNITS}?watch=1`)
   const marked = await watchOf(api, `${UNITS}?watch=1&allowWatchBookmarks=true`)
-  const closed = api.server.close()
+  const closed = api.close()
   assert.equal(await Promise.all([watch.ended, marked.ended]), ['clean', 'clean'])
   assert.is(marked.events.at(-1)?.type, 'BOOKMARK')
   await closed

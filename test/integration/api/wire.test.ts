@@ -4,10 +4,10 @@
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { within } from '../../support/within.ts'
 
-const test = suite<{ api: Api }>('HTTP framing')
+const test = suite<{ api: TestServer }>('HTTP framing')
 
 const PATH = '/api/v1/namespaces/default/configmaps'
 const BODY = '{"metadata":{"name":"smuggled"}}'
@@ -15,12 +15,12 @@ const HIDDEN = `POST ${PATH} HTTP/1.1\r\nhost: x\r\ncontent-length: ${BODY.lengt
 const LAST = 'GET /livez HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n'
 
 test.before(async (context) => {
-  context.api = await startApi()
+  context.api = await startTestServer()
 })
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
 
 /** Returns all responses until the server closes the connection. */
-async function spoken(api: Api, ...texts: readonly string[]): Promise<string> {
+async function spoken(api: TestServer, ...texts: readonly string[]): Promise<string> {
   const socket = await api.connect()
   let heard = ''
   socket.setEncoding('latin1').on('data', (piece: string) => {

@@ -1,8 +1,8 @@
 /** Paths and preexisting objects that the bad requests refer to. */
 
 import * as assert from 'uvu/assert'
+import type { TestServer } from '../../support/api-server.ts'
 import {
-  type Api,
   type Ask,
   bindRole,
   type Caller,
@@ -78,7 +78,7 @@ const MADE: readonly (readonly [path: string, body: object])[] = [
 const APPLIED = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'owned' }, data: { a: '1', b: '1' } }
 
 /** Creates the fixtures and returns the callers. */
-export async function prepare(api: Api): Promise<Readonly<Record<Who, Caller>>> {
+export async function prepare(api: TestServer): Promise<Readonly<Record<Who, Caller>>> {
   const must = async (method: string, path: string, ask: Ask, code: number) => {
     const answer = await api.ask(method, path, ask)
     assert.is(answer.code, code, `${method} ${path}: ${answer.text}`)
@@ -98,7 +98,7 @@ export async function prepare(api: Api): Promise<Readonly<Record<Who, Caller>>> 
     ['viewer', 'view'],
   ] as const)
     assert.is((await bindRole(api, name, role, name)).code, 201)
-  const user = async (commonName: string) => api.caller(await api.server.pki.issueClient({ commonName }))
-  const { admin, anonymous } = api
+  const user = async (commonName: string) => api.caller(await api.pki.issueClient({ commonName }))
+  const { adminCaller: admin, anonymous } = api
   return { admin, anonymous, alice: await user('alice'), editor: await user('editor'), viewer: await user('viewer') }
 }

@@ -5,23 +5,23 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { loadConfig } from '../../../bin/os/build/config.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runProcess } from '../../support/process.ts'
 import { BUNDLE } from '../../support/product.ts'
-import { type Api, startApi } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('examples in the manual')
 const ROOT = resolve(import.meta.dirname, '../../..')
 const YAML_BLOCK = /^```yaml\n([\s\S]*?)^```$/gm
 
-let api: Api
+let api: TestServer
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
 async function succeeds(...args: string[]): Promise<string> {
-  const env = { KUBECONFIG: api.server.kubeconfigPath }
+  const env = { KUBECONFIG: api.kubeconfigPath }
   const { code, stdout, stderr } = await runProcess([process.execPath, BUNDLE, ...args], { env, timeoutMs: 30_000 })
   assert.is(code, 0, stdout + stderr)
   assert.not.match(stderr, /unknown field/)

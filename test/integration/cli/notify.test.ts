@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
 import { type Receiver, startReceiver, TOKEN } from '../../support/receiver.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -14,7 +14,7 @@ import { ingress, listOf } from '../../support/workload-objects.ts'
 
 const test = suite('notify')
 const INGRESS = 'ingress/default/shop'
-let server: ApiServer | undefined
+let server: TestServer | undefined
 let receiver: Receiver
 let dataDir: string
 let logged: string
@@ -27,7 +27,7 @@ async function restart(): Promise<void> {
   await server?.close()
   server = undefined
   const log = pino({ level: 'debug' }, { write: (line) => (logged += line) })
-  server = await startApiServer({ dataDir, listen: '127.0.0.1:0', log })
+  server = await startTestServer({ dataDir, log, store: 'embedded' })
 }
 
 test.before.each(async () => {

@@ -1,15 +1,14 @@
 // deadline: 60 s
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
-import { startApiServer } from '../../../api-server/main.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { REBOOT_REQUEST } from '../../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { startTestServer } from '../../support/api-server.ts'
 import { type Run, type RunOptions, runCommand, startCommand } from '../../support/cli.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { startFleet, type TestFleet } from './fleet.ts'
@@ -237,16 +236,15 @@ test('a missing kubeconfig or server is reported with the next step', async () =
 })
 
 test('a watch continues across a server restart without losing changes', async () => {
-  const log = pino({ level: 'silent' })
   const dataDir = tempDir()
-  const before = await startApiServer({ dataDir, listen: '127.0.0.1:0', log })
+  const before = await startTestServer({ dataDir, store: 'embedded' })
   const options = { kubeconfig: before.kubeconfigPath }
   const watch = startCommand(['watch', 'units'], options)
   await runCommand(['apply', '-f', '-'], { ...options, stdin: manifest('first.service') })
   await watch.see(/first\.service/)
   await before.close()
   await watch.see(/lost the connection to the server/)
-  const after = await startApiServer({ dataDir, listen: new URL(before.url).host, log })
+  const after = await startTestServer({ dataDir, listen: new URL(before.url).host, store: 'embedded' })
   await runCommand(['apply', '-f', '-'], { ...options, stdin: manifest('second.service') })
   await watch.see(/second\.service/, { timeoutMs: 10_000 })
   const { code, stdout } = await watch.interrupt()

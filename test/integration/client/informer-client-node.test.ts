@@ -153,7 +153,7 @@ test('both informers see each write once when connections are reset during write
 
 test('both informers relist when their resource version has expired', () =>
   apart(async ({ api, relay, told, sees }) => {
-    const { store, feed } = api.server.registry
+    const { store, feed } = api.registry
     const put = (name: string) => api.ask('POST', PATH, { body: { metadata: { name } } })
     for (const name of ['goes', 'stays']) assert.is((await put(name)).code, 201)
     await until(() => sees('goes') && sees('stays'), { what: 'both to see both', timeoutMs: CAUGHT_UP_MS })

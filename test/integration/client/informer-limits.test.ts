@@ -63,7 +63,7 @@ test('both informers relist after a 410 response to a watch', async () => {
 
 test('a slow reader is disconnected and neither misses nor repeats changes', () =>
   apart(async ({ api, relay, told, versions, sees }) => {
-    const { registry } = api.server
+    const { registry } = api
     const kind = ConfigMap as Kind
     const place = { kind, namespace: 'default', name: 'slow' }
     await registry.create(kind, 'default', {
@@ -97,7 +97,7 @@ const OWN = ['kube-root-ca.crt'].length
 
 test('a relist of 10,000 objects reports each deletion once and no unchanged object', () =>
   apart(async ({ api, relay, told, sizes, sees }) => {
-    const { registry } = api.server
+    const { registry } = api
     const { store, feed } = registry
     const kind = ConfigMap as Kind
     const create = (name: string) =>

@@ -1,23 +1,22 @@
 /** The informer sees each change exactly once across restarts of a real API server. */
 import { KubeConfig } from '@kubernetes/client-node'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { EVENT_NAMESPACE } from '../../../crds/group.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { createInformer, type Informer } from '../../../lib/client/informer.ts'
 import { createElection } from '../../../lib/controller/leader.ts'
 import { aborted } from '../../../lib/time/clock.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { log } from '../../support/log.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('informer and election with a real API server')
 
 interface Setup {
-  readonly server: ApiServer
+  readonly server: TestServer
   readonly client: ApiClient
   /** Stops the server; the returned function starts it on the same port and data. */
   stopServer(): Promise<() => Promise<void>>
@@ -25,7 +24,7 @@ interface Setup {
 
 async function withServer(use: (setup: Setup) => Promise<void>): Promise<void> {
   const dataDir = tempDir()
-  const start = (listen: string) => startApiServer({ dataDir, listen, store: 'embedded', log })
+  const start = (listen: string) => startTestServer({ dataDir, listen, store: 'embedded' })
   let server = await start('127.0.0.1:0')
   const client = connect({ kubeconfigPath: server.kubeconfigPath })
   const stopServer = async () => {

@@ -1,16 +1,15 @@
 /** client-node's own informer and ours, side by side, behind a relay of their own. */
 import { KubeConfig, type KubernetesObject, type V1ConfigMap } from '@kubernetes/client-node'
-import pino from 'pino'
 import { ConfigMap } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { importClientNode } from '../../support/client-node.ts'
+import { log } from '../../support/log.ts'
 import { Relay } from '../../support/moving-relay.ts'
-import { type Api, startApi } from '../../support/raw-api.ts'
 
 export const PATH = '/api/v1/namespaces/default/configmaps'
 const AGAIN_MS = 50
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 
 /** The versions that an informer reported for each object, and whether it was deleted. */
 export type Told = Map<string, string[]>
@@ -53,7 +52,7 @@ export async function followWithClientNode(kubeconfig: KubeConfig) {
 }
 
 export interface Apart {
-  readonly api: Api
+  readonly api: TestServer
   readonly relay: Relay
   readonly told: Told
   /** Versions of the object that client-node's and ours hold. */
@@ -65,10 +64,10 @@ export interface Apart {
 
 /** Both informers behind their own relay, and a server whose history the test can compact. */
 export async function apart(use: (both: Apart) => Promise<void>): Promise<void> {
-  const api = await startApi()
+  const api = await startTestServer()
   const relay = new Relay()
   relay.target = api.port
-  const kubeconfig = throughRelay(api.server.kubeconfigPath, await relay.listen())
+  const kubeconfig = throughRelay(api.kubeconfigPath, await relay.listen())
   const { theirs, told, end } = await followWithClientNode(kubeconfig)
   const client = connect({ kubeconfig })
   const ours = createInformer({ client, kind: ConfigMap, namespace: 'default', log })

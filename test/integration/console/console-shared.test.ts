@@ -6,10 +6,10 @@ import { text } from 'node:stream/consumers'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { type SharedConsole, startSharedConsole } from '../../../bin/console/server/shared.ts'
 import { Secret, ServiceAccount } from '../../../crds/kubernetes/index.ts'
 import { connect } from '../../../lib/client/client.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type OpenId, SITE, startOpenId } from '../../support/openid.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
@@ -17,7 +17,7 @@ const test = suite('shared console')
 const log = pino({ level: 'silent' })
 const dataDir = tempDir()
 let openId: OpenId
-let server: ApiServer
+let server: TestServer
 let plain: SharedConsole
 let proxied: SharedConsole
 
@@ -32,7 +32,7 @@ test.before(async () => {
   const claims = { usernameClaim: 'sub', usernamePrefix: 'people:', groupsClaim: undefined, groupsPrefix: '' }
   const rules = { requiredClaims: {}, signingAlgs: ['RS256'] }
   const oidc = { issuerUrl: openId.issuerUrl, ca: openId.ca, clientId: SITE.clientId, ...claims, ...rules }
-  server = await startApiServer({ dataDir, listen: '127.0.0.1:0', oidc, log })
+  server = await startTestServer({ dataDir, oidc, store: 'embedded' })
   plain = await serve()
   proxied = await serve(SITE.origin)
 })

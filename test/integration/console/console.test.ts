@@ -7,14 +7,13 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { request as httpRequest, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { WebSocket } from 'ws'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { readKubeconfigs } from '../../../bin/cli/client/api.ts'
 import { type Console, startConsole } from '../../../bin/console/server/loopback.ts'
 import { versionOfFiles } from '../../../bin/console/server/upstream.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { flotilla, startProduct } from '../../support/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -24,11 +23,11 @@ const dataDir = tempDir()
 const page = tempDir()
 const MAPS = '/api/v1/namespaces/default/configmaps'
 const SCRIPT = 'console.log("a fleet")\n'.repeat(200)
-let server: ApiServer
+let server: TestServer
 let running: Console
 let token: string
 
-const startServer = () => startApiServer({ dataDir, listen: '127.0.0.1:0', log: pino({ level: 'silent' }) })
+const startServer = () => startTestServer({ dataDir, store: 'embedded' })
 
 test.before(async () => {
   mkdirSync(join(page, 'assets'))

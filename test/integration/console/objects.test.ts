@@ -1,23 +1,21 @@
 // deadline: 150 s
 /** Console tasks on workloads, configuration, custom kinds and history, in a real browser against a lone server. */
 import { dirname, join, resolve } from 'node:path'
-import pino from 'pino'
 import type { Browser, Page } from 'playwright-core'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { type Api, openApi, readKubeconfigs } from '../../../bin/cli/client/api.ts'
 import { type Console, startConsole } from '../../../bin/console/server/loopback.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { findViolations, openBrowser, type Visit, visit } from '../../support/browser.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUNDLE } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { APPS, CORE, type Stored, shopObjects } from './shop-objects.ts'
 
 moveToOwnNetwork()
 const test = suiteOf("the console's object pages", { needs: ['chromium'] })
-let server: ApiServer
+let server: TestServer
 let api: Api
 let running: Console
 let browser: Browser
@@ -39,11 +37,7 @@ function serve(token?: string): Promise<Console> {
 }
 
 test.before(async () => {
-  server = await startApiServer({
-    dataDir: tempDir(),
-    listen: '127.0.0.1:0',
-    log: pino({ level: 'silent' }),
-  })
+  server = await startTestServer({ store: 'embedded' })
   api = openApi({ kubeconfig: server.kubeconfigPath }, {})
   await addMachine('m1')
   await create('/api/v1/namespaces', 'Namespace', 'shop')

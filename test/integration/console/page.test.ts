@@ -1,16 +1,15 @@
 // deadline: 90 s
 /** The console page in a real browser, with hostile text and an unreachable API server. */
 import { dirname, join } from 'node:path'
-import pino from 'pino'
 import type { Browser, Page } from 'playwright-core'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { readKubeconfigs } from '../../../bin/cli/client/api.ts'
 import { type Console, startConsole } from '../../../bin/console/server/loopback.ts'
 import { versionOfFiles } from '../../../bin/console/server/upstream.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { connect } from '../../../lib/client/client.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { openBrowser, type Visit, visit } from '../../support/browser.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUNDLE } from '../../support/product.ts'
@@ -21,13 +20,13 @@ moveToOwnNetwork()
 const test = suiteOf("the console's page", { needs: ['chromium'] })
 const dataDir = tempDir()
 const SCRIPT = '<img src=x onerror="document.title = 1">\u001b]0;owned\u0007\u202egnp.exe'
-let server: ApiServer
+let server: TestServer
 let running: Console
 let browser: Browser
 let opened: Visit
 let page: Page
 
-const startServer = () => startApiServer({ dataDir, listen: '127.0.0.1:0', log: pino({ level: 'silent' }) })
+const startServer = () => startTestServer({ dataDir, store: 'embedded' })
 
 test.before(async () => {
   server = await startServer()

@@ -3,10 +3,8 @@
  * The work for a change does not depend on the rest of the fleet. All controllers run with a client that records each
  * access to a cached object, and no change may make them read the objects of an unrelated application.
  */
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { runControllers } from '../../../controllers/main.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import {
@@ -24,24 +22,24 @@ import { DRAIN_TAINT, DRAINED } from '../../../crds/machine/drain.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { setControllerObserver } from '../../../lib/controller/controller.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import {
   NODE_LEASE_SECONDS,
   podConditions,
   type SimulatedNodes,
   simulateNodes,
 } from '../../support/fakes/simulated-nodes.ts'
+import { log } from '../../support/log.ts'
 import { appContainer, createApp, createFullApp, IN_DEFAULT } from '../../support/sample-app.ts'
-import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('the cost of a change')
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const PATIENT = { timeoutMs: 30_000 }
 const CONTENT = '[Service]\nExecStart=/bin/true\n'
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 let nodes: SimulatedNodes
 let controllers: Promise<void>
@@ -144,8 +142,8 @@ async function createUnrelated(): Promise<void> {
 }
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
   nodes = await simulateNodes(admin, { names: ['near', 'far'], kind: 'Machine' })
   // Replaces the observer of the server's metrics.
   const ignore = () => undefined
@@ -169,8 +167,7 @@ test.after(async () => {
   stop.abort()
   await controllers
   await nodes[Symbol.asyncDispose]()
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 test('idle controllers read no pods or units', async () => {

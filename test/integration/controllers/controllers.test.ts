@@ -4,10 +4,8 @@
  * share one server and those machines.
  */
 import { KubeConfig } from '@kubernetes/client-node'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { createControllers } from '../../../controllers/main.ts'
 import { EVENT_NAMESPACE, MACHINE_LEASES } from '../../../crds/group.ts'
 import { Event, Lease } from '../../../crds/kubernetes/index.ts'
@@ -16,30 +14,29 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
-import { tempDir } from '../../support/temp-dir.ts'
+import { log } from '../../support/log.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('controllers: placement and loss of machines')
 const LEASE_MS = 1_200
 const CONTENT = '[Service]\nExecStart=/bin/sleep infinity\n'
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 let client: ApiClient
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
   const kubeconfig = new KubeConfig()
   kubeconfig.loadFromString(await server.controllersKubeconfig())
   client = connect({ kubeconfig })
 })
 test.after(async () => {
   await client.close()
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 test.after.each(async () => {
   const free = { type: 'merge', body: { metadata: { finalizers: null } } } as const

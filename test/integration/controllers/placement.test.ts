@@ -1,32 +1,30 @@
 // deadline: 60 s
 /** Scheduling with kubectl, the API server, the controllers and simulated machines. */
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { createControllers } from '../../../controllers/main.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
 import { bindKubectl } from '../../support/expect-kubectl.ts'
 import { registerSimulatedMachine, SIMULATED_LEASE_MS } from '../../support/fakes/simulated-machine.ts'
 import { kubectls } from '../../support/kubectl.ts'
-import { tempDir } from '../../support/temp-dir.ts'
+import { log } from '../../support/log.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('placement, with kubectl')
 const [client] = await kubectls()
 if (!client) throw new Error('there is no kubectl')
 const kubectl = bindKubectl(client, () => server.kubeconfigPath)
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 let stopControllers: () => Promise<void>
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
   const controllers = createControllers({ client: admin, identity: 'a', log, leaseDurationMs: SIMULATED_LEASE_MS })
   const stop = new AbortController()
   const running = controllers.start(stop.signal)
@@ -42,8 +40,7 @@ test.before(async () => {
 })
 test.after(async () => {
   await stopControllers()
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 test.after.each(async () => {
   await kubectl('delete', 'units', '--all')

@@ -1,36 +1,34 @@
 // deadline: 60 s
 /** Replicated and Global units with kubectl, the API server, the controllers and simulated machines. */
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { createControllers } from '../../../controllers/main.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { bindKubectl } from '../../support/expect-kubectl.ts'
 import { registerSimulatedMachine, SIMULATED_LEASE_MS } from '../../support/fakes/simulated-machine.ts'
 import { kubectls } from '../../support/kubectl.ts'
-import { tempDir } from '../../support/temp-dir.ts'
+import { log } from '../../support/log.ts'
 import { until } from '../../support/until.ts'
 import { type Observed, trackWatches } from '../../support/watch-progress.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suite('sets of units, with kubectl')
 const [client] = await kubectls()
 if (!client) throw new Error('there is no kubectl')
 const kubectl = bindKubectl(client, () => server.kubeconfigPath)
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 let observed: Observed
 const endings: (() => Promise<unknown>)[] = []
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
   observed = trackWatches(admin)
   run(createControllers({ client: admin, identity: 'a', log, leaseDurationMs: SIMULATED_LEASE_MS }).start)
   run(playMachines)
@@ -41,8 +39,7 @@ test.before(async () => {
 })
 test.after(async () => {
   for (const end of endings.toReversed()) await end()
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 test.after.each(async () => {
   const own = (await admin.list(Unit)).items.filter(({ metadata }) => !metadata.ownerReferences?.length)

@@ -4,10 +4,8 @@
  * repeatedly disconnected. Invariants are checked at every revision of the watch history.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startApiServer } from '../../../api-server/main.ts'
 import { createUpdates } from '../../../controllers/update/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { isDraining } from '../../../crds/machine/drain.ts'
@@ -20,17 +18,17 @@ import { createInformer } from '../../../lib/client/informer.ts'
 import { setCondition } from '../../../lib/controller/conditions.ts'
 import { createController, DONE } from '../../../lib/controller/controller.ts'
 import { group } from '../../../lib/controller/runnable.ts'
+import { startTestServer } from '../../support/api-server.ts'
 import { firstStatus, isDown, simulateUpdateStep } from '../../support/fakes/simulated-update.ts'
-import { tempDir } from '../../support/temp-dir.ts'
+import { log } from '../../support/log.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('a rollout through the API')
 
 const MACHINES = 203
 const MOST = 25
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-const server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-const admin = connect({ kubeconfigPath: server.kubeconfigPath })
+const server = await startTestServer()
+const { admin } = server
 const stopping = new AbortController()
 const running: Promise<unknown>[] = []
 const controllers: (() => Promise<void>)[] = []
@@ -39,8 +37,7 @@ test.after(async () => {
   await Promise.all(controllers.map((cutOff) => cutOff()))
   stopping.abort()
   await Promise.all(running)
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 /** A controller with its own connection. Once disconnected, it cannot finish its current operation. */

@@ -5,16 +5,15 @@ import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { parseAllDocuments } from 'yaml'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { Event, Namespace, Pod } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { expandVariables } from '../../../node-agent/units/process/command-line.ts'
 import { parseService } from '../../../node-agent/units/process/service-spec.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { etcdV2Client } from '../../support/etcd-v2/json-client.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { runProcess, startProcess } from '../../support/process.ts'
@@ -26,18 +25,16 @@ const test = suiteOf('announced as etcd v2 keys', { needs: ['etcd'] })
 const NAMESPACE = { namespace: 'default' }
 const ANNOTATIONS = { 'flotilla.dev/announce': 'web' }
 const ENVIRONMENT = { ETCDCTL_API: '2', ETCDCTL_ENDPOINTS: undefined }
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const dataDir = tempDir()
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 const start = async () => {
-  server = await startApiServer({ dataDir, listen: '127.0.0.1:0', legacyListen: '127.0.0.1:0', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer({ dataDir, legacyListen: '127.0.0.1:0', store: 'embedded' })
+  admin = server.admin
 }
 const stop = async () => {
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 }
 test.before(start)
 test.after(stop)

@@ -4,22 +4,23 @@ import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type EtcdV2Client, etcdV2Client } from '../../support/etcd-v2/json-client.ts'
 import { type Locksmith, locksmith } from '../../support/etcd-v2/locksmith.ts'
 import { firstStatus } from '../../support/fakes/simulated-update.ts'
-import { type Api, MACHINES, MERGE, startApi } from '../../support/raw-api.ts'
+import { MACHINES, MERGE } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('reboot locks for legacy clients')
 
-let api: Api
+let api: TestServer
 let admin: ApiClient
 let keys: EtcdV2Client
 
 test.before(async () => {
-  api = await startApi({ legacyListen: '127.0.0.1:0' })
-  admin = connect({ kubeconfigPath: api.server.kubeconfigPath })
-  keys = etcdV2Client(api.server.etcdV2Url ?? '')
+  api = await startTestServer({ legacyListen: '127.0.0.1:0' })
+  admin = connect({ kubeconfigPath: api.kubeconfigPath })
+  keys = etcdV2Client(api.etcdV2Url ?? '')
 })
 test.after(async () => {
   await admin.close()
@@ -130,7 +131,7 @@ const PROTOCOL = { 'fleet-lock-protocol': 'true', 'content-type': 'application/j
 async function reboot({ ask = 'pre-reboot', id = 'a', group = 'coreos', ...more }: Reboot): Promise<string> {
   const { headers = PROTOCOL, body = JSON.stringify({ client_params: { id, group } }), method = 'POST' } = more
   const init = { method, headers, ...(method === 'POST' && { body }), signal: AbortSignal.timeout(8_000) }
-  const answer = await fetch(`${api.server.etcdV2Url}/fleetlock/v1/${ask}`, init)
+  const answer = await fetch(`${api.etcdV2Url}/fleetlock/v1/${ask}`, init)
   const text = await answer.text()
   return answer.ok || method !== 'POST' ? `${answer.status}` : `${answer.status} ${JSON.parse(text).kind}`
 }
@@ -205,7 +206,7 @@ test('machines that are not Ready and group limits restrict lock grants through 
 
 test('a cluster machine has one lock, whatever ID it sends', async () => {
   await create('fleet', { maxUnavailable: 5 })
-  const pair = await api.server.pki.issueClient({ commonName: 'machine:m1', organizations: [MACHINES_GROUP] })
+  const pair = await api.pki.issueClient({ commonName: 'machine:m1', organizations: [MACHINES_GROUP] })
   await api.ask('POST', MACHINES, { body: { metadata: { name: 'm1' } } })
   const status = { keyHashes: [pair.keyHash], machineID: '1'.repeat(32) }
   await api.ask('PATCH', `${MACHINES}/m1/status`, { type: MERGE, body: { status } })

@@ -1,13 +1,13 @@
 /** Two servers share one etcd. Keys and objects stay consistent under concurrent writes through all four APIs. */
 import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import type { Registry } from '../../../api-server/registry/registry.ts'
 import { type Cleanup, startRegistry } from '../../../api-server/running-registry.ts'
 import { openStore } from '../../../api-server/store/open.ts'
 import { Pod, Subnet } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { connect } from '../../../lib/client/client.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
 import { etcdV2Client } from '../../support/etcd-v2/json-client.ts'
 import { type Clients, keysAsText, objectsAsText, runCompetingWriter } from '../../support/etcd-v2/subnet-writers.ts'
@@ -21,14 +21,14 @@ const CHANGES = 20
 
 interface Servers {
   etcd: EtcdMember
-  servers: ApiServer[]
+  servers: TestServer[]
   apis: Clients[]
 }
 const held = {} as Servers
 
 async function start(): Promise<void> {
-  const options = { store: 'etcd', etcd: { endpoints: [held.etcd.url] }, listen: '127.0.0.1:0', log } as const
-  const one = () => startApiServer({ ...options, dataDir: tempDir(), legacyListen: '127.0.0.1:0' })
+  const options = { store: 'etcd', etcd: { endpoints: [held.etcd.url] } } as const
+  const one = () => startTestServer({ ...options, legacyListen: '127.0.0.1:0' })
   held.servers = [await one(), await one()]
   held.apis = held.servers.map(({ kubeconfigPath, etcdV2Url = '' }) => ({
     admin: connect({ kubeconfigPath }),

@@ -1,14 +1,12 @@
 /** Subnets and flannel's keys are two views of the same data. */
 
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { ClusterRoleBinding, Event, Subnet } from '../../../crds/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type EtcdV2Client, etcdV2Client } from '../../support/etcd-v2/json-client.ts'
-import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('Subnets as etcd v2 keys')
@@ -17,19 +15,17 @@ const SUBNETS = '/coreos.com/network/subnets'
 const CONFIG = '/coreos.com/network/config'
 const LEASE = '{"PublicIP":"192.0.2.1","BackendType":"vxlan","BackendData":{"VNI":1,"VtepMAC":"0a:1b:2c:3d:4e:5f"}}'
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 let keys: EtcdV2Client
 
 test.before(async () => {
-  const options = { dataDir: tempDir(), listen: '127.0.0.1:0', legacyListen: '127.0.0.1:0' }
-  server = await startApiServer({ ...options, log: pino({ level: 'silent' }) })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer({ legacyListen: '127.0.0.1:0', store: 'embedded' })
+  admin = server.admin
   keys = etcdV2Client(server.etcdV2Url ?? '')
 })
 test.after(async () => {
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 /** Every event below the network, from now on, as `action key`. */

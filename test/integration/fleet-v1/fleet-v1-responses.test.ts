@@ -2,12 +2,11 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { ClusterRoleBinding, Machine, Unit } from '../../../crds/index.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type FleetV1RequestOptions, requestFleetV1 } from '../../support/fleet-v1-client.ts'
 import { loadEndpoint } from '../../support/idle-clients.ts'
 import { runProcess } from '../../support/process.ts'
@@ -17,22 +16,20 @@ import { askWithCertificate } from '../etcd-v2/tls-client.ts'
 import { CASES } from './cases.ts'
 
 const test = suite('the fleet v1 API')
-const log = pino({ level: 'silent' })
 const ID = 'a'.repeat(32)
 const RUN = [{ section: 'Service', name: 'ExecStart', value: '/bin/true' }]
 const socket = join(tempDir(), 'fleet.sock')
 
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 
 test.before(async () => {
   const fleetListen = `127.0.0.1:0,unix://${socket}`
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', fleetListen, store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer({ fleetListen })
+  admin = server.admin
 })
 test.after(async () => {
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 const ask = (method: string, path: string, given?: FleetV1RequestOptions) =>
@@ -162,15 +159,15 @@ test('an address in use is reported, and is an error if it was set explicitly', 
   await new Promise((resolve) => other.once('listening', resolve))
   const address = other.address()
   const listen = `127.0.0.1:${typeof address === 'object' ? address?.port : 0}`
-  const options = { dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory' as const, log }
-  const without = await startApiServer({ ...options, fleetListen: { listen, isDefault: true } })
+  const options = { dataDir: tempDir() }
+  const without = await startTestServer({ ...options, fleetListen: { listen, isDefault: true } })
   assert.is(without.fleetV1Url, undefined)
   assert.match(
     without.notices.join(),
     /the fleet v1 API is not listening on 127\.0\.0\.1:\d+ because the address is in use; choose another with --fleet-listen/,
   )
   await without.close()
-  const refused = await startApiServer({ ...options, fleetListen: listen }).catch((error: Error) => error.message)
+  const refused = await startTestServer({ ...options, fleetListen: listen }).catch((error: Error) => error.message)
   assert.match(
     String(refused),
     /the fleet v1 API cannot listen on .*: the address is already in use .*; choose another --fleet-listen/,
@@ -180,9 +177,9 @@ test('an address in use is reported, and is an error if it was set explicitly', 
 
 test('a stale socket is replaced, but a file or a live socket is not', async () => {
   const dir = tempDir()
-  const options = { dataDir: dir, listen: '127.0.0.1:0', store: 'memory' as const, log }
+  const options = { dataDir: dir }
   const refused = (path: string) =>
-    startApiServer({ ...options, fleetListen: `unix://${path}` }).catch((error: Error) => error.message)
+    startTestServer({ ...options, fleetListen: `unix://${path}` }).catch((error: Error) => error.message)
   const file = join(dir, 'precious')
   writeFileSync(file, 'kept')
   assert.match(String(await refused(file)), /the address is already in use/)
@@ -192,7 +189,7 @@ test('a stale socket is replaced, but a file or a live socket is not', async () 
   const leave = `require('net').createServer().listen('${left}', () => process.kill(process.pid, 'SIGKILL'))`
   await runProcess([process.execPath, '-e', leave])
   assert.ok(statSync(left).isSocket())
-  const after = await startApiServer({ ...options, fleetListen: `unix://${left}` })
+  const after = await startTestServer({ ...options, fleetListen: `unix://${left}` })
   assert.is((await requestFleetV1(`unix://${left}`, 'GET', '/fleet/v1/units')).status, 200)
   await after.close()
 })

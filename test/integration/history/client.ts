@@ -1,7 +1,8 @@
 /** Requests that the history tests share. Each fails the test unless the server accepts it. */
 import * as assert from 'uvu/assert'
 import type { History, UndoRequest, UndoResult } from '../../../lib/history/api.ts'
-import { type Api, type Ask, type Json, MERGE } from '../../support/raw-api.ts'
+import type { TestServer } from '../../support/api-server.ts'
+import { type Ask, type Json, MERGE } from '../../support/raw-api.ts'
 
 export const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 export const SECRETS = '/api/v1/namespaces/default/secrets'
@@ -21,7 +22,7 @@ export const deployment = (name: string) => ({
 })
 
 /** `api` is evaluated on each call, because a test may restart its server. */
-export function historyClient(api: () => Pick<Api, 'ask'>, defaults: Ask = {}) {
+export function historyClient(api: () => Pick<TestServer, 'ask'>, defaults: Ask = {}) {
   const send = async (method: string, path: string, ask: Ask = {}): Promise<Json> => {
     const { code, text, body } = await api().ask(method, path, { ...defaults, ...ask })
     assert.ok(code < 300, `${method} ${path}: ${text}`)

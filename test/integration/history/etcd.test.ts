@@ -2,25 +2,25 @@
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
-import { type Api, startApi } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { base64, CONFIG_MAPS, historyClient, SECRETS } from './client.ts'
 
 const test = suiteOf('history on etcd', { needs: ['etcd'] })
 let etcd: EtcdMember
-let first: Api
-let second: Api
+let first: TestServer
+let second: TestServer
 const [one, other] = [historyClient(() => first), historyClient(() => second)]
 
 test.before(async () => {
   etcd = await startEtcd()
   const options = { store: 'etcd', etcd: { endpoints: [etcd.url] } } as const
-  first = await startApi(options)
+  first = await startTestServer(options)
   const dataDir = tempDir()
   cpSync(join(first.dataDir, 'pki'), join(dataDir, 'pki'), { recursive: true })
-  second = await startApi({ ...options, dataDir })
+  second = await startTestServer({ ...options, dataDir })
 })
 test.after(async () => {
   for (const each of [first, second, etcd]) await each[Symbol.asyncDispose]()

@@ -2,8 +2,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { prefixRange } from '../../../api-server/store/store.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
-import { type Api, bindRole, LEASES, NAMESPACES, RBAC, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
+import { bindRole, LEASES, NAMESPACES, RBAC, UNITS, unitBody } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import {
   base64,
@@ -18,16 +19,16 @@ import {
 } from './client.ts'
 
 const test = suite('object history')
-let api: Api
+let api: TestServer
 let controllers: HistoryClient
 const admin = historyClient(() => api)
 const as = (user: string) => ({ headers: { 'impersonate-user': user } })
-const flotilla = (...args: string[]) => runCommand(args, { kubeconfig: api.server.kubeconfigPath })
+const flotilla = (...args: string[]) => runCommand(args, { kubeconfig: api.kubeconfigPath })
 const storedKeys = async (prefix: string) =>
-  (await api.server.registry.store.list(prefixRange(prefix))).items.map(({ key }) => key)
+  (await api.registry.store.list(prefixRange(prefix))).items.map(({ key }) => key)
 
 test.before(async () => {
-  api = await startApi({ legacyListen: '127.0.0.1:0' })
+  api = await startTestServer({ legacyListen: '127.0.0.1:0' })
   const headers = { 'impersonate-user': 'flotilla:controllers', 'impersonate-group': 'system:masters' }
   controllers = historyClient(() => api, { headers })
 })
@@ -166,7 +167,7 @@ test('writes through the fleet and etcd v2 APIs are recorded', async () => {
   assert.is((await admin.rows(`${UNITS}/old.service`))[1], '2 Edited admin: spec.desiredState loaded → launched')
   for (const Type of ['vxlan', 'host-gw']) {
     const body = new URLSearchParams({ value: JSON.stringify({ Network: '10.9.0.0/16', Backend: { Type } }) })
-    const response = await fetch(`${api.server.etcdV2Url}/v2/keys/coreos.com/network/config`, { method: 'PUT', body })
+    const response = await fetch(`${api.etcdV2Url}/v2/keys/coreos.com/network/config`, { method: 'PUT', body })
     assert.ok(response.ok, await response.text())
   }
   const subnets = '/apis/flotilla.dev/v1/subnets'

@@ -6,8 +6,9 @@ import * as assert from 'uvu/assert'
 import { HISTORY_LIMITS } from '../../../api-server/registry/history/archive.ts'
 import { sweepHistory } from '../../../api-server/registry/history/retention.ts'
 import { prefixRange } from '../../../api-server/store/store.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
-import { type Api, NAMESPACES, startApi } from '../../support/raw-api.ts'
+import { NAMESPACES } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { base64, CONFIG_MAPS, historyClient, SECRETS } from './client.ts'
@@ -15,15 +16,15 @@ import { base64, CONFIG_MAPS, historyClient, SECRETS } from './client.ts'
 const test = suite('stored history')
 const KEYS = '/flotilla.dev/secret-keys'
 
-async function start(options: Parameters<typeof startApi>[0] = {}) {
-  const api = await startApi(options)
+async function start(options: Parameters<typeof startTestServer>[0] = {}) {
+  const api = await startTestServer(options)
   return Object.assign(
     api,
     historyClient(() => api),
   )
 }
 
-const contents = async ({ server }: Api) => (await server.registry.store.list(prefixRange('/history/'))).items
+const contents = async (server: TestServer) => (await server.registry.store.list(prefixRange('/history/'))).items
 
 async function flotilla(...args: string[]): Promise<void> {
   const { code, stderr } = await runCommand(args, {})
@@ -47,7 +48,7 @@ test('history survives a restart and a restore, and Secret values are encrypted 
   {
     await using api = await start({ store: 'embedded', dataDir })
     assert.equal(await api.rows(secret), ['1 Created admin', '2 Edited admin: data.password'])
-    await flotilla('backup', join(backups, 'b'), '--kubeconfig', api.server.kubeconfigPath)
+    await flotilla('backup', join(backups, 'b'), '--kubeconfig', api.kubeconfigPath)
   }
   assert.not.equal(filesContaining(dataDir, 'plain-value'), [])
   assert.equal(filesContaining(dataDir, base64('first-password')), [])
@@ -95,7 +96,7 @@ test('deleted objects expire, and the logs of a deleted namespace are removed', 
   await api.remove(namespace)
   await until(async () => (await api.ask('GET', namespace)).code === 404, { what: 'the namespace is gone' })
   const keptAt = async (nowMs: number) => {
-    await sweepHistory(api.server.registry, nowMs)
+    await sweepHistory(api.registry, nowMs)
     return (await contents(api)).map(({ key }) => key.split('/').slice(-3, -1).join('/'))
   }
   assert.equal(await keptAt(Date.now()), ['default/deleted', 'default/edited', '-/tenant'])
@@ -104,7 +105,7 @@ test('deleted objects expire, and the logs of a deleted namespace are removed', 
 
 test('the total stays within its limit, at the expense of the namespace that uses the most', async () => {
   await using api = await start()
-  const { history, feed } = api.server.registry
+  const { history, feed } = api.registry
   history.limits = { ...HISTORY_LIMITS, totalBytes: 200_000 }
   const quiet = await api.create(CONFIG_MAPS, { metadata: { name: 'quiet' } })
   await api.remove(quiet)

@@ -2,8 +2,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { canonicalJson } from '../../../lib/encoding/json.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type Random, seeded } from '../../support/random.ts'
-import { type Api, type Json, startApi, UNITS, unitBody } from '../../support/raw-api.ts'
+import { type Json, UNITS, unitBody } from '../../support/raw-api.ts'
 import { collection, cronTab, customKinds } from '../api/custom-kinds.ts'
 import { base64, CONFIG_MAPS, DEPLOYMENTS, deployment, historyClient, SECRETS, SERVICES } from './client.ts'
 
@@ -12,11 +13,11 @@ const STEPS = 10
 const GROUP = 'history.example.com'
 
 const test = suite('undo restores any revision')
-let api: Api
+let api: TestServer
 const admin = historyClient(() => api)
 
 test.before(async () => {
-  api = await startApi({ store: 'embedded' })
+  api = await startTestServer({ store: 'embedded' })
   await customKinds(() => api).define(GROUP)
 })
 test.after(async () => api[Symbol.asyncDispose]())
@@ -122,7 +123,7 @@ async function editRandomly(subject: Subject, name: string, random: Random) {
 
 for (const [kind, subject] of Object.entries(SUBJECTS))
   test(kind, async () => {
-    const { history } = api.server.registry
+    const { history } = api.registry
     // Each undo adds a revision, which must not push out the targets that follow.
     history.limits = { ...history.limits, revisions: 4 * STEPS }
     for (let seed = 1; seed <= SEEDS; seed++) {

@@ -4,9 +4,10 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type BoundKubectl, createKubectlScenario } from '../../support/expect-kubectl.ts'
 import { kubectls } from '../../support/kubectl.ts'
-import { type Api, type Json, startApi } from '../../support/raw-api.ts'
+import type { Json } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { collection, cronTab, cronTabs } from '../api/custom-kinds.ts'
@@ -14,10 +15,10 @@ import { collection, cronTab, cronTabs } from '../api/custom-kinds.ts'
 const test = suite('kubectl with custom resources')
 const { step, declare } = createKubectlScenario(test, await kubectls())
 const folder = tempDir()
-let api: Api
+let api: TestServer
 
 test.before(async () => {
-  api = await startApi()
+  api = await startTestServer()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -159,5 +160,5 @@ step('deleting a CRD deletes its objects', async (kubectl) => {
   assert.match(stderr, /doesn't have a resource type|could not find the requested resource/)
 })
 
-declare(() => api.server.kubeconfigPath)
+declare(() => api.kubeconfigPath)
 test.run()

@@ -2,30 +2,23 @@
 /**
  * Server-side apply with a real kubectl: conflicts, forced and shared ownership, and migration from client-side apply.
  */
-import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { formatFieldPath, pathsOf } from '../../../api-server/registry/managed-fields/field-set.ts'
 import type { Entry } from '../../../api-server/registry/managed-fields/ownership.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type BoundKubectl, bindKubectl } from '../../support/expect-kubectl.ts'
 import { type KubectlResult, recentKubectl } from '../../support/kubectl.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suiteOf('kubectl apply --server-side', { needs: ['kubectl 1.32'] })
 
-let server: ApiServer
+let server: TestServer
 let kubectl: BoundKubectl
 /** Runs kubectl with standard input and returns the result regardless of the exit code. */
 let ends: (input: string, ...args: readonly string[]) => Promise<KubectlResult>
 
 test.before(async () => {
-  server = await startApiServer({
-    dataDir: tempDir(),
-    listen: '127.0.0.1:0',
-    store: 'embedded',
-    log: pino({ level: process.env.TEST_LOG ?? 'silent' }),
-  })
+  server = await startTestServer({ store: 'embedded' })
   const recent = recentKubectl()
   kubectl = bindKubectl(recent, () => server.kubeconfigPath)
   ends = (input, ...args) => recent.run(args, { kubeconfig: server.kubeconfigPath, input })

@@ -2,9 +2,7 @@
 import { mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
-import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { machineIdentity } from '../../../bin/up/machines.ts'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
@@ -12,22 +10,23 @@ import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { runAgent } from '../../../node-agent/main.ts'
 import { type EngineContainer, LABEL } from '../../../node-agent/pods/engine.ts'
 import { openUnitDriver } from '../../../node-agent/units/open.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { kubectls } from '../../support/kubectl.ts'
+import { log } from '../../support/log.ts'
 import { BUSYBOX, type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const test = suiteOf('static pods', { needs: ['root', 'docker', 'namespaces'] })
 const [kubectl] = await kubectls()
 const IN_DEFAULT = { namespace: 'default' }
 const dataDir = tempDir()
 const manifests = join(tempDir(), 'manifests')
-const options = { dataDir: tempDir(), store: 'embedded', log } as const
+const options = { dataDir: tempDir(), store: 'embedded' } as const
 
-let server: ApiServer
+let server: TestServer
 let identity: Awaited<ReturnType<typeof machineIdentity>>
 let admin: ApiClient
 let dockerd: Dockerd
@@ -37,7 +36,7 @@ test.before(async () => {
   const begun = startDockerd()
   // Another test's listener could take an ephemeral port while the server is down.
   const [port] = await freePorts(1)
-  server = await startApiServer({ ...options, listen: `127.0.0.1:${port}` })
+  server = await startTestServer({ ...options, listen: `127.0.0.1:${port}` })
   identity = await machineIdentity(server, 'm1', server.url, '127.0.0.1')
   await server.close()
   dockerd = await begun
@@ -45,8 +44,7 @@ test.before(async () => {
 })
 test.after(async () => {
   await agent?.stop()
-  await admin?.close()
-  await server?.close()
+  await server?.[Symbol.asyncDispose]()
   await dockerd?.[Symbol.asyncDispose]()
 })
 
@@ -113,8 +111,8 @@ test('a pod runs without any server', async () => {
 })
 
 test('a mirror pod appears once a server is available, and kubectl can access its containers', async () => {
-  server = await startApiServer({ ...options, listen: new URL(server.url).host })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer({ ...options, listen: new URL(server.url).host })
+  admin = server.admin
   const { metadata, spec } = await mirror(isReady)
   assert.is(spec.nodeName, 'm1')
   assert.equal([metadata.annotations?.['kubernetes.io/config.source'], spec.serviceAccountName], ['file', undefined])

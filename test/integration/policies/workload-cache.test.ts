@@ -2,29 +2,27 @@
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { Namespace, type NetworkPolicy, Pod } from '../../../crds/kubernetes/index.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import { createWorkloadCache } from '../../../node-agent/network-policy/workload-cache.ts'
 import type { Workload } from '../../../node-agent/network-policy/workloads.ts'
-import { tempDir } from '../../support/temp-dir.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('the workloads of NetworkPolicies')
 const log = pino({ level: 'silent' })
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 let count = 0
 
 test.before(async () => {
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
 })
 
 test.after(async () => {
-  await admin.close()
-  await server.close()
+  await server[Symbol.asyncDispose]()
 })
 
 /** A machine and a namespace of their own, with a policy that admits the pods of `client` to those of `web`. */

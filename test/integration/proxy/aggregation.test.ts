@@ -6,7 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { APIService, ConfigMap, Namespace } from '../../../crds/index.ts'
 import { INACTIVE } from '../../../crds/kind/inactive.ts'
-import { clientOf, type Json } from '../../support/raw-api.ts'
+import { createRawClient, type Json } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { startFleet, type TestFleet } from '../cli/fleet.ts'
 import { exposeUnit, listenOnLoopback, registerApi, waitForReason } from './support.ts'
@@ -19,7 +19,7 @@ const RESOURCES = [
 ]
 const boats = new Set(['/apis/boats.example.com/v1/namespaces/harbor/boats/one'])
 let fleet: TestFleet
-let api: ReturnType<typeof clientOf>
+let api: ReturnType<typeof createRawClient>
 
 const backend: RequestListener = ({ method, url = '', headersDistinct, socket }, response) => {
   const send = (value: unknown) => response.end(JSON.stringify(value))
@@ -36,7 +36,7 @@ const server = createServer({ requestCert: true, rejectUnauthorized: true }, bac
 test.before(async () => {
   fleet = await startFleet()
   const { pki, url } = fleet.server
-  api = clientOf(Number(new URL(url).port), pki.caCertificate, await pki.adminCredentials())
+  api = createRawClient(Number(new URL(url).port), pki.caCertificate, await pki.adminCredentials())
   const { data = {} } = await fleet.client.get(ConfigMap, 'extension-apiserver-authentication', {
     namespace: 'kube-system',
   })

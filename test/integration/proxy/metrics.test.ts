@@ -5,19 +5,19 @@ import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ClusterRoleBinding, Machine } from '../../../crds/index.ts'
-import { clientOf } from '../../support/raw-api.ts'
+import { createRawClient } from '../../support/raw-api.ts'
 import { startFleet, type TestFleet } from '../cli/fleet.ts'
 
 const test = suite("an agent's metrics")
 let fleet: TestFleet
-let api: ReturnType<typeof clientOf>
+let api: ReturnType<typeof createRawClient>
 let port: number | undefined
 const tokens: Record<string, string> = { forged: 'a.b.c' }
 
 test.before(async () => {
   fleet = await startFleet()
   const { pki, url } = fleet.server
-  api = clientOf(Number(new URL(url).port), pki.caCertificate, await pki.adminCredentials())
+  api = createRawClient(Number(new URL(url).port), pki.caCertificate, await pki.adminCredentials())
   await fleet.startMachine('m1')
   port = (await fleet.client.get(Machine, 'm1')).status?.agent?.port
   for (const [name, role] of Object.entries({ scraper: 'system:monitoring', viewer: 'view', root: 'cluster-admin' })) {

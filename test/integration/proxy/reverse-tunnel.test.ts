@@ -3,9 +3,7 @@
 import { once } from 'node:events'
 import { createServer, get } from 'node:https'
 import { KubeConfig } from '@kubernetes/client-node'
-import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { ConfigMap, Machine } from '../../../crds/index.ts'
 import { ValidatingWebhookConfiguration } from '../../../crds/kubernetes/admission.ts'
@@ -14,6 +12,7 @@ import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { serverOf } from '../../../lib/client/known-servers.ts'
 import { upgradeConnection } from '../../../lib/client/upgrade.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { startJoinedAgent, waitForAgent, waitForReachability } from '../../support/joined-agent.ts'
 import { PRIVATE_ADDRESS } from '../../support/lab/nat-router.ts'
 import { createHostBehindNat, type HostBehindNat } from '../../support/lab/network-hosts.ts'
@@ -37,10 +36,10 @@ const agents: Record<string, RunningProcess> = {}
 const stranger = createServer()
 let strangerRequests = 0
 let dataDir: string
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 
-const startServer = () => startApiServer({ dataDir, listen: '0.0.0.0:6443', log: pino({ level: 'silent' }) })
+const startServer = () => startTestServer({ dataDir, listen: '0.0.0.0:6443', store: 'embedded' })
 const run = (...args: string[]) => flotilla(args, { kubeconfig: server.kubeconfigPath, ...PATIENCE })
 
 async function addMachine(name: string, options: { readonly before?: readonly string[]; readonly listen?: string }) {

@@ -4,28 +4,27 @@ import { readFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { publish } from '../../../bin/cli/update/publish.ts'
 import { buildBundle } from '../../../bin/os/host/bundle.ts'
 import { exampleContent } from '../../../bin/os/host/example.ts'
 import { createUpdates } from '../../../controllers/update/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { group } from '../../../lib/controller/runnable.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { firstStatus } from '../../support/fakes/simulated-update.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { releases } from '../../support/lab/rauc-host.ts'
+import { log } from '../../support/log.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suiteOf('release channels', { needs: ['rauc'] })
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const stopping = new AbortController()
 const { signal } = stopping
 const [www, keys, otherKeys] = [tempDir(), tempDir(), tempDir()]
@@ -36,7 +35,7 @@ const web = createServer((request, response) => {
     () => response.writeHead(404).end(),
   )
 })
-let server: ApiServer
+let server: TestServer
 let client: ApiClient
 let running: Promise<unknown>
 let url = ''
@@ -44,8 +43,8 @@ let url = ''
 test.before(async () => {
   await new Promise<void>((resolve) => web.listen(0, '127.0.0.1', resolve))
   url = `http://127.0.0.1:${(web.address() as AddressInfo).port}`
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  client = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  client = server.admin
   const machines = createInformer({ client, kind: Machine, log })
   const updates = createUpdates({ client, machines, events: { record: () => undefined }, log })
   running = group('controllers', [machines, updates]).start(signal)
@@ -54,8 +53,7 @@ test.after(async () => {
   stopping.abort()
   await running
   web.close().closeAllConnections()
-  await client?.close()
-  await server?.close()
+  await server?.[Symbol.asyncDispose]()
 })
 
 const publishFile = (bundle: string, channel: string, keysDirectory = keys, directory = www) =>

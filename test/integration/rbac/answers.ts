@@ -2,15 +2,16 @@
 import { join } from 'node:path'
 import { type KubeconfigContent, writeKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
+import type { TestServer } from '../../support/api-server.ts'
 import type { Kubectl } from '../../support/kubectl.ts'
-import type { Answer, Api } from '../../support/raw-api.ts'
+import type { Answer } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { OBJECTS } from './objects.ts'
 import { ASKING_THEMSELVES, KUBECTL, QUESTIONS, RULES_OF } from './questions.ts'
 import { ATTEMPTS, IMPERSONATIONS } from './writes.ts'
 
-type Ask = Api['ask']
+type Ask = TestServer['ask']
 type Line = readonly [question: string, answer: string]
 
 export interface Asked {

@@ -6,9 +6,10 @@ import { join } from 'node:path'
 import { openPki, type Pki } from '../../../api-server/pki/files.ts'
 import { writeKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
+import type { TestServer } from '../../support/api-server.ts'
 import { startEtcd } from '../../support/etcd.ts'
 import { type RunningProcess, runProcess, startProcess } from '../../support/process.ts'
-import { type Api, clientOf } from '../../support/raw-api.ts'
+import { createRawClient } from '../../support/raw-api.ts'
 import { commandPath } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -21,7 +22,7 @@ export interface KubeApiServer extends AsyncDisposable {
   readonly ca: string
   readonly admin: KeyPair
   /** As the administrator. */
-  readonly ask: Api['ask']
+  readonly ask: TestServer['ask']
   readonly issueClient: Pki['issueClient']
 }
 
@@ -74,7 +75,7 @@ export async function startKubeApiServer(flags: readonly string[] = []): Promise
   ])
   await running.waitForLine(/Serving securely/, { timeoutMs: START_TIMEOUT_MS })
   const admin = await pki.adminCredentials()
-  const client = clientOf(port, pki.caCertificate, admin)
+  const client = createRawClient(port, pki.caCertificate, admin)
   const isReady = async () => (await client.ask('GET', '/readyz')).code === 200
   await until(isReady, { timeoutMs: START_TIMEOUT_MS, what: 'Kubernetes ready' })
   const controller = await startController(port, pki.caCertificate, admin, dir)

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { kubectls } from '../../support/kubectl.ts'
-import { type Api, startApi } from '../../support/raw-api.ts'
 import { type Asked, createObjects, PARTS, type Part } from './answers.ts'
 import { type Answers, RECORDED } from './recorded.ts'
 
@@ -27,21 +27,17 @@ const MEANT: readonly (readonly [part: Part, question: RegExp, why: string])[] =
 
 const test = suite(`authorization matches Kubernetes ${kubernetes.version}`)
 
-let api: Api
+let api: TestServer
 let asked: Asked
 
 test.before(async () => {
-  api = await startApi()
-  const { port, ask, server } = api
-  const askAs = async (user: string): Promise<Api['ask']> => {
-    const as = api.caller(await server.pki.issueClient({ commonName: user }))
+  api = await startTestServer()
+  const { port, ask, pki } = api
+  const askAs = async (user: string): Promise<TestServer['ask']> => {
+    const as = api.caller(await pki.issueClient({ commonName: user }))
     return (method, path, rest) => ask(method, path, { ...rest, as })
   }
-  const [ca, admin, newest] = [
-    server.pki.caCertificate,
-    await server.pki.adminCredentials(),
-    (await kubectls()).slice(-1),
-  ]
+  const [ca, admin, newest] = [pki.caCertificate, await pki.adminCredentials(), (await kubectls()).slice(-1)]
   asked = { port, ca, admin, ask, askAs, kubectls: newest }
   await createObjects(asked)
 })

@@ -6,7 +6,7 @@
  */
 import { writeFileSync } from 'node:fs'
 import { kubectls } from '../../support/kubectl.ts'
-import { clientOf } from '../../support/raw-api.ts'
+import { createRawClient } from '../../support/raw-api.ts'
 import { createObjects, PARTS } from './answers.ts'
 import { startKubeApiServer } from './kube-apiserver.ts'
 import { type Answers, RECORDED } from './recorded.ts'
@@ -30,7 +30,7 @@ async function record(): Promise<void> {
   const clients: { close(): void }[] = []
   try {
     const askAs = async (user: string) => {
-      const client = clientOf(kube.port, kube.ca, await kube.issueClient({ commonName: user }))
+      const client = createRawClient(kube.port, kube.ca, await kube.issueClient({ commonName: user }))
       clients.push(client)
       return client.ask
     }

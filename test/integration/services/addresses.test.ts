@@ -2,40 +2,18 @@
 
 import { once } from 'node:events'
 import { connect as connectTls } from 'node:tls'
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import { Pod, Service } from '../../../crds/kubernetes/index.ts'
 import { publishedServiceRange } from '../../../crds/subnet/service-range.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const IN = { namespace: 'default' }
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-
-interface Running extends AsyncDisposable {
-  readonly server: ApiServer
-  readonly admin: ApiClient
-}
-
-async function start(
-  options: Pick<Parameters<typeof startApiServer>[0], 'dataDir' | 'store' | 'etcd' | 'serviceCidr'>,
-): Promise<Running> {
-  const server = await startApiServer({ listen: '127.0.0.1:0', log, ...options })
-  const admin = connect({ kubeconfigPath: server.kubeconfigPath })
-  return {
-    server,
-    admin,
-    [Symbol.asyncDispose]: async () => {
-      await admin.close()
-      await server.close()
-    },
-  }
-}
 
 const ports = [{ port: 80 }]
 const create = (client: ApiClient, name: string, spec: object = { ports }) =>
@@ -48,8 +26,8 @@ one('a Service from an earlier release gets an address at the next start, or kee
   const dataDir = tempDir()
   const wanted = '10.96.4.4'
   {
-    await using running = await start({ dataDir, store: 'embedded' })
-    const { store, feed } = running.server.registry
+    await using running = await startTestServer({ dataDir, store: 'embedded' })
+    const { store, feed } = running.registry
     const put = async (name: string, spec: object) => {
       const metadata = { name, namespace: 'default', uid: name, creationTimestamp: '2020-01-01T00:00:00Z' }
       const object = { apiVersion: 'v1', kind: 'Service', metadata, spec: { type: 'ClusterIP', ports, ...spec } }
@@ -67,7 +45,7 @@ one('a Service from an earlier release gets an address at the next start, or kee
     await put('no-door', { ...door(80), clusterIP: '10.96.6.7' })
     await put('headless', { clusterIP: 'None', clusterIPs: ['None'] })
   }
-  await using running = await start({ dataDir, store: 'embedded' })
+  await using running = await startTestServer({ dataDir, store: 'embedded' })
   const { items } = await running.admin.list(Service, IN)
   const addresses = new Map(items.map(({ metadata, spec }) => [metadata.name, spec.clusterIP ?? '']))
   assert.is(addresses.get('headless'), 'None')
@@ -83,7 +61,7 @@ one('a Service from an earlier release gets an address at the next start, or kee
 })
 
 one('a host port of a pod or unit is not allocated as a node port', async () => {
-  await using running = await start({ dataDir: tempDir(), store: 'memory' })
+  await using running = await startTestServer()
   const { admin } = running
   const container = { name: 'a', image: 'a:1', ports: [{ containerPort: 80, hostPort: 30_080 }] }
   await admin.create(Pod, { metadata: { name: 'a' }, spec: { containers: [container] } }, IN)
@@ -100,16 +78,16 @@ one('a host port of a pod or unit is not allocated as a node port', async () => 
 
 one('the range is chosen once, and determines addresses and the serving certificate', async () => {
   const options = { dataDir: tempDir(), store: 'embedded' } as const
-  await (await start({ ...options, serviceCidr: '172.30.8.0/24' }))[Symbol.asyncDispose]()
-  const changed = start({ ...options, serviceCidr: '10.96.0.0/16' })
+  await (await startTestServer({ ...options, serviceCidr: '172.30.8.0/24' }))[Symbol.asyncDispose]()
+  const changed = startTestServer({ ...options, serviceCidr: '10.96.0.0/16' })
   assert.match(await changed.then(() => 'started', why), 'is 172.30.8.0/24 and cannot be changed')
-  await using running = await start(options)
-  const { admin, server } = running
+  await using running = await startTestServer(options)
+  const { admin, port, pki } = running
   assert.is(publishedServiceRange(await admin.get(Service, 'kubernetes', IN))?.cidr, '172.30.8.0/24')
   assert.match((await create(admin, 'web')).spec.clusterIP ?? '', /^172\.30\.8\./)
   const outside = create(admin, 'old', { ports, clusterIP: '10.96.1.1' })
   assert.match(await outside.then(() => 'created', why), 'The range of valid IPs is 172.30.8.0/24')
-  const socket = connectTls({ host: '127.0.0.1', port: Number(new URL(server.url).port), ca: server.pki.caCertificate })
+  const socket = connectTls({ host: '127.0.0.1', port, ca: pki.caCertificate })
   await once(socket, 'secureConnect')
   const names = socket.getPeerCertificate().subjectaltname ?? ''
   socket.destroy()
@@ -120,12 +98,12 @@ one.run()
 
 const two = suiteOf('addresses of Services, by two servers over one etcd', { needs: ['etcd'] })
 let etcd: EtcdMember
-let servers: readonly Running[] = []
+let servers: readonly TestServer[] = []
 
 two.before(async () => {
   etcd = await startEtcd()
   const options = { store: 'etcd', etcd: { endpoints: [etcd.url] } } as const
-  servers = await Promise.all([tempDir(), tempDir()].map((dataDir) => start({ dataDir, ...options })))
+  servers = await Promise.all([tempDir(), tempDir()].map((dataDir) => startTestServer({ dataDir, ...options })))
 })
 two.after(async () => {
   for (const server of servers) await server[Symbol.asyncDispose]()
@@ -136,7 +114,7 @@ two('of concurrent requests for one address or port, one succeeds and the others
   const spec = { type: 'NodePort', clusterIP: '10.96.5.5', ports: [{ port: 80, nodePort: 30_500 }] }
   const wishes = Array.from({ length: 8 }, (_, at) => at)
   const answers = await Promise.all(
-    wishes.map((at) => create((servers[at % 2] as Running).admin, `same-${at}`, spec).then(() => 'created', why)),
+    wishes.map((at) => create((servers[at % 2] as TestServer).admin, `same-${at}`, spec).then(() => 'created', why)),
   )
   assert.is(answers.filter((answer) => answer === 'created').length, 1, answers.join('\n'))
   for (const answer of answers) assert.match(answer, /^created$|provided IP is already allocated/)
@@ -145,12 +123,12 @@ two('of concurrent requests for one address or port, one succeeds and the others
 two('concurrent allocations are distinct, and deletion frees them', async () => {
   const spec = { type: 'NodePort', ports }
   const made = await Promise.all(
-    Array.from({ length: 60 }, (_, at) => create((servers[at % 2] as Running).admin, `many-${at}`, spec)),
+    Array.from({ length: 60 }, (_, at) => create((servers[at % 2] as TestServer).admin, `many-${at}`, spec)),
   )
   assert.is(new Set(made.map(({ spec }) => spec.clusterIP)).size, made.length)
   assert.is(new Set(made.map(({ spec }) => spec.ports?.[0]?.nodePort)).size, made.length)
   const [first] = made
-  const [here, there] = servers as [Running, Running]
+  const [here, there] = servers as [TestServer, TestServer]
   await here.admin.delete(Service, 'many-0', IN)
   const again = { type: 'NodePort', clusterIP: first?.spec.clusterIP, ports: first?.spec.ports }
   assert.is((await create(there.admin, 'again', again)).spec.clusterIP, first?.spec.clusterIP)
@@ -159,8 +137,8 @@ two('concurrent allocations are distinct, and deletion frees them', async () => 
 two('a later server uses the range of the first', async () => {
   await using own = await startEtcd()
   const options = { store: 'etcd', etcd: { endpoints: [own.url] } } as const
-  await using _first = await start({ dataDir: tempDir(), ...options, serviceCidr: '172.30.0.0/16' })
-  await using second = await start({ dataDir: tempDir(), ...options })
+  await using _first = await startTestServer({ dataDir: tempDir(), ...options, serviceCidr: '172.30.0.0/16' })
+  await using second = await startTestServer({ dataDir: tempDir(), ...options })
   assert.match((await create(second.admin, 'web')).spec.clusterIP ?? '', /^172\.30\./)
 })
 

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
+import { startTestServer } from '../../support/api-server.ts'
 import { flotilla } from '../../support/product.ts'
-import { startApi } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
@@ -23,10 +23,10 @@ test("a backup refuses another fleet's keys, both from a running server and from
   const [dataDir, foreign, copy] = [tempDir(), tempDir(), tempDir()]
   await openPki(foreign)
   {
-    await using api = await startApi({ store: 'embedded', dataDir })
+    await using api = await startTestServer({ store: 'embedded', dataDir })
     const published = '/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt'
     await until(async () => (await api.ask('GET', published)).code === 200, { what: 'the CA is published' })
-    const server = ['--kubeconfig', api.server.kubeconfigPath]
+    const server = ['--kubeconfig', api.kubeconfigPath]
     assert.match((await backup(...server, '--data-dir', foreign)).stderr, `${foreign}/pki belong to another fleet`)
     cpSync(join(dataDir, 'pki'), join(copy, 'pki'), { recursive: true })
     assert.is((await backup(...server, '--data-dir', copy)).code, 0)

@@ -4,27 +4,26 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Api, type Json, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import type { Json } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('damaged store log')
 
-const start = (dataDir: string) => startApi({ store: 'embedded', dataDir, legacyListen: '127.0.0.1:0' })
+const start = (dataDir: string) => startTestServer({ store: 'embedded', dataDir, legacyListen: '127.0.0.1:0' })
 
-async function v2(api: Api, method: string, path: string): Promise<Json> {
-  return (
-    await fetch(`${api.server.etcdV2Url}/v2/keys/${path}`, { method, signal: AbortSignal.timeout(15_000) })
-  ).json()
+async function v2(api: TestServer, method: string, path: string): Promise<Json> {
+  return (await fetch(`${api.etcdV2Url}/v2/keys/${path}`, { method, signal: AbortSignal.timeout(15_000) })).json()
 }
 
-const set = async (api: Api, key: string, value = '1'): Promise<number> =>
+const set = async (api: TestServer, key: string, value = '1'): Promise<number> =>
   (await v2(api, 'PUT', `${key}?value=${value}`)).node.modifiedIndex
 
 /** The files that a crash would leave after these writes, with the last write damaged. */
 async function crashAfter(keys: readonly string[]): Promise<{ dataDir: string; lost: number }> {
   const dataDir = tempDir()
   await using api = await start(tempDir())
-  const { store } = api.server.registry
+  const { store } = api.registry
   // Restarts the 5 s checkpoint timer, so that the writes below are only in the log.
   const begun = performance.now()
   await store.compact(store.revision)
@@ -42,7 +41,7 @@ async function crashAfter(keys: readonly string[]): Promise<{ dataDir: string; l
 
 test('the index of a lost write is not reused, and a watch across the gap gets an error', async () => {
   const { dataDir, lost } = await crashAfter(['kept'])
-  const check = async (api: Api) => {
+  const check = async (api: TestServer) => {
     assert.is((await v2(api, 'GET', 'lost')).errorCode, 100)
     assert.is((await v2(api, 'GET', `next?wait=true&waitIndex=${lost + 1}`)).errorCode, 401)
     assert.is((await v2(api, 'GET', 'kept')).node.value, '1')

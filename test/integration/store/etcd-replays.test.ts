@@ -5,8 +5,9 @@ import { pipeline } from 'node:stream'
 import * as assert from 'uvu/assert'
 import { openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
 import { put } from '../../suites/store-backend.ts'
+import { startTestServer } from '../../support/api-server.ts'
 import { startEtcd } from '../../support/etcd.ts'
-import { NAMESPACES, startApi, WatchReader } from '../../support/raw-api.ts'
+import { NAMESPACES, WatchReader } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { watching } from './watching.ts'
@@ -42,7 +43,7 @@ async function openRelay(target: string) {
 test('four replays connect at a time, and one whose client has left gives up its turn', async () => {
   await using etcd = await startEtcd()
   const connection = (url: string) => ({ endpoints: [url], timeouts: NEVER })
-  const start = (url: string) => startApi({ store: 'etcd', etcd: connection(url) })
+  const start = (url: string) => startTestServer({ store: 'etcd', etcd: connection(url) })
   await using first = await start(etcd.url)
   const create = async (name: string) => (await first.ask('POST', MAPS, { body: { metadata: { name } } })).body
   const { resourceVersion } = (await create('seen')).metadata

@@ -1,7 +1,8 @@
 import * as assert from 'uvu/assert'
+import { startTestServer } from '../../support/api-server.ts'
 import { startEtcd } from '../../support/etcd.ts'
 import { openFaultyNetwork } from '../../support/faulty-network.ts'
-import { JSON_PATCH, MERGE, NAMESPACES, startApi } from '../../support/raw-api.ts'
+import { JSON_PATCH, MERGE, NAMESPACES } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
@@ -12,7 +13,7 @@ test('a server neither rejects nor acknowledges a write based on its stale cache
   await using etcd = await startEtcd()
   await using network = await openFaultyNetwork(Number(new URL(etcd.url).port))
   const connection = (url: string) => ({ endpoints: [url], timeouts: { attemptMs: 2_000, callMs: 5_000 } })
-  const start = (url: string) => startApi({ store: 'etcd', etcd: connection(url), dataDir: tempDir() })
+  const start = (url: string) => startTestServer({ store: 'etcd', etcd: connection(url), dataDir: tempDir() })
   await using current = await start(etcd.url)
   for (const name of ['changed', 'tested'])
     await current.ask('POST', MAPS, { body: { metadata: { name }, data: { value: 'old' } } })

@@ -3,7 +3,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_DEPTH } from '../../../lib/encoding/json-scan.ts'
-import { type Answer, type Api, JSON_PATCH, type Json, MERGE, startApi } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type Answer, JSON_PATCH, type Json, MERGE } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
@@ -11,10 +12,10 @@ const THINGS = '/apis/example.com/v1/things'
 const APPLY = 'application/apply-patch+yaml'
 const MIB = 1024 * 1024
 
-const test = suite<{ api: Api }>('writing stored objects back')
+const test = suite<{ api: TestServer }>('writing stored objects back')
 
 test.before(async (context) => {
-  const api = await startApi()
+  const api = await startTestServer()
   context.api = api
   const schema = { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } }
   const versions = [{ name: 'v1', served: true, storage: true, schema, subresources: { status: {} } }]
@@ -33,14 +34,14 @@ function expect(code: number, answer: Answer): Answer {
 
 const keys = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, n) => [`k${n}`, 'v']))
 
-async function createThing(api: Api, name: string, spec: Json): Promise<string> {
+async function createThing(api: TestServer, name: string, spec: Json): Promise<string> {
   const metadata = { name, finalizers: ['example.com/a', 'example.com/b'] }
   expect(201, await api.ask('POST', THINGS, { body: { apiVersion: 'example.com/v1', kind: 'Thing', metadata, spec } }))
   return `${THINGS}/${name}`
 }
 
 /** Sends the whole object through each write path, then deletes it one finalizer at a time. */
-async function writeBackAndDelete(api: Api, path: string): Promise<void> {
+async function writeBackAndDelete(api: TestServer, path: string): Promise<void> {
   let { body } = await api.ask('GET', path)
   const write = async (method: string, suffix: string, sent: Json, type = 'application/json') => {
     body = expect(200, await api.ask(method, path + suffix, { body: sent, type })).body

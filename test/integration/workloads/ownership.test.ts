@@ -1,14 +1,12 @@
 // deadline: 180 s
 /** Every workload controller runs the shared suite against a real API server; the cases of single kinds follow. */
-import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { Deployment, Job, PersistentVolumeClaim, Pod, ReplicaSet, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { withPodDefaults } from '../../../crds/kubernetes/pod/pod-defaults.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import {
   type Collector,
   type Harness,
@@ -20,26 +18,24 @@ import {
   template,
 } from '../../suites/workloads/harness.ts'
 import { type Define, ownershipSuite } from '../../suites/workloads/ownership.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
-import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('workload controllers')
-let server: ApiServer
+let server: TestServer
 let admin: ApiClient
 let collector: Collector
 
 test.before(async () => {
-  const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-  server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  server = await startTestServer()
+  admin = server.admin
   await registerSimulatedMachine(admin, 'm1', {})
   collector = await startCollector(admin)
 })
 test.after(async () => {
   await collector?.stop()
-  await admin?.close()
-  await server?.close()
+  await server?.[Symbol.asyncDispose]()
 })
 
 const define: Define = (subject, title, run) =>

@@ -1,17 +1,17 @@
 /** A control plane and one machine's real HAProxy. The caller must be in a network namespace of its own. */
 import { resolve } from 'node:path'
 import pino from 'pino'
-import { startApiServer } from '../../../api-server/main.ts'
 import { createIngress } from '../../../controllers/ingress/index.ts'
 import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { RUN_DIRECTORY } from '../../../node-agent/ingress/state.ts'
+import { startTestServer } from '../api-server.ts'
 import { buildTestProgram } from '../built-program.ts'
 import { type RunningProcess, startProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'
@@ -37,8 +37,8 @@ export interface Stage extends AsyncDisposable {
 export async function startStage(): Promise<Stage> {
   await runOrThrow('ip', ['address', 'add', `${ADDRESS}/24`, 'dev', 'lo'])
   const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-  const server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  const client = connect({ kubeconfigPath: server.kubeconfigPath })
+  const server = await startTestServer()
+  const client = server.admin
   await client.create(Machine, { metadata: { name: 'm1' }, spec: {} } as Machine)
   const body = { status: { addresses: [{ type: 'InternalIP', address: ADDRESS }] } }
   await client.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body })
@@ -84,8 +84,7 @@ export async function startStage(): Promise<Stage> {
       await machine.stop('SIGKILL')
       stopping.abort()
       await controllers
-      await client.close()
-      await server.close()
+      await server[Symbol.asyncDispose]()
     },
   }
 }

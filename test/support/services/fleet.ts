@@ -6,19 +6,17 @@
 import { createConnection } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import pino from 'pino'
-import { startApiServer } from '../../../api-server/main.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import type { NetworkState } from '../../../node-agent/network/index.ts'
 import { BRIDGE } from '../../../node-agent/network/names.ts'
+import { startTestServer } from '../api-server.ts'
 import { buildTestProgram } from '../built-program.ts'
 import { type RunningProcess, runProcess, startProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'
 import { until } from '../until.ts'
 
-const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const PEER = join(import.meta.dirname, 'peer.mjs')
 const CALLER = join(import.meta.dirname, 'caller.mjs')
 const MACHINE = join(import.meta.dirname, 'machine.ts')
@@ -85,8 +83,8 @@ type Start = (argv: readonly string[]) => Promise<RunningProcess>
 /** Call `moveToOwnNetwork` first. */
 export async function startSimulatedFleet(count = 2): Promise<SimulatedFleet> {
   await ip(undefined, 'link add lan type bridge', `addr add ${OUTSIDE}/24 dev lan`, 'link set lan up')
-  const server = await startApiServer({ dataDir: tempDir(), listen: `${OUTSIDE}:0`, store: 'memory', log })
-  const admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  const server = await startTestServer({ listen: `${OUTSIDE}:0` })
+  const { admin } = server
   await admin.create(Subnet, { metadata: { name: 'net' }, spec: { cidr: '10.244.0.0/16' } })
   const processes: RunningProcess[] = []
   const start: Start = async (argv) => {
@@ -115,8 +113,7 @@ export async function startSimulatedFleet(count = 2): Promise<SimulatedFleet> {
       // wireguard-go outlives the agent, and exits with its device.
       await Promise.all(machines.map((machine) => machine.run('ip link delete flannel.wg; true')))
       await Promise.all(processes.map((each) => each.stop('SIGKILL')))
-      await admin.close()
-      await server.close()
+      await server[Symbol.asyncDispose]()
     },
   }
 }

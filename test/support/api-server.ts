@@ -1,0 +1,37 @@
+/** The API server fixture: the real server in the test's process, with a typed and a raw client. */
+import { type ApiServer, type ApiServerOptions, startApiServer } from '../../api-server/main.ts'
+import { type ApiClient, connect } from '../../lib/client/client.ts'
+import { log } from './log.ts'
+import { createRawClient, type RawClient } from './raw-api.ts'
+import { tempDir } from './temp-dir.ts'
+
+export type TestServerOptions = Partial<ApiServerOptions>
+
+/** `close` stops only the server, so that a test can observe its clients. Disposal closes the clients too. */
+export interface TestServer extends ApiServer, RawClient, AsyncDisposable {
+  readonly port: number
+  readonly dataDir: string
+  readonly admin: ApiClient
+}
+
+/** Defaults to the in-memory store, a new data directory and a free loopback port. */
+export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
+  const { dataDir = tempDir() } = options
+  const server = await startApiServer({ listen: '127.0.0.1:0', store: 'memory', log, ...options, dataDir })
+  const port = Number(new URL(server.url).port)
+  const admin = connect({ kubeconfigPath: server.kubeconfigPath })
+  const adminPair = await server.pki.adminCredentials()
+  const { close: closeRawClient, ...rawClient } = createRawClient(port, server.pki.caCertificate, adminPair)
+  return {
+    ...server,
+    ...rawClient,
+    port,
+    dataDir,
+    admin,
+    [Symbol.asyncDispose]: async () => {
+      await admin.close()
+      await server.close()
+      closeRawClient()
+    },
+  }
+}
