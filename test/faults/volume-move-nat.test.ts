@@ -2,14 +2,11 @@
 /** Moves a volume between two agents behind separate NAT routers, so that both ends of the copy are unreachable. */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { startApiServer } from '../../api-server/main.ts'
-import { runControllers } from '../../controllers/main.ts'
 import { directoryFor } from '../../controllers/persistent-volumes/plan.ts'
 import { PersistentVolume, VolumeTransfer } from '../../crds/index.ts'
-import { connect } from '../../lib/client/client.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
+import { startControlPlane } from '../support/control-plane.ts'
 import { startJoinedAgent, waitForReachability } from '../support/joined-agent.ts'
 import { claimWorkloads } from '../support/lab/claim-workloads.ts'
 import { createHostBehindNat } from '../support/lab/network-hosts.ts'
@@ -24,7 +21,6 @@ const test = suiteOf('moving a volume behind NAT', {
 })
 const IN_DEFAULT = { namespace: 'default' }
 const SLOW = { timeoutMs: 180_000 }
-const log = pino({ level: 'silent' })
 const closers: (() => unknown)[] = []
 
 test.after(async () => {
@@ -34,19 +30,12 @@ test.after(async () => {
 test('the data arrives unchanged through the tunnel of its source', async () => {
   const hosts = { home: await createHostBehindNat('198.51.100.1'), shop: await createHostBehindNat('198.51.100.2') }
   for (const host of Object.values(hosts)) closers.push(() => host[Symbol.asyncDispose]())
-  const server = await startApiServer({ dataDir: tempDir(), listen: '0.0.0.0:6443', log })
-  const admin = connect({ kubeconfigPath: server.kubeconfigPath })
-  const stopping = new AbortController()
-  const controllers = runControllers({ client: admin, identity: 'test', log, signal: stopping.signal })
-  closers.push(async () => {
-    stopping.abort()
-    await controllers
-    await admin.close()
-    await server.close()
-  })
+  const plane = await startControlPlane({ listen: '0.0.0.0:6443', store: 'embedded' })
+  closers.push(() => plane[Symbol.asyncDispose]())
+  const { admin } = plane
   const root = tempDir()
   const pathOf = (machine: string, volume: string) => join(root, machine, 'agent', 'volumes', volume)
-  const access = { kubeconfig: server.kubeconfigPath, server: '198.51.100.254:6443' }
+  const access = { kubeconfig: plane.kubeconfig, server: '198.51.100.254:6443' }
   for (const [name, { before }] of Object.entries(hosts)) {
     const agent = await startJoinedAgent(name, { ...access, before, dataDir: join(root, name) })
     closers.push(() => agent.stop())

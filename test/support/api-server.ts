@@ -8,10 +8,13 @@ import { tempDir } from './temp-dir.ts'
 export type TestServerOptions = Partial<ApiServerOptions>
 
 /** `close` stops only the server, so that a test can observe its clients. Disposal closes the clients too. */
-export interface TestServer extends ApiServer, RawClient, AsyncDisposable {
+export interface TestServer extends ApiServer, RawClient {
   readonly port: number
   readonly dataDir: string
+  /** `kubeconfigPath` under the name that the command runners expect, so that the fixture can be their options. */
+  readonly kubeconfig: string
   readonly admin: ApiClient
+  [Symbol.asyncDispose](): Promise<void>
 }
 
 /** Defaults to the in-memory store, a new data directory and a free loopback port. */
@@ -27,6 +30,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     ...rawClient,
     port,
     dataDir,
+    kubeconfig: server.kubeconfigPath,
     admin,
     [Symbol.asyncDispose]: async () => {
       await admin.close()

@@ -34,11 +34,15 @@ function storageOf(url: string, env: Storage['env'], process: RunningProcess): S
 }
 
 /** restic's REST protocol, as rclone serves it. The password has characters that a URL must escape. */
-export async function startRestServer(host = '127.0.0.1', directory = tempDir()): Promise<Storage> {
+export async function startRestServer(
+  host = '127.0.0.1',
+  directory = tempDir(),
+  flags: readonly string[] = [],
+): Promise<Storage> {
   const [port = 0] = await freePorts(1)
   const env = { RESTIC_REST_USERNAME: 'fleet', RESTIC_REST_PASSWORD: 'p@ss/w0rd$&:x' }
   const login = { RCLONE_USER: env.RESTIC_REST_USERNAME, RCLONE_PASS: env.RESTIC_REST_PASSWORD }
-  const argv = ['rclone', 'serve', 'restic', '--config', '', '--addr', `${host}:${port}`, directory]
+  const argv = ['rclone', 'serve', 'restic', '--config', '', '--addr', `${host}:${port}`, ...flags, directory]
   const process = await startProcess(argv, { env: login })
   await untilListening(host, port)
   return storageOf(`rest:http://${host}:${port}/fleet`, env, process)

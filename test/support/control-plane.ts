@@ -1,33 +1,57 @@
-/** The real API server and controllers in this process, with an in-memory store and no machines. */
-import pino from 'pino'
-import { type ApiServer, startApiServer } from '../../api-server/main.ts'
+/** The control plane fixture: the API server fixture and the real controllers, in the test's process. */
 import { runControllers } from '../../controllers/main.ts'
-import { type ApiClient, connect } from '../../lib/client/client.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
 import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from '../../lib/time/timeouts.ts'
-import { tempDir } from './temp-dir.ts'
+import { startTestServer, type TestServer, type TestServerOptions } from './api-server.ts'
+import { log } from './log.ts'
+import type { UnitMachine } from './unit-machine.ts'
 
-export interface ControlPlane extends AsyncDisposable {
-  readonly server: ApiServer
-  readonly admin: ApiClient
+export interface ControlPlaneOptions extends TestServerOptions {
+  /** If false, no controller runs until `startControllers` is called. */
+  readonly controllers?: boolean
 }
 
-/** `prepare` runs before the controllers start. */
-export async function startControlPlane(prepare?: (admin: ApiClient) => Promise<void>): Promise<ControlPlane> {
-  const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-  const server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  const admin = connect({ kubeconfigPath: server.kubeconfigPath })
-  await prepare?.(admin)
+export interface ControlPlane extends TestServer {
+  /** The controllers use the `admin` client. */
+  startControllers(): void
+  stopControllers(): Promise<void>
+  /** Adds a machine that runs units as child processes, and waits until it is Ready. */
+  startMachine(name: string): Promise<UnitMachine>
+}
+
+export async function startControlPlane(options: ControlPlaneOptions = {}): Promise<ControlPlane> {
+  const { controllers = true, ...serverOptions } = options
+  const server = await startTestServer(serverOptions)
+  const machines: UnitMachine[] = []
+  let stopControllers = controllers ? startControllers(server.admin) : undefined
+  return {
+    ...server,
+    startControllers: () => {
+      stopControllers = startControllers(server.admin)
+    },
+    stopControllers: async () => stopControllers?.(),
+    startMachine: async (name) => {
+      // Tests without machines do not load the agent.
+      const { startUnitMachine } = await import('./unit-machine.ts')
+      const machine = await startUnitMachine(server, name)
+      machines.push(machine)
+      return machine
+    },
+    [Symbol.asyncDispose]: async () => {
+      for (const machine of machines.toReversed()) await machine.stop()
+      await stopControllers?.()
+      await server[Symbol.asyncDispose]()
+    },
+  }
+}
+
+/** Returns a function that stops them. */
+function startControllers(client: ApiClient): () => Promise<void> {
   const stopping = new AbortController()
   const leaseDurationMs = scaledTimeout(DEFAULT_LEASE_DURATION_MS)
-  const controllers = runControllers({ client: admin, identity: 'test', log, leaseDurationMs, signal: stopping.signal })
-  return {
-    server,
-    admin,
-    [Symbol.asyncDispose]: async () => {
-      stopping.abort()
-      await controllers
-      await admin.close()
-      await server.close()
-    },
+  const running = runControllers({ client, identity: 'test', log, leaseDurationMs, signal: stopping.signal })
+  return () => {
+    stopping.abort()
+    return running
   }
 }

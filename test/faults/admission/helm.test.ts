@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { ConfigMap } from '../../../crds/index.ts'
 import { patched, startWebhookServer } from '../../integration/admission/webhook-server.ts'
-import { startFleet } from '../../integration/cli/fleet.ts'
 import { exposeUnit, IN_DEFAULT } from '../../integration/proxy/support.ts'
+import { startControlPlane } from '../../support/control-plane.ts'
 import { runProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -32,15 +32,15 @@ test('install, upgrade and rollback switch the webhook, and a broken release can
   mkdirSync(join(chart, 'templates'))
   writeFileSync(join(chart, 'Chart.yaml'), 'apiVersion: v2\nname: stamp\nversion: 1.0.0\n')
   writeFileSync(join(chart, 'templates/webhook.yaml'), WEBHOOK)
-  const fleet = await startFleet()
-  const server = await startWebhookServer(fleet.server.pki, ['stamp.default.svc'])
+  const fleet = await startControlPlane({ controllers: false })
+  const server = await startWebhookServer(fleet.pki, ['stamp.default.svc'])
   const helm = async (...args: string[]) => {
-    const argv = ['helm', '--kubeconfig', fleet.server.kubeconfigPath, ...args]
+    const argv = ['helm', '--kubeconfig', fleet.kubeconfig, ...args]
     const { code, stderr } = await runProcess(argv, { timeoutMs: 60_000 })
     assert.is(code, 0, stderr)
   }
   const stamp = () =>
-    fleet.client
+    fleet.admin
       .create(ConfigMap, { metadata: { name: '', generateName: 'map-', labels: { stamp: 'yes' } } }, IN_DEFAULT)
       .then(
         ({ data }) => data?.stamp,
@@ -51,7 +51,7 @@ test('install, upgrade and rollback switch the webhook, and a broken release can
       server.serve(path, () => patched({ op: 'add', path: '/data', value: { stamp: path } }))
     server.serve('broken', () => ({ allowed: 'perhaps' }))
     await fleet.startMachine('m1')
-    await exposeUnit(fleet.client, 'stamp', server.port)
+    await exposeUnit(fleet.admin, 'stamp', server.port)
     const release = (verb: string, path: string) =>
       helm(verb, 'stamp', chart, `--set-string=ca=${server.caBundle},path=${path}`)
     await release('install', 'one')
@@ -66,7 +66,7 @@ test('install, upgrade and rollback switch the webhook, and a broken release can
     assert.is(await stamp(), undefined)
   } finally {
     server.close()
-    await fleet.close()
+    await fleet[Symbol.asyncDispose]()
   }
 })
 

@@ -4,9 +4,9 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { ConfigMap } from '../../../crds/index.ts'
-import { startFleet, type TestFleet } from '../../integration/cli/fleet.ts'
 import { exposeUnit, registerApi, waitForReason } from '../../integration/proxy/support.ts'
 import { type KubeApiServer, startKubeApiServer } from '../../integration/rbac/kube-apiserver.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { type Kubectl, kubectls } from '../../support/kubectl.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -15,7 +15,7 @@ import { until } from '../../support/until.ts'
 const test = suiteOf('kube-apiserver as an extension server', { needs: ['etcd', 'kubectl 1.32', 'kube-apiserver'] })
 const GROUP = 'boats.example.com'
 const BOATS = `/apis/${GROUP}/v1/namespaces/default/boats`
-let fleet: TestFleet
+let fleet: ControlPlane
 let backend: KubeApiServer
 let kubectl: Kubectl
 
@@ -40,9 +40,9 @@ const DEFINITION = {
 }
 
 test.before(async () => {
-  fleet = await startFleet()
+  fleet = await startControlPlane({ controllers: false })
   kubectl = (await kubectls()).at(-1) as Kubectl
-  const { data = {} } = await fleet.client.get(ConfigMap, 'extension-apiserver-authentication', {
+  const { data = {} } = await fleet.admin.get(ConfigMap, 'extension-apiserver-authentication', {
     namespace: 'kube-system',
   })
   const caFile = join(tempDir(), 'front-proxy.crt')
@@ -55,12 +55,12 @@ test.before(async () => {
   const isPublished = async () => (await backend.ask('GET', '/openapi/v3')).text.includes(GROUP)
   await until(isPublished, { what: 'the CRD to be served', timeoutMs: 60_000 })
   await fleet.startMachine('m1')
-  await exposeUnit(fleet.client, 'boats', backend.port)
-  await registerApi(fleet.client, GROUP, 'boats', { insecureSkipTLSVerify: true })
-  await waitForReason(fleet.client, `v1.${GROUP}`, 'Passed')
+  await exposeUnit(fleet.admin, 'boats', backend.port)
+  await registerApi(fleet.admin, GROUP, 'boats', { insecureSkipTLSVerify: true })
+  await waitForReason(fleet.admin, `v1.${GROUP}`, 'Passed')
 })
 test.after(async () => {
-  await fleet?.close()
+  await fleet?.[Symbol.asyncDispose]()
   await backend?.[Symbol.asyncDispose]()
 })
 
@@ -104,7 +104,7 @@ test('deleting a namespace deletes its objects in the aggregated API', async () 
 
 test('without endpoints, the APIService is unavailable and other groups keep working', async () => {
   await run('delete endpointslice boats')
-  await waitForReason(fleet.client, `v1.${GROUP}`, 'MissingEndpoints')
+  await waitForReason(fleet.admin, `v1.${GROUP}`, 'MissingEndpoints')
   assert.match(await run('get apiservices'), /default\/boats +False \(MissingEndpoints\)/)
   assert.match((await attempt('api-resources')).stdout, /^deployments /m)
   await run('get deployments')

@@ -2,20 +2,16 @@
 import { randomBytes, randomUUID } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { pino } from 'pino'
 import * as assert from 'uvu/assert'
-import { runControllers } from '../../../controllers/main.ts'
 import { completedBackups, sourceFor } from '../../../crds/backup/volume-backup.ts'
 import { BackupPolicy, BackupRepository, VolumeBackup } from '../../../crds/index.ts'
 import { loadRepository } from '../../../lib/restic/repository.ts'
 import { restic } from '../../../lib/restic/run.ts'
 import { listSnapshots, type SnapshotTags, tagOptions } from '../../../lib/restic/snapshots.ts'
 import { saveVerdict } from '../../../lib/restic/verdicts.ts'
-import { startFleet } from '../../integration/cli/fleet.ts'
-import { untilListening } from '../../support/backup-repository.ts'
+import { startRestServer } from '../../support/backup-repository.ts'
 import { runCommand } from '../../support/cli.ts'
-import { freePorts } from '../../support/free-ports.ts'
-import { startProcess } from '../../support/process.ts'
+import { startControlPlane } from '../../support/control-plane.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
@@ -28,35 +24,19 @@ const { signal } = new AbortController()
 
 /** `storageFlags` are for `rclone serve restic`. The default policy is suspended, and keeps the last 10 backups. */
 export async function startRepositoryFleet(storageFlags: readonly string[] = []) {
-  const fleet = await startFleet()
-  const { client } = fleet
+  const fleet = await startControlPlane({ controllers: false })
+  const client = fleet.admin
   const directory = tempDir()
-  const [port = 0] = await freePorts(1)
-  const flags = ['--config', '', '--cache-objects=false', '--addr', `127.0.0.1:${port}`, ...storageFlags]
-  const storage = await startProcess(['rclone', 'serve', 'restic', ...flags, directory])
-  await untilListening('127.0.0.1', port)
+  const storage = await startRestServer('127.0.0.1', directory, ['--cache-objects=false', ...storageFlags])
   const flotilla = async (line: string) => {
     const { stdout, stderr } = await runCommand(line.split(' '), { kubeconfig: fleet.kubeconfig })
     return stdout + stderr
   }
   const spec = { claims: {}, suspend: true, retention: { keepLast: 10 } }
   await client.create(BackupPolicy, { metadata: { name: 'default' }, spec })
-  await flotilla(`volume enable-backups --repository rest:http://127.0.0.1:${port}/fleet`)
+  await flotilla(`volume enable-backups ${storage.flags.join(' ')}`)
   const repository = await loadRepository(client, signal)
-  const startControllers = () => {
-    const stopping = new AbortController()
-    const running = runControllers({
-      client,
-      identity: 'test',
-      log: pino({ level: 'silent' }),
-      signal: stopping.signal,
-    })
-    return () => {
-      stopping.abort()
-      return running
-    }
-  }
-  let stopControllers = startControllers()
+  fleet.startControllers()
   const run = (...args: string[]) => restic(repository, args, { signal })
   /** Saves the claim `data` without a verdict, and returns the snapshot's ID. */
   const upload = async (namespace: string, tags: SnapshotTags = {}, content = randomBytes(1_000)) => {
@@ -74,7 +54,6 @@ export async function startRepositoryFleet(storageFlags: readonly string[] = [])
   return {
     client,
     storage,
-    url: repository.url,
     directory: join(directory, 'fleet'),
     flotilla,
     restic: run,
@@ -97,14 +76,13 @@ export async function startRepositoryFleet(storageFlags: readonly string[] = [])
       client.patch(BackupRepository, 'default', { type: 'merge', body: { spec: changes } }),
     /** New controllers list the repository and run all due tasks. `status` is merged in between, to let time pass. */
     restart: async (status: object = {}) => {
-      await stopControllers()
+      await fleet.stopControllers()
       await client.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body: { status } })
-      stopControllers = startControllers()
+      fleet.startControllers()
     },
     [Symbol.asyncDispose]: async () => {
-      await stopControllers()
-      await fleet.close()
-      await storage.crash()
+      await fleet[Symbol.asyncDispose]()
+      await storage[Symbol.asyncDispose]()
     },
   }
 }

@@ -11,33 +11,33 @@ import { newUserToken, userTokenName, userTokenSecret } from '../../../crds/acce
 import { ClusterRoleBinding, Secret, ServiceAccount } from '../../../crds/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { NAMESPACES, UNITS, WatchReader } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 
 const test = suite('revoked clients')
 const WATCH = `${NAMESPACES}?watch=true`
 const MACHINE_WATCH = `${UNITS}?watch=true&allowWatchBookmarks=true`
-let fleet: TestFleet
+let fleet: ControlPlane
 
 test.before(async () => {
-  fleet = await startFleet()
+  fleet = await startControlPlane({ controllers: false })
   await fleet.startMachine('m1')
   const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'admin' }
   const subjects = [
     { kind: 'User', name: 'anna' },
     { kind: 'Group', name: 'system:serviceaccounts' },
   ]
-  await fleet.client.create(ClusterRoleBinding, { metadata: { name: 'all-admins' }, roleRef, subjects })
+  await fleet.admin.create(ClusterRoleBinding, { metadata: { name: 'all-admins' }, roleRef, subjects })
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 
-const ca = () => fleet.server.pki.caCertificate
+const ca = () => fleet.pki.caCertificate
 const showing = (token: string): RequestOptions => ({ headers: { authorization: `Bearer ${token}` } })
 
 async function open(path: string, who: RequestOptions): Promise<IncomingMessage> {
-  const asked = get(new URL(path, fleet.server.url), { ...who, ca: ca(), servername: 'flotilla', agent: new Agent() })
+  const asked = get(new URL(path, fleet.url), { ...who, ca: ca(), servername: 'flotilla', agent: new Agent() })
   const [answer] = await within(5_000, once(asked, 'response'), `the head of ${path}`)
   assert.is(answer.statusCode, 200, path)
   return answer
@@ -47,20 +47,20 @@ const watchAs = async (path: string, who: RequestOptions) => new WatchReader(awa
 /** A user with a token, and the function that revokes it. */
 async function anna(): Promise<[who: RequestOptions, remove: () => Promise<unknown>]> {
   const token = newUserToken()
-  await fleet.client.create(Secret, userTokenSecret(token, 'anna', 'kube-system') as never)
-  const remove = () => fleet.client.delete(Secret, userTokenName(token.id), { namespace: 'kube-system' })
+  await fleet.admin.create(Secret, userTokenSecret(token, 'anna', 'kube-system') as never)
+  const remove = () => fleet.admin.delete(Secret, userTokenName(token.id), { namespace: 'kube-system' })
   return [showing(`${token.id}.${token.secret}`), remove]
 }
 
 type Bound = { readonly metadata: { readonly name: string; readonly uid?: string } }
 const idOf = ({ metadata: { name, uid = '' } }: Bound) => ({ name, uid })
 const inDefault = { namespace: 'default' }
-const account = (name: string) => fleet.client.create(ServiceAccount, { metadata: { name, ...inDefault } })
+const account = (name: string) => fleet.admin.create(ServiceAccount, { metadata: { name, ...inDefault } })
 
 async function program(serviceaccount: Bound, secret?: Bound): Promise<RequestOptions> {
   const holder = { ...inDefault, serviceaccount: idOf(serviceaccount), ...(secret && { secret: idOf(secret) }) }
   const terms = { audiences: [API_AUDIENCE], issuedMs: Date.now(), seconds: 3_600 }
-  return showing(await createAccountTokens(fleet.server.pki.tokenKeys).sign(holder, terms))
+  return showing(await createAccountTokens(fleet.pki.tokenKeys).sign(holder, terms))
 }
 
 const CALLERS: Readonly<
@@ -70,23 +70,23 @@ const CALLERS: Readonly<
   'a program whose account is deleted': [
     WATCH,
     async () => {
-      return [await program(await account('robot')), () => fleet.client.delete(ServiceAccount, 'robot', inDefault)]
+      return [await program(await account('robot')), () => fleet.admin.delete(ServiceAccount, 'robot', inDefault)]
     },
     /the ServiceAccount default\/robot that the token belongs to was deleted/,
   ],
   'a program whose token was bound to a Secret': [
     WATCH,
     async () => {
-      const door = await fleet.client.create(Secret, { metadata: { name: 'door', ...inDefault } })
-      return [await program(await account('guest'), door), () => fleet.client.delete(Secret, 'door', inDefault)]
+      const door = await fleet.admin.create(Secret, { metadata: { name: 'door', ...inDefault } })
+      return [await program(await account('guest'), door), () => fleet.admin.delete(Secret, 'door', inDefault)]
     },
     /the Secret default\/door that the token belongs to was deleted/,
   ],
   'a machine that is removed': [
     MACHINE_WATCH,
     async () => {
-      const { certificate: cert, key } = await machineIdentity(fleet.server, 'm2', fleet.server.url, '127.0.0.1')
-      return [{ cert, key }, () => fleet.client.delete(Machine, 'm2')]
+      const { certificate: cert, key } = await machineIdentity(fleet, 'm2', fleet.url, '127.0.0.1')
+      return [{ cert, key }, () => fleet.admin.delete(Machine, 'm2')]
     },
     /this machine was removed from the fleet/,
   ],
@@ -106,19 +106,19 @@ for (const [who, [path, enter, why]] of Object.entries(CALLERS))
   })
 
 async function adminCertificate(): Promise<RequestOptions> {
-  const { certificate: cert, key } = await fleet.server.pki.adminCredentials()
+  const { certificate: cert, key } = await fleet.pki.adminCredentials()
   return { cert, key }
 }
 
 test('the log and exec streams of a removed user are closed', async () => {
   const content = '[Service]\nExecStart=/bin/sh -c "echo here; sleep infinity"\n'
-  await fleet.client.create(Unit, { metadata: { name: 'talks.service' }, spec: { content, machineName: 'm1' } })
-  await until(async () => (await fleet.client.get(Unit, 'talks.service')).status?.systemd?.activeState === 'active', {
+  await fleet.admin.create(Unit, { metadata: { name: 'talks.service' }, spec: { content, machineName: 'm1' } })
+  await until(async () => (await fleet.admin.get(Unit, 'talks.service')).status?.systemd?.activeState === 'active', {
     what: 'the unit',
   })
   const [who, remove] = await anna()
   const log = await open(`${UNITS}/talks.service/log?follow=true`, who)
-  const url = `${fleet.server.url.replace('https', 'wss')}/apis/flotilla.dev/v1/machines/m1/exec?command=cat&stdin=true&stdout=true`
+  const url = `${fleet.url.replace('https', 'wss')}/apis/flotilla.dev/v1/machines/m1/exec?command=cat&stdin=true&stdout=true`
   const shell = new WebSocket(url, 'v5.channel.k8s.io', { ca: ca(), servername: 'flotilla', ...who } as never)
   await within(5_000, once(shell, 'open'), 'the command')
   log.on('error', () => undefined).resume()

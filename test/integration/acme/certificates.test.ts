@@ -14,13 +14,13 @@ import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { ATTEMPTS, readAttempts } from '../../../lib/acme/attempts.ts'
 import { ACME_EMAIL, challengeThumbprint, RENEW_AT } from '../../../lib/ingress/acme.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 import { runController } from './controller.ts'
 import { createCertificate, type Pebble, startPebble } from './pebble.ts'
 import { type Relay, startRelay } from './relay.ts'
@@ -29,7 +29,7 @@ const test = suiteOf('automatic certificates', { needs: ['pebble', 'haproxy'] })
 const SLOW = { timeoutMs: 40_000 }
 const LIFETIME_SECONDS = 12
 const namespace = 'default'
-let fleet: TestFleet
+let fleet: TestServer
 let pebble: Pebble
 let relay: Relay
 let proxy: RunningProcess
@@ -57,14 +57,14 @@ async function createIngress(name: string, metadata: object = {}, hosts = [`${na
   const paths = [{ path: '/', pathType: 'Prefix', backend: { service: { name, port: { number: 80 } } } }]
   const rules = hosts.filter((host) => host !== 'unrouted.example').map((host) => ({ host, http: { paths } }))
   const spec = { ingressClassName: CLASS_NAME, tls: [{ hosts, secretName: name }], rules }
-  const created = await fleet.client.create(Ingress, { metadata: { name, namespace, ...metadata }, spec })
+  const created = await fleet.admin.create(Ingress, { metadata: { name, namespace, ...metadata }, spec })
   const body = { status: { loadBalancer: { ingress: [{ ip: '127.0.0.1' }] } } }
   const call = { namespace: created.metadata.namespace ?? '', type: 'merge', subresource: 'status', body } as const
-  await fleet.client.patch(Ingress, name, call)
+  await fleet.admin.patch(Ingress, name, call)
 }
 
 async function certificateOf(name: string): Promise<X509Certificate> {
-  const { data } = await fleet.client.get(Secret, name, { namespace })
+  const { data } = await fleet.admin.get(Secret, name, { namespace })
   return new X509Certificate(Buffer.from(data?.['tls.crt'] ?? '', 'base64'))
 }
 
@@ -74,7 +74,7 @@ const issued = (name: string) =>
     throw new Error([error.message, ...details].join('\n'))
   })
 const attemptOf = async (name: string) =>
-  readAttempts((await fleet.client.get(Ingress, name, { namespace })).metadata).get(name)
+  readAttempts((await fleet.admin.get(Ingress, name, { namespace })).metadata).get(name)
 const failed = (name: string, count = 1) =>
   until(
     async () => {
@@ -91,8 +91,8 @@ async function issueAnother(name: string): Promise<void> {
 }
 
 test.before(async () => {
-  fleet = await startFleet()
-  const { thumbprint } = await loadAccount(fleet.client, '', new AbortController().signal)
+  fleet = await startTestServer()
+  const { thumbprint } = await loadAccount(fleet.admin, '', new AbortController().signal)
   // Bound at once, before another process can take the port.
   ;[httpPort = 0] = await freePorts(1)
   const config = join(tempDir(), 'haproxy.cfg')
@@ -102,18 +102,18 @@ test.before(async () => {
   pebble = await startPebble({ httpPort, lifetimeSeconds: LIFETIME_SECONDS })
   assert.not.match(proxy.lines.join(), 'cannot bind')
   relay = await startRelay(pebble)
-  await fleet.client.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
   await startController()
   await enable()
   await issueAnother('first')
-  assert.is(challengeThumbprint(await fleet.client.get(IngressClass, CLASS_NAME)), thumbprint)
+  assert.is(challengeThumbprint(await fleet.admin.get(IngressClass, CLASS_NAME)), thumbprint)
 })
 
 test.before.each(async () => {
   await stopController()
   delete relay.renewal.window
-  for (const { metadata } of (await fleet.client.list(Ingress)).items)
-    await fleet.client.delete(Ingress, metadata.name, { namespace: metadata.namespace ?? '' })
+  for (const { metadata } of (await fleet.admin.list(Ingress)).items)
+    await fleet.admin.delete(Ingress, metadata.name, { namespace: metadata.namespace ?? '' })
   await enable()
   await startController()
 })
@@ -121,7 +121,7 @@ test.before.each(async () => {
 test.after(async () => {
   await stopController()
   relay[Symbol.dispose]()
-  await Promise.all([fleet.close(), pebble[Symbol.asyncDispose](), proxy.stop()])
+  await Promise.all([fleet[Symbol.asyncDispose](), pebble[Symbol.asyncDispose](), proxy.stop()])
 })
 
 test('a certificate covers the routed hosts except wildcards, and is renewed at half of a short life', async () => {
@@ -157,7 +157,7 @@ test('a failed validation backs off across a leader change, and removing the ann
   await issueAnother('unaffected')
   assert.equal(await attemptOf('lost'), attempt)
   const body = { metadata: { annotations: { [ATTEMPTS]: null } } }
-  await fleet.client.patch(Ingress, 'lost', { namespace, type: 'merge', body })
+  await fleet.admin.patch(Ingress, 'lost', { namespace, type: 'merge', body })
   await issued('lost')
 })
 
@@ -182,7 +182,7 @@ test('a long Retry-After on a 503 delays all requests until it ends', async () =
   assert.match((await failed('queued')).error ?? '', 'delay of all requests')
   assert.is(relay.paths.length, before)
   const body = { metadata: { annotations: { 'flotilla.dev/acme-delayed-until': new Date().toISOString() } } }
-  await fleet.client.patch(Secret, ACCOUNT.name, { namespace: ACCOUNT.namespace, type: 'merge', body })
+  await fleet.admin.patch(Secret, ACCOUNT.name, { namespace: ACCOUNT.namespace, type: 'merge', body })
   await issueAnother('later')
 })
 
@@ -212,7 +212,7 @@ test('a new leader downloads the certificate that the CA has already issued', as
   await stopController()
   const before = relay.paths.length
   const body = { metadata: { annotations: { [ATTEMPTS]: null } } }
-  await fleet.client.patch(Ingress, 'resumed', { namespace, type: 'merge', body })
+  await fleet.admin.patch(Ingress, 'resumed', { namespace, type: 'merge', body })
   await startController()
   await issued('resumed')
   const paths = relay.paths.slice(before)
@@ -251,8 +251,7 @@ test('a renewal window in the past renews at once, and names the replaced certif
   relay.renewal.window = () => ({ start: new Date(Date.now() + 3_600_000), end: new Date(Date.now() + 7_200_000) })
   await createIngress('revoked')
   const first = await issued('revoked')
-  const renewAt = async () =>
-    (await fleet.client.get(Secret, 'revoked', { namespace })).metadata.annotations?.[RENEW_AT]
+  const renewAt = async () => (await fleet.admin.get(Secret, 'revoked', { namespace })).metadata.annotations?.[RENEW_AT]
   await until(async () => (await renewAt()) && (await attemptOf('revoked')) === undefined, { what: 'the renewal time' })
   const id = relay.paths.findLast((path) => path.startsWith('/renewal/'))?.slice('/renewal/'.length) ?? ''
   assert.is(
@@ -281,21 +280,21 @@ test('a renewal window in the past renews at once, and names the replaced certif
 test('Secrets of users, objects of cert-manager and hosts of other namespaces are left alone', async () => {
   const own = await createCertificate(['own.example'])
   const stringData = { 'tls.crt': own.certificate, 'tls.key': own.key }
-  await fleet.client.create(Secret, { metadata: { name: 'own', namespace }, type: 'kubernetes.io/tls', stringData })
+  await fleet.admin.create(Secret, { metadata: { name: 'own', namespace }, type: 'kubernetes.io/tls', stringData })
   await createIngress('own', {}, ['uncovered.example'])
   await createIngress('annotated', { annotations: { 'cert-manager.io/cluster-issuer': 'ca' } })
-  await fleet.client.create(Namespace, { metadata: { name: 'other' } })
+  await fleet.admin.create(Namespace, { metadata: { name: 'other' } })
   await createIngress('thief', { namespace: 'other' }, ['uncovered.example'])
   await createCertManagerCertificate('claimed')
   assert.match((await flotilla('why', 'ingress/annotated')).stdout, 'cert-manager is responsible for it')
   await createIngress('claimed')
   await issueAnother('replaced')
   const body = { stringData }
-  await fleet.client.patch(Secret, 'replaced', { namespace, type: 'merge', body })
+  await fleet.admin.patch(Secret, 'replaced', { namespace, type: 'merge', body })
   await issueAnother('last')
   for (const host of ['uncovered', 'annotated', 'claimed']) assert.equal(relay.ordersOf(`${host}.example`), [], host)
   for (const name of ['own', 'replaced']) assert.is((await certificateOf(name)).subjectAltName, 'DNS:own.example')
-  await fleet.client.delete(Secret, 'own', { namespace })
+  await fleet.admin.delete(Secret, 'own', { namespace })
   assert.is((await issued('own')).subjectAltName, 'DNS:uncovered.example')
 })
 
@@ -307,7 +306,7 @@ async function createCertManagerCertificate(secretName: string): Promise<void> {
     names: { kind: 'Certificate', plural: 'certificates' },
     versions: [{ name: 'v1', served: true, storage: true, schema }],
   }
-  await fleet.client.create(CustomResourceDefinition, {
+  await fleet.admin.create(CustomResourceDefinition, {
     metadata: { name: 'certificates.cert-manager.io' },
     spec,
   } as never)
@@ -336,7 +335,7 @@ test('nothing is ordered while disabled, and an untrusted CA is reported', async
 
 test('an existing account keeps working without an email address', async () => {
   const body = { metadata: { annotations: { [ACME_EMAIL]: null } } }
-  await fleet.client.patch(IngressClass, CLASS_NAME, { type: 'merge', body })
+  await fleet.admin.patch(IngressClass, CLASS_NAME, { type: 'merge', body })
   await changeLeader()
   await issueAnother('anonymous')
 })

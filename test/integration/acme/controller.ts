@@ -7,17 +7,17 @@ import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
+import type { TestServer } from '../../support/api-server.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import type { TestFleet } from '../cli/fleet.ts'
 
 /** Returns the function that stops it. Its log lines and Events are appended to `output`. */
 export async function runController(
-  fleet: TestFleet,
+  fleet: TestServer,
   options: { httpPort: number; firstBackoffMs: number },
   output: string[] = [],
 ): Promise<() => Promise<void>> {
   const kubeconfigPath = join(tempDir(), 'kubeconfig')
-  writeFileSync(kubeconfigPath, await fleet.server.controllersKubeconfig())
+  writeFileSync(kubeconfigPath, await fleet.controllersKubeconfig())
   const log = pino({ level: 'debug' }, { write: (line) => void output.push(line) })
   const client = connect({ kubeconfigPath })
   const ingresses = createInformer({ client, kind: Ingress, log })

@@ -9,11 +9,11 @@ import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { readAttempts } from '../../../lib/acme/attempts.ts'
 import { parseTsigKey } from '../../../lib/acme/credentials.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 import { startCloudflare, TOKEN } from './cloudflare.ts'
 import { runController } from './controller.ts'
 import { type Knot, startKnot, startResolver, TSIG_SECRET } from './knot.ts'
@@ -36,7 +36,7 @@ const ZONES = {
   'cloud.test': [],
 }
 const output: string[] = []
-let fleet: TestFleet
+let fleet: TestServer
 let pebble: Pebble
 let relay: Relay
 let knot: Knot
@@ -75,7 +75,7 @@ async function createIngress(name: string, hosts: string[], { namespace = 'defau
   const paths = [{ path: '/', pathType: 'Prefix', backend: { service: { name, port: { number: 80 } } } }]
   const rules = routed.map((host) => ({ host, http: { paths } }))
   const spec = { ingressClassName: CLASS_NAME, tls: [{ hosts, secretName: name }], rules }
-  await fleet.client.create(Ingress, { metadata: { name, namespace }, spec })
+  await fleet.admin.create(Ingress, { metadata: { name, namespace }, spec })
 }
 
 const wait = <T>(what: string, condition: () => Promise<T> | T) =>
@@ -84,39 +84,39 @@ const wait = <T>(what: string, condition: () => Promise<T> | T) =>
   })
 
 async function issuedNames(name: string, namespace = 'default') {
-  const { data } = await wait(`the Secret ${name}`, () => fleet.client.get(Secret, name, { namespace }))
+  const { data } = await wait(`the Secret ${name}`, () => fleet.admin.get(Secret, name, { namespace }))
   const { subjectAltName = '' } = new X509Certificate(Buffer.from(data?.['tls.crt'] ?? '', 'base64'))
   return subjectAltName.replaceAll('DNS:', '').split(', ').toSorted()
 }
 
 const failed = (name: string, pattern: RegExp, namespace = 'default') =>
   wait(`${name} to fail with ${pattern}`, async () =>
-    pattern.test(readAttempts((await fleet.client.get(Ingress, name, { namespace })).metadata).get(name)?.error ?? ''),
+    pattern.test(readAttempts((await fleet.admin.get(Ingress, name, { namespace })).metadata).get(name)?.error ?? ''),
   )
 const cleanedUp = () =>
   wait('the cleanup', async () => {
-    const { items } = await fleet.client.list(Secret, { fieldSelector: `type=${PENDING_TYPE}` })
+    const { items } = await fleet.admin.list(Secret, { fieldSelector: `type=${PENDING_TYPE}` })
     return items.length === 0
   })
 
 test.before(async () => {
   ;[httpPort = 0] = await freePorts(1)
-  ;[fleet, knot] = await Promise.all([startFleet(), startKnot(ZONES)])
+  ;[fleet, knot] = await Promise.all([startTestServer(), startKnot(ZONES)])
   secondary = await startKnot({ 'slow.test': [] }, knot.address)
   resolver = await startResolver(knot)
   pebble = await startPebble({ httpPort, lifetimeSeconds: 86_400, dnsServer: resolver.address, eabKey: EAB_KEY })
   ;[relay, cloudflare] = await Promise.all([startRelay(pebble), startCloudflare('cloud.test', knot)])
-  await fleet.client.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
   await enableWithBinding()
   await setZone('shop.test')
   await startController()
 })
 
 test.after.each(async () => {
-  for (const { metadata } of (await fleet.client.list(Ingress)).items)
-    await fleet.client.delete(Ingress, metadata.name, { namespace: metadata.namespace ?? '' })
+  for (const { metadata } of (await fleet.admin.list(Ingress)).items)
+    await fleet.admin.delete(Ingress, metadata.name, { namespace: metadata.namespace ?? '' })
   await cleanedUp()
-  const visible = JSON.stringify([output, await fleet.client.get(IngressClass, CLASS_NAME)])
+  const visible = JSON.stringify([output, await fleet.admin.get(IngressClass, CLASS_NAME)])
   for (const secret of [TSIG_SECRET, TOKEN, EAB_KEY]) assert.not.ok(visible.includes(secret), 'a credential is visible')
 })
 
@@ -125,13 +125,13 @@ test.after(async () => {
   relay[Symbol.dispose]()
   cloudflare.stop()
   resolver.stop()
-  await Promise.all([fleet.close(), pebble[Symbol.asyncDispose](), knot.stop(), secondary.stop()])
+  await Promise.all([fleet[Symbol.asyncDispose](), pebble[Symbol.asyncDispose](), knot.stop(), secondary.stop()])
 })
 
 test('a CA that requires external account binding says so, and accepts the key', async () => {
   await stopController()
   await enable()
-  await fleet.client.delete(Secret, 'flotilla-acme-account', { namespace: 'kube-system' }).catch(() => {})
+  await fleet.admin.delete(Secret, 'flotilla-acme-account', { namespace: 'kube-system' }).catch(() => {})
   await startController()
   await createIngress('bound', ['bound.shop.test'])
   await failed('bound', /--eab-key-id/)
@@ -167,7 +167,7 @@ test('challenges can be delegated with CNAME or NS records, and a wildcard CNAME
 })
 
 test('only the listed namespaces order in a zone, also through a CNAME', async () => {
-  await fleet.client.create(Namespace, { metadata: { name: 'team' } })
+  await fleet.admin.create(Namespace, { metadata: { name: 'team' } })
   await succeed(`acme zone set legacy.test --namespaces team --delegated --nameservers ${knot.address}`)
   await createIngress('direct', ['*.team.shop.test'], { namespace: 'team' })
   await createIngress('indirect', ['legacy.test'], { namespace: 'team' })
@@ -187,7 +187,7 @@ test('validation waits for a secondary, and a restart resumes the order or remov
   for (const name of ['kept', 'deleted'])
     await wait('the record', async () => (await knot.txt(`_acme-challenge.${name}.slow.test`)).length === 1)
   await stopController()
-  await fleet.client.delete(Ingress, 'deleted', { namespace: 'default' })
+  await fleet.admin.delete(Ingress, 'deleted', { namespace: 'default' })
   await startController()
   await wait('the removal', async () => (await knot.txt('_acme-challenge.deleted.slow.test')).length === 0)
   await createIngress('meanwhile', ['meanwhile.shop.test'])
@@ -252,7 +252,7 @@ test('invalid zones are rejected before anything is stored, and removing a zone 
     assert.match(stderr, message)
   }
   const stored = async () =>
-    (await fleet.client.get(Secret, 'flotilla-acme-credentials', { namespace: 'kube-system' })).data ?? {}
+    (await fleet.admin.get(Secret, 'flotilla-acme-credentials', { namespace: 'kube-system' })).data ?? {}
   assert.not.ok('bad.test' in (await stored()))
   await setZone('Gone.test.')
   assert.ok('gone.test' in (await stored()))

@@ -8,23 +8,23 @@ import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
 import { restartHash } from '../../../lib/workloads/unit-hash.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 
 const test = suite('flotilla expose')
 const content = '[Service]\nExecStart=/bin/sleep infinity\n'
 const inDefault = { namespace: 'default' }
-let fleet: TestFleet
+let fleet: TestServer
 
 test.before(async () => {
-  fleet = await startFleet()
-  await fleet.client.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  fleet = await startTestServer()
+  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 
 const flotilla = (line: string, stdin = '') => runCommand(line.split(' '), { kubeconfig: fleet.kubeconfig, stdin })
 const createUnit = (name: string, spec = {}) =>
-  fleet.client.create(Unit, { metadata: { name }, spec: { content, ...spec } })
+  fleet.admin.create(Unit, { metadata: { name }, spec: { content, ...spec } })
 
 async function succeed(line: string, stdin?: string): Promise<string> {
   const { code, stdout, stderr } = await flotilla(line, stdin)
@@ -36,17 +36,14 @@ function createDeployment(name: string, namespace = 'default') {
   const labels = { app: name }
   const containers = [{ name, image: 'shop', ports: [{ name: 'web', containerPort: 3000 }] }]
   const spec = { selector: { matchLabels: labels }, template: { metadata: { labels }, spec: { containers } } }
-  return fleet.client.create(Deployment, { metadata: { name, namespace }, spec })
+  return fleet.admin.create(Deployment, { metadata: { name, namespace }, spec })
 }
 
 test('a unit gets the port and label that its Service needs, without a restart', async () => {
   const before = await createUnit('web.service')
   const line = 'expose unit/web.service --host Shop.example --port 8080'
   assert.match(await succeed(line), /ingress.networking.k8s.io\/web created\nhttp:\/\/shop.example\/\n$/)
-  const [unit, service] = [
-    await fleet.client.get(Unit, 'web.service'),
-    await fleet.client.get(Service, 'web', inDefault),
-  ]
+  const [unit, service] = [await fleet.admin.get(Unit, 'web.service'), await fleet.admin.get(Service, 'web', inDefault)]
   assert.equal(service.spec.selector, unit.metadata.labels)
   const running = { ...unit, status: { machineName: 'm1', currentState: 'launched' } } as Unit
   assert.is(backendOfUnit(service, running, '10.0.0.1')?.ports[0]?.port, 8080)
@@ -60,29 +57,29 @@ test('a unit gets the port and label that its Service needs, without a restart',
 test('a dry run changes nothing, and its output can be applied', async () => {
   await createUnit('set@.service', { replicas: 2 })
   const manifest = await succeed('expose unit/set@.service --host set.example --port 81 --dry-run -o yaml')
-  assert.is((await fleet.client.get(Unit, 'set@.service')).spec.ports, undefined)
+  assert.is((await fleet.admin.get(Unit, 'set@.service')).spec.ports, undefined)
   assert.is((await flotilla('get ingress set')).code, 1)
   await succeed('apply -f -', manifest)
-  const { spec } = await fleet.client.get(Unit, 'set@.service')
-  assert.equal(spec.template?.labels, (await fleet.client.get(Service, 'set', inDefault)).spec.selector)
+  const { spec } = await fleet.admin.get(Unit, 'set@.service')
+  assert.equal(spec.template?.labels, (await fleet.admin.get(Service, 'set', inDefault)).spec.selector)
   assert.equal([spec.replicas, spec.content, spec.ports?.[0]?.port], [2, content, 81])
 })
 
 test("a Deployment's only port is the default, and its own Service is reused", async () => {
   await createDeployment('api')
   const spec = { selector: { app: 'api' }, ports: [{ port: 8000, targetPort: 'web' }] }
-  await fleet.client.create(Service, { metadata: { name: 'api', ...inDefault }, spec })
+  await fleet.admin.create(Service, { metadata: { name: 'api', ...inDefault }, spec })
   const output = await succeed('expose deployment/api --host api.example --path /v1 --tls-secret mine')
   assert.is(output, 'ingress.networking.k8s.io/api created\nhttps://api.example/v1\n')
-  const ingress = await fleet.client.get(Ingress, 'api', inDefault)
+  const ingress = await fleet.admin.get(Ingress, 'api', inDefault)
   assert.is(ingress.spec?.rules?.[0]?.http?.paths[0]?.backend.service?.port?.number, 8000)
   assert.match(await succeed('why ingress/default/api'), 'certificate mine for api.example: the Secret is missing')
-  await fleet.client.delete(Service, 'api', inDefault)
+  await fleet.admin.delete(Service, 'api', inDefault)
   assert.match(await succeed('why ingress/api'), 'Service "api" does not exist')
 })
 
 test('bad input and conflicts are rejected before anything changes', async () => {
-  await fleet.client.create(Namespace, { metadata: { name: 'team' } })
+  await fleet.admin.create(Namespace, { metadata: { name: 'team' } })
   await Promise.all([createUnit('bad.service'), createDeployment('taken', 'team')])
   await succeed('expose deployment/taken -n team --host taken.example')
   const rejected = {
@@ -102,12 +99,12 @@ test('bad input and conflicts are rejected before anything changes', async () =>
     assert.is(code, 1, line)
     assert.match(stderr, message)
   }
-  assert.is((await fleet.client.get(Unit, 'bad.service')).metadata.generation, 1)
+  assert.is((await fleet.admin.get(Unit, 'bad.service')).metadata.generation, 1)
 })
 
 test('why reports an Ingress whose class does not exist', async () => {
   const spec = { ingressClassName: 'traefik', defaultBackend: { service: { name: 'web', port: { number: 80 } } } }
-  await fleet.client.create(Ingress, { metadata: { name: 'foreign', ...inDefault }, spec })
+  await fleet.admin.create(Ingress, { metadata: { name: 'foreign', ...inDefault }, spec })
   assert.match(await succeed('why ingress/foreign'), 'is not served\n  IngressClass traefik does not exist')
 })
 

@@ -9,18 +9,18 @@ import { ClusterRoleBinding, Machine, Unit } from '../../../crds/index.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import type { StatsSummary } from '../../../lib/agent-api/stats-summary.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { until } from '../../support/until.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 
 const test = suite('metrics of machines and units')
 const METRICS = '/apis/metrics.k8s.io/v1beta1'
-let fleet: TestFleet
+let fleet: ControlPlane
 let api: Api
 let silent: Server
 let callers = 0
 
 test.before(async () => {
-  fleet = await startFleet()
+  fleet = await startControlPlane({ controllers: false })
   api = openApi({ kubeconfig: fleet.kubeconfig }, {})
   silent = createServer(() => {
     callers += 1
@@ -29,18 +29,18 @@ test.before(async () => {
   const { port } = silent.address() as AddressInfo
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: '', lastTransitionTime: NOW }
   const status = { agent: { address: '127.0.0.1', port }, conditions: [ready] }
-  await fleet.client.create(Machine, { metadata: { name: 'mute' } })
-  await fleet.client.patch(Machine, 'mute', { type: 'merge', subresource: 'status', body: { status } })
+  await fleet.admin.create(Machine, { metadata: { name: 'mute' } })
+  await fleet.admin.patch(Machine, 'mute', { type: 'merge', subresource: 'status', body: { status } })
   for (const [name, app] of Object.entries({ 'web.service': 'web', 'db.service': 'db' })) {
     const resources = { requests: { cpu: '250m', memory: '64Mi' } }
     const spec = { content: '[Service]\nExecStart=/bin/sleep infinity\n', machineName: 'm1' } as Unit['spec']
-    await fleet.client.create(Unit, { metadata: { name, labels: { app } }, spec: { ...spec, resources } })
+    await fleet.admin.create(Unit, { metadata: { name, labels: { app } }, spec: { ...spec, resources } })
   }
   await until(async () => (await namesIn('units')).length === 2, { what: 'both units', timeoutMs: 20_000 })
 })
 test.after(async () => {
   await api.close()
-  await fleet.close()
+  await fleet[Symbol.asyncDispose]()
   silent.close()
 })
 
@@ -120,7 +120,7 @@ test('a request for unavailable history fails with the reason', async () => {
 test('viewers can read metrics but cannot reach an agent', async () => {
   const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'view' }
   const subjects = [{ apiGroup: roleRef.apiGroup, kind: 'User', name: 'vera' }]
-  await fleet.client.create(ClusterRoleBinding, { metadata: { name: 'vera' }, roleRef, subjects })
+  await fleet.admin.create(ClusterRoleBinding, { metadata: { name: 'vera' }, roleRef, subjects })
   const may = async (attributes: object) => {
     const spec = { user: 'vera', resourceAttributes: { verb: 'get', ...attributes } }
     const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SubjectAccessReview', spec }

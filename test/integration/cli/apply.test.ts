@@ -5,23 +5,23 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type Run, type RunOptions, runCommand } from '../../support/cli.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 import { manifest } from './manifest.ts'
 
 const test = suite('flotilla apply')
-let fleet: TestFleet
+let fleet: TestServer
 
 const flotilla = (args: string, options: RunOptions = {}): Promise<Run> =>
   runCommand(args.split(' '), { kubeconfig: fleet.kubeconfig, ...options })
 
 test.before(async () => {
-  fleet = await startFleet()
+  fleet = await startTestServer()
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 test.after.each(async () => {
   await flotilla('delete units --all')
 })
@@ -33,15 +33,15 @@ test('apply reports created, then unchanged, then configured', async () => {
   assert.is(again.stdout, 'unit.flotilla.dev/web.service unchanged\n')
   const changed = await flotilla('apply -f -', { stdin: manifest('web.service', { app: 'shop' }) })
   assert.is(changed.stdout, 'unit.flotilla.dev/web.service configured\n')
-  assert.is((await fleet.client.get(Unit, 'web.service')).metadata.labels?.app, 'shop')
+  assert.is((await fleet.admin.get(Unit, 'web.service')).metadata.labels?.app, 'shop')
 })
 
 test('apply keeps fields set by others and removes fields that it set before', async () => {
   await flotilla('apply -f -', { stdin: manifest('web.service') })
   const body = { metadata: { labels: { theirs: 'stays' } }, spec: { machineName: 'm1' } }
-  await fleet.client.patch(Unit, 'web.service', { type: 'merge', body })
+  await fleet.admin.patch(Unit, 'web.service', { type: 'merge', body })
   await flotilla('apply -f -', { stdin: manifest('web.service').replace('"2": two, ', '') })
-  const { metadata, spec } = await fleet.client.get(Unit, 'web.service')
+  const { metadata, spec } = await fleet.admin.get(Unit, 'web.service')
   assert.equal(metadata.labels, { app: 'web', 10: 'ten', theirs: 'stays' })
   assert.is(spec.machineName, 'm1')
 })
@@ -199,7 +199,7 @@ const SERVICE = '# a comment\r\n\r\n[Unit]\r\nDescription=Plain\r\n[Service]\r\n
 test('a plain unit file becomes the Unit of its name', async () => {
   const { stdout } = await applyFile('plain.service', SERVICE)
   assert.is(stdout, 'unit.flotilla.dev/plain.service created\n')
-  const { spec } = await fleet.client.get(Unit, 'plain.service')
+  const { spec } = await fleet.admin.get(Unit, 'plain.service')
   assert.is(spec.content, '# a comment\n\n[Unit]\nDescription=Plain\n[Service]\nExecStart=/bin/sleep 1000\n')
   assert.is((await applyFile('plain@.service', SERVICE)).code, 0)
   const folder = tempDir()
@@ -271,7 +271,8 @@ test.run()
 const mixed = suiteOf('the CLI together with kubectl', { needs: ['kubectl'] })
 
 mixed('each tool reports objects applied by the other as unchanged', async () => {
-  const { kubeconfig, close } = await startFleet()
+  await using server = await startTestServer()
+  const kubeconfig = server.kubeconfigPath
   for (const [at, kubectl] of (await kubectls()).entries()) {
     const [ours, theirs] = [manifest(`ours-${at}.service`), manifest(`theirs-${at}.service`)]
     await runCommand(['apply', '-f', '-'], { kubeconfig, stdin: ours })
@@ -281,7 +282,6 @@ mixed('each tool reports objects applied by the other as unchanged', async () =>
     const again = await runCommand(['apply', '-f', '-'], { kubeconfig, stdin: theirs })
     assert.is(again.stdout, `unit.flotilla.dev/theirs-${at}.service unchanged\n`, again.stderr)
   }
-  await close()
 })
 
 mixed.run()

@@ -13,25 +13,25 @@ import {
 import { Unit } from '../../../crds/unit/unit.ts'
 import { isActive } from '../../../lib/workloads/unit-state.ts'
 import { runCommand } from '../../support/cli.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { until } from '../../support/until.ts'
 import { commandsFor, config, core, pending, SLEEP, unit } from './atomic-manifests.ts'
 import { openBreakableEndpoint } from './breakable-endpoint.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 const test = suite('flotilla apply --atomic')
 const IN_DEFAULT = { namespace: 'default' }
-let fleet: TestFleet
+let fleet: ControlPlane
 
 test.before(async () => {
-  fleet = await startFleet()
-  await Promise.all([fleet.startControllers(), fleet.startMachine('m1')])
+  fleet = await startControlPlane()
+  await fleet.startMachine('m1')
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 
 const { apply, startApply } = commandsFor(() => fleet)
 const exists = async (...words: string[]): Promise<boolean> =>
   (await runCommand(['get', ...words], { kubeconfig: fleet.kubeconfig })).code === 0
-const dataOf = async (name: string) => (await fleet.client.get(ConfigMap, name, IN_DEFAULT)).data
+const dataOf = async (name: string) => (await fleet.admin.get(ConfigMap, name, IN_DEFAULT)).data
 
 test('one invalid object keeps all others from being applied', async () => {
   const { stderr } = await apply(1, '--atomic', config('valid', {}), unit('invalid', SLEEP, { contents: '' }))
@@ -55,9 +55,9 @@ test('a unit that crashes after starting is reverted with its configuration, and
   const { stdout, stderr } = await apply(1, '--atomic', ...bad, unit('extra', SLEEP))
   assert.match(stderr, /no database[\s\S]*unit\/web.service restored[\s\S]*the previous versions are healthy again/)
   assert.not.match(first.stdout + stdout + stderr, /-password|Zmlyc3Qt|c2Vjb25k/)
-  assert.ok(isActive(await fleet.client.get(Unit, 'web.service')))
+  assert.ok(isActive(await fleet.admin.get(Unit, 'web.service')))
   assert.equal(await dataOf('web'), { a: '1' })
-  assert.is((await fleet.client.get(Secret, 'web', IN_DEFAULT)).data?.password, btoa('first-password'))
+  assert.is((await fleet.admin.get(Secret, 'web', IN_DEFAULT)).data?.password, btoa('first-password'))
   assert.not(await exists('unit', 'extra.service'))
   assert.not.match((await apply(0, '', ...good)).stdout, /configured|created/)
 })
@@ -81,7 +81,7 @@ test("Ctrl-C reverts across a lost connection, and keeps other clients' changes"
   const command = startApply('--atomic', objects, endpoint.kubeconfig)
   await command.see(/ {2}unit\/blocks.service /)
   for (const [name, data] of Object.entries({ same: { a: '3' }, other: { b: '3' }, new: { b: '3' } }))
-    await fleet.client.patch(ConfigMap, name, { ...IN_DEFAULT, type: 'merge', body: { data } })
+    await fleet.admin.patch(ConfigMap, name, { ...IN_DEFAULT, type: 'merge', body: { data } })
   const ended = command.interrupt()
   endpoint.refuse(true)
   await command.see(/retrying/)
@@ -149,9 +149,9 @@ test("an autoscaler's replicas survive the revert, and a new admission policy do
     admission('ValidatingAdmissionPolicyBinding', { policyName: 'new', validationActions: ['Deny'] }),
   ])
   await command.see(/ {2}deployment\/default\/scaled /)
-  const read = async () => (await fleet.client.get(Deployment, 'scaled', IN_DEFAULT)).spec
+  const read = async () => (await fleet.admin.get(Deployment, 'scaled', IN_DEFAULT)).spec
   await until(async () => (await read()).replicas === 3, { what: 'the autoscaler to act', timeoutMs: 30_000 })
-  await fleet.client.patch(Deployment, 'scaled', { ...IN_DEFAULT, type: 'merge', body: { spec: { replicas: 4 } } })
+  await fleet.admin.patch(Deployment, 'scaled', { ...IN_DEFAULT, type: 'merge', body: { spec: { replicas: 4 } } })
   assert.match((await command.interrupt()).stderr, 'deployment/default/scaled restored')
   const { replicas, template } = await read()
   assert.equal([replicas, template.spec?.containers[0]?.image], [4, 'a:1'])
@@ -210,13 +210,13 @@ test('the claims of a new StatefulSet survive the revert, and so does their Name
   const set = { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name: 'db', namespace: 'data' }, spec }
   const command = startApply('--atomic', [core('Namespace', 'data'), set])
   const owners = async () =>
-    (await fleet.client.get(PersistentVolumeClaim, 'data-db-0', { namespace: 'data' })).metadata.ownerReferences ?? []
+    (await fleet.admin.get(PersistentVolumeClaim, 'data-db-0', { namespace: 'data' })).metadata.ownerReferences ?? []
   await until(async () => (await owners()).length === 1, { what: 'the set to own its claim' })
   const { stderr } = await command.interrupt()
   assert.match(stderr, 'namespace/data kept: it contains persistentvolumeclaim/data/data-db-0')
-  assert.equal((await fleet.client.list(StatefulSet, { namespace: 'data' })).items, [])
+  assert.equal((await fleet.admin.list(StatefulSet, { namespace: 'data' })).items, [])
   assert.equal(await owners(), [])
-  assert.not((await fleet.client.get(Namespace, 'data')).metadata.deletionTimestamp)
+  assert.not((await fleet.admin.get(Namespace, 'data')).metadata.deletionTimestamp)
 })
 
 test.run()

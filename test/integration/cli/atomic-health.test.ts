@@ -5,6 +5,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -21,24 +22,23 @@ import {
   unit,
   workload,
 } from './atomic-manifests.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 const test = suite('the health checks of apply --atomic')
 const ATOMIC = '--atomic --min-ready 0 --timeout 30s'
 /** For an apply that must time out, but only after the controllers have reacted to it, even if the host stalls. */
 const TIMES_OUT = '--atomic --timeout 10s'
-let fleet: TestFleet
+let fleet: ControlPlane
 let pods: SimulatedPods
 const { apply, startApply, flotilla, read } = commandsFor(() => fleet)
 
 test.before(async () => {
-  fleet = await startFleet()
-  await Promise.all([fleet.startControllers(), fleet.startMachine('m1')])
-  pods = simulatePods(fleet.client)
+  fleet = await startControlPlane()
+  await fleet.startMachine('m1')
+  pods = simulatePods(fleet.admin)
 })
 test.after(async () => {
   await pods[Symbol.asyncDispose]()
-  await fleet.close()
+  await fleet[Symbol.asyncDispose]()
 })
 
 test('a Service that loses its endpoints is reverted, whether it or its backend was changed', async () => {
@@ -54,7 +54,7 @@ test('a Service that loses its endpoints is reverted, whether it or its backend 
 
 test('a DaemonSet that loses all its pods is reverted', async () => {
   // It runs no units, so the other tests must not find it.
-  await registerSimulatedMachine(fleet.client, 'edge', { role: 'edge' })
+  await registerSimulatedMachine(fleet.admin, 'edge', { role: 'edge' })
   try {
     const edge = (role: string) => workload('DaemonSet', 'edge', {}, { nodeSelector: { role } })
     await apply(0, ATOMIC, edge('edge'))

@@ -1,8 +1,8 @@
 /** Manifests and commands that the tests of `apply --atomic` share. */
 import * as assert from 'uvu/assert'
+import type { TestServer } from '../../support/api-server.ts'
 import { type Run, type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
 import type { Json } from '../../support/raw-api.ts'
-import type { TestFleet } from './fleet.ts'
 
 export const SLEEP = 'exec sleep 1000'
 export const unit = (name: string, script: string, spec: object = {}) => ({
@@ -67,7 +67,7 @@ export const policy = (name: string, expression: string, operations = ['CREATE',
   }).map(([kind, spec]) => ({ ...core(kind, name), apiVersion: 'admissionregistration.k8s.io/v1', spec }))
 }
 
-export function commandsFor(fleet: () => TestFleet) {
+export function commandsFor(fleet: () => TestServer) {
   const startApply = (flags: string, objects: readonly object[], kubeconfig = fleet().kubeconfig): RunningCommand => {
     const stdin = objects.map((each) => JSON.stringify(each)).join('\n')
     return startCommand(['apply', '-f', '-', ...flags.split(' ').filter(Boolean)], { kubeconfig, stdin })

@@ -8,6 +8,7 @@ import * as assert from 'uvu/assert'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { FleetReport } from '../../../lib/diagnosis/report.ts'
 import { editableContent } from '../../../lib/history/content.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { type Random, seeded } from '../../support/random.ts'
 import { until } from '../../support/until.ts'
@@ -25,7 +26,6 @@ import {
   version,
   workload,
 } from './atomic-manifests.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 interface Manifest {
   readonly apiVersion: string
@@ -34,19 +34,19 @@ interface Manifest {
 }
 
 const test = suite('apply --atomic with a failure at a random point')
-let fleet: TestFleet
+let fleet: ControlPlane
 let pods: SimulatedPods
 const { apply, startApply, flotilla, read } = commandsFor(() => fleet)
 
 test.before(async () => {
-  fleet = await startFleet()
-  await Promise.all([fleet.startControllers(), fleet.startMachine('m1')])
-  pods = simulatePods(fleet.client)
+  fleet = await startControlPlane()
+  await fleet.startMachine('m1')
+  pods = simulatePods(fleet.admin)
   await apply(0, '', ...policy('rejected', 'request.dryRun'))
 })
 test.after(async () => {
   await pods[Symbol.asyncDispose]()
-  await fleet.close()
+  await fleet[Symbol.asyncDispose]()
 })
 
 /** Each makes objects that belong together, in variant 0 or 1. */

@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import {
@@ -19,18 +20,16 @@ import {
   version,
   workload,
 } from './atomic-manifests.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 const test = suite('the revert of apply --atomic')
 const RBAC = 'rbac.authorization.k8s.io'
-let fleet: TestFleet
+let fleet: ControlPlane
 const { apply, startApply, flotilla, read } = commandsFor(() => fleet)
 
 test.before(async () => {
-  fleet = await startFleet()
-  await fleet.startControllers()
+  fleet = await startControlPlane()
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 
 /** Runs `meanwhile` while the apply waits for a Job, and then fails that Job. Returns the apply's messages. */
 async function failAfter(name: string, objects: readonly object[], meanwhile: () => Promise<unknown>, user?: string) {

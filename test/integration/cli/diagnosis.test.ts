@@ -11,15 +11,15 @@ import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { DIAGNOSIS_PATH, type FleetReport, formatRef, type ObjectReport } from '../../../lib/diagnosis/report.ts'
 import { runCommand } from '../../support/cli.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { machine } from '../../support/objects.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { deployment, inNamespace, listOf, manifest, podSpec, service } from '../../support/workload-objects.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 const test = suite('diagnosis')
 const RBAC = 'rbac.authorization.k8s.io'
-let fleet: TestFleet
+let fleet: ControlPlane
 /** May view only the namespace `team`. */
 let viewer: string
 
@@ -36,9 +36,9 @@ async function withApi<T>(kubeconfig: string, use: (api: ReturnType<typeof openA
 async function registerMachine(): Promise<void> {
   const metadata = { name: 'm1' }
   const spec = { holderIdentity: 'm1', leaseDurationSeconds: 300 }
-  await fleet.client.create(Lease, { metadata, spec }, { namespace: MACHINE_LEASES })
-  await fleet.client.create(Machine, { metadata })
-  await fleet.client.patch(Machine, 'm1', {
+  await fleet.admin.create(Lease, { metadata, spec }, { namespace: MACHINE_LEASES })
+  await fleet.admin.create(Machine, { metadata })
+  await fleet.admin.patch(Machine, 'm1', {
     type: 'merge',
     subresource: 'status',
     body: { status: machine('m1').status },
@@ -47,18 +47,17 @@ async function registerMachine(): Promise<void> {
 
 /** Reports a crash loop in the agent's place, for each pod of the namespace. */
 async function crash(namespace: string): Promise<void> {
-  const listed = async () => (await fleet.client.list(Pod, { namespace })).items
+  const listed = async () => (await fleet.admin.list(Pod, { namespace })).items
   await until(async () => (await listed()).length === 2, { what: `the pods of ${namespace}` })
   const state = { waiting: { reason: 'CrashLoopBackOff' } }
   const container = { name: 'app', image: 'i', imageID: '', ready: false, restartCount: 3, state }
   const status = { phase: 'Running', containerStatuses: [{ ...container, lastState: { terminated: { exitCode: 7 } } }] }
   for (const { metadata } of await listed())
-    await fleet.client.patch(Pod, metadata.name, { namespace, type: 'merge', subresource: 'status', body: { status } })
+    await fleet.admin.patch(Pod, metadata.name, { namespace, type: 'merge', subresource: 'status', body: { status } })
 }
 
 async function setUp(): Promise<void> {
-  fleet = await startFleet()
-  await fleet.startControllers()
+  fleet = await startControlPlane()
   await registerMachine()
   await until(async () => (await flotilla('status --check')).code === 0, { what: 'a healthy fleet' })
   const shop = deployment('shop', podSpec(undefined, {}, { nodeName: 'm1' }), { replicas: 2 })
@@ -73,7 +72,7 @@ async function setUp(): Promise<void> {
   ]
   assert.is((await flotilla('apply -f -', fleet.kubeconfig, listOf(objects))).stderr, '')
   await Promise.all([crash('default'), crash('team')])
-  const { url: server, pki } = fleet.server
+  const { url: server, pki } = fleet
   viewer = join(tempDir(), 'kubeconfig')
   const pair = await pki.issueClient({ commonName: 'ann' })
   writeFileSync(viewer, renderKubeconfig({ server, user: 'ann', caCertificate: pki.caCertificate, ...pair }))
@@ -81,7 +80,7 @@ async function setUp(): Promise<void> {
 }
 
 test.before(setUp)
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 
 test('status groups pods by their Deployment, and only --check fails', async () => {
   const { code, stdout } = await flotilla('status')
@@ -127,7 +126,7 @@ test('a user sees only what they may read', async () => {
 })
 
 test('a user who may read nothing gets an error instead of a healthy report', async () => {
-  const { url: server, pki } = fleet.server
+  const { url: server, pki } = fleet
   const [kubeconfig, pair] = [join(tempDir(), 'kubeconfig'), await pki.issueClient({ commonName: 'nobody' })]
   writeFileSync(kubeconfig, renderKubeconfig({ server, user: 'nobody', caCertificate: pki.caCertificate, ...pair }))
   const { code, stderr } = await flotilla('status --check', kubeconfig)
@@ -142,7 +141,7 @@ test('invalid and anonymous diagnosis requests are rejected', async () => {
   assert.is(await codeOf(viewer, 'GET', { query: { limit: '-1' } }), 400)
   assert.is(await codeOf(viewer, 'PUT', { body: {} }), 405)
   const anonymous = join(tempDir(), 'kubeconfig')
-  const { url: server, pki } = fleet.server
+  const { url: server, pki } = fleet
   writeFileSync(anonymous, renderKubeconfig({ server, user: 'none', caCertificate: pki.caCertificate, token: '' }))
   assert.is(await codeOf(anonymous, 'GET'), 401)
 })

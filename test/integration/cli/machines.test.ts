@@ -4,12 +4,12 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { type Run, type RunOptions, runCommand, startCommand } from '../../support/cli.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { until } from '../../support/until.ts'
 import { openBreakableEndpoint } from './breakable-endpoint.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 const test = suite('the command, with a machine')
-let fleet: TestFleet
+let fleet: ControlPlane
 
 const flotilla = (args: string, options: RunOptions = {}): Promise<Run> =>
   runCommand(args.split(' '), { kubeconfig: fleet.kubeconfig, ...options })
@@ -24,7 +24,7 @@ async function apply(name: string, script: string, extra = {}): Promise<void> {
 function becomes(name: string, reason: string) {
   return until(
     async () => {
-      const unit = await fleet.client.get(Unit, name)
+      const unit = await fleet.admin.get(Unit, name)
       const active = unit.status?.conditions?.find(({ type }) => type === 'Active')
       return active?.reason === reason ? unit : undefined
     },
@@ -33,15 +33,14 @@ function becomes(name: string, reason: string) {
 }
 
 test.before(async () => {
-  fleet = await startFleet()
-  await fleet.startControllers()
+  fleet = await startControlPlane()
   await fleet.startMachine('m1')
   await apply('ticks.service', 'i=0; while :; do i=$((i+1)); echo tick $i; sleep 0.05; done')
   await apply('broken.service', 'echo no such luck; exit 7')
   await Promise.all([becomes('ticks.service', 'Running'), becomes('broken.service', 'Failed')])
 })
 
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 
 test('status summarizes the fleet and lists problems with a command for details', async () => {
   const { code, stdout } = await flotilla('status')
@@ -171,11 +170,11 @@ test('journal -f follows a unit that moves and exits when it is deleted', async 
   const [from, to] = spec.machineName === 'm1' ? ['m1', 'm2'] : ['m2', 'm1']
   const journal = startCommand(['journal', '-f', 'mover'], { kubeconfig: fleet.kubeconfig })
   await journal.see(new RegExp(` ${from} sh.*: here`))
-  await fleet.client.patch(Unit, 'mover.service', { type: 'merge', body: { spec: { machineName: to } } })
+  await fleet.admin.patch(Unit, 'mover.service', { type: 'merge', body: { spec: { machineName: to } } })
   // If reading starts before the log file exists, the process driver labels lines with the unit's name.
   await journal.see(new RegExp(` ${to} (sh|mover).*: here`), { timeoutMs: 15_000 })
   await journal.see(new RegExp(`-- mover.service moved from ${from} to ${to} --`))
-  await fleet.client.delete(Unit, 'mover.service')
+  await fleet.admin.delete(Unit, 'mover.service')
   const { code, stderr } = await journal.ended
   assert.is(code, 0)
   assert.match(stderr, /-- the unit was deleted --/)

@@ -8,22 +8,21 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { REBOOT_REQUEST } from '../../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
-import { startTestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type Run, type RunOptions, runCommand, startCommand } from '../../support/cli.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 import { manifest } from './manifest.ts'
 
 const test = suite('the command, with a server')
-let fleet: TestFleet
+let fleet: TestServer
 
 const flotilla = (args: string, options: RunOptions = {}): Promise<Run> =>
   runCommand(args.split(' '), { kubeconfig: fleet.kubeconfig, ...options })
 
 test.before(async () => {
-  fleet = await startFleet()
+  fleet = await startTestServer()
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 test.after.each(async () => {
   await flotilla('delete units --all')
 })
@@ -105,7 +104,7 @@ test('delete names the finalizers of an object that remains', async () => {
   const { code, stderr } = await flotilla('delete unit held.service --timeout 100ms')
   assert.is(code, 1)
   assert.match(stderr, /still exists; it is held by example\.org\/hold\n$/)
-  await fleet.client.patch(Unit, 'held.service', { type: 'merge', body: { metadata: { finalizers: null } } })
+  await fleet.admin.patch(Unit, 'held.service', { type: 'merge', body: { metadata: { finalizers: null } } })
 })
 
 test('watch prints a line per change, with the event type on request', async () => {
@@ -115,7 +114,7 @@ test('watch prints a line per change, with the event type on request', async () 
   })
   await flotilla('apply -f -', { stdin: manifest('web.service') })
   await Promise.all([rows, events].map((each) => each.see(/web\.service/)))
-  await fleet.client.patch(Unit, 'web.service', { type: 'merge', body: { spec: { desiredState: 'inactive' } } })
+  await fleet.admin.patch(Unit, 'web.service', { type: 'merge', body: { spec: { desiredState: 'inactive' } } })
   await rows.see(/web\.service +inactive/)
   await flotilla('delete unit web.service')
   await events.see(/ADDED +web\.service +launched.*\nMODIFIED +web\.service +inactive.*\nDELETED +web\.service/)
@@ -129,8 +128,8 @@ test('a watch of one object shows only that object and rejects a missing one', a
   await flotilla('apply -f -', { stdin: `${manifest('a.service')}---\n${manifest('b.service')}` })
   const watch = startCommand(['watch', 'unit', 'a.service', '-o', 'name'], { kubeconfig: fleet.kubeconfig })
   await watch.see(/a\.service/)
-  await fleet.client.patch(Unit, 'b.service', { type: 'merge', body: { metadata: { labels: { x: 'y' } } } })
-  await fleet.client.patch(Unit, 'a.service', { type: 'merge', body: { metadata: { labels: { x: 'y' } } } })
+  await fleet.admin.patch(Unit, 'b.service', { type: 'merge', body: { metadata: { labels: { x: 'y' } } } })
+  await fleet.admin.patch(Unit, 'a.service', { type: 'merge', body: { metadata: { labels: { x: 'y' } } } })
   await watch.see(/a\.service\n.*a\.service/)
   assert.not.match((await watch.interrupt()).stdout, /b\.service/)
   assert.is((await flotilla('watch unit z.service')).code, 1)
@@ -161,20 +160,20 @@ test('completion offers kinds and names, and nothing on failure', async () => {
 
 test('update commands show and control rollouts', async () => {
   assert.match((await flotilla('update status')).stderr, /^there is no UpdatePolicy/)
-  await fleet.client.create(Machine, { metadata: { name: 'm1' } })
+  await fleet.admin.create(Machine, { metadata: { name: 'm1' } })
   const staged = { bootID: 'b1', update: { phase: 'Staged', version: '1.0', staged: { version: '2.0' } } }
-  await fleet.client.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body: { status: staged } })
+  await fleet.admin.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body: { status: staged } })
   assert.match((await flotilla('why machine/m1')).stdout, /update: Staged 2\.0\n.*no UpdatePolicy selects it/)
   assert.match((await flotilla('reboot m1')).stderr, /no UpdatePolicy selects m1.*flotilla exec m1 -- systemctl reboot/)
   for (const name of ['web', 'db'])
-    await fleet.client.create(UpdatePolicy, {
+    await fleet.admin.create(UpdatePolicy, {
       metadata: { name },
       spec: {
         release: { version: '2.0' },
         ...(name === 'db' && { machineSelector: { matchLabels: { db: '1' } } }),
       } as never,
     })
-  const spec = async () => (await fleet.client.get(UpdatePolicy, 'web')).spec
+  const spec = async () => (await fleet.admin.get(UpdatePolicy, 'web')).spec
   assert.is((await flotilla('update pause')).stdout.match(/paused: no more reboot locks are granted/g)?.length, 2)
   assert.match(
     (await flotilla('update status web')).stdout,
@@ -189,7 +188,7 @@ test('update commands show and control rollouts', async () => {
   assert.is((await spec()).paused, false)
   assert.is((await flotilla('update approve web')).stdout, 'updatepolicy/web is not waiting for approval\n')
   const awaiting = { approval: '2.0/stage/all', message: 'stage all of 2.0' }
-  await fleet.client.patch(UpdatePolicy, 'web', {
+  await fleet.admin.patch(UpdatePolicy, 'web', {
     type: 'merge',
     subresource: 'status',
     body: { status: { awaiting } },
@@ -202,7 +201,7 @@ test('update commands show and control rollouts', async () => {
 test('reboot requests a reboot lock, and machine names are completed', async () => {
   const { stdout: requested } = await flotilla('reboot m1')
   assert.match(requested, /^machine\/m1 will reboot when updatepolicy\/web grants it a reboot lock/)
-  assert.is((await fleet.client.get(Machine, 'm1')).metadata.annotations?.[REBOOT_REQUEST], 'b1')
+  assert.is((await fleet.admin.get(Machine, 'm1')).metadata.annotations?.[REBOOT_REQUEST], 'b1')
   const [status] = JSON.parse((await flotilla('update status web -o json')).stdout)
   assert.equal([status.name, status.machines[0].phase], ['web', 'Staged'])
   const complete = async (...words: string[]): Promise<string> =>

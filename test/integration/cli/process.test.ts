@@ -3,14 +3,14 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Namespace } from '../../../crds/kubernetes/index.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type Finished, runProcess, startProcess } from '../../support/process.ts'
 import { until } from '../../support/until.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 /** Runs the bundled CLI as separate processes. */
 const test = suite('the command as a process')
 const BUNDLE = join(import.meta.dirname, '../../../dist/flotilla.js')
-let fleet: TestFleet
+let fleet: TestServer
 
 const shell = (script: string): Promise<Finished> =>
   runProcess(['bash', '-c', script], {
@@ -18,9 +18,9 @@ const shell = (script: string): Promise<Finished> =>
   })
 
 test.before(async () => {
-  fleet = await startFleet()
+  fleet = await startTestServer()
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 
 test('the help of every command has examples', async () => {
   for (const name of ['apply', 'get', 'delete', 'watch', 'status', 'journal', 'exec', 'why', 'completion']) {
@@ -53,7 +53,7 @@ test('a watch exits when its output pipe closes', async () => {
 let touches = 0
 async function touchNamespace(): Promise<false> {
   const body = { metadata: { labels: { touched: String(touches++) } } }
-  await fleet.client.patch(Namespace, 'default', { type: 'merge', body })
+  await fleet.admin.patch(Namespace, 'default', { type: 'merge', body })
   return false
 }
 

@@ -10,19 +10,19 @@ import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { isActive, isReady } from '../../../lib/workloads/pod-state.ts'
 import type { Finding } from '../../../lib/workloads/simulation.ts'
 import { runCommand, startCommand } from '../../support/cli.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { firstStatus, simulateUpdateStep } from '../../support/fakes/simulated-update.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { deployment, listOf, manifest, podSpec, service, serviceUnit } from '../../support/workload-objects.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 const test = suite('simulation and rebalancing')
 const RBAC = 'rbac.authorization.k8s.io'
 const MACHINES = ['m1', 'm2', 'm3']
 const WAIT = { timeoutMs: 15_000 }
-let fleet: TestFleet
+let fleet: ControlPlane
 let resources: AsyncDisposable[]
 let pods: SimulatedPods
 
@@ -33,30 +33,29 @@ const json = async (args: string, kubeconfig?: string) =>
 const apply = async (...objects: object[]) =>
   assert.is((await flotilla('apply -f -', undefined, listOf(objects))).stderr, '')
 const places = async () =>
-  (await fleet.client.list(Pod)).items
+  (await fleet.admin.list(Pod)).items
     .flatMap((pod) => (isActive(pod) && isReady(pod) && pod.spec.nodeName) || [])
     .sort()
 
 test.before.each(async () => {
   resources = []
-  fleet = await startFleet()
-  await fleet.startControllers()
+  fleet = await startControlPlane()
 })
 test.after.each(async () => {
   for (const each of resources) await each[Symbol.asyncDispose]()
-  await fleet.close()
+  await fleet[Symbol.asyncDispose]()
 })
 
 async function addMachine(name: string): Promise<void> {
-  await registerSimulatedMachine(fleet.client, name, { zone: name === 'm1' ? 'a' : 'b' })
+  await registerSimulatedMachine(fleet.admin, name, { zone: name === 'm1' ? 'a' : 'b' })
   const body = { status: { allocatable: { cpu: '4', pods: '110' } } }
-  await fleet.client.patch(Machine, name, { type: 'merge', subresource: 'status', body })
+  await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body })
 }
 
 /** Runs `count` pods on m1, and then adds two empty machines. */
 async function crowd(count: number, ...objects: object[]): Promise<void> {
   await addMachine('m1')
-  pods = simulatePods(fleet.client)
+  pods = simulatePods(fleet.admin)
   resources.push(pods)
   await apply(...objects)
   await until(async () => (await places()).length === count, { what: 'all pods are ready', ...WAIT })
@@ -73,7 +72,7 @@ async function kubeconfigWith(user: string, ...resources: string[]): Promise<str
     manifest(`${RBAC}/v1`, 'ClusterRole', user, { rules }),
     manifest(`${RBAC}/v1`, 'ClusterRoleBinding', user, { roleRef, subjects }),
   )
-  const { url: server, pki } = fleet.server
+  const { url: server, pki } = fleet
   const [path, pair] = [join(tempDir(), 'kubeconfig'), await pki.issueClient({ commonName: user })]
   writeFileSync(path, renderKubeconfig({ server, user, caCertificate: pki.caCertificate, ...pair }))
   return path
@@ -101,7 +100,7 @@ test('simulate reports moves and outages, within the permissions of the reader, 
   )
   assert.match((await flotilla('simulate update')).stdout, 'Updating m1: not safe')
   assert.match((await flotilla('drain m1 --dry-run')).stdout, /web-\S+ from m1 to m2/)
-  assert.is((await fleet.client.get(Machine, 'm1')).spec?.unschedulable, undefined)
+  assert.is((await fleet.admin.get(Machine, 'm1')).spec?.unschedulable, undefined)
   await until(async () => (await flotilla('status')).stdout.includes('the fleet cannot lose m1 without'), {
     what: 'the notice',
     ...WAIT,
@@ -148,7 +147,7 @@ test('rebalance moves the instances of a Unit between real agents', async () => 
   await fleet.startMachine('m1')
   await apply(serviceUnit('web@.service', 'ExecStart=/bin/sleep infinity', { replicas: 2 }))
   const isSettled = async () => {
-    const { items } = await fleet.client.list(Unit)
+    const { items } = await fleet.admin.list(Unit)
     const ready = items.filter((unit) => isWorkloadReady({ unit, pod: undefined }))
     return ready.length === 2 && ready.map(({ spec }) => spec.machineName).sort()
   }
@@ -161,15 +160,15 @@ test('rebalance moves the instances of a Unit between real agents', async () => 
 test('an UpdatePolicy refills the machine that its rollout has drained', async () => {
   await crowdWeb()
   const patchStatus = (name: string, status: object) =>
-    fleet.client.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status } })
+    fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status } })
   for (const name of MACHINES) await patchStatus(name, firstStatus(name))
   await apply(manifest(UpdatePolicy.apiVersion, 'UpdatePolicy', 'os', { spec: { rebalance: true } }))
   assert.is((await flotilla('reboot m1')).code, 0)
   const isRefilled = async () => {
-    const machine = await fleet.client.get(Machine, 'm1')
+    const machine = await fleet.admin.get(Machine, 'm1')
     const next = simulateUpdateStep(machine, { now: new Date() })
-    if (next) await fleet.client.update(Machine, { ...machine, status: next }, { subresource: 'status' })
-    const { status } = await fleet.client.get(UpdatePolicy, 'os')
+    if (next) await fleet.admin.update(Machine, { ...machine, status: next }, { subresource: 'status' })
+    const { status } = await fleet.admin.get(UpdatePolicy, 'os')
     const isOver = machine.status?.bootID === 'm1-2' && !status?.rebalancePending
     return isOver && (await places()).join() === 'm1,m1,m2,m2,m3,m3'
   }

@@ -24,11 +24,11 @@ import { restoreSnapshot } from '../../../lib/restic/restore.ts'
 import { restic } from '../../../lib/restic/run.ts'
 import { type Storage, startRestServer } from '../../support/backup-repository.ts'
 import { runCommand } from '../../support/cli.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 const test = suiteOf('volume backups', { needs: ['restic', 'rclone'] })
 const step = scenario(test)
@@ -36,33 +36,35 @@ const SHOP = { namespace: 'shop' }
 const SOURCE = sourceFor({ ...SHOP, name: 'data' })
 const SLOW = { timeoutMs: 60_000 }
 const { signal } = new AbortController()
-let fleet: TestFleet
+let fleet: ControlPlane
 let storage: Storage
 let directory: string
 let key: string
 let repositoryDirectory: string
 
 const flotilla = (line: string, env = {}) => runCommand(line.split(' '), { kubeconfig: fleet.kubeconfig, env })
-const completed = async () => completedBackups((await fleet.client.list(VolumeBackup, SHOP)).items, SOURCE)
+const completed = async () => completedBackups((await fleet.admin.list(VolumeBackup, SHOP)).items, SOURCE)
 const sh = (script: string, cwd: string) => execFileSync('bash', ['-ec', script], { cwd, encoding: 'utf8' })
 const describeTree = (top: string) => sh(`find . -printf '%p %y %m %U %n %l\\n' | sort; cat file`, top)
 const failureOf = (work: Promise<unknown>) => work.then(() => 'no error', String)
 
 test.before(async () => {
-  ;[fleet, directory, repositoryDirectory] = [await startFleet(), tempDir(), tempDir()]
+  fleet = await startControlPlane()
+  directory = tempDir()
+  repositoryDirectory = tempDir()
   storage = await startRestServer('127.0.0.1', repositoryDirectory)
-  await Promise.all([fleet.startControllers(), fleet.startMachine('m1')])
+  await fleet.startMachine('m1')
   sh(`echo one >file; ln file hard; ln -s /etc outside; mkfifo pipe; echo >$'new\\nline'; chmod 2750 .`, directory)
   const common = { storageClassName: '', accessModes: ['ReadWriteOnce' as const] }
   const size = { storage: '1Gi' }
-  await fleet.client.create(Namespace, { metadata: { name: 'shop' } })
+  await fleet.admin.create(Namespace, { metadata: { name: 'shop' } })
   const spec = { ...common, capacity: size, hostPath: { path: directory } }
-  await fleet.client.create(PersistentVolume, { metadata: { name: 'data' }, spec } as never)
+  await fleet.admin.create(PersistentVolume, { metadata: { name: 'data' }, spec } as never)
   const claim = { ...common, volumeName: 'data', resources: { requests: size } }
-  await fleet.client.create(PersistentVolumeClaim, { metadata: { name: 'data', ...SHOP }, spec: claim } as never)
+  await fleet.admin.create(PersistentVolumeClaim, { metadata: { name: 'data', ...SHOP }, spec: claim } as never)
 })
 test.after(async () => {
-  await fleet?.close()
+  await fleet?.[Symbol.asyncDispose]()
   await storage?.[Symbol.asyncDispose]()
 })
 
@@ -71,7 +73,7 @@ step('status notes a volume without a backup, and a backup names the command tha
     /data: has no backup; run "flotilla volume enable-backups"/.test((await flotilla('status')).stdout)
   await until(notes, { what: 'the notice', ...SLOW })
   assert.match((await flotilla('volume backup pvc/data -n shop')).stderr, 'backups are not enabled')
-  await fleet.client.delete(VolumeBackup, (await fleet.client.list(VolumeBackup)).items[0]?.metadata.name ?? '', SHOP)
+  await fleet.admin.delete(VolumeBackup, (await fleet.admin.list(VolumeBackup)).items[0]?.metadata.name ?? '', SHOP)
 })
 
 step('bad settings are refused and not stored', async () => {
@@ -83,7 +85,7 @@ step('bad settings are refused and not stored', async () => {
   const denied = await enable(storage.url, { ...storage.env, RESTIC_REST_PASSWORD: 'wrong-password' })
   assert.match(denied, 'rejected the credentials')
   assert.not.match(denied, 'wrong-password')
-  assert.equal((await fleet.client.list(BackupRepository)).items, [])
+  assert.equal((await fleet.admin.list(BackupRepository)).items, [])
 })
 
 step('enable-backups prints the key, and the default policy takes the first backup', async () => {
@@ -100,7 +102,7 @@ step('a restore has the same files, modes and links, and only for its own source
   writeFileSync(join(directory, 'file'), 'two\n')
   const { stdout, stderr } = await flotilla('volume backup pvc/data -n shop -o json')
   assert.ok(stdout, stderr)
-  const repository = await loadRepository(fleet.client, signal)
+  const repository = await loadRepository(fleet.admin, signal)
   const options = { snapshotID: JSON.parse(stdout).status.snapshotID, staging: join(tempDir(), 'staging'), signal }
   const [entry] = await restoreSnapshot(repository, { ...options, source: SOURCE })
   assert.is(describeTree(entry?.restored ?? ''), describeTree(directory))
@@ -110,7 +112,7 @@ step('a restore has the same files, modes and links, and only for its own source
 
 step('a machine without a running backup can read neither the credentials nor change a result', async () => {
   const kubeconfigPath = join(tempDir(), 'kubeconfig')
-  writeFileSync(kubeconfigPath, (await machineIdentity(fleet.server, 'm1', fleet.server.url, '127.0.0.1')).kubeconfig)
+  writeFileSync(kubeconfigPath, (await machineIdentity(fleet, 'm1', fleet.url, '127.0.0.1')).kubeconfig)
   const machine = connect({ kubeconfigPath })
   const patch = { ...SHOP, type: 'merge', subresource: 'status', body: { status: { snapshotID: '0' } } } as const
   const errors = [
@@ -119,23 +121,23 @@ step('a machine without a running backup can read neither the credentials nor ch
   ]
   await machine.close()
   for (const error of errors) assert.match(error, /forbidden/i)
-  const events = JSON.stringify(await fleet.client.list(Event))
+  const events = JSON.stringify(await fleet.admin.list(Event))
   for (const secret of [key, storage.env.RESTIC_REST_PASSWORD ?? '']) assert.not.ok(events.includes(secret))
 })
 
 step('a shorter retention deletes the older backup when its delay is over', async () => {
   const [newest] = await completed()
   const retention = { keepLast: 1, keepDaily: null, keepWeekly: null, keepMonthly: null }
-  await fleet.client.patch(BackupPolicy, 'default', { type: 'merge', body: { spec: { retention } } })
+  await fleet.admin.patch(BackupPolicy, 'default', { type: 'merge', body: { spec: { retention } } })
   const readDelayed = async () => {
-    const sources = (await fleet.client.get(BackupRepository, 'default')).status?.retention?.sources
+    const sources = (await fleet.admin.get(BackupRepository, 'default')).status?.retention?.sources
     return sources?.some(({ source, requested }) => source === 'pvc/shop/data' && requested.keepLast === 1) && sources
   }
   const delayed = await until(readDelayed, { what: 'the delayed retention', ...SLOW })
   assert.is((await completed()).length, 2)
   const sources = delayed.map(({ source, requested }) => ({ source, requested, sinceTime: new Date(0).toISOString() }))
   const body = { status: { retention: { sources } } }
-  await fleet.client.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body })
+  await fleet.admin.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body })
   await until(async () => (await completed()).length === 1, { what: 'one backup', ...SLOW })
   assert.is((await completed())[0]?.status?.snapshotID, newest?.status?.snapshotID)
 })
@@ -151,8 +153,8 @@ step('a missing directory fails the backup, and status reports it', async () => 
 
 step('the backups of a deleted namespace return with it', async () => {
   const [before] = await completed()
-  await fleet.client.delete(Namespace, 'shop')
-  await until(() => fleet.client.create(Namespace, { metadata: { name: 'shop' } }), {
+  await fleet.admin.delete(Namespace, 'shop')
+  await until(() => fleet.admin.create(Namespace, { metadata: { name: 'shop' } }), {
     what: 'a new namespace',
     ...SLOW,
   })
@@ -189,7 +191,7 @@ step('a command survives a lock that another client removes just after it was li
   await once(proxy.listen(0, '127.0.0.1'), 'listening')
   try {
     const url = storage.url.replace(`:${port}/`, `:${(proxy.address() as AddressInfo).port}/`)
-    const repository = { ...(await loadRepository(fleet.client, signal)), url }
+    const repository = { ...(await loadRepository(fleet.admin, signal)), url }
     assert.match(await restic(repository, ['cat', 'config'], { signal }), 'chunker_polynomial')
     assert.equal(listings, [])
   } finally {
@@ -202,12 +204,12 @@ step('the repository is verified when its schedule is due, and status reports da
   const verify = async () => {
     const lastAttemptTime = new Date(0).toISOString()
     const body = { status: { verification: { lastAttemptTime } } }
-    await fleet.client.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body })
+    await fleet.admin.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body })
     // A changed spec makes the controller check the schedule at once.
     const spec = { verifySchedule: `${minute++} 3 1 1 *`, verifyDataPercent: 100 }
-    await fleet.client.patch(BackupRepository, 'default', { type: 'merge', body: { spec } })
+    await fleet.admin.patch(BackupRepository, 'default', { type: 'merge', body: { spec } })
     const result = async () => {
-      const { verification } = (await fleet.client.get(BackupRepository, 'default')).status ?? {}
+      const { verification } = (await fleet.admin.get(BackupRepository, 'default')).status ?? {}
       return verification?.lastAttemptTime !== lastAttemptTime && verification
     }
     return until(result, { what: 'the verification', ...SLOW })

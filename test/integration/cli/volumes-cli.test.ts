@@ -9,25 +9,25 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER } from '../../../crds/machine/volume-directories.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { runCommand } from '../../support/cli.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { startFleet, type TestFleet } from './fleet.ts'
 
 const test = suite('volumes that depend on one machine')
 const SIZE = { storage: '1Mi' }
 const COMMON = { accessModes: ['ReadWriteOnce'], storageClassName: 'manual' }
-let fleet: TestFleet
+let fleet: ControlPlane
 
 const flotilla = (args: string, stdin = '') => runCommand(args.split(' '), { kubeconfig: fleet.kubeconfig, stdin })
 const volumeWhere = (name: string, holds: (volume: PersistentVolume) => boolean) =>
-  until(async () => holds(await fleet.client.get(PersistentVolume, name)), {
+  until(async () => holds(await fleet.admin.get(PersistentVolume, name)), {
     what: `${name}: ${holds}`,
     timeoutMs: 30_000,
   })
 
 /** Creates a machine with the bound volumes NAME-directory and NAME-disk. */
 async function machineWithVolumes(machine: string): Promise<void> {
-  const { client } = fleet
+  const client = fleet.admin
   await client.create(Machine, { metadata: { name: machine } })
   const matchExpressions = [{ key: 'kubernetes.io/hostname', operator: 'In' as const, values: [machine] }]
   const sources = {
@@ -45,11 +45,10 @@ async function machineWithVolumes(machine: string): Promise<void> {
 }
 
 test.before(async () => {
-  fleet = await startFleet()
-  await fleet.startControllers()
+  fleet = await startControlPlane()
   for (const name of ['a', 'b', 'c']) await machineWithVolumes(name)
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 
 for (const [command, machine] of [
   ['drain a', 'a'],

@@ -6,29 +6,29 @@ import { INACTIVE } from '../../../crds/kind/inactive.ts'
 import { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
 import { UnitMetrics } from '../../../crds/machine/resource-metrics.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { until } from '../../support/until.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 
 const test = suite('autoscaling of units')
 const SLOW = { timeoutMs: 20_000 }
-let fleet: TestFleet
+let fleet: ControlPlane
 
 test.before(async () => {
-  fleet = await startFleet()
-  await Promise.all([fleet.startControllers(), fleet.startMachine('m1')])
+  fleet = await startControlPlane()
+  await fleet.startMachine('m1')
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 
 async function createSet(name: string, replicas: number) {
   const spec = { content: '[Service]\nExecStart=/bin/sleep infinity\n', replicas }
-  await fleet.client.create(Unit, { metadata: { name: `${name}@.service` }, spec })
+  await fleet.admin.create(Unit, { metadata: { name: `${name}@.service` }, spec })
   const measured = async () =>
-    (await fleet.client.list(UnitMetrics)).items.filter(({ metadata }) => metadata.name.startsWith(name))
+    (await fleet.admin.list(UnitMetrics)).items.filter(({ metadata }) => metadata.name.startsWith(name))
   await until(async () => (await measured()).length === replicas, { what: 'metrics of the instances', ...SLOW })
 }
 
 function autoscale(name: string, averageValue: string, metadata = {}) {
-  return fleet.client.create(HorizontalPodAutoscaler, {
+  return fleet.admin.create(HorizontalPodAutoscaler, {
     metadata: { name, namespace: 'default', ...metadata },
     spec: {
       scaleTargetRef: { apiVersion: Unit.apiVersion, kind: 'Unit', name: `${name}@.service` },
@@ -39,13 +39,13 @@ function autoscale(name: string, averageValue: string, metadata = {}) {
   })
 }
 
-const replicasOf = async (name: string) => (await fleet.client.get(Unit, `${name}@.service`)).spec.replicas
+const replicasOf = async (name: string) => (await fleet.admin.get(Unit, `${name}@.service`)).spec.replicas
 const scaledTo = (name: string, count: number) =>
   until(async () => (await replicasOf(name)) === count, { what: `${count} replicas`, ...SLOW })
 const conditionWith = (name: string, reason: string, namespace = 'default') =>
   until(
     async () =>
-      (await fleet.client.get(HorizontalPodAutoscaler, name, { namespace })).status?.conditions?.find(
+      (await fleet.admin.get(HorizontalPodAutoscaler, name, { namespace })).status?.conditions?.find(
         (each) => each.reason === reason,
       ),
     { what: `the reason ${reason}`, ...SLOW },
@@ -64,7 +64,7 @@ test('an inactive autoscaler acts only once it is activated', async () => {
   await conditionWith('idle', 'Inactive')
   assert.is(await replicasOf('idle'), 2)
   const body = { metadata: { annotations: { [INACTIVE]: null } } }
-  await fleet.client.patch(HorizontalPodAutoscaler, 'idle', { namespace: 'default', type: 'merge', body })
+  await fleet.admin.patch(HorizontalPodAutoscaler, 'idle', { namespace: 'default', type: 'merge', body })
   await scaledTo('idle', 1)
 })
 

@@ -4,8 +4,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { watchReaders } from '../../../controllers/backups/repository/readers.ts'
 import { RestoreTest, VolumeTransfer } from '../../../crds/index.ts'
+import { startTestServer } from '../../support/api-server.ts'
 import { until } from '../../support/until.ts'
-import { startFleet } from '../cli/fleet.ts'
 
 const test = suite('readers of the backup repository')
 const metadata = { name: 'reader', namespace: 'default' }
@@ -16,7 +16,8 @@ const READERS = [
 
 for (const { kind, spec } of READERS)
   test(`a ${kind.kind} interrupts a deletion, and prevents the next until it has finished`, async () => {
-    const { client, close } = await startFleet()
+    await using server = await startTestServer()
+    const client = server.admin
     const stopping = new AbortController()
     const readers = watchReaders({ client, log: pino({ level: 'silent' }) })
     const running = readers.start(stopping.signal)
@@ -41,7 +42,6 @@ for (const { kind, spec } of READERS)
     } finally {
       stopping.abort()
       await running
-      await close()
     }
   })
 

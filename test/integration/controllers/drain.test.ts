@@ -6,52 +6,52 @@ import { Event } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { runCommand, startCommand } from '../../support/cli.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { bindKubectl } from '../../support/expect-kubectl.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
 import { type Observed, trackWatches } from '../../support/watch-progress.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 
 const test = suite('drains')
 const clients = await kubectls()
 const newest = clients.at(-1)
 if (!newest) throw new Error('there is no kubectl')
 const kubectl = bindKubectl(newest, () => fleet.kubeconfig)
-let fleet: TestFleet
+let fleet: ControlPlane
 let observed: Observed
 
 test.before(async () => {
-  fleet = await startFleet()
-  observed = trackWatches(fleet.client)
-  await fleet.startControllers()
+  fleet = await startControlPlane({ controllers: false })
+  observed = trackWatches(fleet.admin)
+  fleet.startControllers()
   await Promise.all(['m1', 'm2', 'm3'].map((name) => fleet.startMachine(name)))
 })
-test.after(() => fleet.close())
+test.after(() => fleet[Symbol.asyncDispose]())
 test.after.each(async () => {
   await runCommand(['uncordon', 'm1', 'm2', 'm3'], fleet)
   const own = (await units()).filter(({ metadata }) => !metadata.ownerReferences?.length)
-  await Promise.all(own.map(({ metadata }) => fleet.client.delete(Unit, metadata.name)))
+  await Promise.all(own.map(({ metadata }) => fleet.admin.delete(Unit, metadata.name)))
   await until(async () => (await units()).length === 0, { what: 'nothing left', timeoutMs: 10_000 })
 })
 
 const content = (xFleet = '') => `[Service]\nExecStart=/bin/sleep infinity\n[X-Fleet]\n${xFleet}\n`
 const flotilla = (...args: readonly string[]) => runCommand(args, fleet)
 async function units(): Promise<Unit[]> {
-  return [...(await fleet.client.list(Unit)).items]
+  return [...(await fleet.admin.list(Unit)).items]
 }
 const isWell = ({ spec, status }: Unit) =>
   Boolean(spec.machineName) &&
   status?.machineName === spec.machineName &&
   status?.conditions?.find(({ type }) => type === 'Active')?.status === 'True'
 async function placeOf(name: string): Promise<string | undefined> {
-  return (await fleet.client.get(Unit, name)).spec.machineName
+  return (await fleet.admin.get(Unit, name)).spec.machineName
 }
 /** Schedules onto m1 by cordoning the other machines, then uncordons them. */
 async function startOnM1(names: Readonly<Record<string, Partial<Unit['spec']>>>): Promise<void> {
   await flotilla('cordon', 'm2', 'm3')
-  for (const name of ['m2', 'm3']) await observed(await fleet.client.get(Machine, name))
+  for (const name of ['m2', 'm3']) await observed(await fleet.admin.get(Machine, name))
   for (const [name, spec] of Object.entries(names))
-    await fleet.client.create(Unit, { metadata: { name }, spec: { content: content(), ...spec } })
+    await fleet.admin.create(Unit, { metadata: { name }, spec: { content: content(), ...spec } })
   const isUp = (unit: Unit) => (unit.spec.replicas ? unit.status?.readyReplicas === unit.spec.replicas : isWell(unit))
   await until(async () => (await units()).every(isUp), {
     what: 'all active',
@@ -60,7 +60,7 @@ async function startOnM1(names: Readonly<Record<string, Partial<Unit['spec']>>>)
   await flotilla('uncordon', 'm2', 'm3')
 }
 async function drainedOf(machine: string) {
-  return (await fleet.client.get(Machine, machine)).status?.conditions?.find(({ type }) => type === 'Drained')
+  return (await fleet.admin.get(Machine, machine)).status?.conditions?.find(({ type }) => type === 'Drained')
 }
 
 test('flotilla drain moves all units, peers together, and reports those that stay; uncordon ends the drain', async () => {
@@ -79,14 +79,14 @@ test('flotilla drain moves all units, peers together, and reports those that sta
   assert.is(web, log)
   assert.equal([web === 'm1', db, api === 'm1'], [false, 'm1', false])
   await until(async () => (await units()).every(({ metadata }) => !metadata.annotations), { what: 'no mark is left' })
-  const events = await fleet.client.list(Event)
+  const events = await fleet.admin.list(Event)
   const told = events.items.filter(({ reason, involvedObject: { kind } }) => reason === 'Drained' && kind === 'Unit')
   assert.match(told[0]?.message ?? '', /^evicted from m1: m1 is being drained$/)
   assert.match((await flotilla('why', 'machine/m1')).stdout, /is ready, and drained$/m)
 
   assert.match((await flotilla('uncordon', 'm1')).stdout, /machine\/m1 uncordoned/)
   await until(async () => (await drainedOf('m1')) === undefined, { what: 'the condition to go' })
-  assert.is((await fleet.client.get(Machine, 'm1')).spec?.taints?.length ?? 0, 0)
+  assert.is((await fleet.admin.get(Machine, 'm1')).spec?.taints?.length ?? 0, 0)
   assert.is(await placeOf('web.service'), web)
 })
 
@@ -94,9 +94,9 @@ test('two instances of a set are never down at once', async () => {
   await startOnM1({ 'web@.service': { replicas: 3, maxUnavailable: 1 } })
   let fewest = 3
   const stop = new AbortController()
-  const { metadata } = await fleet.client.list(Unit)
+  const { metadata } = await fleet.admin.list(Unit)
   const now = new Map((await units()).map((unit) => [unit.metadata.name, unit]))
-  const watching = fleet.client
+  const watching = fleet.admin
     .watch(Unit, {
       resourceVersion: metadata.resourceVersion,
       signal: stop.signal,
@@ -143,7 +143,7 @@ test('a unit that fits no other machine moves last and reports why it is pending
   assert.match(stdout, /^unit\/a\.service left m1 and is not scheduled yet$/m)
   const told = await until(
     async () => {
-      const { items } = await fleet.client.list(Event)
+      const { items } = await fleet.admin.list(Event)
       const ours = items.filter(
         ({ reason, involvedObject }) => reason === 'Drained' && /^[ab]\.service$/.test(involvedObject.name ?? ''),
       )
@@ -158,7 +158,7 @@ test('a unit that fits no other machine moves last and reports why it is pending
   )
   const scheduled = await until(
     async () => {
-      const { status } = await fleet.client.get(Unit, 'a.service')
+      const { status } = await fleet.admin.get(Unit, 'a.service')
       return status?.conditions?.find(({ type, status }) => type === 'Scheduled' && status === 'False')
     },
     { what: 'a.service to say why' },
@@ -166,7 +166,7 @@ test('a unit that fits no other machine moves last and reports why it is pending
   assert.match(scheduled.message, /^0 of 3 machines are available: m1: cordoned/)
   await until(async () => /on no machine: a\.service/.test((await drainedOf('m1'))?.message ?? ''), { what: 'told' })
   await flotilla('uncordon', 'm1')
-  await until(async () => isWell(await fleet.client.get(Unit, 'a.service')), { what: 'a.service back' })
+  await until(async () => isWell(await fleet.admin.get(Unit, 'a.service')), { what: 'a.service back' })
 })
 
 if (newest.version !== '1.20') {
@@ -190,7 +190,7 @@ if (newest.version !== '1.20') {
     await until(async () => (await units()).every(isWell), { what: 'all active elsewhere' })
     assert.is(await placeOf('web.service'), await placeOf('log.service'))
     await kubectl('uncordon', 'm1')
-    assert.is((await fleet.client.get(Machine, 'm1')).spec?.unschedulable ?? false, false)
+    assert.is((await fleet.admin.get(Machine, 'm1')).spec?.unschedulable ?? false, false)
   })
 
   test('kubectl drain moves only the units that match its selector', async () => {

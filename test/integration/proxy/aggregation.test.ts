@@ -6,9 +6,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { APIService, ConfigMap, Namespace } from '../../../crds/index.ts'
 import { INACTIVE } from '../../../crds/kind/inactive.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { createRawClient, type Json } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 import { exposeUnit, listenOnLoopback, registerApi, waitForReason } from './support.ts'
 
 const test = suite('API aggregation')
@@ -18,7 +18,7 @@ const RESOURCES = [
   { name: 'pods/speed', namespaced: true, kind: 'MetricValueList', verbs: ['get'] },
 ]
 const boats = new Set(['/apis/boats.example.com/v1/namespaces/harbor/boats/one'])
-let fleet: TestFleet
+let fleet: ControlPlane
 let api: ReturnType<typeof createRawClient>
 
 const backend: RequestListener = ({ method, url = '', headersDistinct, socket }, response) => {
@@ -34,28 +34,28 @@ const backend: RequestListener = ({ method, url = '', headersDistinct, socket },
 const server = createServer({ requestCert: true, rejectUnauthorized: true }, backend)
 
 test.before(async () => {
-  fleet = await startFleet()
-  const { pki, url } = fleet.server
+  fleet = await startControlPlane({ controllers: false })
+  const { pki, url } = fleet
   api = createRawClient(Number(new URL(url).port), pki.caCertificate, await pki.adminCredentials())
-  const { data = {} } = await fleet.client.get(ConfigMap, 'extension-apiserver-authentication', {
+  const { data = {} } = await fleet.admin.get(ConfigMap, 'extension-apiserver-authentication', {
     namespace: 'kube-system',
   })
   const { certificate: cert, key } = await pki.issueClient({ commonName: 'boats', dnsNames: ['boats.default.svc'] })
   server.setSecureContext({ cert, key, ca: data['requestheader-client-ca-file'] })
   await fleet.startMachine('m1')
-  await exposeUnit(fleet.client, 'boats', await listenOnLoopback(server))
+  await exposeUnit(fleet.admin, 'boats', await listenOnLoopback(server))
   await register('boats', 'Passed')
 })
 test.after(async () => {
   api.close()
-  await fleet.close()
+  await fleet[Symbol.asyncDispose]()
   server.close().closeAllConnections()
 })
 
 async function register(name: string, reason: string, spec = {}, annotations = {}): Promise<void> {
-  const caBundle = Buffer.from(fleet.server.pki.caCertificate).toString('base64')
-  await registerApi(fleet.client, `${name}.example.com`, 'boats', { caBundle, ...spec }, annotations)
-  await waitForReason(fleet.client, `v1.${name}.example.com`, reason)
+  const caBundle = Buffer.from(fleet.pki.caCertificate).toString('base64')
+  await registerApi(fleet.admin, `${name}.example.com`, 'boats', { caBundle, ...spec }, annotations)
+  await waitForReason(fleet.admin, `v1.${name}.example.com`, reason)
 }
 
 const discovered = async (group: string): Promise<Json> =>
@@ -118,7 +118,7 @@ test('a broken APIService reports why, returns 503, and leaves the other groups 
     assert.equal(await discovered(`${name}.example.com`), { version: 'v1', freshness: 'Stale', resources: [] })
     assert.is((await api.ask('GET', `/apis/${name}.example.com/v1/boats`)).code, 503)
   }
-  assert.ok((await fleet.client.metadata.resources()).some(({ plural }) => plural === 'deployments'))
+  assert.ok((await fleet.admin.metadata.resources()).some(({ plural }) => plural === 'deployments'))
 })
 
 test('an inactive APIService is ignored until its annotation is removed, and a deleted one is gone', async () => {
@@ -126,22 +126,22 @@ test('an inactive APIService is ignored until its annotation is removed, and a d
   assert.is(await discovered('old.example.com'), undefined)
   assert.is((await api.ask('GET', '/apis/old.example.com/v1')).code, 404)
   const body = { metadata: { annotations: { [INACTIVE]: null } } }
-  await fleet.client.patch(APIService, 'v1.old.example.com', { type: 'merge', body })
-  await waitForReason(fleet.client, 'v1.old.example.com', 'Passed')
+  await fleet.admin.patch(APIService, 'v1.old.example.com', { type: 'merge', body })
+  await waitForReason(fleet.admin, 'v1.old.example.com', 'Passed')
   assert.is((await api.ask('GET', '/apis/old.example.com/v1')).code, 200)
-  await fleet.client.delete(APIService, 'v1.old.example.com')
+  await fleet.admin.delete(APIService, 'v1.old.example.com')
   assert.is((await api.ask('GET', '/apis/old.example.com/v1')).code, 404)
 })
 
 test('a built-in group cannot be taken over', async () => {
-  await registerApi(fleet.client, 'apps', 'boats', { insecureSkipTLSVerify: true })
-  await waitForReason(fleet.client, 'v1.apps', 'Local')
+  await registerApi(fleet.admin, 'apps', 'boats', { insecureSkipTLSVerify: true })
+  await waitForReason(fleet.admin, 'v1.apps', 'Local')
   assert.is((await api.ask('GET', '/apis/apps/v1/deployments')).body.kind, 'DeploymentList')
 })
 
 test('deleting a namespace deletes its objects in the extension server', async () => {
-  await fleet.client.create(Namespace, { metadata: { name: 'harbor' } })
-  await fleet.client.delete(Namespace, 'harbor')
+  await fleet.admin.create(Namespace, { metadata: { name: 'harbor' } })
+  await fleet.admin.delete(Namespace, 'harbor')
   const isGone = async () => (await api.ask('GET', '/api/v1/namespaces/harbor')).code === 404
   await until(isGone, { what: 'the namespace to be removed', timeoutMs: 20_000 })
   assert.is(boats.size, 0)

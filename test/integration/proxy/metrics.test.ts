@@ -5,38 +5,38 @@ import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ClusterRoleBinding, Machine } from '../../../crds/index.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { createRawClient } from '../../support/raw-api.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 
 const test = suite("an agent's metrics")
-let fleet: TestFleet
+let fleet: ControlPlane
 let api: ReturnType<typeof createRawClient>
 let port: number | undefined
 const tokens: Record<string, string> = { forged: 'a.b.c' }
 
 test.before(async () => {
-  fleet = await startFleet()
-  const { pki, url } = fleet.server
+  fleet = await startControlPlane({ controllers: false })
+  const { pki, url } = fleet
   api = createRawClient(Number(new URL(url).port), pki.caCertificate, await pki.adminCredentials())
   await fleet.startMachine('m1')
-  port = (await fleet.client.get(Machine, 'm1')).status?.agent?.port
+  port = (await fleet.admin.get(Machine, 'm1')).status?.agent?.port
   for (const [name, role] of Object.entries({ scraper: 'system:monitoring', viewer: 'view', root: 'cluster-admin' })) {
     const accounts = '/api/v1/namespaces/default/serviceaccounts'
     await api.ask('POST', accounts, { body: { metadata: { name } } })
     tokens[name] = (await api.ask('POST', `${accounts}/${name}/token`, { body: {} })).body.status.token
     const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: role }
     const subjects = [{ kind: 'ServiceAccount', name, namespace: 'default' }]
-    await fleet.client.create(ClusterRoleBinding, { metadata: { name }, roleRef, subjects })
+    await fleet.admin.create(ClusterRoleBinding, { metadata: { name }, roleRef, subjects })
   }
 })
 test.after(async () => {
   api.close()
-  await fleet.close()
+  await fleet[Symbol.asyncDispose]()
 })
 
 async function scrape(path: string, who?: string): Promise<{ readonly code: number; readonly body: string }> {
   const headers = who ? { authorization: `Bearer ${tokens[who]}` } : {}
-  const tls = { ca: fleet.server.pki.caCertificate, servername: 'machine-m1', agent: false }
+  const tls = { ca: fleet.pki.caCertificate, servername: 'machine-m1', agent: false }
   const [incoming] = await once(get({ ...tls, host: '127.0.0.1', port, path, headers }), 'response')
   return { code: incoming.statusCode, body: await text(incoming) }
 }

@@ -9,15 +9,15 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { WebSocket, WebSocketServer } from 'ws'
 import { Machine } from '../../../crds/index.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { until } from '../../support/until.ts'
-import { startFleet, type TestFleet } from '../cli/fleet.ts'
 import { exposeUnit, listenOnLoopback } from './support.ts'
 
 const test = suite('proxies to Services and nodes')
 const SERVICES = '/api/v1/namespaces/default/services'
 const WEB = `${SERVICES}/web/proxy`
 const PAGE = '<a href="/next">/text</a><img src=//other/x><form action="near">'
-let fleet: TestFleet
+let fleet: ControlPlane
 let admin: RequestOptions
 let openStreams = 0
 
@@ -42,22 +42,22 @@ new WebSocketServer({ server: plain, path: '/socket' }).on('connection', (socket
 )
 
 test.before(async () => {
-  fleet = await startFleet()
-  const { certificate: cert, key } = await fleet.server.pki.adminCredentials()
-  admin = { cert, key, ca: fleet.server.pki.caCertificate, agent: false }
-  const serving = await fleet.server.pki.issueClient({ commonName: 'other', dnsNames: ['other'] })
+  fleet = await startControlPlane({ controllers: false })
+  const { certificate: cert, key } = await fleet.pki.adminCredentials()
+  admin = { cert, key, ca: fleet.pki.caCertificate, agent: false }
+  const serving = await fleet.pki.issueClient({ commonName: 'other', dnsNames: ['other'] })
   secure.setSecureContext({ cert: serving.certificate, key: serving.key })
   await fleet.startMachine('m1')
-  await exposeUnit(fleet.client, 'web', await listenOnLoopback(plain))
-  await exposeUnit(fleet.client, 'secure', await listenOnLoopback(secure))
+  await exposeUnit(fleet.admin, 'web', await listenOnLoopback(plain))
+  await exposeUnit(fleet.admin, 'secure', await listenOnLoopback(secure))
 })
 test.after(async () => {
-  await fleet.close()
+  await fleet[Symbol.asyncDispose]()
   for (const server of [plain, secure]) server.close().closeAllConnections()
 })
 
 async function send(path: string, options: RequestOptions = {}, body?: Buffer): Promise<IncomingMessage> {
-  const [incoming] = await once(request(fleet.server.url, { ...admin, path, ...options }).end(body), 'response')
+  const [incoming] = await once(request(fleet.url, { ...admin, path, ...options }).end(body), 'response')
   return incoming
 }
 
@@ -119,8 +119,7 @@ test('a response is streamed, and a client that leaves closes the backend connec
 })
 
 test('a WebSocket is relayed, and a refused upgrade returns the response of the backend', async () => {
-  const open = (path: string) =>
-    new WebSocket(`${fleet.server.url.replace('https', 'wss')}${WEB}${path}`, admin as object)
+  const open = (path: string) => new WebSocket(`${fleet.url.replace('https', 'wss')}${WEB}${path}`, admin as object)
   const socket = open('/socket')
   await once(socket, 'open')
   socket.send('hello')
@@ -130,7 +129,7 @@ test('a WebSocket is relayed, and a refused upgrade returns the response of the 
 })
 
 test("a node's proxy reaches only the read-only endpoints of its agent", async () => {
-  const port = (await fleet.client.get(Machine, 'm1')).status?.agent?.port
+  const port = (await fleet.admin.get(Machine, 'm1')).status?.agent?.port
   for (const name of ['m1', `m1:${port}`])
     assert.is(await text(await send(`/api/v1/nodes/${name}/proxy/healthz`)), 'ok')
   const codes = { 'm1:22/proxy/healthz': 400, 'm1/proxy/healthz/../log': 404, 'm1/proxy/tunnel': 404, 'm2/proxy/': 404 }

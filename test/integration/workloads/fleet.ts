@@ -3,7 +3,7 @@ import type { Test } from 'uvu'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine, renewLease } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { type Observed, trackWatches } from '../../support/watch-progress.ts'
@@ -32,16 +32,16 @@ export interface Fleet {
 export function useFleet(test: Test, { machines = {}, runsPods = true }: FleetOptions = {}): Fleet {
   const fleet = {} as { -readonly [Member in keyof Fleet]: Fleet[Member] }
   const names = Object.keys(machines)
-  let plane: AsyncDisposable | undefined
+  let plane: ControlPlane | undefined
   test.before(async () => {
-    const started = await startControlPlane(async (client) => {
-      fleet.observed = trackWatches(client)
-      for (const [name, labels] of Object.entries(machines)) await registerSimulatedMachine(client, name, labels)
-    })
-    plane = started
-    fleet.admin = started.admin
-    fleet.kubeconfig = started.server.kubeconfigPath
-    if (runsPods) fleet.played = simulatePods(started.admin, { onlyBound: names.length > 0 })
+    plane = await startControlPlane({ controllers: false })
+    const { admin } = plane
+    fleet.admin = admin
+    fleet.kubeconfig = plane.kubeconfig
+    fleet.observed = trackWatches(admin)
+    for (const [name, labels] of Object.entries(machines)) await registerSimulatedMachine(admin, name, labels)
+    plane.startControllers()
+    if (runsPods) fleet.played = simulatePods(admin, { onlyBound: names.length > 0 })
   })
   fleet.lose = async (machine) => {
     fleet.played.silence(machine)
