@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
-import { isReady, type PodsMachine, shell, startPodsMachine } from '../../support/pods/pods-machine.ts'
+import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { type SmallDisk, smallTmpfs } from '../../support/small-disk.ts'
 import { until } from '../../support/until.ts'
@@ -16,18 +16,18 @@ const NAMESPACE = { namespace: 'default' }
 const STAYS = 'trap "exit 0" TERM; sleep 1000 & wait'
 const never = { restartPolicy: 'Never' as const }
 let disk: SmallDisk
-let machine: PodsMachine
+let machine: PodMachine
 
 /** Docker and the agent share one small disk. */
 test.before(async () => {
   disk = await smallTmpfs(192)
-  machine = await startPodsMachine({
+  machine = await startPodMachine({
     network: 'shared',
     dataRoot: join(disk.folder, 'docker'),
     agentDir: join(disk.folder, 'agent'),
   })
-  await machine.make('well', { containers: [shell(STAYS)] })
-  await machine.seen('well', isReady)
+  await machine.createPod('well', { containers: [shell(STAYS)] })
+  await machine.waitForPod('well', isReady)
 })
 test.after(async () => {
   await machine?.[Symbol.asyncDispose]()
@@ -42,13 +42,13 @@ async function containerOf(name: string) {
 
 const end = async (name: string, graceSeconds = 1) => {
   await machine.admin.delete(Pod, name, { ...NAMESPACE, graceSeconds })
-  await machine.gone(name)
+  await machine.waitForDeletion(name)
 }
 
 test('an endless log is capped at the last 50 MiB and stays readable', async () => {
   const line = 'x'.repeat(1_000)
-  await machine.make('talks', { ...never, containers: [shell(`yes ${line} | head -c 80000000; echo last`)] })
-  await machine.seen('talks', ({ status }) => status?.phase === 'Succeeded')
+  await machine.createPod('talks', { ...never, containers: [shell(`yes ${line} | head -c 80000000; echo last`)] })
+  await machine.waitForPod('talks', ({ status }) => status?.phase === 'Succeeded')
   const container = await containerOf('talks')
   const folder = join(disk.folder, 'docker/containers', container.id)
   const bytes = readdirSync(folder)
@@ -61,8 +61,8 @@ test('an endless log is capped at the last 50 MiB and stays readable', async () 
 
 test('a fork bomb stops at the PID limit and can be terminated', async () => {
   const forks = 'until [ -e /go ]; do sleep 0.1; done; (while true; do sleep 1000 & done); exec sleep 1000'
-  await machine.make('forks', { containers: [shell(forks)] })
-  await machine.seen('forks', isReady)
+  await machine.createPod('forks', { containers: [shell(forks)] })
+  await machine.waitForPod('forks', isReady)
   const container = await containerOf('forks')
   assert.is((await container.inspect()).HostConfig.PidsLimit, 16_384)
   // Apply the same limit, because the host is shared.
@@ -70,29 +70,29 @@ test('a fork bomb stops at the PID limit and can be terminated', async () => {
   await machine.dockerd.engine.run(container.id, ['touch', '/go'], 10_000)
   const many = async () => (await container.top()).Processes.length > 150
   await until(many, { what: 'it has forked', timeoutMs: 10_000 })
-  await machine.make('beside', { ...never, containers: [shell('exit 0')] })
-  await machine.seen('beside', ({ status }) => status?.phase === 'Succeeded')
+  await machine.createPod('beside', { ...never, containers: [shell('exit 0')] })
+  await machine.waitForPod('beside', ({ status }) => status?.phase === 'Succeeded')
   await end('forks')
 })
 
 test('a container that ignores SIGTERM is killed after the grace period', async () => {
-  await machine.make('deaf', { containers: [shell('trap "" TERM; while true; do sleep 1; done')] })
-  await machine.seen('deaf', isReady)
+  await machine.createPod('deaf', { containers: [shell('trap "" TERM; while true; do sleep 1; done')] })
+  await machine.waitForPod('deaf', isReady)
   await end('deaf')
 })
 
 test('a new pod reports a full disk and starts once there is space, while other pods stay managed', async () => {
   const probe = { exec: { command: ['test', '-e', '/tmp/ready'] }, periodSeconds: 1, failureThreshold: 1 }
-  await machine.make('probed', { containers: [shell(`touch /tmp/ready; ${STAYS}`, { readinessProbe: probe })] })
-  await machine.seen('probed', isReady)
+  await machine.createPod('probed', { containers: [shell(`touch /tmp/ready; ${STAYS}`, { readinessProbe: probe })] })
+  await machine.waitForPod('probed', isReady)
   disk.fill()
-  await machine.make('late', { containers: [shell(STAYS)] })
+  await machine.createPod('late', { containers: [shell(STAYS)] })
   const told = async () => (await machine.events('late')).find((event) => /no space left on device/i.test(event))
   await until(told, { what: 'the reason', timeoutMs: 20_000 })
   await machine.dockerd.engine.run((await containerOf('probed')).id, ['rm', '/tmp/ready'], 10_000)
-  await machine.seen('probed', (pod) => !isReady(pod))
+  await machine.waitForPod('probed', (pod) => !isReady(pod))
   disk.free()
-  await machine.seen('late', isReady)
+  await machine.waitForPod('late', isReady)
   await end('probed')
   assert.is((await machine.admin.get(Pod, 'well', NAMESPACE)).status?.containerStatuses?.[0]?.restartCount, 0)
 })

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert'
 import { ConfigMap, Pod, Secret } from '../../../crds/kubernetes/index.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
-import { type PodsMachine, startPodsMachine } from '../../support/pods/pods-machine.ts'
+import { type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { type Case, COMPANION, type Container, ENTRY_IMAGE, HOST_DIR } from './cases/case.ts'
@@ -30,13 +30,13 @@ const TABLES = {
 const AT_ONCE = 10
 const socket = createServer()
 type Status = NonNullable<NonNullable<Pod['status']>['containerStatuses']>[number]
-let machine: PodsMachine
+let machine: PodMachine
 
 test.before(async () => {
   mkdirSync(join(HOST_DIR, 'folder/there'), { recursive: true })
   symlinkSync('folder', join(HOST_DIR, 'link'))
   socket.listen(join(HOST_DIR, 'socket'))
-  machine = await startPodsMachine({ network: 'shared' })
+  machine = await startPodMachine({ network: 'shared' })
   await makeEntryImage()
   const { admin } = machine
   const binaryData = { bytes: Buffer.from([0, 255]).toString('base64') }
@@ -48,7 +48,7 @@ test.before(async () => {
     await Promise.all(all.splice(0, AT_ONCE).map(([name, spec]) => make(name, spec)))
     await untilAllHaveSpoken()
   }
-  await Promise.all(Object.values(ENDS).map(({ spec }, at) => machine.make(`ends-${at}`, spec)))
+  await Promise.all(Object.values(ENDS).map(({ spec }, at) => machine.createPod(`ends-${at}`, spec)))
 })
 test.after(async () => {
   await machine?.[Symbol.asyncDispose]()

@@ -7,7 +7,7 @@ import { ConfigMap, Event, Pod, Secret, ServiceAccount } from '../../../crds/kub
 import { connect } from '../../../lib/client/client.ts'
 import { type EngineContainer, LABEL } from '../../../node-agent/pods/engine.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
-import { type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
+import { isReady, type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { startProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
@@ -35,7 +35,6 @@ type Container = Partial<Pod['spec']['containers'][number]>
 const STAYS = 'trap "exit 0" TERM; sleep 1000 & wait'
 const container = (more: Container = {}) =>
   ({ name: 'c', image: BUSYBOX, command: ['sh', '-c', STAYS], ...more }) as Pod['spec']['containers'][number]
-const isReady = ({ status }: Pod) => status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True')
 const waiting = ({ status }: Pod) => status?.containerStatuses?.[0]?.state?.waiting
 
 async function inside(pod: string, script: string): Promise<string> {
@@ -47,8 +46,8 @@ async function inside(pod: string, script: string): Promise<string> {
 }
 
 async function run(name: string, spec: PodSpec): Promise<void> {
-  await machine.make(name, spec)
-  await machine.seen(name, isReady)
+  await machine.createPod(name, spec)
+  await machine.waitForPod(name, isReady)
 }
 
 test('environment variables come from literal values, referenced objects and the downward API', async () => {
@@ -74,16 +73,16 @@ test('environment variables come from literal values, referenced objects and the
 
 test('a container reports a missing object and starts once it exists', async () => {
   const env = [{ name: 'A', valueFrom: { configMapKeyRef: { name: 'late', key: 'a' } } }]
-  await machine.make('waits', { containers: [container({ env })] })
-  const pod = await machine.seen('waits', waiting)
-  await machine.seen('waits', (pod) => waiting(pod)?.message)
+  await machine.createPod('waits', { containers: [container({ env })] })
+  const pod = await machine.waitForPod('waits', waiting)
+  await machine.waitForPod('waits', (pod) => waiting(pod)?.message)
   const { state } = (await machine.admin.get(Pod, 'waits', IN_DEFAULT)).status?.containerStatuses?.[0] ?? {}
   assert.equal(state?.waiting, { reason: 'CreateContainerConfigError', message: 'configmap "late" not found' })
   assert.ok(pod)
   await machine.admin.create(ConfigMap, { metadata: { name: 'late' }, data: { b: 'x' } }, IN_DEFAULT)
-  await machine.seen('waits', (pod) => waiting(pod)?.message === "couldn't find key a in ConfigMap default/late")
+  await machine.waitForPod('waits', (pod) => waiting(pod)?.message === "couldn't find key a in ConfigMap default/late")
   await machine.admin.patch(ConfigMap, 'late', { ...IN_DEFAULT, type: 'merge', body: { data: { a: 'there' } } })
-  await machine.seen('waits', isReady)
+  await machine.waitForPod('waits', isReady)
   assert.is(await inside('waits', 'echo $A'), 'there')
 })
 
@@ -135,7 +134,7 @@ test('an emptyDir is shared, outlives a container, and may be in memory with a l
   const once = '[ -e /memory/was ] || { touch /memory/was /disk/was; exit 1; }'
   const command = ['sh', '-c', `${once}; ${STAYS}`]
   await run('empty', { volumes, containers: [container({ command, volumeMounts })] })
-  await machine.seen('empty', (pod) => isReady(pod) && pod.status?.containerStatuses?.[0]?.restartCount === 1)
+  await machine.waitForPod('empty', (pod) => isReady(pod) && pod.status?.containerStatuses?.[0]?.restartCount === 1)
   assert.is(await inside('empty', 'ls /disk /memory | grep -c was'), '2')
   assert.match(await inside('empty', 'df -k /memory | tail -n 1'), /^tmpfs +1024 /)
   assert.match(await inside('empty', 'dd if=/dev/zero of=/memory/big bs=1k count=2000 2>&1'), /No space left/)
@@ -147,28 +146,28 @@ test('the type of a hostPath is checked, and a subPath cannot escape its volume'
     volumes: [{ name: 'v', hostPath: { path, type } }],
     containers: [container({ volumeMounts: [{ name: 'v', mountPath: '/v', ...more }] })],
   })
-  await machine.make('file', mounts('File'))
-  const file = await machine.seen('file', (pod) => waiting(pod)?.message)
+  await machine.createPod('file', mounts('File'))
+  const file = await machine.waitForPod('file', (pod) => waiting(pod)?.message)
   const why = `MountVolume.SetUp failed for volume "v" : hostPath type check failed: ${path} is not a file`
   assert.equal(waiting(file), { reason: 'FailedMount', message: why })
   await run('folder', mounts('DirectoryOrCreate', { subPathExpr: 'of-$(KUBERNETES_SERVICE_PORT)' }))
   await inside('folder', 'touch /v/x; ln -s /etc /v/out')
   assert.equal(readdirSync(join(path, 'of-443')), ['out', 'x'])
-  await machine.make('out', mounts('', { subPath: 'of-443/out' }))
+  await machine.createPod('out', mounts('', { subPath: 'of-443/out' }))
   assert.match(
-    waiting(await machine.seen('out', (pod) => waiting(pod)?.message))?.message ?? '',
+    waiting(await machine.waitForPod('out', (pod) => waiting(pod)?.message))?.message ?? '',
     /leads out of the volume$/,
   )
 })
 
 test('a volume that cannot be mounted is reported in the status and as an Event', async () => {
   const volumes = [{ name: 'data', csi: { driver: 'disks.example' } }] as unknown as PodSpec['volumes']
-  await machine.make('far', {
+  await machine.createPod('far', {
     volumes,
     containers: [container({ volumeMounts: [{ name: 'data', mountPath: '/d' }] })],
   })
   const message = 'MountVolume.SetUp failed for volume "data" : csi volumes are not supported'
-  assert.equal(waiting(await machine.seen('far', (pod) => waiting(pod)?.message)), {
+  assert.equal(waiting(await machine.waitForPod('far', (pod) => waiting(pod)?.message)), {
     reason: 'FailedMount',
     message,
   })
@@ -199,9 +198,9 @@ test("an image is pulled with the credentials of the pod's ServiceAccount", asyn
   )
   await admin.create(ServiceAccount, { metadata: { name: 'puller' }, imagePullSecrets: [{ name: 'corp' }] }, IN_DEFAULT)
   const containers = [container({ image: '127.0.0.1:5000/web:1' })]
-  await machine.make('pulls', { serviceAccountName: 'puller', containers })
+  await machine.createPod('pulls', { serviceAccountName: 'puller', containers })
   await registry.waitForLine(/^asked by anna:secret$/)
-  await machine.seen('pulls', (pod) => /^(ErrImagePull|ImagePullBackOff)$/.test(waiting(pod)?.reason ?? ''))
+  await machine.waitForPod('pulls', (pod) => /^(ErrImagePull|ImagePullBackOff)$/.test(waiting(pod)?.reason ?? ''))
 })
 
 test('a deleted pod leaves nothing behind', async () => {

@@ -6,7 +6,7 @@ import { Pod } from '../../../crds/kubernetes/index.ts'
 import { openPressureMonitor, type PressureMonitor } from '../../../node-agent/pods/pressure/monitor.ts'
 import { createFakeClock } from '../../support/fakes/fake-clock.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
-import { isReady, type PodsMachine, shell, startPodsMachine } from '../../support/pods/pods-machine.ts'
+import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { type SmallDisk, smallTmpfs } from '../../support/small-disk.ts'
 import { until } from '../../support/until.ts'
@@ -17,14 +17,14 @@ const NAMESPACE = { namespace: 'default' }
 const STAYS = 'trap "exit 0" TERM; sleep 1000 & wait'
 const clock = createFakeClock()
 let disk: SmallDisk
-let machine: PodsMachine
+let machine: PodMachine
 let pressure: PressureMonitor
 
 test.before(async () => {
   disk = await smallTmpfs(256)
   pressure = await openPressureMonitor({ dataDir: disk.folder, evictionHard: 'nodefs.available<100Mi', clock })
   const places = { dataRoot: join(disk.folder, 'docker'), agentDir: join(disk.folder, 'agent') }
-  machine = await startPodsMachine({ network: 'shared', pressure, ...places })
+  machine = await startPodMachine({ network: 'shared', pressure, ...places })
 })
 test.after(async () => {
   await machine?.[Symbol.asyncDispose]()
@@ -50,36 +50,36 @@ async function evicted(name: string): Promise<NonNullable<Pod['status']>> {
 
 test("the writable layer and the logs count against a container's limit, emptyDirs against the pod's", async () => {
   const limit = storage('limits', '1Mi')
-  await machine.make('within', { containers: [shell(writing(2, '/big'), storage('limits', '20Mi'))] })
-  await machine.make('layer', { containers: [shell(writing(2, '/big'), limit)] })
-  await machine.make('logs', { containers: [shell(`seq 30000; ${STAYS}`, limit)] })
-  await machine.make('volume', { volumes, containers: [shell(writing(2, '/v/big'), { ...limit, volumeMounts })] })
+  await machine.createPod('within', { containers: [shell(writing(2, '/big'), storage('limits', '20Mi'))] })
+  await machine.createPod('layer', { containers: [shell(writing(2, '/big'), limit)] })
+  await machine.createPod('logs', { containers: [shell(`seq 30000; ${STAYS}`, limit)] })
+  await machine.createPod('volume', { volumes, containers: [shell(writing(2, '/v/big'), { ...limit, volumeMounts })] })
   for (const name of ['layer', 'logs'])
     assert.is((await evicted(name)).message, 'Container c exceeded its local ephemeral storage limit "1Mi".')
   assert.match((await evicted('volume')).message ?? '', /^Pod ephemeral local storage usage exceeds/)
-  assert.ok(isReady(await machine.seen('within', isReady)))
+  assert.ok(isReady(await machine.waitForPod('within', isReady)))
 })
 
 test('disk pressure evicts the pod furthest over its request, frees its space, and blocks new pods', async () => {
-  await machine.make('small', { containers: [shell(writing(1, '/big'))] })
-  await machine.make('requested', { containers: [shell(writing(60, '/big'), storage('requests', '70Mi'))] })
-  await machine.make('critical', {
+  await machine.createPod('small', { containers: [shell(writing(1, '/big'))] })
+  await machine.createPod('requested', { containers: [shell(writing(60, '/big'), storage('requests', '70Mi'))] })
+  await machine.createPod('critical', {
     priorityClassName: 'system-node-critical',
     containers: [shell(writing(60, '/big'))],
   })
-  for (const name of ['small', 'requested', 'critical']) await machine.seen(name, isReady)
-  await machine.make('greedy', { volumes, containers: [shell(writing(50, '/v/big'), { volumeMounts })] })
+  for (const name of ['small', 'requested', 'critical']) await machine.waitForPod(name, isReady)
+  await machine.createPod('greedy', { volumes, containers: [shell(writing(50, '/v/big'), { volumeMounts })] })
   const { message, conditions } = await evicted('greedy')
   assert.match(message ?? '', /^The node was low on resource: ephemeral-storage\. Threshold quantity: 100Mi/)
   assert.is(conditions?.find(({ type }) => type === 'DisruptionTarget')?.reason, 'TerminationByKubelet')
-  await machine.make('late', { containers: [shell(STAYS)] })
-  await machine.seen('late', ({ status }) =>
+  await machine.createPod('late', { containers: [shell(STAYS)] })
+  await machine.waitForPod('late', ({ status }) =>
     status?.containerStatuses?.[0]?.state?.waiting?.message?.includes('DiskPressure'),
   )
   await until(async () => (await pressure.measure()).length === 0, { what: 'the space is freed', timeoutMs: 60_000 })
   await clock.advance(60_000)
   await pressure.measure()
-  for (const name of ['late', 'small', 'requested', 'critical']) await machine.seen(name, isReady)
+  for (const name of ['late', 'small', 'requested', 'critical']) await machine.waitForPod(name, isReady)
 })
 
 test.run()

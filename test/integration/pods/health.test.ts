@@ -6,7 +6,7 @@ import { Pod } from '../../../crds/kubernetes/index.ts'
 import { isOomKillLogged } from '../../../node-agent/pods/oom.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { startGrpcHealth } from '../../support/pods/grpc-health.ts'
-import { isReady, type PodsMachine, shell, startPodsMachine } from '../../support/pods/pods-machine.ts'
+import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 
@@ -16,10 +16,10 @@ const NAMESPACE = { namespace: 'default' }
 const STAYS = 'trap "exit 0" TERM; sleep 1000 & wait'
 /** With the default timeout of one second, one slow `docker exec` would fail a liveness probe. */
 const OFTEN = { periodSeconds: 1, failureThreshold: 1, timeoutSeconds: 20 }
-let machine: PodsMachine
+let machine: PodMachine
 
 test.before(async () => {
-  machine = await startPodsMachine({ network: 'shared' })
+  machine = await startPodMachine({ network: 'shared' })
 })
 test.after(async () => machine?.[Symbol.asyncDispose]())
 
@@ -37,13 +37,13 @@ test('a pod is ready while its readiness probe succeeds, and is not restarted wh
   const ports = [{ name: 'web', containerPort: 8080, protocol: 'TCP' as const }]
   const httpGet = { path: '/ready', port: 'web' }
   const server = shell('httpd -f -p 8080 -h /tmp', { ports, readinessProbe: { httpGet, ...OFTEN } })
-  await machine.make('web', { containers: [server] })
-  const starting = await machine.seen('web', (pod) => containerOf(pod)?.started)
+  await machine.createPod('web', { containers: [server] })
+  const starting = await machine.waitForPod('web', (pod) => containerOf(pod)?.started)
   assert.is(isReady(starting), false)
   await inContainer('web', 'touch', '/tmp/ready')
-  await machine.seen('web', isReady)
+  await machine.waitForPod('web', isReady)
   await inContainer('web', 'rm', '/tmp/ready')
-  const after = await machine.seen('web', (pod) => !isReady(pod))
+  const after = await machine.waitForPod('web', (pod) => !isReady(pod))
   assert.is(containerOf(after)?.restartCount, 0)
   await untilTold('web', 'Unhealthy: Readiness probe failed: HTTP probe failed with statuscode: 404')
 })
@@ -55,22 +55,22 @@ test('the startup probe runs first, and a failed liveness probe restarts the con
     livenessProbe: exec('test', '-e', '/tmp/alive'),
     readinessProbe: { tcpSocket: { port: 7070 }, ...OFTEN },
   })
-  await machine.make('slow', { containers: [container] })
-  await machine.seen('slow', (pod) => containerOf(pod)?.started === false && containerOf(pod)?.state?.running)
+  await machine.createPod('slow', { containers: [container] })
+  await machine.waitForPod('slow', (pod) => containerOf(pod)?.started === false && containerOf(pod)?.state?.running)
   await inContainer('slow', 'touch', '/tmp/started')
-  await machine.seen('slow', (pod) => containerOf(pod)?.started)
+  await machine.waitForPod('slow', (pod) => containerOf(pod)?.started)
   await inContainer('slow', 'httpd', '-p', '7070')
-  await machine.seen('slow', isReady)
+  await machine.waitForPod('slow', isReady)
   await inContainer('slow', 'rm', '/tmp/alive')
-  await machine.seen('slow', (pod) => containerOf(pod)?.restartCount === 1)
+  await machine.waitForPod('slow', (pod) => containerOf(pod)?.restartCount === 1)
   await untilTold('slow', 'Killing: Container c failed liveness probe, will be restarted')
 })
 
 test('a failed startup probe stops the container with the grace period of the probe', async () => {
   const startupProbe = { exec: { command: ['false'] }, ...OFTEN, failureThreshold: 2, terminationGracePeriodSeconds: 1 }
   const deaf = shell('trap "" TERM; while true; do sleep 1; done', { startupProbe })
-  await machine.make('never-up', { terminationGracePeriodSeconds: 3_600, containers: [deaf] })
-  const { status } = await machine.seen('never-up', (pod) => containerOf(pod)?.restartCount === 1)
+  await machine.createPod('never-up', { terminationGracePeriodSeconds: 3_600, containers: [deaf] })
+  const { status } = await machine.waitForPod('never-up', (pod) => containerOf(pod)?.restartCount === 1)
   assert.is(status?.containerStatuses?.[0]?.lastState?.terminated?.exitCode, 137)
   await machine.admin.delete(Pod, 'never-up', { ...NAMESPACE, graceSeconds: 0 })
 })
@@ -78,22 +78,22 @@ test('a failed startup probe stops the container with the grace period of the pr
 test('a gRPC probe checks the health service', async () => {
   using health = await startGrpcHealth()
   const probe = (service: string) => ({ readinessProbe: { grpc: { port: health.port, service }, ...OFTEN } })
-  await machine.make('serves', { hostNetwork: true, containers: [shell(STAYS, probe(''))] })
-  await machine.make('tired', { hostNetwork: true, containers: [shell(STAYS, probe('tired'))] })
-  await machine.seen('serves', isReady)
+  await machine.createPod('serves', { hostNetwork: true, containers: [shell(STAYS, probe(''))] })
+  await machine.createPod('tired', { hostNetwork: true, containers: [shell(STAYS, probe('tired'))] })
+  await machine.waitForPod('serves', isReady)
   await untilTold('tired', 'Unhealthy: Readiness probe failed: service unhealthy (responded with "NOT_SERVING")')
   assert.is(isReady(await machine.admin.get(Pod, 'tired', NAMESPACE)), false)
 })
 
 test('readiness gates affect readiness', async () => {
   const gate = 'example.com/open'
-  await machine.make('gated', { readinessGates: [{ conditionType: gate }], containers: [shell(STAYS)] })
+  await machine.createPod('gated', { readinessGates: [{ conditionType: gate }], containers: [shell(STAYS)] })
   const ready = ({ status }: Pod) => status?.conditions?.find(({ type }) => type === 'Ready')
-  const before = await machine.seen('gated', (pod) => ready(pod)?.reason === 'ReadinessGatesNotReady')
+  const before = await machine.waitForPod('gated', (pod) => ready(pod)?.reason === 'ReadinessGatesNotReady')
   const body = { status: { conditions: [...(before.status?.conditions ?? []), { type: gate, status: 'True' }] } }
   const options = { ...NAMESPACE, type: 'merge', subresource: 'status', body } as const
   await until(() => machine.admin.patch(Pod, 'gated', options), { what: 'somebody says so' })
-  await machine.seen('gated', isReady)
+  await machine.waitForPod('gated', isReady)
 })
 
 test('a sidecar starts before the app containers and stops after them', async () => {
@@ -104,21 +104,23 @@ test('a sidecar starts before the app containers and stops after them', async ()
     'mkdir /s; echo here > /s/first; echo still > /s/last; trap "exit 0" TERM; httpd -f -p 8080 -h /s & wait'
   const main = `trap "${ask('last')} > /v/last; exit 0" TERM; ${ask('first')} > /v/first; sleep 1000 & wait`
   const folder = join(machine.dataDir, 'sidecar')
-  await machine.make('beside', {
+  await machine.createPod('beside', {
     volumes: [{ name: 'v', hostPath: { path: folder, type: '' } }],
     initContainers: [shell(server, side)],
     containers: [shell(main, { volumeMounts: [{ name: 'v', mountPath: '/v' }] })],
   })
-  await machine.seen('beside', isReady)
+  await machine.waitForPod('beside', isReady)
   await until(() => readFileSync(join(folder, 'first'), 'utf8') === 'here\n', { what: 'it is heard' })
   await machine.admin.delete(Pod, 'beside', NAMESPACE)
-  await machine.gone('beside')
+  await machine.waitForDeletion('beside')
   assert.is(readFileSync(join(folder, 'last'), 'utf8'), 'still\n')
 })
 
 test('a host port reaches the pod', async () => {
   const ports = [{ containerPort: 8080, hostPort: 18_080, protocol: 'TCP' }]
-  await machine.make('port', { containers: [shell('echo hello > /www/x; exec httpd -f -p 8080 -h /www', { ports })] })
+  await machine.createPod('port', {
+    containers: [shell('echo hello > /www/x; exec httpd -f -p 8080 -h /www', { ports })],
+  })
   const answer = () => fetch('http://127.0.0.1:18080/x').then((it) => it.text())
   assert.is(await until(answer, { what: 'an answer', timeoutMs: 20_000 }), 'hello\n')
 })
@@ -128,13 +130,16 @@ test('postStart runs after the start, and preStop within the grace period', asyn
     postStart: { exec: { command: ['sh', '-c', 'while ! test -e /tmp/go; do sleep 0.1; done'] } },
     preStop: { exec: { command: ['sh', '-c', 'echo bye > /proc/1/fd/1; sleep 1000'] } },
   }
-  await machine.make('hooked', { terminationGracePeriodSeconds: 2, containers: [shell('sleep 1000', { lifecycle })] })
-  const begun = await machine.seen('hooked', (pod) => containerOf(pod)?.state?.running)
+  await machine.createPod('hooked', {
+    terminationGracePeriodSeconds: 2,
+    containers: [shell('sleep 1000', { lifecycle })],
+  })
+  const begun = await machine.waitForPod('hooked', (pod) => containerOf(pod)?.state?.running)
   assert.is(isReady(begun), false)
   await inContainer('hooked', 'touch', '/tmp/go')
-  await machine.seen('hooked', isReady)
+  await machine.waitForPod('hooked', isReady)
   await machine.admin.delete(Pod, 'hooked', NAMESPACE)
-  await machine.gone('hooked')
+  await machine.waitForDeletion('hooked')
   const events = await machine.events('hooked')
   assert.ok(
     events.some((event) => event.startsWith('FailedPreStopHook')),
@@ -144,16 +149,16 @@ test('postStart runs after the start, and preStop within the grace period', asyn
 
 test('a pod can be deleted while its postStart hook hangs', async () => {
   const lifecycle = { postStart: { exec: { command: ['sleep', '1000'] } } }
-  await machine.make('hangs', { containers: [shell(STAYS, { lifecycle })] })
-  await machine.seen('hangs', (pod) => containerOf(pod)?.state?.running)
+  await machine.createPod('hangs', { containers: [shell(STAYS, { lifecycle })] })
+  await machine.waitForPod('hangs', (pod) => containerOf(pod)?.state?.running)
   await machine.admin.delete(Pod, 'hangs', { ...NAMESPACE, graceSeconds: 1 })
-  await machine.gone('hangs')
+  await machine.waitForDeletion('hangs')
 })
 
 test('a failed postStart hook stops the container and is reported', async () => {
   const lifecycle = { postStart: { exec: { command: ['sh', '-c', 'echo no luck; exit 3'] } } }
-  await machine.make('unhooked', { containers: [shell(STAYS, { lifecycle })] })
-  const { status } = await machine.seen('unhooked', (pod) => containerOf(pod)?.state?.waiting?.message)
+  await machine.createPod('unhooked', { containers: [shell(STAYS, { lifecycle })] })
+  const { status } = await machine.waitForPod('unhooked', (pod) => containerOf(pod)?.state?.waiting?.message)
   assert.equal(status?.containerStatuses?.[0]?.state?.waiting, {
     reason: 'PostStartHookError',
     message: 'PostStartHook failed: no luck\n',
@@ -162,25 +167,25 @@ test('a failed postStart hook stops the container and is reported', async () => 
 
 test('a second deletion shortens the grace period', async () => {
   const lifecycle = { preStop: { sleep: { seconds: 1_000 } } }
-  await machine.make('long', { terminationGracePeriodSeconds: 3_600, containers: [shell(STAYS, { lifecycle })] })
-  await machine.seen('long', isReady)
+  await machine.createPod('long', { terminationGracePeriodSeconds: 3_600, containers: [shell(STAYS, { lifecycle })] })
+  await machine.waitForPod('long', isReady)
   await machine.admin.delete(Pod, 'long', NAMESPACE)
   await until(async () => (await machine.events('long')).some((event) => event === 'Killing: Stopping container c'), {
     what: 'it is being ended',
   })
   await machine.admin.delete(Pod, 'long', { ...NAMESPACE, graceSeconds: 1 })
-  await machine.gone('long')
+  await machine.waitForDeletion('long')
 })
 
 test('the termination message comes from the termination log or the last log lines', async () => {
   const never = { restartPolicy: 'Never' as const }
-  await machine.make('says', { ...never, containers: [shell('echo no room > /dev/termination-log; exit 3')] })
+  await machine.createPod('says', { ...never, containers: [shell('echo no room > /dev/termination-log; exit 3')] })
   const policy = { terminationMessagePolicy: 'FallbackToLogsOnError' }
-  await machine.make('logs', { ...never, containers: [shell('echo first; echo no key >&2; exit 4', policy)] })
+  await machine.createPod('logs', { ...never, containers: [shell('echo first; echo no key >&2; exit 4', policy)] })
   const own = { terminationMessagePath: '/tmp/why' }
-  await machine.make('elsewhere', { ...never, containers: [shell('echo no time > /tmp/why; exit 5', own)] })
+  await machine.createPod('elsewhere', { ...never, containers: [shell('echo no time > /tmp/why; exit 5', own)] })
   const wordsOf = async (name: string) =>
-    containerOf(await machine.seen(name, ({ status }) => status?.phase === 'Failed'))?.state?.terminated?.message
+    containerOf(await machine.waitForPod(name, ({ status }) => status?.phase === 'Failed'))?.state?.terminated?.message
   assert.is(await wordsOf('says'), 'no room\n')
   assert.is(await wordsOf('elsewhere'), 'no time\n')
   assert.equal((await wordsOf('logs'))?.split('\n').toSorted(), ['', 'first', 'no key'])
@@ -189,8 +194,8 @@ test('the termination message comes from the termination log or the last log lin
 test('only the container that exceeds its memory limit is killed', async () => {
   const limits = { memory: '16Mi' }
   const greedy = shell('x=0123456789abcdef; while true; do x=$x$x; done', { resources: { limits } })
-  await machine.make('greedy', { restartPolicy: 'Never', containers: [greedy] })
-  const { status } = await machine.seen('greedy', (pod) => pod.status?.phase === 'Failed')
+  await machine.createPod('greedy', { restartPolicy: 'Never', containers: [greedy] })
+  const { status } = await machine.waitForPod('greedy', (pod) => pod.status?.phase === 'Failed')
   assert.is(status?.containerStatuses?.[0]?.state?.terminated?.reason, 'OOMKilled')
   const id = status?.containerStatuses?.[0]?.containerID?.replace('docker://', '') ?? ''
   assert.ok(isOomKillLogged({ id, exitCode: 137 }), 'the kernel log has it too, in case Docker misses it')

@@ -6,19 +6,19 @@ import { createImageCleaner } from '../../../node-agent/pods/image-cleaner.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { type ImageRegistry, startImageRegistry } from '../../support/pods/image-registry.ts'
-import { isReady, type PodsMachine, shell, startPodsMachine } from '../../support/pods/pods-machine.ts'
+import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
 const test = suiteOf('images of pods', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
 const NAMESPACE = { namespace: 'default' }
-let machine: PodsMachine
+let machine: PodMachine
 let registry: ImageRegistry
 
 test.before(async () => {
   registry = await startImageRegistry()
-  machine = await startPodsMachine({ network: 'shared' })
+  machine = await startPodMachine({ network: 'shared' })
 })
 test.after(async () => {
   await machine?.[Symbol.asyncDispose]()
@@ -33,13 +33,13 @@ test('a full disk removes only unused images that were pulled for pods', async (
   const { engine } = machine.dockerd
   const [ours, theirs] = [`${registry.host}/ours:1`, `${registry.host}/theirs:1`]
   await engine.pull(theirs, undefined, new AbortController().signal)
-  await machine.make('pulls', waits('ours:1'))
-  await machine.seen('pulls', isReady)
+  await machine.createPod('pulls', waits('ours:1'))
+  await machine.waitForPod('pulls', isReady)
   await told('pulls', 'Pulled: Successfully pulled image')
   const cleaner = () => createImageCleaner(engine, machine.dataDir, pino({ level: 'silent' }))
   assert.equal(await cleaner().clean(0, 0), [])
   await machine.admin.delete(Pod, 'pulls', { ...NAMESPACE, graceSeconds: 1 })
-  await machine.gone('pulls')
+  await machine.waitForDeletion('pulls')
   assert.equal(await cleaner().clean(1, 1), [])
   const { id } = (await engine.image(ours)) ?? {}
   assert.equal(await cleaner().clean(0, 0), [id])
@@ -49,9 +49,9 @@ test('a full disk removes only unused images that were pulled for pods', async (
 })
 
 test('an image missing from its registry is reported and retried with backoff', async () => {
-  await machine.make('missing', waits('missing:1'))
+  await machine.createPod('missing', waits('missing:1'))
   const waitingFor = (reason: string) =>
-    machine.seen('missing', ({ status }) => status?.containerStatuses?.[0]?.state?.waiting?.reason === reason)
+    machine.waitForPod('missing', ({ status }) => status?.containerStatuses?.[0]?.state?.waiting?.reason === reason)
   await waitingFor('ImagePullBackOff')
   await told('missing', 'BackOff: Back-off pulling image')
 })
@@ -67,21 +67,21 @@ test('every matching pull secret is tried, and a missing one is reported', async
     await machine.admin.create(Secret, { metadata: { name }, type: 'kubernetes.io/dockerconfigjson', data }, NAMESPACE)
   }
   const imagePullSecrets = ['typo', 'old', 'new'].map((name) => ({ name }))
-  await machine.make('private', {
+  await machine.createPod('private', {
     imagePullSecrets,
     containers: [{ name: 'c', image: `${guarded.host}/app:1` }] as never,
   })
-  await machine.seen('private', isReady)
+  await machine.waitForPod('private', isReady)
   await told('private', 'FailedToRetrieveImagePullSecret: Unable to retrieve some image pull secrets (typo)')
 })
 
 test('an unresponsive registry blocks only its own pod, which can still be deleted', async () => {
-  await machine.make('waits', waits('silent:1'))
+  await machine.createPod('waits', waits('silent:1'))
   await told('waits', 'Pulling')
-  await machine.make('other', { containers: [shell('exec sleep 1000')] })
-  await machine.seen('other', isReady)
+  await machine.createPod('other', { containers: [shell('exec sleep 1000')] })
+  await machine.waitForPod('other', isReady)
   await machine.admin.delete(Pod, 'waits', NAMESPACE)
-  await machine.gone('waits')
+  await machine.waitForDeletion('waits')
 })
 
 test.run()

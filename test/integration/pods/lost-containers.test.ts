@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
-import { isReady, shell, startPodsMachine } from '../../support/pods/pods-machine.ts'
+import { isReady, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
@@ -22,10 +22,10 @@ function isAlive(pid: number): boolean {
 
 test('lost containers are killed before their pod is restarted or reported as deleted', async () => {
   const dataRoot = join(tempDir(), 'docker')
-  await using machine = await startPodsMachine({ network: 'shared', options: ['--live-restore'], dataRoot })
+  await using machine = await startPodMachine({ network: 'shared', options: ['--live-restore'], dataRoot })
   const { admin, dockerd } = machine
-  for (const name of ['deleted', 'kept']) await machine.make(name, { containers: [shell('exec sleep 1000')] })
-  for (const name of ['deleted', 'kept']) await machine.seen(name, isReady)
+  for (const name of ['deleted', 'kept']) await machine.createPod(name, { containers: [shell('exec sleep 1000')] })
+  for (const name of ['deleted', 'kept']) await machine.waitForPod(name, isReady)
   const pids = (await dockerd.engine.containers()).map(({ pid }) => pid)
   await dockerd.stop()
   const containers = join(dataRoot, 'containers')
@@ -33,9 +33,9 @@ test('lost containers are killed before their pod is restarted or reported as de
   assert.is(pids.filter(isAlive).length, 4)
   await admin.delete(Pod, 'deleted', { namespace: 'default' })
   await dockerd.start()
-  await machine.gone('deleted')
+  await machine.waitForDeletion('deleted')
   assert.equal(pids.filter(isAlive), [])
-  await machine.seen('kept', (pod) => isReady(pod) && pod.status?.containerStatuses?.[0]?.restartCount === 1)
+  await machine.waitForPod('kept', (pod) => isReady(pod) && pod.status?.containerStatuses?.[0]?.restartCount === 1)
 })
 
 test.run()

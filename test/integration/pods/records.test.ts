@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { LABEL } from '../../../node-agent/pods/engine.ts'
 import { type DockerProxy, startDockerProxy } from '../../support/docker-proxy.ts'
-import { isReady, type PodsMachine, shell, startPodsMachine } from '../../support/pods/pods-machine.ts'
+import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -15,7 +15,7 @@ import { until } from '../../support/until.ts'
 const test = suiteOf('the record of starts and exits', { needs: ['root', 'docker', 'namespaces'] })
 const NAMESPACE = { namespace: 'default' }
 const STAYS = 'trap "exit 0" TERM; sleep 1000 & wait'
-let machine: PodsMachine
+let machine: PodMachine
 let proxy: DockerProxy
 
 test.before(async () => {
@@ -23,7 +23,7 @@ test.before(async () => {
     proxy = await startDockerProxy(socket)
     return proxy.socket
   }
-  machine = await startPodsMachine({ socketFor })
+  machine = await startPodMachine({ socketFor })
 })
 test.after.each(() => {
   if (proxy) proxy.intercept = undefined
@@ -63,14 +63,14 @@ async function reportedAgain(name: string): Promise<Pod> {
   }
   await machine.admin.patch(Pod, name, { ...NAMESPACE, type: 'merge', subresource: 'status', body })
   machine.startAgent()
-  return machine.seen(name, ({ status }) => status?.containerStatuses)
+  return machine.waitForPod(name, ({ status }) => status?.containerStatuses)
 }
 
 async function startHalfDone(name: string) {
   const { volumes, marked, runs } = markers()
   const containers = [marked('main', STAYS), marked('once', 'exit 3')]
-  await machine.make(name, { restartPolicy: 'Never', volumes, initContainers: [marked('init')], containers })
-  const pod = await machine.seen(name, (pod) => exitOf(pod, 'once') && statusOf(pod, 'main')?.ready)
+  await machine.createPod(name, { restartPolicy: 'Never', volumes, initContainers: [marked('init')], containers })
+  const pod = await machine.waitForPod(name, (pod) => exitOf(pod, 'once') && statusOf(pod, 'main')?.ready)
   return { pod, runs }
 }
 
@@ -83,7 +83,7 @@ test('a prune and an agent restart rerun nothing and lose no exit code; NodeLost
   assert.equal(status?.initContainerStatuses, pod.status?.initContainerStatuses)
   assert.equal([status?.phase, status?.reason], ['Running', undefined])
   await machine.admin.delete(Pod, 'pruned', NAMESPACE)
-  await machine.gone('pruned')
+  await machine.waitForDeletion('pruned')
   assert.equal(runs(), ['init', 'main', 'once'])
   await until(() => !readdirSync(recordsDir()).includes(`${pod.metadata.uid}.json`), { what: 'the record is deleted' })
 })
@@ -105,18 +105,25 @@ test('a pod without a local state record is adopted from Docker and its API stat
 
 test('a container that vanishes unobserved is ContainerStatusUnknown, and restarts only if its policy allows', async () => {
   const { volumes, marked, runs } = markers()
-  await machine.make('never', { restartPolicy: 'Never', volumes, containers: [marked('never', STAYS)] })
-  await machine.make('always', { volumes, initContainers: [marked('init')], containers: [marked('always', STAYS)] })
-  for (const name of ['never', 'always']) await machine.seen(name, isReady)
+  await machine.createPod('never', { restartPolicy: 'Never', volumes, containers: [marked('never', STAYS)] })
+  await machine.createPod('always', {
+    volumes,
+    initContainers: [marked('init')],
+    containers: [marked('always', STAYS)],
+  })
+  for (const name of ['never', 'always']) await machine.waitForPod(name, isReady)
   await until(() => runs().length === 3, { what: 'all have run' })
   await machine.stopAgent()
   for (const name of ['never', 'always']) await removeContainer(name, name)
   await removeContainer('always', 'init')
   machine.startAgent()
-  const never = await machine.seen('never', isFinished)
+  const never = await machine.waitForPod('never', isFinished)
   const { reason, exitCode } = exitOf(never, 'never') ?? {}
   assert.equal([never.status?.phase, reason, exitCode], ['Failed', 'ContainerStatusUnknown', 137])
-  const always = await machine.seen('always', (pod) => statusOf(pod, 'always')?.restartCount === 1 && isReady(pod))
+  const always = await machine.waitForPod(
+    'always',
+    (pod) => statusOf(pod, 'always')?.restartCount === 1 && isReady(pod),
+  )
   assert.is(statusOf(always, 'always')?.lastState?.terminated?.reason, 'ContainerStatusUnknown')
   await until(() => runs().length >= 4, { what: 'it has run again' })
   assert.equal(runs(), ['always', 'always', 'init', 'never'])
@@ -134,8 +141,8 @@ test('a start that took effect without a response is not repeated, even if the c
     removed ??= container.wait({ condition: 'next-exit' }).then(() => container.remove())
     return 'drop'
   }
-  await machine.make('unanswered', { restartPolicy: 'Never', volumes, containers: [marked('unanswered')] })
-  const pod = await machine.seen('unanswered', isFinished)
+  await machine.createPod('unanswered', { restartPolicy: 'Never', volumes, containers: [marked('unanswered')] })
+  const pod = await machine.waitForPod('unanswered', isFinished)
   assert.equal([pod.status?.phase, exitOf(pod, 'unanswered')?.reason], ['Failed', 'ContainerStatusUnknown'])
   assert.equal(runs(), ['unanswered'])
 })
@@ -146,7 +153,11 @@ test('a pod whose sandbox cannot start stays Pending', async () => {
   for (const [at, name] of names.entries()) {
     // The machine does not have this address.
     const ports = [{ containerPort: 80, hostPort: 8080 + at, hostIP: '192.0.2.1', protocol: 'TCP' as const }]
-    await machine.make(name, { restartPolicy: 'Never', volumes, containers: [{ ...marked('c', 'exit 1'), ports }] })
+    await machine.createPod(name, {
+      restartPolicy: 'Never',
+      volumes,
+      containers: [{ ...marked('c', 'exit 1'), ports }],
+    })
   }
   for (const name of names) {
     const hasFailed = async () => (await machine.events(name)).some((one) => one.startsWith('FailedCreatePodSandBox'))
@@ -158,10 +169,10 @@ test('a pod whose sandbox cannot start stays Pending', async () => {
 
 test('a pod whose host port is taken is rejected without running', async () => {
   const ports = [{ containerPort: 80, hostPort: 9090, protocol: 'TCP' as const }]
-  await machine.make('holder', { containers: [shell(STAYS, { ports })] })
-  await machine.seen('holder', isReady)
-  await machine.make('second', { containers: [shell(STAYS, { ports })] })
-  assert.is((await machine.seen('second', isFinished)).status?.reason, 'NodePorts')
+  await machine.createPod('holder', { containers: [shell(STAYS, { ports })] })
+  await machine.waitForPod('holder', isReady)
+  await machine.createPod('second', { containers: [shell(STAYS, { ports })] })
+  assert.is((await machine.waitForPod('second', isFinished)).status?.reason, 'NodePorts')
 })
 
 test.run()

@@ -9,7 +9,7 @@ import { SANDBOX_VERSION_LABEL, sandboxOptions } from '../../../node-agent/pods/
 import { LABEL } from '../../../node-agent/pods/engine.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
-import { isReady, type PodsMachine, shell, startPodsMachine } from '../../support/pods/pods-machine.ts'
+import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -22,12 +22,12 @@ const CLUSTER_DNS = /^search default\.svc\.cluster\.local .*\nnameserver 10\.96\
 const dir = tempDir()
 /** The arguments of each call to the runtime `logged`, which wraps runc. */
 const runtimeLog = join(dir, 'runtime.log')
-let machine: PodsMachine
+let machine: PodMachine
 
 test.before(async () => {
   const script = `#!/bin/sh\necho "$@" >> ${runtimeLog}\nexec ${commandPath('runc')} "$@"\n`
   writeFileSync(join(dir, 'logged'), script, { mode: 0o755 })
-  machine = await startPodsMachine({
+  machine = await startPodMachine({
     network: 'shared',
     options: ['--live-restore', '--add-runtime', `logged=${join(dir, 'logged')}`],
   })
@@ -37,7 +37,7 @@ test.after(async () => {
 })
 
 const make = (name: string, spec: Partial<Pod['spec']>) =>
-  machine.make(name, { automountServiceAccountToken: false, containers: [shell(IDLE)], ...spec })
+  machine.createPod(name, { automountServiceAccountToken: false, containers: [shell(IDLE)], ...spec })
 
 const idOf = ({ status }: Pod, name = 'c') =>
   status?.containerStatuses?.find((one) => one.name === name)?.containerID?.replace('docker://', '') ?? ''
@@ -80,7 +80,7 @@ test("every container gets the pod's DNS files, unless it mounts its own", async
     ],
     volumes: [{ name: 'hosts', hostPath: { path: join(dir, 'hosts'), type: 'File' } }],
   })
-  const pod = await machine.seen('files', isReady)
+  const pod = await machine.waitForPod('files', isReady)
   assert.match(await exec(idOf(pod), 'cat /etc/resolv.conf'), CLUSTER_DNS)
   const hosts = await exec(idOf(pod), 'cat /etc/hosts')
   assert.ok(hosts.startsWith('# Kubernetes-managed hosts file.\n'), hosts)
@@ -96,7 +96,7 @@ test("a pod on the host network gets a copy of the machine's hosts file", async 
   const before = readFileSync('/etc/hosts', 'utf8')
   const hostAliases = [{ ip: '192.0.2.5', hostnames: ['alias'] }]
   await make('on-host', { hostNetwork: true, dnsPolicy: 'ClusterFirstWithHostNet', hostAliases })
-  const id = idOf(await machine.seen('on-host', isReady))
+  const id = idOf(await machine.waitForPod('on-host', isReady))
   assert.match(await exec(id, 'cat /etc/resolv.conf'), CLUSTER_DNS)
   const hosts = await exec(id, 'cat /etc/hosts')
   assert.ok(hosts.includes(before.trimEnd()) && hosts.endsWith('192.0.2.5\talias\n'), hosts)
@@ -121,7 +121,7 @@ test("an image's HEALTHCHECK is disabled, and a Strict pod has none of the image
     supplementalGroupsPolicy: 'Strict',
   }
   await make('checked', { securityContext, containers: [shell(`id -G; ${IDLE}`, { image: 'checked:1' })] })
-  const id = idOf(await machine.seen('checked', isReady))
+  const id = idOf(await machine.waitForPod('checked', isReady))
   assert.is((await docker.getContainer(id).inspect()).State.Health, undefined)
   assert.is(await until(() => machine.dockerd.engine.output(id, 1), { what: 'its groups' }), '1000 60\n')
 })
@@ -131,7 +131,7 @@ test("the sandbox and containers run under the RuntimeClass's handler, and an un
     await machine.admin.create(RuntimeClass, { metadata: { name: `class-${handler}` }, handler })
     await make(handler, { runtimeClassName: `class-${handler}` })
   }
-  await machine.seen('logged', isReady)
+  await machine.waitForPod('logged', isReady)
   const calls = readFileSync(runtimeLog, 'utf8')
   assert.equal(
     (await containersOf('logged')).map(({ id }) => calls.includes(id)),
@@ -145,7 +145,7 @@ const waitsFor = (reason: string) => (pod: Pod) => pod.status?.containerStatuses
 
 test('a pod that requests a user namespace stays Pending with a reason', async () => {
   await make('users', { hostUsers: false })
-  assert.is((await machine.seen('users', waitsFor('UserNamespacesNotSupported'))).status?.phase, 'Pending')
+  assert.is((await machine.waitForPod('users', waitsFor('UserNamespacesNotSupported'))).status?.phase, 'Pending')
   await eventOf('users', /^FailedCreatePodSandBox: hostUsers: false is not supported/)
   assert.equal(await containersOf('users'), [])
 })
@@ -154,20 +154,20 @@ const UNSAFE = { securityContext: { sysctls: [{ name: 'kernel.msgmax', value: '6
 
 test('an unsafe sysctl fails a pod, unless its controller would only replace it', async () => {
   await make('unsafe', UNSAFE)
-  const { status } = await machine.seen('unsafe', (pod) => pod.status?.phase === 'Failed')
+  const { status } = await machine.waitForPod('unsafe', (pod) => pod.status?.phase === 'Failed')
   assert.is(status?.reason, 'SysctlForbidden')
   await eventOf('unsafe', /^SysctlForbidden: .*"kernel.msgmax" not allowlisted/)
   const ownerReferences = [{ apiVersion: 'apps/v1', kind: 'ReplicaSet', name: 'r', uid: 'r', controller: true }]
   const spec = { nodeName: 'm1', containers: [shell(IDLE)], ...UNSAFE }
   await machine.admin.create(Pod, { metadata: { name: 'owned', ownerReferences }, spec }, NAMESPACE)
-  assert.is((await machine.seen('owned', waitsFor('SysctlForbidden'))).status?.phase, 'Pending')
+  assert.is((await machine.waitForPod('owned', waitsFor('SysctlForbidden'))).status?.phase, 'Pending')
   assert.equal([...(await containersOf('unsafe')), ...(await containersOf('owned'))], [])
 })
 
 test("an older agent's pod keeps running and restarting, and leaves Docker's resolver", async () => {
   const { engine } = machine.dockerd
   await make('network', {})
-  const prefix = (await machine.seen('network', isReady)).status?.podIP?.replace(/\.\d+$/, '')
+  const prefix = (await machine.waitForPod('network', isReady)).status?.podIP?.replace(/\.\d+$/, '')
   await machine.stopAgent()
   await engine.docker.createNetwork({
     Name: 'flotilla',
@@ -188,17 +188,17 @@ test("an older agent's pod keeps running and restarting, and leaves Docker's res
   machine.startAgent()
   const isMigrated = async () => CLUSTER_DNS.test(await exec(id, 'cat /etc/resolv.conf'))
   await until(isMigrated, { what: 'resolv.conf is rewritten', timeoutMs: 20_000 })
-  assert.is(idOf(await machine.seen('legacy', isReady)), id)
-  await machine.seen('unstarted', waitsFor('UserNamespacesNotSupported'))
+  assert.is(idOf(await machine.waitForPod('legacy', isReady)), id)
+  await machine.waitForPod('unstarted', waitsFor('UserNamespacesNotSupported'))
   await engine.stop(id, 0)
-  const restarted = await machine.seen('legacy', (pod) => isReady(pod) && idOf(pod) !== id)
+  const restarted = await machine.waitForPod('legacy', (pod) => isReady(pod) && idOf(pod) !== id)
   assert.match(await exec(idOf(restarted), 'cat /etc/resolv.conf'), CLUSTER_DNS)
   assert.ok((await containersOf('legacy')).some((one) => one.id === sandbox.id && one.state === 'running'))
 })
 
 test('the DNS files outlast a restart of Docker', async () => {
   await make('lasting', {})
-  const id = idOf(await machine.seen('lasting', isReady))
+  const id = idOf(await machine.waitForPod('lasting', isReady))
   const before = await exec(id, 'cat /etc/resolv.conf /etc/hosts')
   await machine.dockerd.stop()
   await machine.dockerd.start()

@@ -18,7 +18,7 @@ import { runCommand } from '../../support/cli.ts'
 import { importClientNode } from '../../support/client-node.ts'
 import { type KubectlRunOptions, kubectls } from '../../support/kubectl.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
-import { type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
+import { isReady, type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { dataFrame, FIN, framesIn, streamOpener } from '../../support/pods/spdy-client.ts'
 import { runProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -41,7 +41,6 @@ async function makePod(name: string, containers: readonly Container[], spec = {}
 }
 
 const firstOf = ({ status }: Pod) => status?.containerStatuses?.[0]
-const isReady = ({ status }: Pod) => status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True')
 
 test.before(async () => {
   machine = await startPodMachine()
@@ -56,9 +55,9 @@ test.before(async () => {
   const spec = { selector: { matchLabels: { app: 'web' } }, template } as unknown as Deployment['spec']
   await machine.admin.create(Deployment, { metadata: { name: 'web' }, spec }, NAMESPACE)
   await Promise.all([
-    ...['web', 'talks', 'burns'].map((name) => machine.seen(name, isReady)),
-    machine.seen('falls', (pod) => firstOf(pod)?.state?.waiting && firstOf(pod)?.restartCount),
-    machine.seen('waits', (pod) => firstOf(pod)?.state?.waiting?.reason === 'ErrImageNeverPull'),
+    ...['web', 'talks', 'burns'].map((name) => machine.waitForPod(name, isReady)),
+    machine.waitForPod('falls', (pod) => firstOf(pod)?.state?.waiting && firstOf(pod)?.restartCount),
+    machine.waitForPod('waits', (pod) => firstOf(pod)?.state?.waiting?.reason === 'ErrImageNeverPull'),
   ])
   const sideLog = ['logs', 'web', '-c', 'side', '--tail=1']
   const options = { kubeconfig: machine.server.kubeconfigPath }
@@ -214,7 +213,7 @@ test('an ephemeral container is added to a running pod', async () => {
   const options = { ...NAMESPACE, type: 'merge', subresource: 'ephemeralcontainers', body } as const
   await machine.admin.patch(Pod, 'web', options)
   const its = ({ status }: Pod) => status?.ephemeralContainerStatuses?.[0]?.state?.terminated
-  const pod = await machine.seen('web', its)
+  const pod = await machine.waitForPod('web', its)
   assert.is(its(pod)?.reason, 'Completed')
   assert.ok(isReady(pod))
   const log = await clients[0]?.run(['logs', 'web', '-c', 'joins'], { kubeconfig: machine.server.kubeconfigPath })
@@ -247,7 +246,7 @@ test('a log is followed until its container ends', async () => {
   await makePod('counts', [shell('c', 'echo first; until [ -e /go ]; do sleep 0.05; done; echo last')], {
     restartPolicy: 'Never',
   })
-  await machine.seen('counts', (pod) => firstOf(pod)?.state?.running)
+  await machine.waitForPod('counts', (pod) => firstOf(pod)?.state?.running)
   const kubeconfig = machine.server.kubeconfigPath
   const following = await client.start(['logs', '-f', 'counts'], { kubeconfig })
   await following.waitForLine(/^first$/, { timeoutMs: 20_000 })

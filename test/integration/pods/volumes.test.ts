@@ -2,10 +2,8 @@
 /** Persistent volumes, nested mounts and subPaths, with the real binder, agent and Docker. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { KubeConfig } from '@kubernetes/client-node'
 import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { machineIdentity } from '../../../bin/up/machines.ts'
 import { createPersistentVolumes } from '../../../controllers/persistent-volumes/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { ConfigMap, Event, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
@@ -17,15 +15,14 @@ import {
   directoryState,
 } from '../../../crds/machine/volume-directories.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { LABEL } from '../../../node-agent/pods/engine.ts'
 import { stageSubPath } from '../../../node-agent/pods/volumes/sub-path.ts'
+import { connectAsMachine } from '../../support/machine-client.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
-import { type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
-import { isReady, shell } from '../../support/pods/pods-machine.ts'
+import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -71,8 +68,8 @@ const directoryOf = (volume: string) => join(machine.dataDir, 'agent/volumes', v
 const getVolume = (name: string) => machine.admin.get(PersistentVolume, name)
 
 async function run(name: string, spec: Spec): Promise<Pod> {
-  await machine.make(name, spec)
-  return machine.seen(name, isReady)
+  await machine.createPod(name, spec)
+  return machine.waitForPod(name, isReady)
 }
 
 async function containerOf(pod: string, name: string | undefined) {
@@ -129,8 +126,8 @@ test('an ephemeral volume gets a claim that its pod owns, and never uses another
   assert.equal([metadata.labels, metadata.ownerReferences?.[0]?.uid], [{ kind: 'scratch' }, pod.metadata.uid])
   assert.is(readFileSync(join(directoryOf(`pvc-${metadata.uid}`), 'file'), 'utf8'), 'data\n')
   await createClaim('other-d')
-  await machine.make('other', scratch)
-  await machine.seen('other', waitingFor(/"other-d" was not created for this pod$/))
+  await machine.createPod('other', scratch)
+  await machine.waitForPod('other', waitingFor(/"other-d" was not created for this pod$/))
 })
 
 test('a ReadWriteOncePod volume serves one pod at a time, outlives it, and is deleted with its claim', async () => {
@@ -138,10 +135,10 @@ test('a ReadWriteOncePod volume serves one pod at a time, outlives it, and is de
   await run('first', claiming('data', { securityContext: { runAsUser: 1000 } }))
   await inside('first', 'umask 077; echo kept > /d/file')
   await machine.admin.delete(PersistentVolume, volume)
-  await machine.make('second', claiming('data', { securityContext: { runAsUser: 2000, fsGroup: 3000 } }))
-  await machine.seen('second', waitingFor(/is ReadWriteOncePod and in use by pod first$/))
+  await machine.createPod('second', claiming('data', { securityContext: { runAsUser: 2000, fsGroup: 3000 } }))
+  await machine.waitForPod('second', waitingFor(/is ReadWriteOncePod and in use by pod first$/))
   await remove('first')
-  await machine.seen('second', isReady)
+  await machine.waitForPod('second', isReady)
   await machine.admin.delete(PersistentVolumeClaim, 'data', IN_DEFAULT)
   assert.is(await inside('second', 'cat /d/file; stat -c "%a %g" /d /d/file'), 'kept\n2777 3000\n660 3000')
   await remove('second')
@@ -156,8 +153,8 @@ test('a directory that has vanished is reported and not recreated, and is used a
   await remove('writer')
   const backup = join(machine.dataDir, 'backup')
   renameSync(directoryOf(volume), backup)
-  await machine.make('reader', claiming('lost'))
-  await machine.seen('reader', waitingFor(/is missing on machine m1\. Restore .* from a backup/))
+  await machine.createPod('reader', claiming('lost'))
+  await machine.waitForPod('reader', waitingFor(/is missing on machine m1\. Restore .* from a backup/))
   assert.not.ok(existsSync(directoryOf(volume)))
   assert.match(await eventOf('PersistentVolumeClaim', 'DirectoryMissing'), volume)
   await until(async () => (await getVolume(volume)).status?.reason === 'DirectoryMissing', {
@@ -165,7 +162,7 @@ test('a directory that has vanished is reported and not recreated, and is used a
     ...SLOW,
   })
   renameSync(backup, directoryOf(volume))
-  await machine.seen('reader', isReady)
+  await machine.waitForPod('reader', isReady)
   assert.is(await inside('reader', 'cat /d/file'), 'precious')
   await remove('reader')
 })
@@ -185,8 +182,8 @@ test('a volume of release 0.1.0 is protected, and its lost directory is not recr
   const { metadata } = await createOldVolume('old', 'm1')
   await createClaim('old', { volumeName: 'old' })
   await until(() => Date.now() > Date.parse(metadata.creationTimestamp ?? '') + 1_000, { what: 'a later timestamp' })
-  await machine.make('late', claiming('old'))
-  await machine.seen('late', waitingFor(/the directory of volume old is missing/))
+  await machine.createPod('late', claiming('old'))
+  await machine.waitForPod('late', waitingFor(/the directory of volume old is missing/))
   assert.not.ok(existsSync(directoryOf('old')))
   assert.equal((await getVolume('old')).metadata.finalizers, ['kubernetes.io/pv-protection'])
   await remove('late')
@@ -208,9 +205,7 @@ test('a directory without a volume is reported and kept', async () => {
 
 test('a machine may change only the directory state, and only of its own volumes', async () => {
   await Promise.all([createOldVolume('own', 'm9'), createOldVolume('other', 'm8')])
-  const kubeconfig = new KubeConfig()
-  kubeconfig.loadFromString((await machineIdentity(machine.server, 'm9', machine.server.url, '127.0.0.1')).kubeconfig)
-  const client = connect({ kubeconfig })
+  const { client } = await connectAsMachine(machine.server, 'm9')
   const state = { metadata: { annotations: { [DIRECTORY_STATE]: 'Created' } } }
   const isRefused = (name: string, body: object) =>
     client.patch(PersistentVolume, name, { type: 'merge', body }).then(
@@ -259,10 +254,10 @@ test('an absolute subPathExpr is refused until the annotation behind it is corre
   const containers = [{ ...shell(STAYS), env, volumeMounts: [{ name: 'v', mountPath: '/v', subPathExpr: '$(DIR)' }] }]
   const spec = { nodeName: 'm1', containers, volumes: [{ name: 'v', emptyDir: {} }] } as Pod['spec']
   await machine.admin.create(Pod, { metadata: { name: 'expr', annotations: { dir: '/etc' } }, spec }, IN_DEFAULT)
-  await machine.seen('expr', waitingFor(/must not be an absolute path/))
+  await machine.waitForPod('expr', waitingFor(/must not be an absolute path/))
   const body = { metadata: { annotations: { dir: 'etc' } } }
   await machine.admin.patch(Pod, 'expr', { ...IN_DEFAULT, type: 'merge', body })
-  await machine.seen('expr', isReady)
+  await machine.waitForPod('expr', isReady)
   await remove('expr')
 })
 

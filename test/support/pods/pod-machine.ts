@@ -1,103 +1,162 @@
 /**
- * A machine that runs pods: a real API server, a real Docker engine, and the agent's pod runtime with machine
- * credentials, reachable through the agent's endpoint.
+ * The pod machine fixture: the API server fixture, a real Docker engine, and the agent's pod runtime and endpoint with a
+ * machine's credentials. No controllers run.
  */
-import { KubeConfig } from '@kubernetes/client-node'
-import pino from 'pino'
-import { type ApiServer, startApiServer } from '../../../api-server/main.ts'
-import { machineIdentity } from '../../../bin/up/machines.ts'
-import { Pod } from '../../../crds/kubernetes/index.ts'
+
+import { Event, Pod } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
+import type { EngineState } from '../../../node-agent/pods/engine.ts'
 import { podsRunnable } from '../../../node-agent/pods/index.ts'
 import type { ObservedPod } from '../../../node-agent/pods/observed-pod.ts'
+import type { PressureMonitor } from '../../../node-agent/pods/pressure/monitor.ts'
 import { type AgentEndpoint, serveAgent } from '../../../node-agent/server/server.ts'
 import { createMachineStats } from '../../../node-agent/stats/index.ts'
+import { startTestServer, type TestServer } from '../api-server.ts'
 import { openFakeDriver } from '../fakes/fake-driver.ts'
+import { log } from '../log.ts'
+import { connectAsMachine } from '../machine-client.ts'
 import { tempDir } from '../temp-dir.ts'
 import { until } from '../until.ts'
-import { type Dockerd, startDockerd } from './dockerd.ts'
+import { BUSYBOX, type Dockerd, type DockerdOptions, startDockerd } from './dockerd.ts'
 import { POD_DEPENDENCIES } from './pod-dependencies.ts'
-
-export interface PodMachine extends AsyncDisposable {
-  readonly server: ApiServer
-  readonly admin: ApiClient
-  readonly dockerd: Dockerd
-  readonly dataDir: string
-  /** Creates a Pod in namespace `default` that is bound to the machine. */
-  make(name: string, spec: Partial<Pod['spec']>): Promise<void>
-  /** Waits until the Pod satisfies `holds` and returns it. */
-  seen(name: string, holds: (pod: Pod) => unknown): Promise<Pod>
-}
 
 const MACHINE = 'm1'
 const IN_DEFAULT = { namespace: 'default' }
+const POD_TIMEOUT_MS = 20_000
 
-export async function startPodMachine(): Promise<PodMachine> {
-  const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-  const begun = startDockerd()
-  const server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
-  const admin = connect({ kubeconfigPath: server.kubeconfigPath })
-  const kubeconfig = new KubeConfig()
-  const identity = await machineIdentity(server, MACHINE, server.url, '127.0.0.1')
-  kubeconfig.loadFromString(identity.kubeconfig)
-  const client = connect({ kubeconfig })
-  const dockerd = await begun
-  const dataDir = tempDir()
-  const stopping = new AbortController()
-  const events = createRecorder({ client, component: 'flotilla-agent', host: MACHINE, log })
-  let observed: readonly ObservedPod[] = []
-  const pods = podsRunnable({
-    client,
-    machineName: MACHINE,
-    dataDir,
-    socketPath: dockerd.socket,
-    events,
-    log,
-    address: () => '10.0.0.1',
-    onPods: (pods) => {
-      observed = pods
-    },
-    ...POD_DEPENDENCIES,
-  })
-  const agent = group('agent', [events, pods]).start(stopping.signal)
-  const tls = { cert: identity.certificate, key: identity.key, ca: identity.ca }
-  const driver = await openFakeDriver()
-  const load = createMachineStats({ machineName: MACHINE, driver, pods: () => observed, dataDir })
-  const serving = { host: '127.0.0.1', port: 0, tls, dockerSocket: dockerd.socket, driver, load, pods: () => observed }
-  const endpoint = await serveAgent({ ...serving, log, signal: stopping.signal })
-  await reportAgentEndpoint(admin, endpoint)
+type PodContainer = Pod['spec']['containers'][number]
+
+export interface PodMachineOptions extends DockerdOptions {
+  /** Default: `memory`. */
+  readonly store?: 'memory' | 'embedded'
+  /** The agent's data directory. */
+  readonly agentDir?: string
+  /** The socket that the pod runtime uses instead of Docker's own. */
+  readonly socketFor?: (dockerSocket: string) => Promise<string>
+  readonly pressure?: PressureMonitor
+}
+
+/** Operations on the pods in namespace `default`. */
+interface PodClient {
+  /** Creates a pod that is bound to the machine. */
+  createPod(name: string, spec: Partial<Pod['spec']>): Promise<void>
+  waitForPod(name: string, condition: (pod: Pod) => unknown): Promise<Pod>
+  waitForDeletion(name: string): Promise<void>
+  /** The pod's Events, as `Reason: message`. */
+  events(name: string): Promise<string[]>
+}
+
+interface PodAgent extends AsyncDisposable {
+  /** The agent's data directory. */
+  readonly dataDir: string
+  /** Docker states that the agent has reported. */
+  readonly engineStates: readonly EngineState[]
+  startAgent(): void
+  /** Stops the pod runtime. The containers and the endpoint keep running. */
+  stopAgent(): Promise<void>
+}
+
+export interface PodMachine extends PodClient, PodAgent {
+  /** The first server, whose URL and credentials remain valid after `restartServer`. */
+  readonly server: TestServer
+  readonly admin: ApiClient
+  readonly dockerd: Dockerd
+  /** Keeps the port and, with the embedded store, the data. */
+  restartServer(): Promise<void>
+}
+
+/** A container that runs a script. */
+export function shell(script: string, more: Partial<PodContainer> = {}): PodContainer {
+  return { name: 'c', image: BUSYBOX, command: ['sh', '-c', script], ...more } as PodContainer
+}
+
+export function isReady({ status }: Pod): boolean {
+  return status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ?? false
+}
+
+export async function startPodMachine(options: PodMachineOptions = {}): Promise<PodMachine> {
+  const { store = 'memory' } = options
+  const [dockerd, server] = await Promise.all([startDockerd(options), startTestServer({ store })])
+  const agent = await startPodAgent(server, dockerd, options)
+  let restarted: TestServer | undefined
   return {
+    ...createPodClient(server.admin),
+    ...agent,
     server,
-    admin,
+    admin: server.admin,
     dockerd,
-    dataDir,
-    ...questions(admin),
+    restartServer: async () => {
+      await (restarted ?? server).close()
+      restarted = await startTestServer({ store, dataDir: server.dataDir, listen: new URL(server.url).host })
+    },
     [Symbol.asyncDispose]: async () => {
-      stopping.abort()
-      await Promise.all([agent, endpoint.closed])
-      await driver.close({ stopUnits: true })
-      await client.close()
-      await admin.close()
-      await server.close()
-      await dockerd[Symbol.asyncDispose]()
+      for (const part of [agent, server, restarted, dockerd]) await part?.[Symbol.asyncDispose]()
     },
   }
 }
 
-function questions(admin: ApiClient): Pick<PodMachine, 'make' | 'seen'> {
+async function startPodAgent(server: TestServer, dockerd: Dockerd, options: PodMachineOptions): Promise<PodAgent> {
+  const { agentDir: dataDir = tempDir(), pressure } = options
+  const socketPath = (await options.socketFor?.(dockerd.socket)) ?? dockerd.socket
+  const { client, tls } = await connectAsMachine(server, MACHINE)
+  const engineStates: EngineState[] = []
+  let observed: readonly ObservedPod[] = []
+  let stopping: AbortController
+  let running: Promise<void>
+  const startAgent = (): void => {
+    stopping = new AbortController()
+    const events = createRecorder({ client, component: 'flotilla-agent', host: MACHINE, log })
+    const runtime = podsRunnable({
+      client,
+      machineName: MACHINE,
+      dataDir,
+      socketPath,
+      events,
+      log,
+      ...(pressure && { pressure }),
+      address: () => '127.0.0.1',
+      onEngine: (state) => engineStates.push(state),
+      onPods: (pods) => {
+        observed = pods
+      },
+      ...POD_DEPENDENCIES,
+    })
+    running = group('agent', [events, runtime]).start(stopping.signal)
+  }
+  const stopAgent = (): Promise<void> => {
+    stopping.abort()
+    return running
+  }
+
+  const closing = new AbortController()
+  const driver = await openFakeDriver()
+  const endpoint = await serveAgent({
+    host: '127.0.0.1',
+    port: 0,
+    tls,
+    dockerSocket: dockerd.socket,
+    driver,
+    load: createMachineStats({ machineName: MACHINE, driver, pods: () => observed, dataDir }),
+    pods: () => observed,
+    log,
+    signal: closing.signal,
+  })
+  await reportAgentEndpoint(server.admin, endpoint)
+  startAgent()
   return {
-    make: async (name, spec) => {
-      await admin.create(Pod, { metadata: { name }, spec: { nodeName: MACHINE, ...spec } as Pod['spec'] }, IN_DEFAULT)
-    },
-    seen: (name, holds) => {
-      const look = async () => {
-        const pod = await admin.get(Pod, name, IN_DEFAULT)
-        return holds(pod) ? pod : undefined
-      }
-      return until(look, { what: `${name}: ${holds}`, timeoutMs: 20_000 }) as Promise<Pod>
+    dataDir,
+    engineStates,
+    startAgent,
+    stopAgent,
+    [Symbol.asyncDispose]: async () => {
+      closing.abort()
+      await Promise.all([stopAgent(), endpoint.closed])
+      await driver.close({ stopUnits: true })
+      await client.close()
     },
   }
 }
@@ -107,7 +166,33 @@ async function reportAgentEndpoint(admin: ApiClient, { host, port }: AgentEndpoi
   await admin.create(Machine, { metadata: { name: MACHINE } }).catch(() => undefined) // already exists
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', lastTransitionTime: new Date().toISOString() }
   const resources = { cpu: '2', memory: '4Gi' }
-  const status = { agent: { address: host, port }, conditions: [{ ...ready, message: 'well' }], capacity: resources }
+  const status = { agent: { address: host, port }, conditions: [{ ...ready, message: 'healthy' }], capacity: resources }
   const body = { status: { ...status, allocatable: resources } }
   await admin.patch(Machine, MACHINE, { type: 'merge', subresource: 'status', body })
+}
+
+function createPodClient(admin: ApiClient): PodClient {
+  return {
+    createPod: async (name, spec) => {
+      await admin.create(Pod, { metadata: { name }, spec: { nodeName: MACHINE, ...spec } as Pod['spec'] }, IN_DEFAULT)
+    },
+    waitForPod: async (name, condition) => {
+      const check = async () => {
+        const pod = await admin.get(Pod, name, IN_DEFAULT)
+        if (condition(pod)) return pod
+        throw new Error(JSON.stringify(pod.status))
+      }
+      return until(check, { what: `${name}: ${condition}`, timeoutMs: POD_TIMEOUT_MS })
+    },
+    waitForDeletion: async (name) => {
+      const isGone = (error: unknown) => isApiError(error, 404)
+      const check = () => admin.get(Pod, name, IN_DEFAULT).then(() => false, isGone)
+      await until(check, { what: `${name} to be deleted`, timeoutMs: POD_TIMEOUT_MS })
+    },
+    events: async (name) => {
+      const { items } = await admin.list(Event, IN_DEFAULT)
+      const own = items.filter(({ involvedObject }) => involvedObject.name === name)
+      return own.map(({ reason, message }) => `${reason}: ${message}`)
+    },
+  }
 }

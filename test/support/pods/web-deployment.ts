@@ -2,7 +2,7 @@
 import { Deployment, Pod } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { until } from '../until.ts'
-import { isReady } from './pods-machine.ts'
+import { isReady } from './pod-machine.ts'
 
 export interface WebDeployment {
   /** The machine's pods that are not terminating. */

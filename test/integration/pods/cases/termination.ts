@@ -1,7 +1,7 @@
 /** The pod status and `kubectl get` output for each way that containers can exit. */
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { POD_COLUMNS } from '../../../../crds/kubernetes/pod/status.ts'
-import { shell } from '../../../support/pods/pods-machine.ts'
+import { shell } from '../../../support/pods/pod-machine.ts'
 
 interface End {
   readonly spec: Partial<Pod['spec']>
