@@ -1,4 +1,4 @@
-/** An HTTP proxy in front of a REST repository, which counts requests and can refuse or delay them. */
+/** An HTTP proxy in front of a REST repository, which counts requests and can refuse, delay or stub them. */
 import { once } from 'node:events'
 import { createServer, request } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -9,6 +9,8 @@ export interface Traffic {
   isUnavailable(path: string): boolean
   /** The request waits for the result. */
   hold(path: string): Promise<unknown> | undefined
+  /** A listing to return instead of forwarding the request. */
+  stubListing(path: string): readonly object[] | undefined
 }
 
 export interface StorageProxy extends Disposable {
@@ -18,11 +20,18 @@ export interface StorageProxy extends Disposable {
 
 export async function startStorageProxy(storage: Storage): Promise<StorageProxy> {
   const { hostname: host, port } = new URL(storage.url.replace('rest:', ''))
-  const traffic: Traffic = { requests: 0, isUnavailable: () => false, hold: () => undefined }
+  const traffic: Traffic = {
+    requests: 0,
+    isUnavailable: () => false,
+    hold: () => undefined,
+    stubListing: () => undefined,
+  }
   const proxy = createServer(async (incoming, response) => {
     const { url: path = '', method, headers } = incoming
     traffic.requests++
     if (traffic.isUnavailable(path)) return void response.writeHead(503).end()
+    const listing = traffic.stubListing(path)
+    if (listing) return void response.setHeader('content-type', headers.accept ?? '').end(JSON.stringify(listing))
     await traffic.hold(path)
     if (incoming.socket.destroyed) return
     const forwarded = request({ host, port, path, method, headers, agent: false }, (answer) =>

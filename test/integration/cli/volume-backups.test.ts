@@ -1,10 +1,7 @@
 // deadline: 180 s
 /** Backups of a claim with real restic, from `enable-backups` to the restore of the server. No workload runs. */
 import { execFileSync } from 'node:child_process'
-import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
-import { createServer, request } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { machineIdentity } from '../../../bin/up/machines.ts'
@@ -27,6 +24,7 @@ import { runCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
+import { startStorageProxy } from '../../support/storage-proxy.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
@@ -177,26 +175,12 @@ step('the server is restored from the repository with the key, and with no other
 })
 
 step('a command survives a lock that another client removes just after it was listed', async () => {
-  const { port } = new URL(storage.url.replace('rest:', ''))
   const listings = [[{ name: 'a'.repeat(64), size: 150 }]]
-  const proxy = createServer((incoming, response) => {
-    const { url: path, method, headers } = incoming
-    const stale = path?.endsWith('/locks/') && listings.pop()
-    if (stale) return void response.setHeader('content-type', headers.accept ?? '').end(JSON.stringify(stale))
-    const forwarded = request({ host: '127.0.0.1', port, path, method, headers, agent: false }, (answer) =>
-      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
-    )
-    incoming.pipe(forwarded.on('error', () => response.destroy()))
-  })
-  await once(proxy.listen(0, '127.0.0.1'), 'listening')
-  try {
-    const url = storage.url.replace(`:${port}/`, `:${(proxy.address() as AddressInfo).port}/`)
-    const repository = { ...(await loadRepository(fleet.admin, signal)), url }
-    assert.match(await restic(repository, ['cat', 'config'], { signal }), 'chunker_polynomial')
-    assert.equal(listings, [])
-  } finally {
-    proxy.close().closeAllConnections()
-  }
+  using proxy = await startStorageProxy(storage)
+  proxy.traffic.stubListing = (path) => (path.endsWith('/locks/') ? listings.pop() : undefined)
+  const repository = { ...(await loadRepository(fleet.admin, signal)), url: proxy.url }
+  assert.match(await restic(repository, ['cat', 'config'], { signal }), 'chunker_polynomial')
+  assert.equal(listings, [])
 })
 
 step('the repository is verified when its schedule is due, and status reports damaged data', async () => {
