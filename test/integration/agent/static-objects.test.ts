@@ -17,10 +17,12 @@ import { openUnitDriver } from '../../../node-agent/units/open.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { log } from '../../support/log.ts'
+import { scenario } from '../../support/scenario.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('static objects')
+const step = scenario(test)
 const manifests = join(tempDir(), 'etc', 'manifests')
 const dataDir = tempDir()
 const serverDir = tempDir()
@@ -107,12 +109,12 @@ const isRunning = ({ status }: Unit) => findCondition(status?.conditions, 'Activ
 
 let web = 0
 
-test('a static unit runs without a server, from a directory that is created later', async () => {
+step('a static unit runs without a server, from a directory that is created later', async () => {
   save('web.yaml', `\ufeff${unit('web.service').replaceAll('\n', '\r\n')}`)
   web = await runs('web.service')
 })
 
-test('files that are not manifests are ignored, and each file is independent', async () => {
+step('files that are not manifests are ignored, and each file is independent', async () => {
   for (const name of ['.hidden.yaml', 'web.yaml~', '#web.yaml#', 'web.yaml.bak']) save(name, unit('other.service'))
   mkdirSync(join(manifests, 'folder.yaml'))
   save('two.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: [] }))
@@ -123,7 +125,7 @@ test('files that are not manifests are ignored, and each file is independent', a
   assert.is(await pidOf('web.service'), web)
 })
 
-test('a change restarts only the affected object, and removing a file stops its objects', async () => {
+step('a change restarts only the affected object, and removing a file stops its objects', async () => {
   const [one, two] = [await pidOf('a1.service'), await pidOf('a2.service')]
   save('a.yaml', `${unit('a1.service')}---\n${unit('a2.service', 2_000)}`)
   await runs('a2.service', two)
@@ -132,7 +134,7 @@ test('a change restarts only the affected object, and removing a file stops its 
   await Promise.all([ends('a1.service'), ends('a2.service')])
 })
 
-test('a ConfigMap volume is read through its links', async () => {
+step('a ConfigMap volume is read through its links', async () => {
   const put = (version: string, seconds: number) => {
     mkdirSync(join(manifests, version))
     writeFileSync(join(manifests, version, 'linked.yaml'), unit('linked.service', seconds))
@@ -148,7 +150,7 @@ test('a ConfigMap volume is read through its links', async () => {
   await ends('linked.service')
 })
 
-test('the objects of a broken file keep running, even after an agent restart', async () => {
+step('the objects of a broken file keep running, even after an agent restart', async () => {
   save('web.yaml', 'apiVersion: flotilla.dev/v1\nkind: Unit\nmetadata: {name: web.service}\nspec: {contents: x}\n')
   await agent.stop()
   agent = startAgent()
@@ -157,7 +159,7 @@ test('the objects of a broken file keep running, even after an agent restart', a
   assert.is(await pidOf('web.service'), web)
 })
 
-test('a server that starts later shows the mirror objects and the errors of invalid manifests', async () => {
+step('a server that starts later shows the mirror objects and the errors of invalid manifests', async () => {
   const { host } = new URL(server.url)
   server = await startTestServer({ dataDir: serverDir, listen: host, store: 'embedded' })
   admin = server.admin
@@ -171,7 +173,7 @@ test('a server that starts later shows the mirror objects and the errors of inva
   assert.match(why ?? '', /broken\.yaml: /)
 })
 
-test('a changed or deleted mirror is restored without affecting the unit', async () => {
+step('a changed or deleted mirror is restored without affecting the unit', async () => {
   const first = await mirror('web.m1.service', isRunning)
   await admin.delete(Unit, 'web.m1.service')
   const second = await mirror('web.m1.service', (unit) => unit.metadata.uid !== first.metadata.uid && isRunning(unit))
@@ -182,7 +184,7 @@ test('a changed or deleted mirror is restored without affecting the unit', async
   assert.is(await pidOf('web.service'), web)
 })
 
-test('a static Unit takes precedence over a Unit of the same name until it is removed', async () => {
+step('a static Unit takes precedence over a Unit of the same name until it is removed', async () => {
   const content = '[Service]\nExecStart=/bin/sleep 3000\n'
   await admin.create(Unit, { metadata: { name: 'web.service' }, spec: { content, machineName: 'm1' } })
   const refused = await mirror('web.service', ({ status }) => findCondition(status?.conditions, 'Active'))
@@ -195,7 +197,7 @@ test('a static Unit takes precedence over a Unit of the same name until it is re
   await until(look, { what: 'the mirror goes with the file' })
 })
 
-test('removing the directory stops everything, and a recreated one is read', async () => {
+step('removing the directory stops everything, and a recreated one is read', async () => {
   rmSync(manifests, { recursive: true })
   await ends('later.service')
   save('again.yaml', unit('again.service'))

@@ -16,10 +16,12 @@ import { kubectls } from '../../support/kubectl.ts'
 import { log } from '../../support/log.ts'
 import { BUSYBOX, type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { scenario } from '../../support/scenario.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suiteOf('static pods', { needs: ['root', 'docker', 'namespaces'] })
+const step = scenario(test)
 const [kubectl] = await kubectls()
 const IN_DEFAULT = { namespace: 'default' }
 const dataDir = tempDir()
@@ -105,12 +107,12 @@ const isReady = ({ status }: Pod) => status?.conditions?.some((one) => one.type 
 
 let first: EngineContainer
 
-test('a pod runs without any server', async () => {
+step('a pod runs without any server', async () => {
   save('echo hello; trap "exit 0" TERM; sleep 1000 & wait')
   first = await container()
 })
 
-test('a mirror pod appears once a server is available, and kubectl can access its containers', async () => {
+step('a mirror pod appears once a server is available, and kubectl can access its containers', async () => {
   server = await startTestServer({ ...options, listen: new URL(server.url).host })
   admin = server.admin
   const { metadata, spec } = await mirror(isReady)
@@ -125,7 +127,7 @@ test('a mirror pod appears once a server is available, and kubectl can access it
   assert.match(await ask('drain', 'm1'), /node\/m1 (?:drained|evicted)/)
 })
 
-test('neither deleting the mirror pod nor restarting the agent affects the pod', async () => {
+step('neither deleting the mirror pod nor restarting the agent affects the pod', async () => {
   const before = await mirror(isReady)
   await admin.delete(Pod, 'web-m1', IN_DEFAULT)
   const after = await mirror((pod) => pod.metadata.uid !== before.metadata.uid && isReady(pod))
@@ -137,7 +139,7 @@ test('neither deleting the mirror pod nor restarting the agent affects the pod',
   assert.is((await container()).id, first.id)
 })
 
-test('a changed manifest replaces the pod, and a removed one leaves nothing behind', async () => {
+step('a changed manifest replaces the pod, and a removed one leaves nothing behind', async () => {
   save('trap "exit 0" TERM; sleep 2000 & wait')
   const second = await container(({ id }) => id !== first.id)
   await mirror((pod) => pod.status?.containerStatuses?.[0]?.containerID === `docker://${second.id}`)
@@ -148,7 +150,7 @@ test('a changed manifest replaces the pod, and a removed one leaves nothing behi
   await until(areNone, { what: 'its containers go', timeoutMs: 40_000 })
 })
 
-test('a scheduled pod restarts without a server', async () => {
+step('a scheduled pod restarts without a server', async () => {
   const plain = { name: 'c', image: BUSYBOX, command: ['sleep', '1000'] } as Pod['spec']['containers'][number]
   const spec = { nodeName: 'm1', hostNetwork: true, automountServiceAccountToken: false, containers: [plain] }
   await admin.create(Pod, { metadata: { name: 'plain' }, spec: spec as Pod['spec'] }, IN_DEFAULT)
