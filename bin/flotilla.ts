@@ -6,6 +6,7 @@ import {
   limitHeapGarbage,
   limitStartupHeap,
   minimizeHeap,
+  preloadBuiltins,
   skipWasmOptimization,
 } from './daemons/heap.ts'
 import { createProgram } from './program.ts'
@@ -19,6 +20,7 @@ let isServer = false
 
 createProgram()
   .hook('preAction', (_program, action) => {
+    preloadBuiltins()
     isDaemon = DAEMON_COMMANDS.includes(action.name())
     if (!isDaemon) return skipWasmOptimization()
     isServer = action.name() === 'server'

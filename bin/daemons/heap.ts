@@ -10,6 +10,16 @@ const GROWTH_PERCENT = 30
 const BUSY_GROWTH_PERCENT = 60
 /** The most garbage that the higher percentage may allow. A large heap has enough room with the lower one. */
 const BUSY_GROWTH_BYTES = 48 * 1024 ** 2
+/** The larger built-in modules that every API client and server loads. */
+const COMMON_BUILTINS = ['assert', 'dns', 'http2', 'https', 'zlib']
+
+/**
+ * Call this before changing a flag. Node.js ships its built-in modules precompiled, but V8 rejects that code once any
+ * flag differs, and compiling them takes three times as long.
+ */
+export function preloadBuiltins(): void {
+  for (const name of COMMON_BUILTINS) process.getBuiltinModule(name)
+}
 
 /**
  * Optimizes only code that stays hot. V8 11, that of Node.js 20, has no middle tier, and spends more time optimizing for a

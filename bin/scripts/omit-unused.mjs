@@ -20,9 +20,27 @@ const REPLACED = [
   [/dbus-next\/index\.js$/, DBUS_EXPORTS],
 ]
 
+/** The web APIs, mocks, caches and interceptors that undici's index loads. Only `fetch` is used, and rarely. */
+const UNDICI_EXTRAS = /^\.\/lib\/(?:web|mock|cache|interceptor)\//
+
+/** Replaces each of those modules, so their other exports are undefined. The index instantiates `CacheStorage`. */
+const UNDICI_STUB = [
+  'exports.CacheStorage = class {}',
+  `exports.fetch = (...args) => require('./lib/web/fetch').fetch(...args)`,
+].join('\n')
+
+function omitUndiciExtras({ onResolve, onLoad }) {
+  const namespace = 'undici'
+  onResolve({ filter: UNDICI_EXTRAS }, ({ importer, resolveDir }) =>
+    importer.endsWith('/undici/index.js') ? { namespace, path: 'extras', pluginData: { resolveDir } } : undefined,
+  )
+  onLoad({ namespace, filter: /^extras$/ }, ({ pluginData }) => ({ contents: UNDICI_STUB, ...pluginData }))
+}
+
 export const omitUnused = {
   name: 'omit unused',
-  setup: ({ onLoad }) => {
-    for (const [filter, contents] of REPLACED) onLoad({ filter }, () => ({ contents }))
+  setup: (build) => {
+    for (const [filter, contents] of REPLACED) build.onLoad({ filter }, () => ({ contents }))
+    omitUndiciExtras(build)
   },
 }
