@@ -127,8 +127,9 @@ function checkHistory(seen: readonly Seen[]): number {
       assert.ok(holders.length <= MOST, `${holders.length} have a reboot lock`)
     } else if (isDown(object)) down.add(object.status?.machineID ?? '')
     else down.delete(object.status?.machineID ?? '')
-    for (const machine of down)
-      assert.ok(holders.includes(machine), `${machine} is down without a reboot lock: ${storyOf(machine, seen)}`)
+    const unlocked = [...down].find((machine) => !holders.includes(machine))
+    if (unlocked !== undefined)
+      assert.unreachable(`${unlocked} is down without a reboot lock: ${storyOf(unlocked, seen)}`)
     most = Math.max(most, down.size)
   }
   return most
