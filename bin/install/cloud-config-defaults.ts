@@ -2,10 +2,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
-import { collectionPath } from '../../lib/client/client.ts'
 import type { DaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
 import type { Api } from '../cli/client/api.ts'
 import type { CommandContext } from '../cli/client/session.ts'
+import { typedClient } from '../cli/client/typed-client.ts'
 
 const NETWORK_KEY = '/v2/keys/coreos.com/network/config'
 const DEFAULT_NETWORK = '{"Network": "10.244.0.0/16"}'
@@ -30,15 +30,14 @@ export function warnAboutFleetDefaults({ reboots, channel, network }: DaemonSett
 }
 
 async function createDefaultPolicy(api: Api, spec: object, { print, note, signal }: CommandContext): Promise<void> {
-  const path = collectionPath(UpdatePolicy)
-  const { items } = (await api.request('GET', path, { signal })).value as { items: readonly UpdatePolicy[] }
+  const client = typedClient(api)
+  const { items } = await client.list(UpdatePolicy, { signal })
   if (items.length > 0) {
     if (!items.some((policy) => contains(policy.spec, spec)))
       note('warning: the fleet already has a different UpdatePolicy, which is kept: see "flotilla get updatepolicies"')
     return
   }
-  const body = { apiVersion: UpdatePolicy.apiVersion, kind: UpdatePolicy.kind, metadata: { name: 'default' }, spec }
-  if (await isCreated(api.request('POST', path, { body, signal })))
+  if (await isCreated(client.create(UpdatePolicy, { metadata: { name: 'default' }, spec }, { signal })))
     await print('updatepolicy/default: created for all machines')
 }
 

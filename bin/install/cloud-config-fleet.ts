@@ -5,7 +5,6 @@ import { networkInterfaces } from 'node:os'
 import { join as joinPath } from 'node:path'
 import { Machine } from '../../crds/machine/machine.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
-import { objectPath } from '../../lib/client/client.ts'
 import { isBootstrapUrl, parseBootstrapUrl, plainDiscoveryRefusal } from '../../lib/join/bootstrap-url.ts'
 import { isJoinUrl, type JoinCredentials, parseJoinCredentials } from '../../lib/join/credentials.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
@@ -16,6 +15,7 @@ import { systemctl } from '../../node-agent/cloud-config/unit-commands.ts'
 import { type Api, openApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../cli/client/session.ts'
+import { typedClient } from '../cli/client/typed-client.ts'
 import { join } from '../daemons/join/join.ts'
 import { machineNameFor, machineNameOfHost } from '../daemons/machine-name.ts'
 import { chooseOwnAddress } from './bootstrap/host.ts'
@@ -164,12 +164,13 @@ async function labelMachine(
 ): Promise<void> {
   if (Object.keys(labels).length === 0) return
   await withApi(MEMBER, async (api) => {
-    const path = objectPath(Machine, machineNameFor(loadKubeconfig(MEMBER)))
-    const { metadata } = (await api.request('GET', path, { signal })).value as Machine
+    const client = typedClient(api)
+    const name = machineNameFor(loadKubeconfig(MEMBER))
+    const { metadata } = await client.get(Machine, name, { signal })
     const missing = Object.entries(labels).filter(([key, value]) => metadata.labels?.[key] !== value)
     if (missing.length === 0) return
     const body = { metadata: { labels: Object.fromEntries(missing) } }
-    await api.request('PATCH', path, { body, contentType: 'application/merge-patch+json', signal })
+    await client.patch(Machine, name, { type: 'merge', body, signal })
     await print(`labels of this machine: ${missing.map(([key, value]) => `${key}=${value}`).join(', ')}`)
   })
 }

@@ -9,7 +9,6 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { readMemberFile } from '../../api-server/managed-etcd/member.ts'
 import { Machine } from '../../crds/machine/machine.ts'
-import { objectPath } from '../../lib/client/client.ts'
 import { serverOf } from '../../lib/client/known-servers.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { JoinCredentials } from '../../lib/join/credentials.ts'
@@ -23,6 +22,7 @@ import { removeCompatUnits } from '../../node-agent/compat-units/generator.ts'
 import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
 import { openApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
+import { typedClient } from '../cli/client/typed-client.ts'
 import { describeBackups } from '../daemons/backup-flags.ts'
 import { createLog } from '../daemons/daemon.ts'
 import { join } from '../daemons/join/join.ts'
@@ -155,8 +155,8 @@ export async function installAgent(
   const name = chosen ?? machineNameFor(loadKubeconfig(KUBECONFIG))
   const api = openApi({ kubeconfig: KUBECONFIG }, {})
   await waitUntilReady('agent', signal, async () => {
-    const { value } = await api.request('GET', objectPath(Machine, name), { signal })
-    return findCondition((value as Machine).status?.conditions, 'Ready')?.status === 'True'
+    const { status } = await typedClient(api).get(Machine, name, { signal })
+    return findCondition(status?.conditions, 'Ready')?.status === 'True'
   }).finally(() => api.close())
   await print(`ready: this host is machine ${name}`)
 }

@@ -78,6 +78,9 @@ export interface ApiWriter {
   patch<K extends Kind>(kind: K, name: string, options: PatchOptions): Promise<ObjectOf<K>>
   delete(kind: Kind, name: string, options?: DeleteOptions): Promise<void>
 }
+/** The calls that consist of one request and one response. */
+export type ObjectClient = Omit<ApiReader, 'watch'> & ApiWriter
+
 /** The fields of a kind that determine its paths. */
 export type ResourceLocator = Pick<Kind, 'group' | 'version' | 'plural' | 'scope'>
 
@@ -165,11 +168,33 @@ export function connect(options: ConnectOptions): ApiClient {
   const accept = `application/json${options.dropsManagedFields ? ';drop=metadata.managedFields' : ''}`
   const { request, upgrade } = createTransport(credentials, options.userAgent ?? 'flotilla', { ...options, accept })
   return {
+    ...createObjectClient(request),
     metadata: createMetadataClient(request, credentials, accept),
+    watch: (kind, o) => watchOnce(credentials, collectionPath(kind, o), { ...o, accept, query: selectors(o) }),
+    createToken: async (account, { audiences, expirationSeconds, boundObjectRef, ...o }) => {
+      const path = objectPath(ServiceAccount, account, { ...o, subresource: 'token' })
+      const body = { ...TOKEN_REQUEST, spec: { audiences, expirationSeconds, boundObjectRef } }
+      const { status } = await request<{ readonly status: IssuedToken }>('POST', path, { ...o, body })
+      return status
+    },
+    getScale: (resource, name, o) =>
+      request('GET', objectPath(resource, name, { ...o, subresource: 'scale' }), { ...o }),
+    updateScale: (resource, scale, o) =>
+      request('PUT', objectPath(resource, scale.metadata.name, { ...scale.metadata, subresource: 'scale' }), {
+        ...o,
+        body: scale,
+      }),
+    upgrade: (kind, name, o) => upgrade(objectPath(kind, name, o) + queryString(o.query), o.protocol, o.signal),
+    reconnect: credentials.reconnect,
+    close: () => credentials.close(),
+  }
+}
+
+export function createObjectClient(request: Transport['request']): ObjectClient {
+  return {
     get: (kind, name, o) => request('GET', objectPath(kind, name, o), { ...o }),
     list: (kind, o) =>
       request('GET', collectionPath(kind, o), { timeoutMs: scaledTimeout(LIST_TIMEOUT_MS), ...o, query: selectors(o) }),
-    watch: (kind, o) => watchOnce(credentials, collectionPath(kind, o), { ...o, accept, query: selectors(o) }),
     create: (kind, object, o) =>
       request('POST', collectionPath(kind, { ...object.metadata, ...o }), {
         ...o,
@@ -188,22 +213,6 @@ export function connect(options: ConnectOptions): ApiClient {
         ...deleteOptions({ uid, resourceVersion }, graceSeconds),
         ignoreBody: true,
       }),
-    createToken: async (account, { audiences, expirationSeconds, boundObjectRef, ...o }) => {
-      const path = objectPath(ServiceAccount, account, { ...o, subresource: 'token' })
-      const body = { ...TOKEN_REQUEST, spec: { audiences, expirationSeconds, boundObjectRef } }
-      const { status } = await request<{ readonly status: IssuedToken }>('POST', path, { ...o, body })
-      return status
-    },
-    getScale: (resource, name, o) =>
-      request('GET', objectPath(resource, name, { ...o, subresource: 'scale' }), { ...o }),
-    updateScale: (resource, scale, o) =>
-      request('PUT', objectPath(resource, scale.metadata.name, { ...scale.metadata, subresource: 'scale' }), {
-        ...o,
-        body: scale,
-      }),
-    upgrade: (kind, name, o) => upgrade(objectPath(kind, name, o) + queryString(o.query), o.protocol, o.signal),
-    reconnect: credentials.reconnect,
-    close: () => credentials.close(),
   }
 }
 

@@ -11,16 +11,14 @@ import {
   readCaRotation,
 } from '../../../crds/access/ca-rotation.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
-import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { Secret } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError, isApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
-import { collectionPath } from '../../../lib/client/client.ts'
 import { retryOnConflict } from '../../../lib/client/conflicts.ts'
 import type { Session } from '../client/session.ts'
+import { typedClient } from '../client/typed-client.ts'
 import { tablePrinter } from '../terminal/table.ts'
 
-const SECRETS = `/api/v1/namespaces/${CA_ROTATION_NAMESPACE}/secrets`
-const SECRET = `${SECRETS}/${CA_ROTATION_SECRET}`
 const POLL_INTERVAL_MS = 200
 const REPORT_AFTER_MS = 5_000
 const MAX_SILENCE_MS = 30_000
@@ -34,8 +32,8 @@ export async function rotateCa(session: Session): Promise<void> {
   const previous = await secretOf(session)
   if (previous && hasReachedStage(readCaRotation(previous).stage, 'serving'))
     throw new Error('the previous CA rotation is still finishing; retry when "flotilla authority status" shows none')
-  const body = buildCaRotationSecret(NEW_CA_ROTATION)
-  await api.request('POST', SECRETS, { body, signal }).catch(ignoreApiError(409))
+  const secret = buildCaRotationSecret(NEW_CA_ROTATION)
+  await typedClient(api).create(Secret, secret, { signal }).catch(ignoreApiError(409))
   const replacement = await waitForRotation(session, isSigningEverywhere)
   if (typeof replacement === 'string') return reportEnd(session, replacement)
   await out.line(
@@ -84,8 +82,8 @@ async function advanceToServing(session: Session, force: boolean): Promise<CaRot
     throw new Error(
       `${behind.map(({ metadata }) => metadata.name).join(', ')} still ${behind.length === 1 ? 'uses a certificate' : 'use certificates'} from the old CA: start the agent there and retry, or pass --force and join the machine again`,
     )
-  const body = { ...secret, data: encodeCaRotation({ ...replacement, stage: 'serving' }) }
-  await session.api.request('PUT', SECRET, { body, signal: session.signal })
+  const updated = { ...secret, data: encodeCaRotation({ ...replacement, stage: 'serving' }) }
+  await typedClient(session.api).update(Secret, updated, { signal: session.signal })
   return replacement
 }
 
@@ -120,14 +118,14 @@ const NEXT: Readonly<Record<CaRotation['stage'], string>> = {
   alone: 'the old CA is dropped once every server has switched',
 }
 
-async function secretOf({ api, signal }: Session): Promise<ApiObject | undefined> {
-  const answer = await api.request('GET', SECRET, { signal }).catch(ignoreApiError(404))
-  return answer?.value as ApiObject | undefined
+async function secretOf({ api, signal }: Session): Promise<Secret | undefined> {
+  const options = { namespace: CA_ROTATION_NAMESPACE, signal }
+  return typedClient(api).get(Secret, CA_ROTATION_SECRET, options).catch(ignoreApiError(404))
 }
 
 async function machinesOf({ api, signal }: Session): Promise<readonly Machine[]> {
-  const { value } = await api.request('GET', collectionPath(Machine), { signal })
-  return (value as { items?: readonly Machine[] }).items ?? []
+  const { items } = await typedClient(api).list(Machine, { signal })
+  return items
 }
 
 const isRenewed = ({ status }: Machine, { authorities }: CaRotation): boolean =>

@@ -1,17 +1,17 @@
 /** Reads the state of a host that is compared before and after its upgrade. */
 import { Pod, Unit } from '../../../crds/index.ts'
 import type { Kind, ObjectOf } from '../../../crds/kind/kind.ts'
-import { collectionPath } from '../../../lib/client/client.ts'
 import type { Workload } from '../../../lib/update/health-gates.ts'
 import * as podState from '../../../lib/workloads/pod-state.ts'
 import { isActive, isInDesiredState, isServing } from '../../../lib/workloads/unit-state.ts'
 import type { Session } from '../client/session.ts'
+import { typedClient } from '../client/typed-client.ts'
 
 export type Reader = Pick<Session, 'api' | 'signal'>
 
 export async function list<K extends Kind>({ api, signal }: Reader, kind: K, filter = ''): Promise<ObjectOf<K>[]> {
-  const { value } = await api.request('GET', collectionPath(kind), { query: { fieldSelector: filter }, signal })
-  return (value as { items: ObjectOf<K>[] }).items
+  const { items } = await typedClient(api).list(kind, { fieldSelector: filter, signal })
+  return [...items]
 }
 
 /** The units and pods that are meant to keep running on a machine, as its agent reports them. */
