@@ -1,5 +1,5 @@
 /** The decisions of scheduled backups: when one is due, and which files may be deleted. */
-import { backoffMs } from '../../lib/controller/queue.ts'
+import { backoffMs } from '../../lib/async/backoff.ts'
 
 export interface BackupFile {
   readonly path: string

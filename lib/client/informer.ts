@@ -8,7 +8,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { ApiObject, Kind, ObjectOf } from '../../crds/kind/kind.ts'
-import { type BackoffOptions, createBackoff } from '../controller/queue.ts'
+import { type BackoffOptions, createBackoff } from '../async/backoff.ts'
 import type { Runnable } from '../controller/runnable.ts'
 import { type Clock, sleep, systemClock } from '../time/clock.ts'
 import { isApiError } from './api-error.ts'

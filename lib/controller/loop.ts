@@ -2,9 +2,10 @@
  * A reconcile loop for a single subject, such as a machine's routes. Unlike a controller, it has no keys and no
  * deadline, and stops only after the sync in progress has settled, so that the caller can clean up safely.
  */
+
+import { type BackoffOptions, backoffMs } from '../async/backoff.ts'
 import { type Clock, sleep, systemClock } from '../time/clock.ts'
 import type { Result } from './controller.ts'
-import { type BackoffOptions, backoffMs } from './queue.ts'
 
 /** Sync again immediately, without coalescing. */
 export const AGAIN: Result = { requeueAfterMs: 0 }

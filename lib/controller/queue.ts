@@ -1,24 +1,11 @@
 /**
- * A work queue with client-go's semantics, and exponential backoff. A key is never processed concurrently. Adding a
+ * A work queue with client-go's semantics and exponential backoff. A key is never processed concurrently. Adding a
  * waiting key has no effect; adding a key that is being processed queues it again afterward. The queue holds only keys,
  * so the number of objects bounds its size.
  */
+
+import { type BackoffOptions, backoffMs } from '../async/backoff.ts'
 import { type Clock, systemClock } from '../time/clock.ts'
-
-export interface BackoffOptions {
-  readonly firstMs: number
-  readonly maxMs: number
-  /** Random fraction of the delay, from 0 to 1, which keeps clients from retrying in lockstep. */
-  readonly jitter?: number
-  /** Between 0 and 1; injected by tests. */
-  readonly random?: () => number
-}
-
-/** Delays that double: firstMs, 2 × firstMs, … maxMs, each shortened by up to `jitter` of itself. */
-interface Backoff {
-  nextMs(): number
-  reset(): void
-}
 
 export interface WorkQueue {
   /** Queues `key`, optionally after a delay. An earlier add overrides the delay. */
@@ -176,21 +163,4 @@ function wakeUp(idleWorkers: Set<() => void>, signal: AbortSignal): Promise<void
     idleWorkers.add(wake)
     signal.addEventListener('abort', stop, { once: true })
   })
-}
-
-export function createBackoff(options: BackoffOptions): Backoff {
-  let failures = 0
-  return {
-    nextMs: () => backoffMs(options, failures++),
-    reset: () => {
-      failures = 0
-    },
-  }
-}
-
-/** The delay after `failures` earlier failures. */
-export function backoffMs({ firstMs, maxMs, jitter = 0.2, random = Math.random }: BackoffOptions, failures: number) {
-  // 2^30 is beyond any maxMs; without the bound a long outage would overflow to Infinity × 0.
-  const fullMs = Math.min(maxMs, firstMs * 2 ** Math.min(failures, 30))
-  return fullMs * (1 - jitter * random())
 }

@@ -15,6 +15,7 @@ import {
   REVERSE_TUNNEL_PROTOCOL,
   startSession,
 } from '../../lib/agent-api/reverse-tunnel.ts'
+import { createBackoff } from '../../lib/async/backoff.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import type { KnownServers } from '../../lib/client/known-servers.ts'
@@ -23,7 +24,6 @@ import { upgradeConnection } from '../../lib/client/upgrade.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
-import { createBackoff } from '../../lib/controller/queue.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 

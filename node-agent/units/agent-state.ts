@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import * as z from 'zod'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
-import { backoffMs } from '../../lib/controller/queue.ts'
+import { backoffMs } from '../../lib/async/backoff.ts'
 
 export interface AgentState {
   /** The objects cached on disk, by UID. */

@@ -4,7 +4,7 @@
  */
 import type { Logger } from 'pino'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { backoffMs } from '../../lib/controller/queue.ts'
+import { backoffMs } from '../../lib/async/backoff.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { ObjectCache } from '../object-cache.ts'
 import type { AgentState, RecordFile, UnitRecord } from './agent-state.ts'

@@ -4,7 +4,7 @@
  */
 import type { Logger } from 'pino'
 import { sourceOf } from '../../crds/update-policy/release.ts'
-import { backoffMs } from '../../lib/controller/queue.ts'
+import { backoffMs } from '../../lib/async/backoff.ts'
 import type { EngineStatus } from './engine.ts'
 import type { Journal, JournalFile } from './journal.ts'
 import { type Phase, plan, type Step, type UpdateObservation } from './plan.ts'

@@ -1,10 +1,10 @@
 import type { Logger } from 'pino'
 import { type TransferProgress, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { createBackoff } from '../../lib/async/backoff.ts'
 import { retry } from '../../lib/async/retry.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { TerminalError } from '../../lib/controller/controller.ts'
-import { createBackoff } from '../../lib/controller/queue.ts'
 import type { UnitDriver } from '../units/driver.ts'
 
 export interface ReceiverOptions {

@@ -1,7 +1,7 @@
 /** Repeats requests while the server is unavailable. */
 
+import { createBackoff } from '../../../lib/async/backoff.ts'
 import { retry } from '../../../lib/async/retry.ts'
-import { createBackoff } from '../../../lib/controller/queue.ts'
 import { isTransientError } from './watch.ts'
 
 interface RetryOptions {

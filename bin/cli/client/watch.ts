@@ -1,8 +1,9 @@
 /** Follows a collection across closed watches, server restarts and expired resource versions. */
+
+import { createBackoff } from '../../../lib/async/backoff.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, type ResourceType } from '../../../lib/client/resources.ts'
 import { parseWatchEvent, readWatchLines, type WatchEvent, watchQuery } from '../../../lib/client/watch.ts'
-import { createBackoff } from '../../../lib/controller/queue.ts'
 import { parseJson } from '../../../lib/encoding/json.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { type Api, UnreachableError } from './api.ts'

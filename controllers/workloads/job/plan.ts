@@ -1,7 +1,7 @@
 /** Decides which pods a Job creates and deletes, and its status. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
-import { backoffMs } from '../../../lib/controller/queue.ts'
+import { backoffMs } from '../../../lib/async/backoff.ts'
 import { isActive, isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { finishedAt, sortForDeletion } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'

@@ -3,7 +3,7 @@
  * queue, so any etcd v2 client can take part with one request.
  */
 
-import { type BackoffOptions, createBackoff } from '../../../../lib/controller/queue.ts'
+import { type BackoffOptions, createBackoff } from '../../../../lib/async/backoff.ts'
 import { type Clock, sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { DeadlineError, withDeadline } from '../../../../lib/time/deadline.ts'
 import {

@@ -3,7 +3,7 @@
  * second tab would otherwise hang.
  */
 import { signal } from '@preact/signals'
-import { backoffMs } from '../../../../lib/controller/queue.ts'
+import { backoffMs } from '../../../../lib/async/backoff.ts'
 import { authSubprotocols } from './session.ts'
 
 interface Watcher {

@@ -3,7 +3,7 @@
  * log resumes at its cursor, so no line is lost or duplicated.
  */
 import { signal } from '@preact/signals'
-import { createBackoff } from '../../../../lib/controller/queue.ts'
+import { createBackoff } from '../../../../lib/async/backoff.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { lines as streamed } from '../data/api.ts'
 import { watch } from '../data/watches.ts'
