@@ -204,7 +204,7 @@ export function registerModel(backend: StoreBackend): void {
 
   test('the store matches an in-memory model for any sequence of transactions, compactions and restarts', async () => {
     const property = fc.asyncProperty(fc.array(step, { maxLength: 12 }), (steps) => playAll(backend, steps))
-    await fc.assert(property, { numRuns: backend.modelRuns })
+    await fc.assert(property, { numRuns: backend.modelRuns, seed: 1 })
   })
 
   test.after(async () => backend.done?.())

@@ -1,5 +1,6 @@
 /** A seeded property: a parser's CPU time grows linearly with its input. CPU time does not depend on the host's load. */
 import fc from 'fast-check'
+import { inputCount } from './input-counts.ts'
 
 /** An input of any length: a prefix, a repeated unit and a suffix. `§` in the unit stands for a counter. */
 export type Shape = readonly [prefix: string, unit: string, suffix: string]
@@ -22,7 +23,7 @@ const FACTOR = 16
 const MAX_RATIO = 80
 /** Shorter times are noise. */
 const FLOOR_MS = 60
-const RUNS = 25
+const RUNS = inputCount(25)
 
 function inputOf([prefix, unit, suffix]: Shape, length: number): string {
   const count = Math.ceil(length / unit.replaceAll('§', '1000').length)

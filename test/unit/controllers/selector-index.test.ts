@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createSelectorIndex, type Labeled } from '../../../controllers/selector-index.ts'
 import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
+import { propertyRuns } from '../../support/input-counts.ts'
 
 const test = suite('selector index')
 
@@ -50,7 +51,7 @@ test('the selector index agrees with brute-force matching after any changes', ()
       }
     }
   })
-  fc.assert(property)
+  fc.assert(property, propertyRuns(100))
 })
 
 test.run()

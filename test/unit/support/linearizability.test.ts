@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { inputCount } from '../../support/input-counts.ts'
 import { findViolation } from '../../support/linearizability/check.ts'
 import type { Action, Operation, Outcome, State } from '../../support/linearizability/history.ts'
 import { seeded } from '../../support/random.ts'
@@ -124,7 +125,7 @@ function plantStaleRead(history: readonly Operation[]): Operation[] | undefined 
 }
 
 test('every single-register history is accepted, and rejected once a read is made stale', () => {
-  for (let seed = 1; seed <= 60; seed++) {
+  for (let seed = 1; seed <= inputCount(60); seed++) {
     const history = simulate(seed, 400, 12)
     assert.is(findViolation(history), undefined, `seed ${seed}`)
     const planted = plantStaleRead(history)

@@ -4,6 +4,7 @@ import * as assert from 'uvu/assert'
 import { createEncoding, storeKey } from '../../../../api-server/registry/entry.ts'
 import { Lease } from '../../../../crds/index.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('stored form')
@@ -32,7 +33,7 @@ test('an encoded object is rendered with its version for any names and values', 
       const expected = { ...(whole as object), ...fields, metadata: { ...kept, resourceVersion: String(version) } }
       assert.equal(rendered, JSON.parse(JSON.stringify(expected)))
     }),
-    { numRuns: 1_000, seed: 5 },
+    propertyRuns(1_000, 5),
   )
 })
 

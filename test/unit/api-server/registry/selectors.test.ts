@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
 import { matchesLabels, parseFieldSelector, parseLabelSelector } from '../../../../api-server/registry/selectors.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 import { UNIT } from './with-registry.ts'
 
@@ -147,7 +148,7 @@ test('any input is parsed promptly or rejected with 400', async () => {
           assert.is((error as StatusError).status.code, 400)
         }
     }),
-    { numRuns: 3_000, seed: 3 },
+    propertyRuns(3_000, 3),
   )
   assert.ok(performance.now() - start < WORK_LIMIT_MS)
 })

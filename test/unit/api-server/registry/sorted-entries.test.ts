@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../../../api-server/registry/entry.ts'
 import { SortedEntries } from '../../../../api-server/registry/kind-cache.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 
 const test = suite('sorted entries')
@@ -50,7 +51,7 @@ test('the sorted map matches a plain map for any start key and prefix', async ()
         for (const [name, made] of model) assert.is(sorted.get(name), made)
       },
     ),
-    { numRuns: 200, seed: 6 },
+    propertyRuns(200, 6),
   )
 })
 

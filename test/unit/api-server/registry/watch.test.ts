@@ -10,6 +10,7 @@ import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { parseFieldSelector, parseLabelSelector } from '../../../../api-server/registry/selectors.ts'
 import { watch } from '../../../../api-server/registry/watch.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import { at, createUnit, label, UNIT, unitObject, withRegistry } from './with-registry.ts'
 
 const test = suite('watches')
@@ -192,7 +193,7 @@ test('a watch resumed at random points under random writes neither misses nor re
         current.subscription.cancel()
       }),
     ),
-    { numRuns: 150, seed: 9 },
+    propertyRuns(150, 9),
   )
 })
 

@@ -4,6 +4,7 @@ import * as assert from 'uvu/assert'
 import { Change, WatcherIndex } from '../../../../api-server/registry/changes.ts'
 import { compileFilter, type Entry } from '../../../../api-server/registry/entry.ts'
 import { selectablePaths } from '../../../../api-server/registry/selectors.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('watcher index')
@@ -50,7 +51,7 @@ test('every matching watcher receives a change exactly once', async () => {
         assert.is(index.size, selectors.length)
       },
     ),
-    { numRuns: 1_000, seed: 7 },
+    propertyRuns(1_000, 7),
   )
 })
 

@@ -15,6 +15,7 @@ import {
   writeSnapshot,
 } from '../../../../api-server/store/snapshot/file.ts'
 import { ALL, failure, put, text, write } from '../../../suites/store-backend.ts'
+import { sampleInputs } from '../../../support/input-counts.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('backup files')
@@ -45,7 +46,7 @@ for (const [how, secret] of [
     const options = secret === undefined ? {} : { secret }
     assert.is((await verifySnapshot(file, options)).keys, 40)
     const bytes = readFileSync(file)
-    for (const at of places(bytes.length, 61)) {
+    for (const at of sampleInputs(places(bytes.length, 61))) {
       const flipped = Buffer.from(bytes)
       flipped[at] = (flipped[at] ?? 0) ^ (1 << (at % 8))
       writeFileSync(file, flipped)
@@ -57,7 +58,7 @@ for (const [how, secret] of [
 test('a backup truncated at any offset is detected', async () => {
   const file = await backupOf(3, 300)
   const bytes = readFileSync(file)
-  for (const length of places(bytes.length, 7)) {
+  for (const length of sampleInputs(places(bytes.length, 7))) {
     writeFileSync(file, bytes.subarray(0, length))
     assert.instance(await failure(verifySnapshot(file)), SnapshotError, `${length} bytes`)
   }

@@ -1,6 +1,7 @@
 import { openEmbeddedStore } from '../../../../api-server/store/embedded/embedded.ts'
 import type { Store } from '../../../../api-server/store/store.ts'
 import { storeSuite } from '../../../suites/store-suite.ts'
+import { inputCount } from '../../../support/input-counts.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const folders = new WeakMap<Store, string>()
@@ -20,5 +21,5 @@ storeSuite({
     if (folder === undefined) throw new Error('not a store of this file')
     return openIn(folder)
   },
-  modelRuns: 100,
+  modelRuns: inputCount(100),
 })

@@ -20,6 +20,8 @@ import { RESTORE_GAP } from '../../../../api-server/store/snapshot/file.ts'
 import { CompactedError, type Store, UnavailableError } from '../../../../api-server/store/store.ts'
 import { createWatchHub } from '../../../../api-server/store/watch-hub.ts'
 import { ALL, collectEvents, failure, put, remove, text, write } from '../../../suites/store-backend.ts'
+import { sampleInputs } from '../../../support/input-counts.ts'
+import { seeded } from '../../../support/random.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const SECTOR_BYTES = 512
@@ -55,6 +57,7 @@ async function openOnFragileDisk(onWrite: (left: Left, isTakingOver: boolean) =>
   const paths = filesOf(dataDir)
   let lmdbFile = readFileSync(paths.lmdb)
   let isTakingOver = false
+  const random = seeded(1)
   const tables = openTables(storeDirectory(dataDir))
   const pending = new Pending()
   const reader = new LmdbReader(tables, pending)
@@ -64,13 +67,14 @@ async function openOnFragileDisk(onWrite: (left: Left, isTakingOver: boolean) =>
     {
       ...file,
       async write(bytes, at) {
+        const wasTakingOver = isTakingOver
         const log = readFileSync(paths.log)
         await file.write(bytes, at)
         const after = readFileSync(paths.log)
         const left = Buffer.concat([log], after.length)
         for (let sector = at; sector < at + bytes.length; sector += SECTOR_BYTES)
-          if (Math.random() < 0.5) after.copy(left, sector, sector, sector + SECTOR_BYTES)
-        onWrite({ lmdb: lmdbFile, log: left, acknowledged: reader.revision }, isTakingOver)
+          if (random.chance(0.5)) after.copy(left, sector, sector, sector + SECTOR_BYTES)
+        onWrite({ lmdb: lmdbFile, log: left, acknowledged: reader.revision }, wasTakingOver || isTakingOver)
       },
     },
     Buffer.from(tables.meta.get('log') ?? ''),
@@ -111,7 +115,7 @@ test('after a power failure at any point, acknowledged writes survive and transa
     await writer.commit(batch)
   }
   assert.ok(cuts.length >= 30)
-  for (const left of cuts) {
+  for (const left of sampleInputs(cuts)) {
     await using store = await openEmbeddedStore({ dataDir: diskWith(left) })
     // A torn batch makes the store skip revisions.
     const kept = store.revision % RESTORE_GAP

@@ -13,6 +13,7 @@ import {
   WriteAheadLog,
 } from '../../../../api-server/store/embedded/write-ahead-log.ts'
 import { failure } from '../../../suites/store-backend.ts'
+import { propertyRuns, sampleInputs } from '../../../support/input-counts.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const MARKER = Buffer.from('a secret')
@@ -55,8 +56,9 @@ test('appended transactions are read back from any revision', async () => {
 test('truncating the last batch at any byte keeps the earlier batches', async () => {
   const { content, second, third, end } = await threeBatches()
   const used = end - SECTOR_BYTES + content.subarray(end - SECTOR_BYTES, end).findLastIndex((byte) => byte !== 0) + 1
+  const offsets = Array.from({ length: end - third + 1 }, (_, index) => third + index)
   for (const behind of ['nothing', 'zeros', 'an older batch']) {
-    for (let at = third; at <= end; at++) {
+    for (const at of sampleInputs(offsets)) {
       const cut = behind === 'nothing' ? Buffer.from(content.subarray(0, at)) : Buffer.from(content)
       if (behind === 'zeros') cut.fill(0, at)
       if (behind === 'an older batch') cut.set(content.subarray(0, Math.min(second, end - at)), at)
@@ -256,7 +258,7 @@ test('unreleased acknowledged batches survive a power failure as the ring wraps'
       check(file.content, newest)
     }
   })
-  await fc.assert(property, { numRuns: 50, interruptAfterTimeLimit: 20_000 })
+  await fc.assert(property, propertyRuns(50))
 })
 
 test.run()

@@ -11,12 +11,13 @@ import { MOVED_FROM } from '../../../../crds/machine/drain.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { parentUid } from '../../../../crds/unit/unit-set.ts'
 import { isMovingFrom, isUnitHealthy } from '../../../../lib/workloads/unit-state.ts'
+import { inputCount } from '../../../support/input-counts.ts'
 import { machine, unit } from '../../../support/objects.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 import { planFleet } from './plan-fleet.ts'
 
 const test = suite('random drains')
-const HISTORIES = 150
+const HISTORIES = inputCount(150)
 const MOST_STEPS = 3_000
 const TARGETS = ['m2', 'm3']
 

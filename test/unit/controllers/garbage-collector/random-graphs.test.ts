@@ -6,6 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ClusterRole, ConfigMap, Namespace } from '../../../../crds/index.ts'
 import type { Metadata, OwnerReference } from '../../../../crds/kind/kind.ts'
+import { sampleInputs } from '../../../support/input-counts.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 import { until } from '../../../support/until.ts'
 import {
@@ -23,7 +24,7 @@ import { startWorld, type World } from './world.ts'
 
 const test = suite('garbage collector, random graphs')
 
-const SEEDS = process.env.GC_SEEDS?.split(',').map(Number) ?? [1, 2]
+const SEEDS = process.env.GC_SEEDS?.split(',').map(Number) ?? sampleInputs([1, 2])
 const THINGS = 30
 const DELETIONS = 5
 const POLICIES: readonly Propagation[] = ['Background', 'Foreground', 'Orphan']

@@ -5,6 +5,7 @@ import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/scheduler/plan.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
 const test = suite('the best machine')
@@ -89,13 +90,13 @@ function compare(a: readonly number[], b: readonly number[]): number {
   return 0
 }
 
-test(`${RUNS} random unit sequences with soft spread, preferences and requests are placed as by a full scan`, () => {
+test(`random unit sequences with soft spread, preferences and requests are placed as by a full scan`, () => {
   const check = (hosts: readonly Place[], all: readonly Wish[]): void => {
     const observed = { machines: hosts.map(machineOf), units: all.map(unitOf), assumed: new Map<string, string>() }
     const found = plan(observed).map((action) => (action.do === 'bind' ? action.machine : action.reason))
     assert.equal(found, expected(hosts, all))
   }
-  fc.assert(fc.property(places, wishes, check), { numRuns: RUNS, seed: SEED, includeErrorInReport: true })
+  fc.assert(fc.property(places, wishes, check), propertyRuns(RUNS, SEED))
 })
 
 test('the result is the same when the search falls back to a scan', () => {

@@ -8,6 +8,7 @@ import { type Action, plan, planRound } from '../../../../controllers/scheduler/
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { setCondition } from '../../../../lib/controller/conditions.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import {
   machineArb,
   machineObject,
@@ -179,10 +180,10 @@ function check(rounds: readonly (readonly Change[])[]): void {
 }
 
 for (const emphasis of EMPHASES)
-  test(`${HISTORIES} random histories, ${emphasis.title}: each round matches a round on a fresh cache`, () => {
+  test(`random histories, ${emphasis.title}: each round matches a round on a fresh cache`, () => {
     const round = fc.array(changesOf(emphasis), { minLength: 1, maxLength: 8 })
     const histories = fc.array(round, { minLength: 2, maxLength: 12 })
-    fc.assert(fc.property(histories, check), { numRuns: HISTORIES, seed: SEED, includeErrorInReport: true })
+    fc.assert(fc.property(histories, check), propertyRuns(HISTORIES, SEED))
   })
 
 test.run()

@@ -1,4 +1,5 @@
 /** The short form of test/integration/placement-problems.test.ts. */
 import { placementProblemsSuite } from '../../../suites/placement-problems.ts'
+import { inputCount } from '../../../support/input-counts.ts'
 
-placementProblemsSuite('random placement problems', { problems: 1_500, seed: 6 })
+placementProblemsSuite('random placement problems', { problems: inputCount(1_500), seed: 6 })

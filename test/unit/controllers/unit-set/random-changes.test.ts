@@ -10,11 +10,12 @@ import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { isGlobal, isParent, parentUid } from '../../../../crds/unit/unit-set.ts'
 import { isInDesiredState } from '../../../../lib/workloads/unit-state.ts'
+import { inputCount } from '../../../support/input-counts.ts'
 import { machine, unit } from '../../../support/objects.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 
 const test = suite('random changes of a set')
-const HISTORIES = 150
+const HISTORIES = inputCount(150)
 const CHANGES = 25
 const ROUNDS_TO_SETTLE = 200
 const NAME = 'web.service'

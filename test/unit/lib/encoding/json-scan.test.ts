@@ -2,6 +2,7 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_DEPTH, MAX_VALUES, scanJson } from '../../../../lib/encoding/json-scan.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 
 const test = suite('JSON scan')
@@ -78,7 +79,7 @@ test('every duplicate key is reported with its path, and nothing else', async ()
       JSON.parse(text)
       assert.equal(scanJson(text).duplicates, paths.slice(0, 100))
     }),
-    { numRuns: 2_000, seed: 4 },
+    propertyRuns(2_000, 4),
   )
 })
 

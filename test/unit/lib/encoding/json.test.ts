@@ -3,6 +3,7 @@ import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { equalsIgnoringNulls, parseJson, parseNumber, toJson } from '../../../../lib/encoding/json.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 
 const test = suite('JSON with 64-bit integers')
 
@@ -52,6 +53,7 @@ test('JSON with 64-bit integers survives a round trip', () => {
       assert.is(toJson(parseJson(written), indent), written)
       assert.equal(parseJson(written), one)
     }),
+    propertyRuns(100),
   )
 })
 
@@ -96,7 +98,7 @@ test('null members do not affect equality', () => {
       some,
       (one, other) => equalsIgnoringNulls(one, other) === isDeepStrictEqual(stored(one), stored(other)),
     ),
-    { numRuns: 2_000 },
+    propertyRuns(2_000),
   )
   assert.ok(equalsIgnoringNulls({ phase: 'Running', at: null }, { phase: 'Running' }))
   assert.not(equalsIgnoringNulls({ phase: 'Running' }, { phase: 'Failed' }))

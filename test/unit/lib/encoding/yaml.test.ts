@@ -5,6 +5,7 @@ import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { bodyToJson, toYaml, yamlToJson } from '../../../../lib/encoding/yaml.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import { runProcess } from '../../../support/process.ts'
 import { newKubectl, suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
@@ -215,7 +216,7 @@ test('any written value reads back unchanged', () => {
       const yaml = toYaml({ v: value })
       assert.equal(JSON.parse(yamlToJson(yaml)[0] ?? ''), asJson({ v: value }), yaml)
     }),
-    { numRuns: 500 },
+    propertyRuns(500),
   )
 })
 
@@ -256,7 +257,7 @@ beside('kubectl reads any value that is written here', async () => {
       for (const [at, value] of values.entries())
         assert.equal((v as unknown[])[at], asJson(value), toYaml({ v: value }))
     }),
-    { numRuns: 2, endOnFailure: true },
+    { ...propertyRuns(2), endOnFailure: true },
   )
 })
 

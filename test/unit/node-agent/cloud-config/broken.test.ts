@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Host } from '../../../../node-agent/cloud-config/check.ts'
 import { readUserData } from '../../../../node-agent/cloud-config/read.ts'
+import { sampleInputs } from '../../../support/input-counts.ts'
 
 const test = suite('mistakes in cloud-configs')
 
@@ -195,7 +196,8 @@ coreos:
 `
 
 test('a truncated or corrupted file is either reported or can be applied', () => {
-  for (let at = 0; at <= WHOLE.length; at += 3)
+  const offsets = Array.from({ length: Math.floor(WHOLE.length / 3) + 1 }, (_, index) => 3 * index)
+  for (const at of sampleInputs(offsets))
     for (const text of [WHOLE.slice(0, at), WHOLE.slice(0, at) + WHOLE.slice(at + 1)]) {
       const { is, findings } = readUserData(Buffer.from(text), { host: HOST })
       assert.ok(is !== 'nothing' || findings.some(({ severity }) => severity === 'error') || text === '', text)

@@ -4,6 +4,7 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { acceptSpdy, type SpdyStream } from '../../../../node-agent/server/spdy/connection.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import {
   controlFrame,
   dataFrame,
@@ -126,7 +127,7 @@ test('malformed input at worst closes the connection', async () => {
     transport.push(null)
     await ended
   })
-  await fc.assert(property, { numRuns: 300 })
+  await fc.assert(property, propertyRuns(300))
 })
 
 test.run()

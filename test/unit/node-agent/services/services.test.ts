@@ -13,6 +13,7 @@ import { buildElements } from '../../../../node-agent/services/elements.ts'
 import { type ListensAt, type ServiceState, statesOf } from '../../../../node-agent/services/endpoints.ts'
 import { createFrontendIndex } from '../../../../node-agent/services/frontend-index.ts'
 import { type Frontend, frontendKey } from '../../../../node-agent/services/frontends.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import { SERVICE_NETWORK } from '../../../support/service-network.ts'
 
 const test = suite('Services on a machine')
@@ -369,6 +370,7 @@ test('updated frontends equal those that are computed from scratch', () => {
         deepStrictEqual(update([state], facts), createFrontendIndex()([...states.values()], facts))
       }
     }),
+    propertyRuns(100),
   )
 })
 

@@ -5,11 +5,12 @@ import type { Desired } from '../../../../node-agent/update/plan.ts'
 import { evaluatePolicy } from '../../../../node-agent/update/rules.ts'
 import { createUpdater, type UpdateReport, type Updater } from '../../../../node-agent/update/updater.ts'
 import { FakeTwoSlots } from '../../../support/fakes/fake-update-engine.ts'
+import { inputCount } from '../../../support/input-counts.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 
 const test = suite('a power cut in the middle of an update')
 
-const LIVES = 1_000
+const LIVES = inputCount(1_000)
 /** An upper bound on the steps of a successful update. */
 const POINTS = 45
 const MOST_ROUNDS = 2_000
@@ -151,7 +152,7 @@ for (const { character, ...end } of ENDS) {
       assert.equal({ version: life.machine.booted.version, phase: life.news?.phase, rejected }, end, `seed ${seed}`)
       cuts += life.cuts
     }
-    assert.ok(cuts > 100, `the power has failed ${cuts} times`)
+    assert.ok(cuts > LIVES / 10, `the power has failed ${cuts} times`)
   })
 }
 

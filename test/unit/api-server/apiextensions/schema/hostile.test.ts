@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema, compileSchema } from '../../../../../api-server/apiextensions/schema/index.ts'
 import type { JsonSchema } from '../../../../../crds/kind/json-schema.ts'
+import { inputCount } from '../../../../support/input-counts.ts'
 import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
@@ -156,21 +157,21 @@ test('a schema with too many nodes is rejected', () => {
   assert.match(inTime(() => checkSchema(kindOf({ properties }), ['crd']))[0]?.message ?? '', 'more than 30000 parts')
 })
 
-test('a schema of 20 000 fields compiles and validates', () => {
-  const properties = Object.fromEntries(
-    Array.from({ length: 20_000 }, (_, i) => [`k${i}`, { ...text, maxLength: i + 1 }]),
-  )
+test('a schema with thousands of fields compiles and validates', () => {
+  const length = inputCount(20_000)
+  const properties = Object.fromEntries(Array.from({ length }, (_, i) => [`k${i}`, { ...text, maxLength: i + 1 }]))
   const schema = kindOf({ properties })
   assert.equal(
     inTime(() => checkSchema(schema, ['crd'])),
     [],
   )
-  assert.match(firstMessage(schema, { k0: 'ab', k19999: 'ab' }) ?? '', 'may not be more than 1 byte')
+  assert.match(firstMessage(schema, { k0: 'ab', [`k${length - 1}`]: 'ab' }) ?? '', 'may not be more than 1 byte')
 })
 
-test('a schema of a thousand rules compiles', () => {
+test('a schema with many rules compiles', () => {
   const field = { type: 'object', properties: { n: integer }, 'x-kubernetes-validations': [{ rule: 'self.n > 1' }] }
-  const schema = kindOf({ properties: Object.fromEntries(Array.from({ length: 1000 }, (_, i) => [`k${i}`, field])) })
+  const length = inputCount(1_000)
+  const schema = kindOf({ properties: Object.fromEntries(Array.from({ length }, (_, i) => [`k${i}`, field])) })
   assert.equal(
     inTime(() => checkSchema(schema, ['crd'])),
     [],

@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema, compileSchema } from '../../../../../api-server/apiextensions/schema/index.ts'
 import type { JsonSchema } from '../../../../../crds/kind/json-schema.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
 const test = suite('schema properties')
@@ -54,7 +55,7 @@ test.after.each(() => assert.equal(Object.keys(Object.prototype), [], 'what all 
 test('the generated schemas are structural', () => {
   fc.assert(
     fc.property(schema, (x) => assert.equal(checkSchema(kindOf({ properties: { x } }), ['crd']), [])),
-    { numRuns: 200 },
+    propertyRuns(200),
   )
 })
 
@@ -70,7 +71,7 @@ test('a second pass of pruning and defaulting changes nothing', () => {
       assert.equal(compiled.prune(object), [])
       assert.is(JSON.stringify(object), once)
     }),
-    { numRuns: 500 },
+    propertyRuns(500),
   )
 })
 
@@ -82,7 +83,7 @@ test('pruning does not affect validation', () => {
       compiled.prune(pruned)
       assert.equal(compiled.check(pruned, undefined), compiled.check(whole, undefined))
     }),
-    { numRuns: 300 },
+    propertyRuns(300),
   )
 })
 
@@ -95,7 +96,7 @@ test('a valid object stays valid after defaulting', () => {
       compiled.fillDefaults(object)
       assert.equal(compiled.check(object, undefined), [])
     }),
-    { numRuns: 300 },
+    propertyRuns(300),
   )
 })
 

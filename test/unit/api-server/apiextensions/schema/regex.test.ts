@@ -7,6 +7,7 @@ import {
   compileRuleRegex,
   PATTERN_BUDGET,
 } from '../../../../../api-server/apiextensions/schema/regex/index.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 
 const test = suite('regular expressions')
 const compile = (pattern: string) => compileRegex(pattern, createMeter(1e8))
@@ -82,7 +83,7 @@ test('the regex engine agrees with JavaScript on the syntax that they share', ()
   const text = fc.string({ unit: fc.constantFrom('a', 'b', 'c', ' '), maxLength: 8 })
   fc.assert(
     fc.property(pattern, text, (source, subject) => compile(source).test(subject) === new RegExp(source).test(subject)),
-    { numRuns: 2000 },
+    propertyRuns(2000),
   )
 })
 

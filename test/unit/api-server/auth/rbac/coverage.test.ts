@@ -8,6 +8,7 @@ import {
   ruleText,
   splitRule,
 } from '../../../../../api-server/auth/rbac/policy.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 
 const test = suite('rule coverage')
 
@@ -93,7 +94,7 @@ test('adding the rules reported as missing makes a role cover the requested ones
       assert.equal(missingRules([...held, ...missing], wanted), [])
       for (const piece of missing.flatMap(splitRule)) assert.not.ok(held.some((one) => covers(one, piece)))
     }),
-    { numRuns: 300 },
+    propertyRuns(300),
   )
 })
 

@@ -5,6 +5,7 @@ import type { Attributes } from '../../../../../api-server/auth/authorize.ts'
 import { Grants } from '../../../../../api-server/auth/rbac/grants.ts'
 import type { PolicyRule, Subject } from '../../../../../api-server/auth/rbac/policy.ts'
 import type { Identity } from '../../../../../crds/access/identity.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 import { type World, worldAllows } from './brute-force.ts'
 
 const test = suite('RBAC grants')
@@ -137,7 +138,7 @@ test('decisions match the reference implementation after any sequence of changes
     for (const [identity, attributes] of asked)
       assert.is(grants.find(identity, attributes) !== undefined, worldAllows(world, identity, attributes))
   })
-  void fc.assert(property, { numRuns: 400 })
+  void fc.assert(property, propertyRuns(400))
 })
 
 const questions = () => fc.array(questionOf(), { minLength: 1, maxLength: 20 })

@@ -4,6 +4,7 @@ import * as assert from 'uvu/assert'
 import { decodeProtobuf } from '../../../../../api-server/http/protobuf/index.ts'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import recorded from '../../../../fixtures/protobuf/kubectl-1.32.json' with { type: 'json' }
+import { propertyRuns } from '../../../../support/input-counts.ts'
 import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 
 const RUNS = 5_000
@@ -56,7 +57,7 @@ const hostile = suite('malformed protobuf bodies')
 hostile('random bytes never crash the decoder', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => survives(Buffer.concat([Buffer.from('k8s\0'), bytes]))),
-    { numRuns: RUNS },
+    propertyRuns(RUNS),
   )
 })
 
@@ -68,7 +69,7 @@ hostile('a real body with any bytes changed never crashes the decoder', () => {
       for (const { at, to } of changes) broken[at % broken.length] = to
       return survives(broken)
     }),
-    { numRuns: RUNS },
+    propertyRuns(RUNS),
   )
 })
 

@@ -7,6 +7,7 @@ import {
   type UnitOption,
 } from '../../../../../api-server/legacy/fleet-v1/unit-options.ts'
 import { contentHash } from '../../../../../lib/workloads/unit-hash.ts'
+import { inputCount } from '../../../../support/input-counts.ts'
 import { seeded } from '../../../../support/random.ts'
 
 const test = suite('unit files as lists of options')
@@ -78,7 +79,7 @@ function randomOptions(seed: number): UnitOption[] {
 }
 
 test('1000 random option lists round-trip, grouped by section', () => {
-  for (let seed = 0; seed < 1000; seed++) {
+  for (let seed = 0; seed < inputCount(1_000); seed++) {
     const options = randomOptions(seed)
     assert.is(checkOptions(options), undefined)
     const order = [...new Set(options.map(({ section }) => section))]

@@ -20,6 +20,7 @@ import {
   sortFieldSet,
   union,
 } from '../../../../../api-server/registry/managed-fields/field-set.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 
 const test = suite('field sets')
 
@@ -43,6 +44,7 @@ test('a field set contains exactly the inserted paths', async () => {
     fc.property(anyPaths, (paths) => {
       assert.equal(sorted(keysOf(pathsOf(setOf(paths)))), sorted(keysOf(paths)))
     }),
+    propertyRuns(100),
   )
 })
 
@@ -57,6 +59,7 @@ test('union, difference and intersection match those of plain sets of paths', as
       assert.equal(sorted(keysOf(pathsOf(intersection(a, b)))), sorted([...inA].filter((key) => inB.has(key))))
       assert.is(JSON.stringify([a, b]), before)
     }),
+    propertyRuns(100),
   )
 })
 
@@ -68,6 +71,7 @@ test('an operation that changes nothing returns the same set instance', async ()
       assert.is(union(a, b), a)
       assert.is(difference(a, difference(b, a)), a)
     }),
+    propertyRuns(100),
   )
 })
 
@@ -77,6 +81,7 @@ test('a serialized set parses back in sorted order', async () => {
       const set = sortFieldSet(setOf(paths))
       assert.is(JSON.stringify(sortFieldSet(parse(JSON.parse(JSON.stringify(set))))), JSON.stringify(set))
     }),
+    propertyRuns(100),
   )
 })
 
@@ -146,6 +151,7 @@ test('the parser throws only its own errors for arbitrary input', async () => {
         assert.ok(error instanceof MalformedFieldsError || error instanceof OversizedFieldsError)
       }
     }),
+    propertyRuns(100),
   )
 })
 

@@ -20,6 +20,7 @@ import {
   isOwnedBy,
   type Owner,
 } from '../../../../../api-server/registry/managed-fields/ownership.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 import { TOY } from './toy-type.ts'
 
 const test = suite('ownership after any writes')
@@ -111,7 +112,7 @@ test('a create owns the same fields as an update of an empty object', () => {
     fc.property(anyObject, (object) => {
       assert.equal(show(allFields(TOY, object)), show(compare(TOY, {}, object).changed))
     }),
-    { numRuns: 2_000, seed: 11 },
+    propertyRuns(2_000, 11),
   )
 })
 
@@ -125,7 +126,7 @@ test('only existing fields are owned, and no entry is empty or duplicated', () =
         assert.is(new Set(names).size, names.length)
       })
     }),
-    { numRuns: 300 },
+    propertyRuns(300),
   )
 })
 
@@ -147,7 +148,7 @@ test('every field has an owner', () => {
         [],
       )
     }),
-    { numRuns: 300 },
+    propertyRuns(300),
   )
 })
 
@@ -161,7 +162,7 @@ test('after an apply the object matches the configuration, and the manager owns 
         assert.equal(show(own?.fieldsV1 ?? EMPTY), leaves(config))
       })
     }),
-    { numRuns: 300 },
+    propertyRuns(300),
   )
 })
 
@@ -174,7 +175,7 @@ test('an apply that is repeated changes nothing at all', () => {
         assert.equal(again, after)
       })
     }),
-    { numRuns: 300 },
+    propertyRuns(300),
   )
 })
 
@@ -193,7 +194,7 @@ test('an apply without force takes no remaining field from another manager', () 
         }
       })
     }),
-    { numRuns: 300 },
+    propertyRuns(300),
   )
 })
 

@@ -16,6 +16,7 @@ import { APPLY_OWNERSHIP, type Entry, updatedBy } from '../../../../../api-serve
 import type { Registry } from '../../../../../api-server/registry/registry.ts'
 import type { ApiObject } from '../../../../../crds/kind/kind.ts'
 import { LAST_APPLIED } from '../../../../../crds/kubernetes/well-known-keys.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 import { at, UNIT, unitObject, withRegistry } from '../with-registry.ts'
 
 const test = suite('stored managedFields')
@@ -73,7 +74,7 @@ test('managedFields are located and stripped in the bytes for any names and valu
       const expected = { ...object, metadata: { ...rest, resourceVersion: '7' } }
       assert.equal(JSON.parse(textWithoutManagedFields(bytes)), JSON.parse(JSON.stringify(expected)))
     }),
-    { numRuns: 500 },
+    propertyRuns(500),
   )
 })
 

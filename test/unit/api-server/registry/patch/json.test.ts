@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import { jsonPatch } from '../../../../../api-server/registry/patch/json.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 
 const test = suite('JSON patch')
@@ -165,7 +166,7 @@ test('a patch gives the same result when it is retried', async () => {
       assert.is(outcome(target, patch), outcome(target, patch))
       assert.is(JSON.stringify(patch), before)
     }),
-    { numRuns: 2_000, seed: 1 },
+    propertyRuns(2_000),
   )
 })
 

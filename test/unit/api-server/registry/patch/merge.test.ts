@@ -2,6 +2,7 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { mergePatch } from '../../../../../api-server/registry/patch/merge.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 
 const test = suite('merge patch')
 
@@ -40,7 +41,7 @@ test('a merge patch is idempotent and does not modify its arguments', async () =
       assert.equal(mergePatch(once, patch), once)
       assert.is(JSON.stringify([target, patch]), before)
     }),
-    { numRuns: 1_000, seed: 2 },
+    propertyRuns(1_000, 2),
   )
 })
 

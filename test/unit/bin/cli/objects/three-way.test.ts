@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Json, threeWayPatch } from '../../../../../lib/manifests/apply-object.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 
 const test = suite('three-way patch')
 
@@ -103,6 +104,7 @@ test('applying the patch leaves no further difference', () => {
       const result = merge(now, patch ?? {}) as Json
       assert.is(threeWayPatch(next as Json, result, next as Json), undefined)
     }),
+    propertyRuns(100),
   )
 })
 

@@ -3,6 +3,7 @@ import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Ballot, planVote, type Voter } from '../../../../../bin/install/bootstrap/election.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 
 const test = suite('bootstrap election')
 const SIZE = 3
@@ -53,7 +54,7 @@ function checkAllSchedules(ids: string[], lists: fc.Arbitrary<string[]>, honest:
     assert.is(results[0]?.length, SIZE)
     for (const result of results) assert.equal(result, results[0])
   })
-  fc.assert(property, { numRuns: 200 })
+  fc.assert(property, propertyRuns(200))
 }
 
 test('listed peers elect one bootstrap leader, even if there are enough for two fleets', () => {

@@ -6,6 +6,7 @@ import { conditionOf } from '../../../../../controllers/workloads/job/observed.t
 import { type Action, plan } from '../../../../../controllers/workloads/job/plan.ts'
 import { isTracked, TRACKING_FINALIZER } from '../../../../../controllers/workloads/job/tracking-finalizer.ts'
 import type { Job, Pod } from '../../../../../crds/kubernetes/index.ts'
+import { inputCount } from '../../../../support/input-counts.ts'
 import { seeded } from '../../../../support/random.ts'
 
 const test = suite('pod accounting of a Job')
@@ -39,7 +40,7 @@ for (const [title, spec] of Object.entries({
   'an indexed Job': { completions: 20, parallelism: 6, completionMode: 'Indexed' },
 }))
   test(title, () => {
-    for (let seed = 1; seed <= 40; seed++) {
+    for (let seed = 1; seed <= inputCount(40); seed++) {
       const random = seeded(seed).next
       const job = { metadata: { name: 'j', uid: 'j' }, spec: { ...MAKING, ...spec }, status: {} } as unknown as Job
       const world: World = { job, pods: [], made: 0, ended: { Succeeded: 0, Failed: 0 } }

@@ -5,6 +5,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { keysRequest } from '../../../../../api-server/legacy/etcd-v2/fast-path.ts'
 import { createReader } from '../../../../../lib/http/fast-path/reader.ts'
+import { inputCount } from '../../../../support/input-counts.ts'
 import { seeded } from '../../../../support/random.ts'
 
 const test = suite('plain requests')
@@ -150,7 +151,7 @@ test('GET, DELETE and PATCH requests with a body are not accepted', () => {
 test('node:http parses every accepted request identically', async () => {
   const random = seeded(20_261_121)
   let taken = 0
-  for (let round = 0; round < 1_500; round += 1) {
+  for (let round = 0; round < inputCount(1_500); round += 1) {
     let text = PUT
     for (let changes = 1 + random.below(2); changes > 0; changes -= 1) {
       const at = random.below(text.length)
@@ -163,7 +164,7 @@ test('node:http parses every accepted request identically', async () => {
     const seen = await asNodeReads(Buffer.from(text.slice(0, got.end), 'latin1'))
     assert.equal(seen, [JSON.stringify([method, url, headers['content-type'] ?? '', body])], JSON.stringify(text))
   }
-  assert.ok(taken > 100, `${taken} taken`)
+  assert.ok(taken > inputCount(100), `${taken} taken`)
 })
 
 test.run()

@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseLog } from '../../../../../node-agent/server/pods/log.ts'
 import { createDemultiplexer } from '../../../../../node-agent/server/pods/output-frames.ts'
+import { propertyRuns } from '../../../../support/input-counts.ts'
 
 const test = suite("a container's log")
 
@@ -62,7 +63,7 @@ test("Docker's frames are demultiplexed, wherever the chunks are split", () => {
       Buffer.from(pieces.map(([isError, text]) => (isError === wanted ? text : '')).join('')).toString('latin1')
     assert.equal(got, { out: expected(false), err: expected(true) })
   })
-  void fc.assert(property)
+  void fc.assert(property, propertyRuns(100))
 })
 
 test.run()

@@ -6,6 +6,7 @@ import { FLANNEL } from '../../../../../../api-server/legacy/etcd-v2/projection/
 import { isFault } from '../../../../../../api-server/legacy/etcd-v2/projection/projection.ts'
 import { Subnet } from '../../../../../../crds/index.ts'
 import type { ApiObject } from '../../../../../../crds/kind/kind.ts'
+import { propertyRuns } from '../../../../../support/input-counts.ts'
 
 const test = suite("flannel's keys as Subnets")
 
@@ -211,7 +212,7 @@ test('writing back a projected value never changes the object', () => {
       assert.not(isFault(showing), isFault(showing) ? showing.fault : '')
       for (const node of isFault(showing) ? [] : showing) assert.equal(FLANNEL.toObject(node, object, nobody), object)
     }),
-    { numRuns: 500 },
+    propertyRuns(500),
   )
 })
 
@@ -236,7 +237,7 @@ test('an object created from a key projects to an equivalent key', () => {
         assert.equal(node && FLANNEL.toObject(node, object, nobody), object)
       },
     ),
-    { numRuns: 500 },
+    propertyRuns(500),
   )
 })
 
