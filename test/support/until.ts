@@ -42,13 +42,19 @@ export async function until<T>(
   for (let pauseMs = 1; ; pauseMs = nextPauseMs(pauseMs, performance.now() - begunMs)) {
     const askedMs = performance.now()
     const leftMs = Math.max(1, Math.ceil(deadline - askedMs))
+    let isSettled = false
+    const check = Promise.resolve()
+      .then(condition)
+      .finally(() => {
+        isSettled = true
+      })
     try {
-      const answer = await within(leftMs, Promise.resolve().then(condition), 'the condition itself', 1)
+      const answer = await within(leftMs, check, 'the condition itself', 1)
       if (answer) return answer as Exclude<T, undefined | null | false | 0 | ''>
       last = answer
     } catch (error) {
       // A check that the deadline interrupted is less informative than the previous result.
-      if (last === undefined || performance.now() < deadline) last = error
+      if (last === undefined || isSettled) last = error
     }
     if (performance.now() >= deadline) throw new Error(`${what}: not within ${timeoutMs} ms; last: ${show(last)}`)
     await delay(Math.max(pauseMs, Math.min(performance.now() - askedMs, LONGEST_REST_MS)))

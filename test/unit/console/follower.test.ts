@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { LogFollower } from '../../../bin/console/page/log/follower.ts'
 import type { LogSource } from '../../../bin/console/page/log/source.ts'
 import { until } from '../../support/until.ts'
 
@@ -35,14 +36,23 @@ class Console {
   }
 }
 
-Object.assign(globalThis, {
+const BROWSER_GLOBALS = {
   WebSocket: Console,
   location: { origin: 'http://127.0.0.1' },
   localStorage: { getItem: () => null },
-})
-const { LogFollower } = await import('../../../bin/console/page/log/follower.ts')
+}
+const originalGlobals = Object.getOwnPropertyDescriptors(globalThis)
 
 const test = suite('log follower')
+
+test.before(() => void Object.assign(globalThis, BROWSER_GLOBALS))
+test.after(() => {
+  for (const name of Object.keys(BROWSER_GLOBALS)) {
+    const original = originalGlobals[name]
+    if (original) Object.defineProperty(globalThis, name, original)
+    else Reflect.deleteProperty(globalThis, name)
+  }
+})
 
 const on = (machine: string): LogSource => ({
   path: '/apis/flotilla.dev/v1/units/web.service/log',

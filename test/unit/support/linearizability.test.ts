@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { withinCpuLimit } from '../../support/cpu-limit.ts'
 import { inputCount } from '../../support/input-counts.ts'
 import { findViolation } from '../../support/linearizability/check.ts'
 import type { Action, Operation, Outcome, State } from '../../support/linearizability/history.ts'
 import { seeded } from '../../support/random.ts'
-import { WORK_LIMIT_MS } from '../../support/timeouts.ts'
 
 const test = suite('the linearizability checker')
 
@@ -138,9 +138,7 @@ test('twenty thousand operations on fifty keys can be checked', () => {
   const history = Array.from({ length: 50 }, (_, key) =>
     simulate(key + 1, 400, 16).map((operation) => ({ ...operation, key: `key-${key}` })),
   ).flat()
-  const begun = performance.now()
-  assert.is(findViolation(history), undefined)
-  assert.ok(performance.now() - begun < WORK_LIMIT_MS)
+  withinCpuLimit(() => assert.is(findViolation(history), undefined))
 })
 
 test.run()

@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
 import { matchesLabels, parseFieldSelector, parseLabelSelector } from '../../../../api-server/registry/selectors.ts'
+import { withinCpuLimit } from '../../../support/cpu-limit.ts'
 import { propertyRuns } from '../../../support/input-counts.ts'
-import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('selectors')
@@ -116,7 +116,7 @@ test('an unsupported field is reported with the Kubernetes message', () => {
   }
 })
 
-test('any input is parsed promptly or rejected with 400', async () => {
+test('any input is parsed promptly or rejected with 400', () => {
   const pieces = fc.constantFrom(
     'a',
     'b',
@@ -138,19 +138,19 @@ test('any input is parsed promptly or rejected with 400', async () => {
     '\u0000',
     'é',
   )
-  const start = performance.now()
-  await fc.assert(
-    fc.property(fc.array(pieces, { maxLength: 60 }), (parts) => {
-      for (const parse of [() => parseLabelSelector(parts.join('')), () => parseFieldSelector(parts.join(''), UNIT)])
-        try {
-          parse()
-        } catch (error) {
-          assert.is((error as StatusError).status.code, 400)
-        }
-    }),
-    propertyRuns(3_000, 3),
-  )
-  assert.ok(performance.now() - start < WORK_LIMIT_MS)
+  withinCpuLimit(() => {
+    fc.assert(
+      fc.property(fc.array(pieces, { maxLength: 60 }), (parts) => {
+        for (const parse of [() => parseLabelSelector(parts.join('')), () => parseFieldSelector(parts.join(''), UNIT)])
+          try {
+            parse()
+          } catch (error) {
+            assert.is((error as StatusError).status.code, 400)
+          }
+      }),
+      propertyRuns(3_000, 3),
+    )
+  })
 })
 
 function refused(run: () => unknown): void {

@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../../../api-server/registry/entry.ts'
 import { SortedEntries } from '../../../../api-server/registry/kind-cache.ts'
+import { withinCpuLimit } from '../../../support/cpu-limit.ts'
 import { propertyRuns } from '../../../support/input-counts.ts'
-import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 
 const test = suite('sorted entries')
 
@@ -57,17 +57,17 @@ test('the sorted map matches a plain map for any start key and prefix', async ()
 
 test('a hundred thousand entries in any order are set and read in order', () => {
   const sorted = new SortedEntries()
-  const start = performance.now()
-  for (let i = 0; i < 100_000; i++) sorted.set(entry(`-/${(i * 7_919) % 100_003}`))
-  let last = ''
-  let count = 0
-  for (const { key } of sorted.from('')) {
-    assert.ok(key > last)
-    last = key
-    count++
-  }
-  assert.is(count, 100_000)
-  assert.ok(performance.now() - start < WORK_LIMIT_MS, `${performance.now() - start} ms`)
+  withinCpuLimit(() => {
+    for (let i = 0; i < 100_000; i++) sorted.set(entry(`-/${(i * 7_919) % 100_003}`))
+    let last = ''
+    let count = 0
+    for (const { key } of sorted.from('')) {
+      assert.ok(key > last)
+      last = key
+      count++
+    }
+    assert.is(count, 100_000)
+  })
 })
 
 test.run()

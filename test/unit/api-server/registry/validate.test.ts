@@ -6,7 +6,7 @@ import { prepareCreate } from '../../../../api-server/registry/prepare.ts'
 import { admit } from '../../../../api-server/registry/validate.ts'
 import { type ApiObject, defineKind, type Kind } from '../../../../crds/kind/kind.ts'
 import { Pod } from '../../../../crds/kubernetes/index.ts'
-import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
+import { withinCpuLimit } from '../../../support/cpu-limit.ts'
 import { UNIT, unitObject } from './with-registry.ts'
 
 const test = suite('validation')
@@ -215,19 +215,19 @@ test('__proto__ is treated like any unknown field', () => {
 })
 
 test('fifty thousand errors produce a bounded response promptly', () => {
-  const start = performance.now()
-  const list = Array.from({ length: 50_000 }, () => 1)
-  const wrong = statusOf(() => admit(THING, thing({ list }), undefined, {}))
-  assert.ok((wrong.details?.causes?.length ?? 0) <= 50)
-  const many = Object.fromEntries(Array.from({ length: 50_000 }, (_, at) => [`f${at}`, 1]))
-  const strict = statusOf(() => admit(THING, thing(many), undefined, { fieldValidation: 'Strict' }))
-  assert.ok((strict.message?.length ?? 0) < 20_000)
-  const long = statusOf(() => admit(THING, thing({ word: 'x'.repeat(2e6) }), undefined, {}))
-  assert.ok(JSON.stringify(long).length < 2_000)
-  const labels = Object.fromEntries(Array.from({ length: 50_000 }, (_, at) => [`bad label ${at}`, 'x']))
-  const labelled = statusOf(() => admit(THING, { ...thing({}), metadata: { name: 'a', labels } }, undefined, {}))
-  assert.ok(JSON.stringify(labelled).length < 100_000)
-  assert.ok(performance.now() - start < WORK_LIMIT_MS, `${performance.now() - start} ms`)
+  withinCpuLimit(() => {
+    const list = Array.from({ length: 50_000 }, () => 1)
+    const wrong = statusOf(() => admit(THING, thing({ list }), undefined, {}))
+    assert.ok((wrong.details?.causes?.length ?? 0) <= 50)
+    const many = Object.fromEntries(Array.from({ length: 50_000 }, (_, at) => [`f${at}`, 1]))
+    const strict = statusOf(() => admit(THING, thing(many), undefined, { fieldValidation: 'Strict' }))
+    assert.ok((strict.message?.length ?? 0) < 20_000)
+    const long = statusOf(() => admit(THING, thing({ word: 'x'.repeat(2e6) }), undefined, {}))
+    assert.ok(JSON.stringify(long).length < 2_000)
+    const labels = Object.fromEntries(Array.from({ length: 50_000 }, (_, at) => [`bad label ${at}`, 'x']))
+    const labelled = statusOf(() => admit(THING, { ...thing({}), metadata: { name: 'a', labels } }, undefined, {}))
+    assert.ok(JSON.stringify(labelled).length < 100_000)
+  })
 })
 
 function statusOf(run: () => unknown): StatusError['status'] {

@@ -9,6 +9,7 @@ import { type ApiClient, connect, type MetadataClient } from '../../../../lib/cl
 import type { EventDetails, Subject } from '../../../../lib/controller/events.ts'
 import { aborted } from '../../../../lib/time/clock.ts'
 import { removeTree } from '../../../support/temp-dir.ts'
+import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 import { within } from '../../../support/within.ts'
 
 export interface World extends AsyncDisposable {
@@ -33,7 +34,7 @@ export interface WorldOptions {
 export async function startWorld({ killAt = () => undefined }: WorldOptions = {}): Promise<World> {
   const dataDir = mkdtempSync(join(tmpdir(), 'flotilla-gc-'))
   const server = await startApiServer({ dataDir, listen: '127.0.0.1:0', store: 'memory', audit: false, log })
-  const admin = connect({ kubeconfigPath: server.kubeconfigPath, maxConnections: 32 })
+  const admin = connect({ kubeconfigPath: server.kubeconfigPath, maxConnections: 32, timeoutMs: WORK_LIMIT_MS })
   const end = new AbortController()
   let running: Promise<void> | undefined
   const collect = () => {

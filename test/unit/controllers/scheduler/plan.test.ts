@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { type Action, type Observed, plan } from '../../../../controllers/scheduler/plan.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { setCondition } from '../../../../lib/controller/conditions.ts'
+import { withinCpuLimit } from '../../../support/cpu-limit.ts'
 import { machine, unit } from '../../../support/objects.ts'
-import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 
 const test = suite('scheduler plan')
 const none: ReadonlyMap<string, string> = new Map()
@@ -197,15 +197,11 @@ test('with more than ten machines, identical reasons are aggregated into counts'
 test('5 000 units on 100 machines are spread evenly in one round', () => {
   const machines = Array.from({ length: 100 }, (_, i) => machine(`m${i}`))
   const units = Array.from({ length: 5_000 }, (_, i) => unit(`u${i}.service`))
-  const before = process.cpuUsage()
-  const actions = plan({ machines, units, assumed: none })
-  // Measures CPU time, because other tests run concurrently.
-  const tookMs = process.cpuUsage(before).user / 1000
+  const actions = withinCpuLimit(() => plan({ machines, units, assumed: none }))
   const loads = new Map<string, number>()
   for (const action of actions)
     if (action.do === 'bind') loads.set(action.machine, (loads.get(action.machine) ?? 0) + 1)
   assert.equal([...new Set(loads.values())], [50])
-  assert.ok(tookMs < WORK_LIMIT_MS, `took ${tookMs.toFixed(0)} ms`)
 })
 
 test.run()

@@ -92,17 +92,14 @@ test('a thousand units are bound evenly to three machines, concurrently and with
   const played = play()
   for (const name of ['m1', 'm2', 'm3']) played.putMachine(machine(name))
   const names = Array.from({ length: 999 }, (_, n) => `u${n}.service`)
-  const begun = performance.now()
   for (const name of names) played.putUnit(unit(name))
   await until(() => played.writes.length >= names.length, { what: 'all are bound' })
-  const tookMs = performance.now() - begun
   await played.stop()
   assert.is(new Set(played.writes).size, names.length)
   assert.is(played.writes.length, names.length)
   const loads = names.map((name) => played.unit(name)?.spec.machineName)
   for (const each of ['m1', 'm2', 'm3']) assert.is(loads.filter((name) => name === each).length, 333)
   assert.ok(played.most() >= 16, `${played.most()} writes at a time`)
-  log.warn({ tookMs }, 'a thousand units')
 })
 
 test('a new unit does not wait for all earlier writes', async () => {

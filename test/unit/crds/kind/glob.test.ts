@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { compileGlob } from '../../../../crds/kind/glob.ts'
-import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
+import { withinCpuLimit } from '../../../support/cpu-limit.ts'
 
 const test = suite("Go's path.Match")
 
@@ -47,9 +47,7 @@ for (const [pattern, name, matches] of ROWS)
     assert.is(compileGlob(pattern)(name), matches))
 
 test('a pathological pattern is matched quickly', () => {
-  const before = process.cpuUsage()
-  assert.not.ok(compileGlob(`${'*a'.repeat(100)}b`)('a'.repeat(253)))
-  assert.ok(process.cpuUsage(before).user < WORK_LIMIT_MS * 1_000)
+  withinCpuLimit(() => assert.not.ok(compileGlob(`${'*a'.repeat(100)}b`)('a'.repeat(253))))
 })
 
 test.run()

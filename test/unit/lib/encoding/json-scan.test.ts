@@ -2,8 +2,8 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_DEPTH, MAX_VALUES, scanJson } from '../../../../lib/encoding/json-scan.ts'
+import { withinCpuLimit } from '../../../support/cpu-limit.ts'
 import { propertyRuns } from '../../../support/input-counts.ts'
-import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 
 const test = suite('JSON scan')
 
@@ -104,9 +104,7 @@ test('the scanner handles 3 MB of any content within the time limit', () => {
     `[${'{"a":1,"a":1},'.repeat(200_000)}1]`,
   ]
   for (const text of texts) {
-    const start = performance.now()
-    scanJson(text)
-    assert.ok(performance.now() - start < WORK_LIMIT_MS, `${text.slice(0, 10)} took ${performance.now() - start} ms`)
+    withinCpuLimit(() => scanJson(text))
   }
 })
 

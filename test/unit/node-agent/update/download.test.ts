@@ -14,13 +14,14 @@ import {
 } from '../../../../node-agent/update/download.ts'
 import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
+import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('downloads of releases')
 
 const FILE = Buffer.from(Array.from({ length: 200_000 }, (_, index) => (index * 31) % 251))
 const sha256 = createHash('sha256').update(FILE).digest('hex')
-const LIMITS = { stallMs: 300, maxBytes: 1_000_000 }
+const MAX_BYTES = 1_000_000
 
 type Answer = (request: IncomingMessage, response: ServerResponse) => void
 let folder = ''
@@ -43,9 +44,15 @@ test.before.each(() => {
 
 const address = (path = '/2.0') => `http://127.0.0.1:${(web.address() as AddressInfo).port}${path}`
 
-function fetchIt({ url = address(), signal = new AbortController().signal, digest = sha256 } = {}) {
+function fetchIt({
+  url = address(),
+  signal = new AbortController().signal,
+  digest = sha256,
+  stallMs = WORK_LIMIT_MS,
+} = {}) {
   const release = { version: '2.0', url, ...(digest && { sha256: digest }) }
-  return openDownloads(folder, LIMITS).fetch(release, { bytesPerSecond: undefined, onPercent: () => {}, signal })
+  const downloads = openDownloads(folder, { stallMs, maxBytes: MAX_BYTES })
+  return downloads.fetch(release, { bytesPerSecond: undefined, onPercent: () => {}, signal })
 }
 
 /** Responds correctly, from the requested offset. */
@@ -144,7 +151,7 @@ function endless(response: ServerResponse): void {
 for (const { title, answer: given, reason } of MISBEHAVIOUR)
   test(`a download from a server that ${title} fails with a specific reason`, async () => {
     answer = given
-    const error = await fetchIt().catch((thrown: unknown) => thrown)
+    const error = await fetchIt(reason === 'Stalled' ? { stallMs: 300 } : {}).catch((thrown: unknown) => thrown)
     assert.instance(error, DownloadError)
     assert.is((error as DownloadError).reason, reason, String(error))
     answer = whole

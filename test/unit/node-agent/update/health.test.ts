@@ -5,18 +5,16 @@ import * as assert from 'uvu/assert'
 import type { HealthGate } from '../../../../crds/update-policy/update-policy.ts'
 import { EMPTY_UNIT_FACTS } from '../../../../lib/agent-api/observed-unit.ts'
 import { machineHealth } from '../../../../node-agent/update/health.ts'
+import { freePorts } from '../../../support/free-ports.ts'
 
 const test = suite('the health of a machine after a reboot')
 const { signal } = new AbortController()
 
 const web = createServer((request, response) => response.writeHead(request.url === '/well' ? 200 : 500).end())
-/** Its port is free again. */
-const gone = createServer()
-let gonePort = 0
+let unusedPort = 0
 test.before(async () => {
-  for (const server of [web, gone]) await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  gonePort = (gone.address() as AddressInfo).port
-  await new Promise((resolve) => gone.close(resolve))
+  await new Promise<void>((resolve) => web.listen(0, '127.0.0.1', resolve))
+  unusedPort = (await freePorts(1))[0] ?? 0
 })
 test.after(() => void web.close())
 const port = () => (web.address() as AddressInfo).port
@@ -62,7 +60,7 @@ const GATES: readonly { readonly title: string; readonly gate: () => HealthGate;
     { title: 'a healthy HTTP endpoint', gate: () => ({ http: { port: port(), path: '/well' } }), why: undefined },
     { title: 'an unhealthy HTTP endpoint', gate: () => ({ http: { port: port() } }), why: 'statuscode: 500' },
     { title: 'a port', gate: () => ({ tcp: { port: port() } }), why: undefined },
-    { title: 'a port without a listener', gate: () => ({ tcp: { port: gonePort } }), why: 'cannot connect to port' },
+    { title: 'a port without a listener', gate: () => ({ tcp: { port: unusedPort } }), why: 'cannot connect to port' },
     { title: 'a command', gate: () => ({ exec: { command: ['true'] } }), why: undefined },
     {
       title: 'a command that fails',

@@ -2,24 +2,16 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema, compileSchema } from '../../../../../api-server/apiextensions/schema/index.ts'
 import type { JsonSchema } from '../../../../../crds/kind/json-schema.ts'
+import { withinCpuLimit } from '../../../../support/cpu-limit.ts'
 import { inputCount } from '../../../../support/input-counts.ts'
-import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
 const test = suite('hostile schemas and objects')
 
-function inTime<T>(work: () => T): T {
-  const start = performance.now()
-  const result = work()
-  const took = performance.now() - start
-  assert.ok(took < WORK_LIMIT_MS, `took ${Math.round(took)} ms`)
-  return result
-}
-
 const text = { type: 'string' }
 const integer = { type: 'integer' }
 const firstMessage = (schema: JsonSchema, spec: unknown) =>
-  inTime(() => compileSchema(schema).check(objectOf(spec), undefined)[0]?.message)
+  withinCpuLimit(() => compileSchema(schema).check(objectOf(spec), undefined)[0]?.message)
 
 const PATTERNS: readonly (readonly [pattern: string, text: string])[] = [
   ['^(a+)+$', `${'a'.repeat(100_000)}!`],
@@ -37,7 +29,7 @@ for (const [pattern, value] of PATTERNS)
 
 test('a pattern match that exceeds the cost budget is rejected, and the budget resets for the next object', () => {
   const schema = compileSchema(kindOf({ properties: { x: { ...text, pattern: '(a?){400}a{400}!\\b' } } }))
-  const [cause] = inTime(() => schema.check(objectOf({ x: 'a'.repeat(200_000) }), undefined))
+  const [cause] = withinCpuLimit(() => schema.check(objectOf({ x: 'a'.repeat(200_000) }), undefined))
   assert.match(cause?.message ?? '', 'exceeds the cost budget')
   assert.match(schema.check(objectOf({ x: 'b' }), undefined)[0]?.message ?? '', 'should match')
 })
@@ -45,7 +37,10 @@ test('a pattern match that exceeds the cost budget is rejected, and the budget r
 test('a schema is rejected when its patterns together are too expensive to compile', () => {
   const field = { ...text, pattern: 'a{1000}'.repeat(20) }
   const properties = Object.fromEntries(Array.from({ length: 1_000 }, (_, i) => [`f${i}`, field]))
-  assert.match(inTime(() => checkSchema(kindOf({ properties }), ['crd']))[0]?.message ?? '', 'too large to compile')
+  assert.match(
+    withinCpuLimit(() => checkSchema(kindOf({ properties }), ['crd']))[0]?.message ?? '',
+    'too large to compile',
+  )
 })
 
 const spend = /out of cost budget, no further validation rules will be run$/
@@ -98,14 +93,16 @@ test('10 000 items with a rule each are within the budget', () => {
   const schema = compileSchema(kindOf({ properties: { l: { type: 'array', items: item } } }))
   const spec = { l: Array.from({ length: 10_000 }, (_, n) => ({ n })) }
   assert.equal(
-    inTime(() => schema.check(objectOf(spec), undefined)),
+    withinCpuLimit(() => schema.check(objectOf(spec), undefined)),
     [],
   )
 })
 
 test('a large invalid object reports only its first hundred errors', () => {
   const schema = kindOf({ properties: { l: { type: 'array', items: text } } })
-  const causes = inTime(() => compileSchema(schema).check(objectOf({ l: new Array(500_000).fill(0) }), undefined))
+  const causes = withinCpuLimit(() =>
+    compileSchema(schema).check(objectOf({ l: new Array(500_000).fill(0) }), undefined),
+  )
   assert.is(causes.length, 100)
   assert.is(causes[99]?.field, 'spec.l[99]')
 })
@@ -113,7 +110,7 @@ test('a large invalid object reports only its first hundred errors', () => {
 test('a megabyte of unknown fields is pruned, and the first thousand are reported', () => {
   const spec = Object.fromEntries(Array.from({ length: 100_000 }, (_, i) => [`k${i}`, i]))
   const object = objectOf(spec)
-  assert.is(inTime(() => compileSchema(kindOf({})).prune(object)).length, 1000)
+  assert.is(withinCpuLimit(() => compileSchema(kindOf({})).prune(object)).length, 1000)
   assert.equal(object.spec, {})
 })
 
@@ -137,7 +134,7 @@ test('a schema nested too deep is refused', () => {
   let schema: JsonSchema = text
   for (let i = 0; i < 100_000; i++) schema = { type: 'array', items: schema }
   assert.match(
-    inTime(() => checkSchema(kindOf({ properties: { x: schema } }), ['crd']))[0]?.message ?? '',
+    withinCpuLimit(() => checkSchema(kindOf({ properties: { x: schema } }), ['crd']))[0]?.message ?? '',
     'nested deeper than 64',
   )
   assert.throws(() => compileSchema(schema), /nested deeper than 64/)
@@ -154,7 +151,10 @@ test('logical junctors (allOf, anyOf, oneOf, not) that are nested too deeply are
 
 test('a schema with too many nodes is rejected', () => {
   const properties = Object.fromEntries(Array.from({ length: 40_000 }, (_, i) => [`k${i}`, text]))
-  assert.match(inTime(() => checkSchema(kindOf({ properties }), ['crd']))[0]?.message ?? '', 'more than 30000 parts')
+  assert.match(
+    withinCpuLimit(() => checkSchema(kindOf({ properties }), ['crd']))[0]?.message ?? '',
+    'more than 30000 parts',
+  )
 })
 
 test('a schema with thousands of fields compiles and validates', () => {
@@ -162,7 +162,7 @@ test('a schema with thousands of fields compiles and validates', () => {
   const properties = Object.fromEntries(Array.from({ length }, (_, i) => [`k${i}`, { ...text, maxLength: i + 1 }]))
   const schema = kindOf({ properties })
   assert.equal(
-    inTime(() => checkSchema(schema, ['crd'])),
+    withinCpuLimit(() => checkSchema(schema, ['crd'])),
     [],
   )
   assert.match(firstMessage(schema, { k0: 'ab', [`k${length - 1}`]: 'ab' }) ?? '', 'may not be more than 1 byte')
@@ -173,7 +173,7 @@ test('a schema with many rules compiles', () => {
   const length = inputCount(1_000)
   const schema = kindOf({ properties: Object.fromEntries(Array.from({ length }, (_, i) => [`k${i}`, field])) })
   assert.equal(
-    inTime(() => checkSchema(schema, ['crd'])),
+    withinCpuLimit(() => checkSchema(schema, ['crd'])),
     [],
   )
   assert.match(firstMessage(schema, { k7: { n: 1 } }) ?? '', 'failed rule: self.n > 1')
@@ -199,7 +199,7 @@ const EXPRESSIONS: readonly (readonly [what: string, rule: string])[] = [
 
 for (const [what, rule] of EXPRESSIONS)
   test(`a schema is rejected if a rule is too ${what}`, () => {
-    const [violation] = inTime(() => checkSchema(kindOf({ 'x-kubernetes-validations': [{ rule }] }), ['crd']))
+    const [violation] = withinCpuLimit(() => checkSchema(kindOf({ 'x-kubernetes-validations': [{ rule }] }), ['crd']))
     assert.match(violation?.message ?? '', /^compilation failed: ERROR/)
   })
 

@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { decodeProtobuf } from '../../../../../api-server/http/protobuf/index.ts'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import recorded from '../../../../fixtures/protobuf/kubectl-1.32.json' with { type: 'json' }
+import { withinCpuLimit } from '../../../../support/cpu-limit.ts'
 import { propertyRuns } from '../../../../support/input-counts.ts'
-import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 
 const RUNS = 5_000
 
@@ -114,10 +114,10 @@ hostile('an integer beyond 2^53 keeps every digit', () => {
 })
 
 hostile('a body with an excessive number of fields is rejected', () => {
-  const start = performance.now()
-  const nothing = field(2, Buffer.alloc(0))
-  assert.match(refusal(configMap(Buffer.concat(Array.from({ length: 400_000 }, () => nothing)))), 'more than')
-  assert.ok(performance.now() - start < WORK_LIMIT_MS)
+  withinCpuLimit(() => {
+    const nothing = field(2, Buffer.alloc(0))
+    assert.match(refusal(configMap(Buffer.concat(Array.from({ length: 400_000 }, () => nothing)))), 'more than')
+  })
 })
 
 hostile('a key named __proto__ is decoded as an ordinary key', () => {

@@ -4,8 +4,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import { jsonPatch } from '../../../../../api-server/registry/patch/json.ts'
+import { withinCpuLimit } from '../../../../support/cpu-limit.ts'
 import { propertyRuns } from '../../../../support/input-counts.ts'
-import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 
 const test = suite('JSON patch')
 
@@ -172,10 +172,10 @@ test('a patch gives the same result when it is retried', async () => {
 
 test('ten thousand operations on a long list do not copy it each time', () => {
   const patch = Array.from({ length: 10_000 }, () => ({ op: 'add', path: '/a/-', value: 1 }))
-  const start = performance.now()
-  const { a } = jsonPatch({ a: Array.from({ length: 300_000 }, () => 0) }, patch) as { a: number[] }
-  assert.is(a.length, 310_000)
-  assert.ok(performance.now() - start < WORK_LIMIT_MS)
+  withinCpuLimit(() => {
+    const { a } = jsonPatch({ a: Array.from({ length: 300_000 }, () => 0) }, patch) as { a: number[] }
+    assert.is(a.length, 310_000)
+  })
 })
 
 test('the jsonpatch package still has the defects that jsonPatch works around', () => {
