@@ -69,7 +69,7 @@ test('no acknowledged cache write is lost or torn by kill -9', async () => {
       await copies.save(batch)
       process.stdout.write(n + '\\n')
     }`
-  const child = spawn(process.execPath, ['--import', 'tsx', '--input-type=module', '-e', script], {
+  const child = spawn(process.execPath, ['--import', 'tsx/esm', '--input-type=module', '-e', script], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })
   let acknowledged = -1

@@ -134,8 +134,8 @@ test('every single-register history is accepted, and rejected once a read is mad
   }
 })
 
-test('twenty thousand operations on fifty keys can be checked', () => {
-  const history = Array.from({ length: 50 }, (_, key) =>
+test('thousands of operations on several keys can be checked', () => {
+  const history = Array.from({ length: inputCount(50) }, (_, key) =>
     simulate(key + 1, 400, 16).map((operation) => ({ ...operation, key: `key-${key}` })),
   ).flat()
   withinCpuLimit(() => assert.is(findViolation(history), undefined))

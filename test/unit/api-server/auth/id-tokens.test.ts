@@ -10,6 +10,9 @@ import { InvalidTokenError } from '../../../../api-server/auth/bearer.ts'
 import { createIdTokens, identityOf, type OidcOptions } from '../../../../api-server/auth/oidc/id-tokens.ts'
 import { CLIENT_ID, type OpenId, startOpenId } from '../../../support/openid.ts'
 
+/** A signing key that the provider does not have. */
+const UNKNOWN_KEY = generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey
+
 const test = suite('ID tokens')
 
 const OPTIONS: Omit<OidcOptions, 'issuerUrl' | 'ca'> = {
@@ -160,8 +163,7 @@ const FORGED: Readonly<Record<string, readonly [token: (good: string) => Promise
   ],
   'signed with another key under the same key ID': [
     (good) => {
-      const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 })
-      return new SignJWT(decodeJwt(good)).setProtectedHeader({ alg: 'RS256', kid: kidOf(good) }).sign(privateKey)
+      return new SignJWT(decodeJwt(good)).setProtectedHeader({ alg: 'RS256', kid: kidOf(good) }).sign(UNKNOWN_KEY)
     },
     /was not signed with a key of its provider/,
   ],
@@ -190,9 +192,8 @@ test('a new provider key is accepted, and unknown keys do not cause a flood of f
   const before = openId.asked
   openId.rotate()
   const renewed = await openId.login('anna')
-  const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 })
   const madeUp = (at: number) =>
-    new SignJWT(decodeJwt(renewed)).setProtectedHeader({ alg: 'RS256', kid: `k${at}` }).sign(privateKey)
+    new SignJWT(decodeJwt(renewed)).setProtectedHeader({ alg: 'RS256', kid: `k${at}` }).sign(UNKNOWN_KEY)
   const flood = async () => {
     for (let at = 0; at < 50; at++) await whyNot(tokens.read(await madeUp(at), Date.now()))
   }
@@ -224,8 +225,7 @@ test('an issuer mismatch is reported', async () => {
   const tokens = readers({ issuerUrl: `${openId.issuerUrl}/` })
   const token = new UnsecuredJWT({ iss: `${openId.issuerUrl}/` }).encode()
   await whyNot(tokens.read(token, Date.now()))
-  const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 })
-  const signed = await new SignJWT({}).setProtectedHeader({ alg: 'RS256' }).sign(privateKey)
+  const signed = await new SignJWT({}).setProtectedHeader({ alg: 'RS256' }).sign(UNKNOWN_KEY)
   assert.match(
     await whyNot(tokens.read(signed, Date.now())),
     /reports the issuer "https:\S+"; --oidc-issuer-url must match it/,

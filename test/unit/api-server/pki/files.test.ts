@@ -193,7 +193,7 @@ test('a start with all certificates on disk does not load the x509 library', asy
     const pki = await openPki(${JSON.stringify(dataDir)})
     await pki.serverCredentials(${JSON.stringify(NAMES)})
     console.log(typeof Reflect.getMetadata)`
-  const args = ['--import', 'tsx', '--input-type=module', '-e', script]
+  const args = ['--import', 'tsx/esm', '--input-type=module', '-e', script]
   const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 20_000 })
   assert.is(stdout.trim(), 'undefined')
 })

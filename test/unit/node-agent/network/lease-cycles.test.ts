@@ -13,12 +13,13 @@ import { Subnet } from '../../../../crds/subnet/subnet.ts'
 import { readSubnets } from '../../../../crds/subnet/subnet-network.ts'
 import { ApiError } from '../../../../lib/client/api-error.ts'
 import { acquireLease, type LeaseDeps, leaseOf, statusChange } from '../../../../node-agent/network/lease.ts'
+import { inputCount } from '../../../support/input-counts.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 import { withRegistry } from '../../api-server/registry/with-registry.ts'
 
 const test = suite('subnet leases under machine churn')
 
-const CYCLES = 2_000
+const CYCLES = inputCount(2_000)
 const MACHINES = Array.from({ length: 24 }, (_, at) => `m${at + 1}`)
 const HOUR_MS = 3_600_000
 const never = new AbortController().signal

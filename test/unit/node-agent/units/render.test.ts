@@ -13,6 +13,7 @@ import {
   validateEnvironmentValue,
 } from '../../../../node-agent/units/render.ts'
 import { noSources } from '../../../support/fakes/no-sources.ts'
+import { inputCount } from '../../../support/input-counts.ts'
 import { seeded } from '../../../support/random.ts'
 
 const test = suite('agent: files of a unit')
@@ -78,7 +79,7 @@ test('every valid environment value survives a round trip', () => {
     uid: 0,
     home: '/root',
   })
-  for (let round = 0; round < 2_000; round++) {
+  for (let round = 0; round < inputCount(2_000); round++) {
     const value = Array.from({ length: random.below(10) }, () => random.pick(letters)).join('')
     const environment = [
       { name: 'ODD', value },
