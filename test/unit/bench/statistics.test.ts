@@ -37,9 +37,9 @@ test('the sample is not modified', () => {
 })
 
 test('an empty sample or one that contains NaN is rejected', () => {
-  assert.throws(() => median([]), 'no sample')
-  assert.throws(() => percentile([1, Number.NaN], 50), 'not a number')
-  assert.throws(() => percentile([1], 101), 'not between')
+  assert.throws(() => median([]), /no sample/)
+  assert.throws(() => percentile([1, Number.NaN], 50), /not a number/)
+  assert.throws(() => percentile([1], 101), /not between/)
 })
 
 test('a target is compared with the median, not the best or worst run', () => {

@@ -181,7 +181,7 @@ test('a failed round leaves no partial state', () => {
   const fail = (): never => {
     throw new Error('half-way')
   }
-  assert.throws(() => feed.discardOnError(fail), 'half-way')
+  assert.throws(() => feed.discardOnError(fail), /half-way/)
   assert.is.not(feed.upToDate(), first)
 })
 

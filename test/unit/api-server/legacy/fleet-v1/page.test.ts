@@ -42,10 +42,10 @@ for (const [token, why] of [
   [tokenOf(2, 50), `token limit must be ${PAGE_LIMIT}`],
   [tokenOf(0), 'token page must be greater than zero'],
 ] as const)
-  test(`the token ${token} is refused: ${why}`, () => assert.throws(() => page(10, token), why))
+  test(`the token ${token} is refused: ${why}`, () => assert.throws(() => page(10, token), new RegExp(why)))
 
 test('a request with two page tokens is rejected', () => {
-  assert.throws(() => page(10, tokenOf(1), tokenOf(2)), 'too many values for page token')
+  assert.throws(() => page(10, tokenOf(1), tokenOf(2)), /too many values for page token/)
 })
 
 test.run()

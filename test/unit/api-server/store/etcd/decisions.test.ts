@@ -86,7 +86,7 @@ test('data keys round-trip under the prefix, and metadata keys are hidden', () =
     assert.ok(Buffer.compare(own, layout.data.key) < 0 || Buffer.compare(own, layout.data.range_end) >= 0)
   }
   for (const bad of ['', 'flotilla', '/flotilla/', '/a//b', '/a b'])
-    assert.throws(() => createLayout(bad), 'not a valid prefix')
+    assert.throws(() => createLayout(bad), /not a valid prefix/)
 })
 
 test('revisions are shifted by the offset, and earlier ones have no etcd revision', () => {
@@ -120,7 +120,7 @@ test('a failed revision read is not cached', async () => {
   const both = [ask(), ask()]
   for (const each of both) assert.match(String(await failure(each)), 'lost')
   assert.is(await ask(), 2)
-  assert.throws(() => checkRevisionNotRegressed(4n, 5n), 'restored from a backup or wiped')
+  assert.throws(() => checkRevisionNotRegressed(4n, 5n), /restored from a backup or wiped/)
 })
 
 test('responses from another etcd cluster are rejected', () => {
@@ -128,14 +128,14 @@ test('responses from another etcd cluster are rejected', () => {
   const answer = (cluster_id: string) => ({ header: { cluster_id, revision: '1' } })
   endpoints.check(endpoints.current, answer('14841639068965178418'))
   endpoints.check(endpoints.current, answer('14841639068965178418'))
-  assert.throws(() => endpoints.check(endpoints.current, answer('14841639068965178419')), 'another etcd cluster')
+  assert.throws(() => endpoints.check(endpoints.current, answer('14841639068965178419')), /another etcd cluster/)
   endpoints.close()
 })
 
 test('an invalid endpoint URL is rejected', () => {
   for (const url of ['10.0.0.1:2379', 'https://a b:1', 'https://a', 'ftp://a:1', 'https://a:1/x'])
-    assert.throws(() => new Endpoints({ urls: [url] }), 'use http(s)://HOST:PORT', url)
-  assert.throws(() => new Endpoints({ urls: [] }), 'no etcd endpoint')
+    assert.throws(() => new Endpoints({ urls: [url] }), /use http\(s\):\/\/HOST:PORT/, url)
+  assert.throws(() => new Endpoints({ urls: [] }), /no etcd endpoint/)
 })
 
 test('64-bit integers and etcd field names are preserved', () => {

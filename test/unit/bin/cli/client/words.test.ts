@@ -100,7 +100,7 @@ test('command targets are parsed as kinds, a kind with names, or kind/name pairs
 })
 
 test('an unknown kind is reported with the available ones', () => {
-  assert.throws(() => resolveTypes(TYPES, 'pods'), 'the server has no kind "pods"; it has events, machines, units')
+  assert.throws(() => resolveTypes(TYPES, 'pods'), /the server has no kind "pods"; available: events, machines, units/)
   assert.throws(() => typeOfObject(TYPES, 'v1', 'Unit'), /"Unit" is in flotilla\.dev\/v1/)
 })
 
