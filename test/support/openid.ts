@@ -49,6 +49,8 @@ export async function startOpenId(people: Readonly<Record<string, Claims>>): Pro
     if (state.away) response.destroy()
     else serve(incoming, response)
   }).listen(0, '127.0.0.1')
+  // Closing an idle connection would race with the client's next request on a busy host.
+  server.keepAliveTimeout = 0
   await once(server, 'listening')
   const issuerUrl = `https://127.0.0.1:${(server.address() as AddressInfo).port}`
   const rotate = (): void => {

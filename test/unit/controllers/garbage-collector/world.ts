@@ -25,6 +25,8 @@ export interface World extends AsyncDisposable {
 const log = pino({ level: process.env.GC_LOG ?? 'silent' })
 
 const STOP_WITHIN_MS = 2_000
+/** The kinds in the graphs. After every crash, the collector opens a connection for each kind that it discovers. */
+const WATCHED_KINDS = new Set(['ClusterRole', 'ConfigMap'])
 
 export interface WorldOptions {
   /** Called at every collector write. Decides whether the collector dies before the request or before the response. */
@@ -90,6 +92,7 @@ function mortal(client: MetadataClient, killAt: NonNullable<WorldOptions['killAt
   }
   return {
     ...client,
+    resources: async (options) => (await client.resources(options)).filter(({ kind }) => WATCHED_KINDS.has(kind)),
     patch: (...args) => perhaps(() => client.patch(...args)),
     delete: (...args) => perhaps(() => client.delete(...args)),
   }

@@ -6,6 +6,7 @@ import * as assert from 'uvu/assert'
 import { DriverUnavailableError } from '../../../../../node-agent/units/driver.ts'
 import { connectBus } from '../../../../../node-agent/units/systemd/dbus-connection.ts'
 import { tempDir } from '../../../../support/temp-dir.ts'
+import { WORK_LIMIT_MS } from '../../../../support/timeouts.ts'
 import { within } from '../../../../support/within.ts'
 
 const CALL = { destination: 'a.b', path: '/a', interface: 'a.b', member: 'Nothing' }
@@ -51,7 +52,7 @@ function emptyReply(serial: number): Buffer {
   return reply
 }
 
-function connect(socketPath: string, timeoutMs = 100) {
+function connect(socketPath: string, timeoutMs = WORK_LIMIT_MS) {
   return connectBus({ socketPath, timeoutMs, isBus: true, onSignal: () => undefined })
 }
 
@@ -71,7 +72,7 @@ async function rejects(work: Promise<unknown>): Promise<Error> {
 test('a missing socket fails immediately', () => rejects(connect(join(tempDir(), 'none'))).then(() => undefined))
 
 test('the handshake times out if the peer never responds', async (context) => {
-  await rejects(connect(await peer(context, () => undefined)))
+  await rejects(connect(await peer(context, () => undefined), 100))
 })
 
 test('an unanswered call times out, and closing the connection rejects all calls', async (context) => {
