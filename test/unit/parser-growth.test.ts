@@ -228,12 +228,20 @@ const test = suite('parsers take linear time')
 
 for (const [name, parser] of Object.entries(PARSERS)) test(name, () => assertLinear(parser))
 
+function spendCpuTime(durationMs: number): void {
+  const before = process.cpuUsage()
+  let spentMs = 0
+  while (spentMs < durationMs) {
+    const { user, system } = process.cpuUsage(before)
+    spentMs = (user + system) / 1_000
+  }
+}
+
 test('the linear growth check fails for a quadratic parser', async () => {
   const quadratic: Parser = {
     tokens: [' '],
-    examples: [['', ' ', 'a']],
-    length: 30_000,
-    parse: (text) => /\s+$/.test(text),
+    length: 16_000,
+    parse: (text) => spendCpuTime((text.length / 1_000) ** 2),
   }
   assert.instance(await assertLinear(quadratic).catch((error: unknown) => error), Error)
 })

@@ -5,6 +5,7 @@ import { createEncoding, storeKey } from '../../../../api-server/registry/entry.
 import { Lease } from '../../../../crds/index.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
 import { propertyRuns } from '../../../support/input-counts.ts'
+import { unicodeText } from '../../../support/unicode-text.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('stored form')
@@ -15,7 +16,7 @@ test('store keys consist of group, plural, namespace and name', () => {
 })
 
 test('an encoded object is rendered with its version for any names and values', async () => {
-  const text = fc.oneof(fc.string(), fc.string({ unit: 'binary' }), fc.constantFrom('"', '\\', '"resourceVersion":"1"'))
+  const text = fc.oneof(fc.string(), unicodeText, fc.constantFrom('"', '\\', '"resourceVersion":"1"'))
   const metadata = fc.record({
     name: text,
     labels: fc.dictionary(text, text),

@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { rebalance } from '../../../../controllers/rebalance/run.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
+import { propertyRuns } from '../../../support/input-counts.ts'
 import {
   budget,
   host,
@@ -132,7 +133,7 @@ test('on random fleets, the plan ends and a second one is empty', async () => {
     )
     assert.equal((await plan(moved)).moves, [])
   })
-  await fc.assert(property, { seed: 1, numRuns: 60 })
+  await fc.assert(property, propertyRuns(60))
 })
 
 test.run()

@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { equalsIgnoringNulls, parseJson, parseNumber, toJson } from '../../../../lib/encoding/json.ts'
 import { propertyRuns } from '../../../support/input-counts.ts'
+import { unicodeText } from '../../../support/unicode-text.ts'
 
 const test = suite('JSON with 64-bit integers')
 
@@ -41,7 +42,7 @@ for (const [text, value, written = text] of ROWS)
 
 test('JSON with 64-bit integers survives a round trip', () => {
   const integer = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }).map((value) => parseNumber(String(value)))
-  const text = fc.oneof(fc.string({ unit: 'binary' }), fc.constantFrom('"', '\\', '12345678901234567890', '__proto__'))
+  const text = fc.oneof(unicodeText, fc.constantFrom('"', '\\', '12345678901234567890', '__proto__'))
   const { value } = fc.letrec((tie) => ({
     value: fc.oneof({ maxDepth: 4 }, integer, text, fc.constant(null), tie('list'), tie('map')),
     list: fc.array(tie('value'), { maxLength: 4 }),

@@ -9,6 +9,7 @@ import { propertyRuns } from '../../../support/input-counts.ts'
 import { runProcess } from '../../../support/process.ts'
 import { newKubectl, suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
+import { unicodeText } from '../../../support/unicode-text.ts'
 
 const test = suite('YAML')
 
@@ -189,7 +190,7 @@ const word = fc.oneof(
   ),
   fc.stringMatching(/^[-+0-9eE.xob_:]{1,8}$/),
   fc.string(),
-  fc.string({ unit: 'binary' }),
+  unicodeText,
   fc
     .array(fc.string({ unit: fc.constantFrom('a', ' ', '\n', '\t', '-', ':', '#', '"') }))
     .map((words) => words.join('\n')),

@@ -17,6 +17,7 @@ import type { Registry } from '../../../../../api-server/registry/registry.ts'
 import type { ApiObject } from '../../../../../crds/kind/kind.ts'
 import { LAST_APPLIED } from '../../../../../crds/kubernetes/well-known-keys.ts'
 import { propertyRuns } from '../../../../support/input-counts.ts'
+import { unicodeText } from '../../../../support/unicode-text.ts'
 import { at, UNIT, unitObject, withRegistry } from '../with-registry.ts'
 
 const test = suite('stored managedFields')
@@ -49,7 +50,7 @@ const owners = (registry: Registry) =>
 
 const anyText = fc.oneof(
   fc.string(),
-  fc.string({ unit: 'binary' }),
+  unicodeText,
   fc.constantFrom('"', '}],"name":', '"managedFields":[{', '"resourceVersion":"1",'),
 )
 
