@@ -11,7 +11,7 @@ import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { bundle } from './flotilla/bundle.ts'
 import { findProcesses, peakOf, residentMB } from './flotilla/proc.ts'
-import { startFlotilla } from './flotilla/running.ts'
+import { startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { collector } from './harness/rounds.ts'
 
@@ -25,9 +25,9 @@ export const backup: Benchmark = {
   name: 'backup',
   asks: 'time and pause of a backup of 2 GB of which 1% changed, and the memory of the agent by number of files',
   lacking: () => requirement('lab') ?? requirement('restic') ?? requirement('rclone'),
-  async run({ quick, say }) {
+  async run({ quick, report }) {
     const [megabytes, files] = quick ? [100, 500] : [2_000, 5_000]
-    await using fleet = await startFlotilla(['up', '--machines', '1'])
+    await using fleet = await startBenchFleet(['up', '--machines', '1'])
     const KUBECONFIG = join(fleet.dataDir, 'kubeconfig')
     const admin = connect({ kubeconfigPath: KUBECONFIG })
     const on = (script: string) =>
@@ -57,7 +57,7 @@ export const backup: Benchmark = {
     const byHand = `export RESTIC_REPOSITORY='${storage.url.replace('://', `://${login}@`)}'
 export RESTIC_PASSWORD=$(printf 'restic:%s' '${key}' | sha256sum | cut -c 1-64)
 start=$(date +%s%N); restic backup -q --host m1.first-pass --cache-dir /var/lib/flotilla/agent/restic-cache ${DATA} && echo $(($(date +%s%N) - start))`
-    say(`first backup of ${megabytes} MB`)
+    report(`first backup of ${megabytes} MB`)
     await fill('block', `${megabytes}MB`, '1MB')
     await backUp()
     const collect = collector()

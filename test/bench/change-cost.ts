@@ -74,8 +74,8 @@ function describeFleet(machines: number): string {
   return `${machines} machines, ${machines * APPS_PER_MACHINE * REPLICAS} pods, ${machines * UNITS_PER_MACHINE} units`
 }
 
-async function measure(machines: number, { quick, say }: Settings): Promise<Costs> {
-  say(`${describeFleet(machines)}: creating`)
+async function measure(machines: number, { quick, report }: Settings): Promise<Costs> {
+  report(`${describeFleet(machines)}: creating`)
   await using plane = await startPlane('embedded')
   const { client } = plane
   const names = numbered('node', machines)
@@ -97,10 +97,10 @@ async function measure(machines: number, { quick, say }: Settings): Promise<Cost
     return client.patch(Machine, names[at % machines] ?? '', { type: 'merge', body })
   }
   const [warmUp, changes] = quick ? [2, 20] : [WARM_UP_CHANGES, CHANGES]
-  say(`${describeFleet(machines)}: warming up`)
+  report(`${describeFleet(machines)}: warming up`)
   for (let at = 0; at < warmUp; at++) await Promise.all([changePod(at), changeMachine(at)])
   await settle(client, machines)
-  say(`${describeFleet(machines)}: measuring`)
+  report(`${describeFleet(machines)}: measuring`)
   const paced = (change: (at: number) => Promise<unknown>) => async () => {
     for (let at = 0; at < changes; at++) await change(at).then(() => delay(PACE_MS))
     await settle(client, machines)
@@ -135,9 +135,9 @@ function followBudgets(client: ApiClient) {
 }
 
 async function cpuOf(plane: Plane, work: () => Promise<void>) {
-  const [begunMs, before] = [performance.now(), await totalCpuSeconds(plane)]
+  const [startMs, before] = [performance.now(), await totalCpuSeconds(plane)]
   await work()
-  return { cpuMs: ((await totalCpuSeconds(plane)) - before) * 1_000, seconds: (performance.now() - begunMs) / 1_000 }
+  return { cpuMs: ((await totalCpuSeconds(plane)) - before) * 1_000, seconds: (performance.now() - startMs) / 1_000 }
 }
 
 /**
@@ -147,11 +147,11 @@ async function cpuOf(plane: Plane, work: () => Promise<void>) {
 async function settle(client: ApiClient, machines: number): Promise<void> {
   const revision = async () => Number((await client.list(UpdatePolicy)).metadata.resourceVersion)
   const isSettled = async (): Promise<boolean> => {
-    const [begunMs, before] = [performance.now(), await revision()]
+    const [startMs, before] = [performance.now(), await revision()]
     await delay(1_000)
     const writes = (await revision()) - before
     // Each machine renews its lease every 10 s, and the control plane has a few leases of its own.
-    return writes <= (machines * (performance.now() - begunMs)) / 10_000 + 3
+    return writes <= (machines * (performance.now() - startMs)) / 10_000 + 3
   }
   await until(isSettled, { what: 'only leases are written', ...PATIENT })
 }

@@ -10,7 +10,7 @@ import { until } from '../support/until.ts'
 import { bundle } from './flotilla/bundle.ts'
 import { call } from './flotilla/call.ts'
 import { readCpuSeconds } from './flotilla/proc.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { createSleeper, hostOf, UNITS, unitName } from './flotilla/units.ts'
 import { atMost, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
@@ -33,19 +33,19 @@ export const console: Benchmark = {
   name: 'console',
   asks: `console load time and responsiveness with ${WHOLE.machines} machines and ${WHOLE.units} units`,
   lacking: () => requirement('chromium'),
-  async run({ quick, say }) {
+  async run({ quick, report }) {
     const size = quick ? SHORT : WHOLE
-    await using flotilla = await startFlotilla(['up', '--machines', '0'])
+    await using flotilla = await startBenchFleet(['up', '--machines', '0'])
     await using _agents = await runAgents({
       do: 'agents',
       target: flotilla.api,
       machines: size.machines,
       firstNumber: 0,
     })
-    await fill(flotilla, size, say)
+    await fill(flotilla, size, report)
     const browser = await openBrowser()
     try {
-      const run = { flotilla, browser, size, say }
+      const run = { flotilla, browser, size, report }
       const figures = await rounds(quick ? 1 : 3, 0, (collect) => opening(collect, run))
       const changes = await rounds(1, 0, async (collect) => {
         for (const view of VIEWS) await smoothness(collect, run, view)
@@ -60,11 +60,11 @@ export const console: Benchmark = {
   },
 }
 
-interface Run {
-  readonly flotilla: Flotilla
+interface BenchContext {
+  readonly flotilla: BenchFleet
   readonly browser: Browser
   readonly size: Size
-  readonly say: Settings['say']
+  readonly report: Settings['report']
 }
 
 interface View {
@@ -76,17 +76,17 @@ const VIEWS: readonly View[] = [
   { name: 'units', path: '/units' },
 ]
 
-async function fill({ api }: Flotilla, { units }: Size, say: Settings['say']): Promise<void> {
+async function fill({ api }: BenchFleet, { units }: Size, report: Settings['report']): Promise<void> {
   const load = { do: 'burst', target: api, request: createSleeper(api), connections: 8 } as const
   await runLoad({ ...load, firstNumber: 0, requests: units })
-  say(`${units} units are created`)
+  report(`${units} units are created`)
   const path = `${UNITS}?fieldSelector=status.currentState%21%3Dlaunched&limit=1`
   const areRunning = async () => ((await call(api, 'GET', path)) as { items: unknown[] }).items.length === 0
   await until(areRunning, { what: `${units} units running`, timeoutMs: FILL_TIMEOUT_MS })
 }
 
 /** Requests a login link for the console that `up` serves. */
-async function newLink({ dataDir }: Flotilla): Promise<string> {
+async function newLink({ dataDir }: BenchFleet): Promise<string> {
   const command = [process.execPath, bundle(), 'console', '--data-dir', dataDir]
   const { stdout, stderr } = await runProcess(command, { timeoutMs: 20_000 })
   const link = /^console: (\S+)/m.exec(stdout)?.[1]
@@ -109,7 +109,7 @@ const READ_TIMES = `({
 })`
 
 /** Measures loading with an empty browser cache. */
-async function opening(collect: Collector, { flotilla, browser, size }: Run): Promise<void> {
+async function opening(collect: Collector, { flotilla, browser, size }: BenchContext): Promise<void> {
   await using opened = await visit(browser, `${await newLink(flotilla)}`)
   const { page } = opened
   await page.getByRole('region', { name: 'Totals' }).waitFor()
@@ -128,8 +128,8 @@ async function opening(collect: Collector, { flotilla, browser, size }: Run): Pr
 const spaced = (count: number) => String(count).replaceAll(/\B(?=(?:\d{3})+$)/g, '\u202f')
 
 /** Measures frame times during continuous typing and scrolling. */
-async function smoothness(collect: Collector, run: Run, { name, path }: View): Promise<void> {
-  const { flotilla, browser, size, say } = run
+async function smoothness(collect: Collector, run: BenchContext, { name, path }: View): Promise<void> {
+  const { flotilla, browser, size, report } = run
   await using opened = await visit(browser, await newLink(flotilla))
   const { page } = opened
   await page
@@ -149,7 +149,7 @@ async function smoothness(collect: Collector, run: Run, { name, path }: View): P
   const using = use(page, size.watchedMs)
   await Promise.all([changing, using])
   const frames = (await page.evaluate('frames')) as number[]
-  say(`${name}: ${frames.length} frames`)
+  report(`${name}: ${frames.length} frames`)
   const what = `${name}, ${size.perSecond} changes a second`
   collect.add('console', `${what}: a frame, p99`, 'ms', percentile(frames, 99))
   collect.add('console', `${what}: the longest frame`, 'ms', Math.max(...frames), atMost(LONG_FRAME_MS))
@@ -167,7 +167,7 @@ const RECORD_FRAMES = `
   requestAnimationFrame((now) => { last = now; requestAnimationFrame(next) })
 `
 
-async function change({ api }: Flotilla, { units, perSecond, watchedMs }: Size): Promise<void> {
+async function change({ api }: BenchFleet, { units, perSecond, watchedMs }: Size): Promise<void> {
   const request = requestText({
     method: 'PATCH',
     path: `${UNITS}/${unitName(NUMBER)}/status`,

@@ -38,7 +38,7 @@ export const containers: Benchmark = {
     requirement('docker') ??
     requirement('nftables') ??
     (existsSync('/sys/fs/cgroup/cpuacct') ? undefined : 'the isolated hosts need cgroup v1'),
-  async run({ quick, say }) {
+  async run({ quick, report }) {
     const { KUBE_APISERVER, NOMAD, FLOTILLA_BENCH_ROUNDS = quick ? 1 : 3 } = process.env
     if ((KUBE_APISERVER || NOMAD) && !existsSync(CNI_PLUGINS))
       throw new Error('Kubernetes and Nomad need the CNI plugins: apt install containernetworking-plugins')
@@ -47,7 +47,7 @@ export const containers: Benchmark = {
     const figures = await rounds(Number(FLOTILLA_BENCH_ROUNDS), 0, async (collect, round) => {
       const results = new Map<string, Measurement>()
       for (const [name, program] of Object.entries(programs)) {
-        say(`round ${round + 1}: ${name}`)
+        report(`round ${round + 1}: ${name}`)
         if (program) results.set(name, await measureOnHost(join(work, name), name as SystemName, program, size))
       }
       const [ours, theirs] = [results.get('flotilla'), results.get('kubernetes')]

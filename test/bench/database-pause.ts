@@ -30,7 +30,7 @@ export const databasePause: Benchmark = {
   name: 'database-pause',
   asks: 'pause of a 2 GB SQLite database under writes on ext4, XFS and btrfs, and the requests of its restore',
   lacking: () => NEEDS.map((name) => requirement(name)).find(Boolean),
-  async run({ quick, say }) {
+  async run({ quick, report }) {
     const megabytes = quick ? 50 : 2_000
     const collect = collector()
     await using storage = await startRestServer()
@@ -38,7 +38,7 @@ export const databasePause: Benchmark = {
     await restic(repository, ['init'], { signal })
     let snapshotID = ''
     for (const type of ['ext4', 'xfs', 'btrfs'] as const) {
-      say(`${megabytes} MB on ${type}`)
+      report(`${megabytes} MB on ${type}`)
       await using disk = await mountLoopDisk(type, 400 + 4 * megabytes)
       await createDatabase(join(disk.directory, 'volume'), megabytes)
       // The time of a copy varies much more than that of a clone.
@@ -46,7 +46,7 @@ export const databasePause: Benchmark = {
       for (let round = 0; round < rounds; round++)
         snapshotID = await measurePause(type, disk.directory, repository, collect)
     }
-    say('restoring')
+    report('restoring')
     await measureRestore(snapshotID, storage, repository, collect)
     const notes = ['pause: the longest time between two commits around the freeze; the disks are loop devices']
     return { figures: collect.figures(), notes }

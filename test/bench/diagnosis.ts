@@ -5,7 +5,7 @@ import { runProcess } from '../support/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'
 import { call } from './flotilla/call.ts'
-import { startFlotilla } from './flotilla/running.ts'
+import { startBenchFleet } from './flotilla/running.ts'
 import { type FleetSize, storeFleet } from './flotilla/stored-fleet.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { collector } from './harness/rounds.ts'
@@ -17,16 +17,16 @@ const TARGET = atMost(1_000)
 export const diagnosis: Benchmark = {
   name: 'diagnosis',
   asks: `time to diagnose ${WHOLE.machines} machines and ${WHOLE.units + WHOLE.deployments} workloads, ${WHOLE.failing} of them failing`,
-  async run({ quick, say }) {
+  async run({ quick, report: progress }) {
     const size = quick ? SHORT : WHOLE
     const dataDir = tempDir()
-    say('storing the fleet')
+    progress('storing the fleet')
     await storeFleet(dataDir, size)
     const collect = collector()
     const time = async (what: string, work: () => Promise<void>) => {
-      const begunMs = performance.now()
+      const startMs = performance.now()
       await work()
-      collect.add('flotilla', what, 'ms', performance.now() - begunMs, TARGET)
+      collect.add('flotilla', what, 'ms', performance.now() - startMs, TARGET)
     }
     const run = async (expected: string, ...args: string[]) => {
       const env = { KUBECONFIG: join(dataDir, 'kubeconfig') }
@@ -36,10 +36,10 @@ export const diagnosis: Benchmark = {
     }
     const status = () => run('exited with code 1', 'status', '--check')
     {
-      await using _server = await startFlotilla(['server'], dataDir)
+      await using _server = await startBenchFleet(['server'], dataDir)
       await time('flotilla status, first after a server start', status)
     }
-    await using server = await startFlotilla(['server'], dataDir)
+    await using server = await startBenchFleet(['server'], dataDir)
     const report = async () => {
       const { problems } = (await call(server.api, 'GET', DIAGNOSIS_PATH)) as FleetReport
       const found = problems.filter(({ object }) => object.kind === 'Deployment').length

@@ -27,7 +27,7 @@ export const etcdLeader: Benchmark = {
   name: 'etcd-leader',
   asks: "time without an acknowledged write after etcd's leader is lost",
   lacking: () => requirement('etcd'),
-  async run({ quick, say }) {
+  async run({ quick, report }) {
     const collect = collector()
     const servers = [await startFirst()]
     try {
@@ -35,7 +35,7 @@ export const etcdLeader: Benchmark = {
       for (const fault of FAULTS) {
         const stalls: number[] = []
         for (let round = 0; round < (quick ? 1 : ROUNDS); round++) {
-          say(`leader ${fault}, round ${round + 1}`)
+          report(`leader ${fault}, round ${round + 1}`)
           stalls.push(await loseLeader(servers, fault, `${fault}-${round}`))
         }
         for (const seconds of stalls) collect.add('flotilla', `leader ${fault}: writes stall`, 's', seconds)

@@ -1,5 +1,5 @@
 /** Compares the etcd v2 API with etcd on the same disk: durable writes and reads of single keys. */
-import { startFlotilla } from './flotilla/running.ts'
+import { startBenchFleet } from './flotilla/running.ts'
 import { hostOf } from './flotilla/units.ts'
 import { atLeast, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
@@ -7,7 +7,7 @@ import { burst, type Contender, takeTurns } from './load/compare.ts'
 import type { Target } from './load/connection.ts'
 import { runLoad } from './load/run.ts'
 import { requestText } from './load/template.ts'
-import { getV2, putV2, startEtcd } from './peers/etcd.ts'
+import { getV2, putV2, startPeerEtcd } from './peers/etcd.ts'
 
 const CONNECTIONS = [1, 64, 256]
 const VALUE_BYTES = 256
@@ -32,15 +32,15 @@ export const etcdV2: Benchmark = {
 }
 
 async function round(collect: Collector, settings: Settings): Promise<void> {
-  await using flotilla = await startFlotilla(['server'])
-  await using etcd = await startEtcd()
+  await using flotilla = await startBenchFleet(['server'])
+  await using etcd = await startPeerEtcd()
   const targets: [string, Target][] = [
     ['flotilla', targetOf(flotilla.endpoints.etcdV2 ?? '')],
     ['etcd v2', etcd.target],
   ]
-  const asked = (request: (target: Target) => string): Contender[] =>
+  const buildRequest = (request: (target: Target) => string): Contender[] =>
     targets.map(([who, target]) => ({ who, target, request: request(target) }))
-  const questions = { put: asked((target) => putV2(target, VALUE_BYTES)), get: asked(getV2) }
+  const questions = { put: buildRequest((target) => putV2(target, VALUE_BYTES)), get: buildRequest(getV2) }
   for (const contender of [...questions.put, ...questions.get]) await burst(contender, KEYS)
   for (const connections of CONNECTIONS)
     for (const what of ['put', 'get'] as const) {

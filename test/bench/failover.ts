@@ -11,7 +11,7 @@ import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { activeSince, agentPid } from './flotilla/machines.ts'
 import { dockerOf } from './flotilla/pods.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { watchUnits } from './flotilla/unit-watch.ts'
 import { createSleeper, unitName } from './flotilla/units.ts'
 import { atMost, type Benchmark, type Goal } from './harness/figure.ts'
@@ -45,7 +45,7 @@ export const failover: Benchmark = {
 }
 
 async function round(collect: Collector): Promise<void> {
-  await using flotilla = await startFlotilla(['up', '--machines', String(MACHINES.length)])
+  await using flotilla = await startBenchFleet(['up', '--machines', String(MACHINES.length)])
   const admin = connect({ kubeconfigPath: join(flotilla.dataDir, 'kubeconfig') })
   try {
     await loseMachine(collect, flotilla, admin)
@@ -54,7 +54,7 @@ async function round(collect: Collector): Promise<void> {
   }
 }
 
-async function loseMachine(collect: Collector, flotilla: Flotilla, admin: ApiClient): Promise<void> {
+async function loseMachine(collect: Collector, flotilla: BenchFleet, admin: ApiClient): Promise<void> {
   await using watch = await watchUnits(flotilla.api)
   const { api } = flotilla
   await runLoad({
@@ -83,10 +83,10 @@ async function loseMachine(collect: Collector, flotilla: Flotilla, admin: ApiCli
     activeElsewhere(flotilla, { lost, lostUnits }),
     until(areReady, { what: `the pods of ${lost} Ready elsewhere`, timeoutMs: TIMEOUT_MS }),
   ])
-  const tell = (what: string, ms: number, bar: Goal) =>
+  const report = (what: string, ms: number, bar: Goal) =>
     collect.add('flotilla', `machine killed → the last of its ${what} elsewhere`, 's', (ms - killedMs) / 1_000, bar)
-  tell('units active', activeMs, ELSEWHERE)
-  tell('pods Ready', readyMs, PODS_ELSEWHERE)
+  report('units active', activeMs, ELSEWHERE)
+  report('pods Ready', readyMs, PODS_ELSEWHERE)
 }
 
 interface Loss {
@@ -95,7 +95,7 @@ interface Loss {
 }
 
 /** Returns the time at which the last unit became active, according to systemd. */
-async function activeElsewhere({ dataDir }: Flotilla, { lost, lostUnits }: Loss): Promise<number> {
+async function activeElsewhere({ dataDir }: BenchFleet, { lost, lostUnits }: Loss): Promise<number> {
   const others = MACHINES.filter((machine) => machine !== lost)
   const agents = await Promise.all(others.map((machine) => agentPid(dataDir, machine)))
   const all = async () => {

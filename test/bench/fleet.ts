@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { until } from '../support/until.ts'
 import { call } from './flotilla/call.ts'
 import { peakOf, readCpuSeconds, residentMB } from './flotilla/proc.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { SENT_AT, type Seen, type UnitWatch, watchUnits } from './flotilla/unit-watch.ts'
 import { createStamped, UNITS, unitName } from './flotilla/units.ts'
 import { atMost, type Benchmark, type Goal, type Settings } from './harness/figure.ts'
@@ -36,10 +36,10 @@ const SHORT: Size = { machines: 50, units: 200, perSecond: 100, singles: 3, idle
 export const fleet: Benchmark = {
   name: 'fleet',
   asks: `scheduling latency and agent wakeups with ${WHOLE.machines} machines and ${WHOLE.units} units`,
-  async run({ quick, say }) {
+  async run({ quick, report }) {
     const size = quick ? SHORT : WHOLE
     return {
-      figures: await rounds(1, 0, (collect) => round(collect, size, say)),
+      figures: await rounds(1, 0, (collect) => round(collect, size, report)),
       references: [
         {
           what: 'Docker Swarm, 1 000 machines, 30 000 containers: API p99 360 ms, scheduling p99 400 ms',
@@ -55,42 +55,42 @@ export const fleet: Benchmark = {
   },
 }
 
-interface Run {
+interface BenchContext {
   readonly collect: Collector
-  readonly flotilla: Flotilla
+  readonly flotilla: BenchFleet
   readonly watch: UnitWatch
   readonly agents: readonly RunningAgents[]
   readonly size: Size
 }
 
-async function round(collect: Collector, size: Size, say: Settings['say']): Promise<void> {
-  await using flotilla = await startFlotilla(['up', '--machines', '0'])
+async function round(collect: Collector, size: Size, report: Settings['report']): Promise<void> {
+  await using flotilla = await startBenchFleet(['up', '--machines', '0'])
   await using watch = await watchUnits(flotilla.api)
   const share = size.machines / PROCESSES
   const job = { do: 'agents', target: flotilla.api, machines: share } as const
   await using some = await runAgents({ ...job, firstNumber: 0 })
   await using others = await runAgents({ ...job, firstNumber: share })
   const agents = [some, others]
-  say(`${size.machines} machines are registered`)
-  const run: Run = { collect, flotilla, watch, agents, size }
+  report(`${size.machines} machines are registered`)
+  const run: BenchContext = { collect, flotilla, watch, agents, size }
   await resultOf(run)
   await singles(run, 'first', 0)
   await many(run)
-  say(`${size.units} units run`)
+  report(`${size.units} units run`)
   await singles(run, 'last', size.singles + size.units)
   await oneWakesOne(run)
   await atRest(run)
 }
 
 /** Creates units one at a time on an otherwise idle fleet. */
-async function singles(run: Run, which: string, firstNumber: number): Promise<void> {
+async function singles(run: BenchContext, which: string, firstNumber: number): Promise<void> {
   const numbers = Array.from({ length: run.size.singles }, (_, index) => firstNumber + index)
   for (const number of numbers) await one(run, number)
   const all = numbers.map((number) => run.watch.seen(unitName(number)))
-  tell(run, `the ${which} ${numbers.length}, one by one`, all)
+  emit(run, `the ${which} ${numbers.length}, one by one`, all)
 }
 
-async function one({ flotilla: { api }, watch }: Run, number: number): Promise<void> {
+async function one({ flotilla: { api }, watch }: BenchContext, number: number): Promise<void> {
   const request = createStamped(api, SENT_AT)
   await runLoad({ do: 'burst', target: api, request, connections: 1, firstNumber: number, requests: 1 })
   const isReported = () => watch.seen(unitName(number)).reportedMs !== undefined
@@ -102,7 +102,7 @@ async function one({ flotilla: { api }, watch }: Run, number: number): Promise<v
   }
 }
 
-async function many(run: Run): Promise<void> {
+async function many(run: BenchContext): Promise<void> {
   const { collect, flotilla, watch, size } = run
   const { api, pid } = flotilla
   const before = await readCpuSeconds(pid)
@@ -120,21 +120,21 @@ async function many(run: Run): Promise<void> {
   const { writesMs, refused } = await resultOf(run)
   collect.add('flotilla', "API: an agent's write, p99", 'ms', writesMs, API_P99_MS)
   collect.add('flotilla', "agents' writes that were rejected and retried", 'events', refused)
-  tell(run, `${size.units} units`, all(), SCHEDULING_P99_MS)
+  emit(run, `${size.units} units`, all(), SCHEDULING_P99_MS)
   collect.add('flotilla', 'CPU time of the control plane', 's', (await readCpuSeconds(pid)) - before)
   collect.add('flotilla', 'RSS of the control plane, peak', 'MB', await peak.stop())
 }
 
 /** Scheduling, claiming and reporting one unit must notify only its machine's agent. */
-async function oneWakesOne(run: Run): Promise<void> {
+async function oneWakesOne(run: BenchContext): Promise<void> {
   await resultOf(run)
   await one(run, 2 * run.size.singles + run.size.units)
   await delay(500)
-  const { heard } = await resultOf(run)
-  run.collect.add('flotilla', 'one placement: agents notified', 'events', heard, EXACTLY_ONE)
+  const { received } = await resultOf(run)
+  run.collect.add('flotilla', 'one placement: agents notified', 'events', received, EXACTLY_ONE)
 }
 
-async function atRest({ collect, flotilla: { pid }, size }: Run): Promise<void> {
+async function atRest({ collect, flotilla: { pid }, size }: BenchContext): Promise<void> {
   const before = await readCpuSeconds(pid)
   await delay(size.idleMs)
   const share = ((await readCpuSeconds(pid)) - before) / (size.idleMs / 1_000)
@@ -145,18 +145,18 @@ async function atRest({ collect, flotilla: { pid }, size }: Run): Promise<void> 
 /**
  * Returns the slowest process's p99 and the number of notified agents since the last call. Throws if an agent failed.
  */
-async function resultOf({ agents }: Run): Promise<{ writesMs: number; heard: number; refused: number }> {
+async function resultOf({ agents }: BenchContext): Promise<{ writesMs: number; received: number; refused: number }> {
   const results: readonly AgentsResult[] = await Promise.all(agents.map((each) => each.result()))
   const failures = results.flatMap(({ failures }) => failures)
   if (failures.length > 0) throw new Error(`agents lost their connections: ${failures[0]}`)
   return {
     refused: results.flatMap(({ refused }) => Object.values(refused)).reduce((sum, count) => sum + count, 0),
     writesMs: Math.max(...results.map(({ writesMs }) => writesMs?.p99 ?? 0)),
-    heard: results.flatMap(({ heard }) => heard.filter((count) => count > 0)).length,
+    received: results.flatMap(({ received }) => received.filter((count) => count > 0)).length,
   }
 }
 
-function tell({ collect }: Run, what: string, units: readonly Seen[], bar?: Goal): void {
+function emit({ collect }: BenchContext, what: string, units: readonly Seen[], bar?: Goal): void {
   const since = (end: (seen: Seen) => number | undefined) =>
     units.map((seen) => (end(seen) ?? Number.NaN) - (seen.sentMs ?? Number.NaN))
   const bound = since(({ boundMs }) => boundMs)

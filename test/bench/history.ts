@@ -1,7 +1,7 @@
 /** Measures what object history adds to a create. */
 import { openPki } from '../../api-server/pki/files.ts'
 import { readCpuSeconds } from './flotilla/proc.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
 import { burst, type Contender } from './load/compare.ts'
@@ -18,8 +18,8 @@ export const history: Benchmark = {
   asks: `cost of history in a durable create of a ${OBJECT_BYTES}-byte object`,
   async run({ quick }) {
     const scale = quick ? 0.05 : 1
-    await using one = await startFlotilla(['server'])
-    await using other = await startFlotilla(['server'])
+    await using one = await startBenchFleet(['server'])
+    await using other = await startBenchFleet(['server'])
     // Both users are administrators and cause no Events, but a controller's creates are not recorded.
     const recorded = await writerOn(one, 'with history', 'system:serviceaccount:default:bench')
     const unrecorded = await writerOn(other, 'without history', 'system:kube-bench')
@@ -56,7 +56,7 @@ const MEASURES = [
   ['elapsed time per create', 'elapsedUs'],
 ] as const
 
-async function writerOn({ api, dataDir, pid }: Flotilla, who: string, commonName: string): Promise<Writer> {
+async function writerOn({ api, dataDir, pid }: BenchFleet, who: string, commonName: string): Promise<Writer> {
   const pki = await openPki(dataDir)
   const { certificate, key } = await pki.issueClient({ commonName, organizations: ['system:masters'] })
   const target = { ...api, tls: { ca: pki.caCertificate, cert: certificate, key } }

@@ -5,7 +5,7 @@ import { until } from '../support/until.ts'
 import { call } from './flotilla/call.ts'
 import { machineSeconds } from './flotilla/machines.ts'
 import { readCpuSeconds } from './flotilla/proc.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { createOneshot, createSleeper, UNITS } from './flotilla/units.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
@@ -22,7 +22,7 @@ export const rest: Benchmark = {
   asks: `cost of an idle fleet with ${UNITS_EACH} running and ${UNITS_EACH} finished units on ${MACHINES.length} machines`,
   lacking: () => requirement('lab'),
   async run({ quick }) {
-    await using flotilla = await startFlotilla(['up', '--machines', String(MACHINES.length)])
+    await using flotilla = await startBenchFleet(['up', '--machines', String(MACHINES.length)])
     await fill(flotilla)
     const measuredMs = quick ? 3_000 : 10_000
     const figures = await rounds(quick ? 1 : 3, 1, (collect) => round(collect, flotilla, measuredMs))
@@ -30,7 +30,7 @@ export const rest: Benchmark = {
   },
 }
 
-async function fill({ api }: Flotilla): Promise<void> {
+async function fill({ api }: BenchFleet): Promise<void> {
   const load = { do: 'burst', target: api, connections: 8, requests: UNITS_EACH } as const
   await runLoad({ ...load, request: createSleeper(api), firstNumber: 0 })
   await runLoad({ ...load, request: createOneshot(api), firstNumber: UNITS_EACH })
@@ -41,7 +41,7 @@ async function fill({ api }: Flotilla): Promise<void> {
   await until(areReported, { what: 'all units reported', timeoutMs: TIMEOUT_MS })
 }
 
-async function round(collect: Collector, flotilla: Flotilla, measuredMs: number): Promise<void> {
+async function round(collect: Collector, flotilla: BenchFleet, measuredMs: number): Promise<void> {
   const before = await spent(flotilla)
   await delay(measuredMs)
   const after = await spent(flotilla)
@@ -56,7 +56,7 @@ interface Spent {
   readonly machines: number
 }
 
-async function spent({ pid, dataDir }: Flotilla): Promise<Spent> {
+async function spent({ pid, dataDir }: BenchFleet): Promise<Spent> {
   const each = await Promise.all(MACHINES.map((machine) => machineSeconds(dataDir, machine)))
   const machines = each.reduce<number>((sum, seconds) => sum + (seconds ?? Number.NaN), 0)
   return { control: await readCpuSeconds(pid), machines }

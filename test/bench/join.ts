@@ -30,10 +30,10 @@ export const join: Benchmark = {
 
 async function joinOnce(server: Machine, host: Machine, collect: Collector): Promise<void> {
   const line = await flotilla(server, 'token create')
-  const begun = performance.now()
-  const said = await flotilla(host, line.replace('flotilla ', ''))
-  const tookMs = performance.now() - begun
-  if (!said.includes('ready: this host is machine host')) throw new Error(said)
+  const startMs = performance.now()
+  const output = await flotilla(host, line.replace('flotilla ', ''))
+  const tookMs = performance.now() - startMs
+  if (!output.includes('ready: this host is machine host')) throw new Error(output)
   collect.add('flotilla join', 'start of the command to Ready', 'ms', tookMs, READY)
   await flotilla(server, 'machine remove host --force')
   await flotilla(host, 'uninstall')

@@ -5,7 +5,7 @@ import { runProcess } from '../support/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { bundle } from './flotilla/bundle.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { atLeast, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 
@@ -30,7 +30,7 @@ export const journal: Benchmark = {
   asks: `throughput of reading ${LINES} journal lines through the API server`,
   lacking: () => requirement('lab'),
   async run({ quick }) {
-    await using fleet = await startFlotilla(['up', '--machines', '1'])
+    await using fleet = await startBenchFleet(['up', '--machines', '1'])
     await command(fleet, 'exec', 'm1', '--', 'sh', '-c', `${KEEP_ALL}; systemctl restart systemd-journald`)
     const file = join(fleet.dataDir, 'flood.yaml')
     await writeFile(file, UNIT)
@@ -41,20 +41,20 @@ export const journal: Benchmark = {
   },
 }
 
-async function round(collect: Collector, fleet: Flotilla): Promise<void> {
+async function round(collect: Collector, fleet: BenchFleet): Promise<void> {
   const whole = ['journal', NAME, '-o', 'cat']
   collect.add('flotilla journal', 'lines of one unit', '/s', await rate(fleet, whole), atLeast(10_000))
   const plain = ['exec', 'm1', '--', 'journalctl', `--unit=${NAME}`, '--output=json', '--quiet']
   collect.add('flotilla exec -- journalctl -o json', 'the same lines', '/s', await rate(fleet, plain))
 }
 
-async function rate(fleet: Flotilla, argv: readonly string[]): Promise<number> {
-  const begun = performance.now()
+async function rate(fleet: BenchFleet, argv: readonly string[]): Promise<number> {
+  const startMs = performance.now()
   await command(fleet, ...argv)
-  return LINES / ((performance.now() - begun) / 1_000)
+  return LINES / ((performance.now() - startMs) / 1_000)
 }
 
-async function command({ dataDir }: Flotilla, ...argv: readonly string[]): Promise<string> {
+async function command({ dataDir }: BenchFleet, ...argv: readonly string[]): Promise<string> {
   const env = { ...process.env, KUBECONFIG: join(dataDir, 'kubeconfig') }
   const { code, stdout, stderr } = await runProcess([process.execPath, bundle(), ...argv], {
     env,

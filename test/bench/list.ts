@@ -7,7 +7,7 @@ import { CONFIG_MAPS, createConfigMap } from './load/config-maps.ts'
 import type { Target } from './load/connection.ts'
 import { requestText } from './load/template.ts'
 import { type Api, startApis } from './peers/apis.ts'
-import { putV3, rangeV3, startEtcd } from './peers/etcd.ts'
+import { putV3, rangeV3, startPeerEtcd } from './peers/etcd.ts'
 import { withoutKubeApiserver } from './peers/kube-apiserver.ts'
 
 const OBJECTS = 10_000
@@ -22,7 +22,7 @@ export const list: Benchmark = {
   asks: `throughput of one client listing ${OBJECTS} objects or a page of ${PAGE}, as objects and as a Table`,
   async run(settings) {
     await using apis = await startApis()
-    await using etcd = await startEtcd()
+    await using etcd = await startPeerEtcd()
     for (const { who, target } of apis.all)
       await burst({ who, target, request: createConfigMap(target, OBJECT_BYTES) }, OBJECTS)
     await burst({ who: 'etcd v3', target: etcd.target, request: putV3(etcd.target, OBJECT_BYTES) }, OBJECTS)
@@ -45,7 +45,7 @@ interface Listing {
 }
 
 function listingsOf(apis: readonly Api[], etcd: Target): Listing[] {
-  const ask = (path: string, accept?: string) =>
+  const buildRequests = (path: string, accept?: string) =>
     apis.map(({ who, target }) => {
       const request = requestText({ method: 'GET', path, host: hostOf(target), ...(accept && { accept }) })
       return { who, target, request }
@@ -53,9 +53,9 @@ function listingsOf(apis: readonly Api[], etcd: Target): Listing[] {
   const range = (limit?: number) => ({ who: 'etcd v3', target: etcd, request: rangeV3(etcd, limit) })
   const page = `${CONFIG_MAPS}?limit=${PAGE}`
   return [
-    { what: `lists of ${OBJECTS}`, contenders: [...ask(CONFIG_MAPS), range()], bars: BARS },
-    { what: `Tables of ${OBJECTS}`, contenders: ask(CONFIG_MAPS, TABLE) },
-    { what: `lists of ${PAGE}`, contenders: [...ask(page), range(PAGE)] },
-    { what: `Tables of ${PAGE}`, contenders: ask(page, TABLE) },
+    { what: `lists of ${OBJECTS}`, contenders: [...buildRequests(CONFIG_MAPS), range()], bars: BARS },
+    { what: `Tables of ${OBJECTS}`, contenders: buildRequests(CONFIG_MAPS, TABLE) },
+    { what: `lists of ${PAGE}`, contenders: [...buildRequests(page), range(PAGE)] },
+    { what: `Tables of ${PAGE}`, contenders: buildRequests(page, TABLE) },
   ]
 }

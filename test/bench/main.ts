@@ -26,29 +26,29 @@ function parseArguments(argv: readonly string[]): Arguments {
   return { names, json: at >= 0 }
 }
 
-async function ask(question: Benchmark, settings: Settings): Promise<Result> {
+async function runBenchmark(question: Benchmark, settings: Settings): Promise<Result> {
   const { name, asks } = question
   const loadBefore = loadAverage()
   const skipped = question.lacking?.()
   if (skipped !== undefined) return { question: name, asks, seconds: 0, loadBefore, skipped, figures: [] }
-  const begun = performance.now()
-  const answer = await question.run(settings)
-  return { question: name, asks, seconds: (performance.now() - begun) / 1000, loadBefore, ...answer }
+  const startMs = performance.now()
+  const response = await question.run(settings)
+  return { question: name, asks, seconds: (performance.now() - startMs) / 1000, loadBefore, ...response }
 }
 
 async function main(argv: readonly string[]): Promise<void> {
   const { names, json } = parseArguments(argv)
   const quick = process.env.FLOTILLA_BENCH_QUICK === '1'
-  const settings: Settings = { quick, say: (text) => void (process.stderr.isTTY && console.error(`… ${text}`)) }
-  const box = describeBenchHost()
-  if (!json) console.log(formatHostLine(box) + (quick ? '\nquick mode: these numbers are only a smoke test' : ''))
+  const settings: Settings = { quick, report: (text) => void (process.stderr.isTTY && console.error(`… ${text}`)) }
+  const host = describeBenchHost()
+  if (!json) console.log(formatHostLine(host) + (quick ? '\nquick mode: these numbers are only a smoke test' : ''))
   const results: Result[] = []
   for (const question of BENCHMARKS.filter(({ name }) => names.length === 0 || names.includes(name))) {
-    const result = await ask(question, settings)
+    const result = await runBenchmark(question, settings)
     results.push(result)
     if (!json) console.log(resultText(result))
   }
-  if (json) console.log(resultJson(box, results))
+  if (json) console.log(resultJson(host, results))
 }
 
 for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { requirement } from '../support/requirements.ts'
 import { agentPid } from './flotilla/machines.ts'
 import { residentMB } from './flotilla/proc.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { createIdle } from './flotilla/units.ts'
 import { atMost, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
@@ -28,9 +28,9 @@ export const memory: Benchmark = {
 }
 
 async function round(collect: Collector, settings: Settings): Promise<void> {
-  await using server = await startFlotilla(['server'])
-  await using control = await startFlotilla(['up', '--machines', '0'])
-  await using here = await startFlotilla(['up', '--here', '--machines', '0'])
+  await using server = await startBenchFleet(['server'])
+  await using control = await startBenchFleet(['up', '--machines', '0'])
+  await using here = await startBenchFleet(['up', '--here', '--machines', '0'])
   await idle(settings)
   collect.add('server', 'RSS, idle', 'MB', await residentMB(server.pid))
   collect.add('server + controllers', 'RSS, idle', 'MB', await residentMB(control.pid), TOGETHER_MB)
@@ -42,13 +42,13 @@ async function round(collect: Collector, settings: Settings): Promise<void> {
 }
 
 async function agentAlone(collect: Collector, settings: Settings): Promise<void> {
-  await using up = await startFlotilla(['up', '--machines', String(MACHINES.length)])
+  await using up = await startBenchFleet(['up', '--machines', String(MACHINES.length)])
   await idle(settings)
   for (const machine of MACHINES)
     collect.add('agent', 'RSS, idle', 'MB', await residentMB(await agentPid(up.dataDir, machine)), AGENT_MB)
 }
 
-async function fill({ api }: Flotilla): Promise<void> {
+async function fill({ api }: BenchFleet): Promise<void> {
   const request = createIdle(api, 1024)
   await runLoad({ do: 'burst', target: api, request, connections: 32, firstNumber: 0, requests: OBJECTS })
 }

@@ -7,7 +7,7 @@ import { runProcess, startProcess } from '../support/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { agentPid } from './flotilla/machines.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { atLeast, atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { median } from './harness/statistics.ts'
@@ -27,12 +27,12 @@ export const network: Benchmark = {
   asks: `network throughput between machines, and the time to configure ${PEERS} peers`,
   lacking: () => requirement('lab') ?? NAMESPACE_REQUIREMENTS.map(requirement).find((lack) => lack !== undefined),
   async run({ quick }) {
-    await using fleet = await startFlotilla(['up', '--machines', '2'])
-    const ways = await openWays(fleet, 'vxlan', tunnelByHand)
-    await using server = await startProcess(inNetworkOf(ways.receiver, 'serve', String(PORT)))
+    await using fleet = await startBenchFleet(['up', '--machines', '2'])
+    const paths = await openPaths(fleet, 'vxlan', tunnelByHand)
+    await using server = await startProcess(inNetworkOf(paths.receiver, 'serve', String(PORT)))
     await server.waitForLine(/^ready$/, { timeoutMs: TIMEOUT_MS })
     const figures = await rounds(quick ? 1 : 5, 1, async (collect) => {
-      await carry(collect, ways, quick ? 100 : 500, 'VXLAN')
+      await carry(collect, paths, quick ? 100 : 500, 'VXLAN')
       await join1000(collect)
     })
     return { figures }
@@ -47,8 +47,8 @@ interface Ways {
   readonly byHand: string
 }
 
-export async function openWays(
-  { dataDir }: Flotilla,
+export async function openPaths(
+  { dataDir }: BenchFleet,
   type: 'vxlan' | 'wireguard',
   byHand: typeof tunnelByHand,
 ): Promise<Ways> {

@@ -8,7 +8,7 @@ import { requirement } from '../support/requirements.ts'
 import { agentPid, machineSeconds } from './flotilla/machines.ts'
 import { type BenchPods, benchPods, dockerOf, runByHand } from './flotilla/pods.ts'
 import { readCpuSeconds, residentMB } from './flotilla/proc.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { median, percentile } from './harness/statistics.ts'
@@ -39,11 +39,11 @@ export const pods: Benchmark = {
   lacking: () => requirement('lab') ?? requirement('docker') ?? requirement('nftables'),
   async run({ quick }) {
     const size = quick ? SHORT : WHOLE
-    await using flotilla = await startFlotilla(['up', '--machines', String(MACHINES.length)])
+    await using flotilla = await startBenchFleet(['up', '--machines', String(MACHINES.length)])
     const agents = await Promise.all(MACHINES.map((machine) => agentPid(flotilla.dataDir, machine)))
     const engines = await Promise.all(agents.map(dockerOf))
     await using ours = await benchPods(flotilla)
-    const run: Run = { flotilla, agents, engines, ours, size }
+    const run: BenchContext = { flotilla, agents, engines, ours, size }
     // The first pods on a machine also create its network.
     await ours.run(2 * MACHINES.length)
     await ours.clear(engines)
@@ -61,8 +61,8 @@ export const pods: Benchmark = {
   },
 }
 
-interface Run {
-  readonly flotilla: Flotilla
+interface BenchContext {
+  readonly flotilla: BenchFleet
   /** The agents' processes and the machines' Dockers, in the order of MACHINES. */
   readonly agents: readonly number[]
   readonly engines: readonly Engine[]
@@ -70,7 +70,7 @@ interface Run {
   readonly size: Size
 }
 
-async function inTurns(collect: Collector, { ours, engines, size }: Run): Promise<void> {
+async function inTurns(collect: Collector, { ours, engines, size }: BenchContext): Promise<void> {
   const took = { pod: [] as number[], docker: [] as number[] }
   for (let turn = 0; turn < size.turns; turn++) {
     const [pod] = await ours.run(1)
@@ -82,15 +82,15 @@ async function inTurns(collect: Collector, { ours, engines, size }: Run): Promis
     await hand.remove()
   }
   const over = took.pod.map((podMs, turn) => podMs - (took.docker[turn] ?? Number.NaN))
-  const tell = (who: string, what: string, sample: readonly number[], bar = false) => {
+  const report = (who: string, what: string, sample: readonly number[], bar = false) => {
     collect.add(who, `one pod: ${what}, p50`, 'ms', percentile(sample, 50))
     collect.add(who, `one pod: ${what}, p99`, 'ms', percentile(sample, 99), bar ? OUR_PART_P99_MS : undefined)
   }
   const ratio = median(took.pod) / median(took.docker)
   collect.add('flotilla ÷ docker run', 'one pod: until it is up, p50', '×', ratio, BESIDE_DOCKER_RUN)
-  tell('our part', 'longer than docker run in the same turn', over, true)
-  tell('flotilla', 'create → Ready', took.pod)
-  tell('docker run', 'asked → started', took.docker)
+  report('our part', 'longer than docker run in the same turn', over, true)
+  report('flotilla', 'create → Ready', took.pod)
+  report('docker run', 'asked → started', took.docker)
 }
 
 interface ByHand {
@@ -100,15 +100,15 @@ interface ByHand {
 }
 
 async function byHand(engines: readonly Engine[], count: number): Promise<ByHand> {
-  const begunMs = performance.now()
+  const startMs = performance.now()
   const share = (index: number) => Math.floor((count + index) / engines.length)
   const ids = await Promise.all(engines.map((engine, index) => runByHand(engine, share(index))))
-  const tookMs = performance.now() - begunMs
+  const tookMs = performance.now() - startMs
   const removeFrom = (engine: Engine, index: number) => Promise.all((ids[index] ?? []).map((id) => engine.remove(id)))
   return { tookMs, remove: () => Promise.all(engines.map(removeFrom)) }
 }
 
-async function crowd(collect: Collector, run: Run): Promise<void> {
+async function crowd(collect: Collector, run: BenchContext): Promise<void> {
   const { ours, engines, size } = run
   const spent = async <T>(work: () => Promise<T>) => {
     const before = await processorTimes(run)
@@ -133,7 +133,7 @@ async function crowd(collect: Collector, run: Run): Promise<void> {
 }
 
 /** Idle pods should cost the agent only memory. */
-async function atRest(collect: Collector, { ours, engines, agents, size }: Run): Promise<void> {
+async function atRest(collect: Collector, { ours, engines, agents, size }: BenchContext): Promise<void> {
   await ours.run(size.resting * MACHINES.length)
   await delay(SETTLE_MS)
   const before = await Promise.all(agents.map(readCpuSeconds))
@@ -147,7 +147,7 @@ async function atRest(collect: Collector, { ours, engines, agents, size }: Run):
   await ours.clear(engines)
 }
 
-async function processorTimes({ flotilla: { pid, dataDir }, agents }: Run) {
+async function processorTimes({ flotilla: { pid, dataDir }, agents }: BenchContext) {
   const sum = (all: readonly (number | undefined)[]) =>
     all.reduce<number>((total, one) => total + (one ?? Number.NaN), 0)
   const ofAgents = sum(await Promise.all(agents.map(readCpuSeconds)))

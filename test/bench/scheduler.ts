@@ -25,9 +25,9 @@ const FEW_MS = atMost(5_000)
 const FLAT = atLeast(0.8)
 
 type Placement = NonNullable<Unit['spec']['placement']>
-type Make = (number: number) => Unit
+type UnitFactory = (number: number) => Unit
 
-const KINDS: readonly { readonly who: string; readonly make: Make }[] = [
+const KINDS: readonly { readonly who: string; readonly make: UnitFactory }[] = [
   { who: 'plain units', make: (n) => unit(`u${n}.service`) },
   { who: 'units with rules', make: withRules },
   {
@@ -43,11 +43,11 @@ const KINDS: readonly { readonly who: string; readonly make: Make }[] = [
 export const scheduler: Benchmark = {
   name: 'scheduler',
   asks: `scheduler throughput for ${UNITS} units on ${MACHINES} machines, in batches of ${BATCH}`,
-  async run({ quick, say }) {
+  async run({ quick, report }) {
     const units = quick ? 2 * BATCH : UNITS
     const figures = await rounds(1, 0, async (collect) => {
       for (const { who, make } of KINDS) {
-        say(`scheduler: ${who}`)
+        report(`scheduler: ${who}`)
         fill(collect, who, make, units)
       }
     })
@@ -69,19 +69,19 @@ function collectGarbage(): void {
   runInNewContext('gc')()
 }
 
-function fill(collect: Collector, who: string, make: Make, total: number): void {
+function fill(collect: Collector, who: string, create: UnitFactory, total: number): void {
   collectGarbage()
   const cache = createCache()
   for (let n = 0; n < MACHINES; n++) cache.setMachine(simulated(n))
   const rates: number[] = []
   for (let first = 0; first < total; first += BATCH) {
-    const pending = Array.from({ length: BATCH }, (_, at) => make(first + at))
-    const begun = process.cpuUsage()
+    const pending = Array.from({ length: BATCH }, (_, at) => create(first + at))
+    const start = process.cpuUsage()
     for (const each of pending) cache.setUnit(each)
     const actions = planRound(cache)
     const bound = actions.flatMap(afterwards)
     for (const each of bound) cache.setUnit(each)
-    rates.push(BATCH / cpuSeconds(begun))
+    rates.push(BATCH / cpuSeconds(start))
     if (bound.length !== BATCH) throw new Error(`${BATCH - bound.length} units of a round fitted nowhere`)
   }
   const [first = 0, last = 0] = [rates[0], rates.at(-1)]
@@ -116,18 +116,18 @@ function oneByOne(collect: Collector, who: string, cache: Cache, waiting: number
 function eachRound(cache: Cache, events: readonly (() => void)[]): number[] {
   const rewording = createMessageRateLimiter()
   return events.map((happen) => {
-    const begun = process.cpuUsage()
+    const start = process.cpuUsage()
     happen()
     rewording.begin(performance.now())
     const actions = planRound(cache, rewording.allow)
     rewording.end()
     for (const each of actions.flatMap(afterwards)) cache.setUnit(each)
-    return cpuSeconds(begun) * 1e6
+    return cpuSeconds(start) * 1e6
   })
 }
 
-function cpuSeconds(begun: NodeJS.CpuUsage): number {
-  const { user, system } = process.cpuUsage(begun)
+function cpuSeconds(start: NodeJS.CpuUsage): number {
+  const { user, system } = process.cpuUsage(start)
   return (user + system) / 1e6
 }
 

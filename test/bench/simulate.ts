@@ -5,7 +5,7 @@ import { runProcess } from '../support/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'
 import { readCpuSeconds } from './flotilla/proc.ts'
-import { startFlotilla } from './flotilla/running.ts'
+import { startBenchFleet } from './flotilla/running.ts'
 import { type FleetSize, storeFleet } from './flotilla/stored-fleet.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { collector } from './harness/rounds.ts'
@@ -16,22 +16,22 @@ const SHORT: FleetSize = { machines: 10, units: 50, deployments: 100, services: 
 export const simulate: Benchmark = {
   name: 'simulate',
   asks: `time to simulate the loss of each of ${WHOLE.machines} machines with ${WHOLE.units + WHOLE.deployments} workloads`,
-  async run({ quick, say }) {
+  async run({ quick, report }) {
     const size = quick ? SHORT : WHOLE
     const dataDir = tempDir()
-    say('storing the fleet')
+    report('storing the fleet')
     await storeFleet(dataDir, size)
-    await using server = await startFlotilla(['server'], dataDir)
+    await using server = await startBenchFleet(['server'], dataDir)
     const collect = collector()
     const env = { KUBECONFIG: join(dataDir, 'kubeconfig') }
     for (let round = 0; round < (quick ? 2 : 4); round++) {
       const cpuBefore = await readCpuSeconds(server.pid)
-      const begunMs = performance.now()
+      const startMs = performance.now()
       const { stdout } = await runProcess([process.execPath, bundle(), 'simulate', 'failure', '--each', '-o', 'json'], {
         env,
       })
       const what = round === 0 ? 'the first simulation after a server start' : 'flotilla simulate failure --each'
-      collect.add('flotilla', what, 'ms', performance.now() - begunMs, atMost(5_000))
+      collect.add('flotilla', what, 'ms', performance.now() - startMs, atMost(5_000))
       collect.add(
         'flotilla',
         `${what}: the server's CPU time`,

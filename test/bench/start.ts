@@ -2,7 +2,7 @@
 import { runProcess } from '../support/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'
-import { startFlotilla } from './flotilla/running.ts'
+import { startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 
@@ -22,17 +22,17 @@ export const start: Benchmark = {
 async function round(collect: Collector): Promise<void> {
   const dataDir = tempDir()
   for (const what of ['start to ready, new data directory', 'start to ready, existing data directory']) {
-    await using flotilla = await startFlotilla(['server'], dataDir)
+    await using flotilla = await startBenchFleet(['server'], dataDir)
     collect.add('flotilla server', what, 'ms', flotilla.readyMs, READY_MS)
   }
-  await using whole = await startFlotilla(['up', '--machines', '0'])
+  await using whole = await startBenchFleet(['up', '--machines', '0'])
   collect.add('flotilla up --machines 0', 'start to ready, new data directory', 'ms', whole.readyMs, READY_MS)
   for (const [name, argv] of [
     ['flotilla --help', [bundle(), '--help']],
     ['node --eval 0', ['--eval', '0']],
   ] as const) {
-    const begun = performance.now()
+    const startMs = performance.now()
     await runProcess([process.execPath, ...argv])
-    collect.add(name, 'start to end', 'ms', performance.now() - begun)
+    collect.add(name, 'start to end', 'ms', performance.now() - startMs)
   }
 }

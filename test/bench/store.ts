@@ -4,7 +4,7 @@ import { atLeast, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import type { Target } from './load/connection.ts'
 import { runLoad } from './load/run.ts'
-import { putV3, startEtcd } from './peers/etcd.ts'
+import { putV3, startPeerEtcd } from './peers/etcd.ts'
 import { KEYS, type Place, READS_BESIDE, type SpeedResult, VALUE_BYTES } from './store-seam/job.ts'
 import { measureManyKeys } from './store-seam/many-keys.ts'
 import { measureOverhead } from './store-seam/overhead.ts'
@@ -44,7 +44,7 @@ async function speedRound(collect: Collector, settings: Settings): Promise<Speed
   const results = new Map<string, SpeedResult>([[EMBEDDED, embedded]])
   let gatewayRate = 0
   for (const kind of ['etcd', 'raw etcd'] as const) {
-    await using etcd = await startEtcd()
+    await using etcd = await startPeerEtcd()
     const { host, port } = etcd.target
     const who = kind === 'etcd' ? 'store on etcd' : 'etcd itself'
     results.set(who, await measure(collect, settings, who, { kind, url: `http://${host}:${port}` }))
@@ -68,8 +68,13 @@ async function throughGateway(collect: Collector, { quick }: Settings, target: T
   return requests / seconds
 }
 
-async function measure(collect: Collector, { quick, say }: Settings, who: string, place: Place): Promise<SpeedResult> {
-  say(`store: ${who}`)
+async function measure(
+  collect: Collector,
+  { quick, report }: Settings,
+  who: string,
+  place: Place,
+): Promise<SpeedResult> {
+  report(`store: ${who}`)
   // 32 as well: the API's overhead is measured with as many connections.
   const writers = place.kind === 'embedded' ? [...WRITERS, 32] : WRITERS
   const result = await runStore({ do: 'speed', place, writers, durationMs: quick ? 800 : 3_000 })

@@ -11,7 +11,7 @@ import { until } from '../support/until.ts'
 import { listUnits } from './flotilla/call.ts'
 import { activeSince, agentPid, goneFrom, machineSeconds, removeByHand, startByHand } from './flotilla/machines.ts'
 import { readCpuSeconds } from './flotilla/proc.ts'
-import { type Flotilla, startFlotilla } from './flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
 import { SENT_AT, type Story, type UnitWatch, watchUnits } from './flotilla/unit-watch.ts'
 import { createStamped, deleteRequest, PREFIX, SLEEPER, unitName } from './flotilla/units.ts'
 import { atMost, type Benchmark, type Figure, type Goal } from './harness/figure.ts'
@@ -47,10 +47,10 @@ export const unitLatency: Benchmark = {
   asks: `latency from a unit's 201 until it is active in systemd, for one and for ${CROWDS.map(({ count }) => count).join(', ')} at once on ${MACHINES.length} machines`,
   lacking: () => requirement('lab'),
   async run({ quick }) {
-    await using flotilla = await startFlotilla(['up', '--machines', String(MACHINES.length)])
+    await using flotilla = await startBenchFleet(['up', '--machines', String(MACHINES.length)])
     await using watch = await watchUnits(flotilla.api)
     const agents = await Promise.all(MACHINES.map((machine) => agentPid(flotilla.dataDir, machine)))
-    const run: Run = { flotilla, watch, agents, numbers: counter() }
+    const run: BenchContext = { flotilla, watch, agents, numbers: counter() }
     const one = await rounds(1, 1, (collect) => oneByOne(collect, run, quick ? 3 : 15))
     const many: Figure[] = []
     for (const { count, measured, warmups } of quick ? QUICK_CROWDS : CROWDS)
@@ -73,8 +73,8 @@ export const unitLatency: Benchmark = {
   },
 }
 
-interface Run {
-  readonly flotilla: Flotilla
+interface BenchContext {
+  readonly flotilla: BenchFleet
   readonly watch: UnitWatch
   /** The agents' processes, in the order of MACHINES. */
   readonly agents: readonly number[]
@@ -82,7 +82,7 @@ interface Run {
   readonly numbers: { next(count: number): number }
 }
 
-function counter(): Run['numbers'] {
+function counter(): BenchContext['numbers'] {
   let last = 0
   return {
     next(count) {
@@ -92,17 +92,17 @@ function counter(): Run['numbers'] {
   }
 }
 
-async function oneByOne(collect: Collector, run: Run, count: number): Promise<void> {
+async function oneByOne(collect: Collector, run: BenchContext, count: number): Promise<void> {
   const stories: Story[] = []
   for (let i = 0; i < count; i++) {
     const firstNumber = run.numbers.next(1)
     stories.push(...(await create(run, firstNumber, 1, 1)))
     await remove(run.flotilla, firstNumber, 1)
   }
-  tell(collect, 'one unit', stories)
+  emit(collect, 'one unit', stories)
 }
 
-async function crowd(collect: Collector, run: Run, count: number): Promise<void> {
+async function crowd(collect: Collector, run: BenchContext, count: number): Promise<void> {
   const oursMs = await manyAtOnce(collect, run, count)
   const byHandMs = await byHand(collect, run, count)
   const what = `${count} units: asked → all active`
@@ -110,12 +110,12 @@ async function crowd(collect: Collector, run: Run, count: number): Promise<void>
 }
 
 /** Returns the time from sending the first create until all units are active. */
-async function manyAtOnce(collect: Collector, run: Run, count: number): Promise<number> {
+async function manyAtOnce(collect: Collector, run: BenchContext, count: number): Promise<number> {
   const firstNumber = run.numbers.next(count)
   const before = await processorTimes(run)
   const stories = await create(run, firstNumber, count, CONNECTIONS)
   const after = await processorTimes(run)
-  tell(collect, `${count} units`, stories, count === BARRED)
+  emit(collect, `${count} units`, stories, count === BARRED)
   for (const [who, seconds] of Object.entries(after))
     collect.add(who, `${count} units: CPU time`, 's', seconds - (before[who] ?? Number.NaN))
   await remove(run.flotilla, firstNumber, count)
@@ -124,29 +124,29 @@ async function manyAtOnce(collect: Collector, run: Run, count: number): Promise<
 }
 
 /** Measures the time from the first DELETE response until all units have stopped, and until their files are removed. */
-async function destroy(collect: Collector, run: Run): Promise<void> {
+async function destroy(collect: Collector, run: BenchContext): Promise<void> {
   const { flotilla, agents } = run
   const firstNumber = run.numbers.next(DESTROYED)
   await create(run, firstNumber, DESTROYED, CONNECTIONS)
   await delay(SETTLE_MS)
   const gone = Promise.all(agents.map((pid) => goneFrom(pid, PREFIX)))
-  const begunMs = await remove(flotilla, firstNumber, DESTROYED)
-  const tell = (what: string, ends: readonly number[], bar?: Goal) =>
-    collect.add('flotilla', `${DESTROYED} units destroyed: ${what}`, 'ms', Math.max(...ends) - begunMs, bar)
+  const startMs = await remove(flotilla, firstNumber, DESTROYED)
+  const report = (what: string, ends: readonly number[], bar?: Goal) =>
+    collect.add('flotilla', `${DESTROYED} units destroyed: ${what}`, 'ms', Math.max(...ends) - startMs, bar)
   const machines = await gone
-  tell(
+  report(
     'none runs',
     machines.map(({ stoppedMs }) => stoppedMs),
     DESTROY_MS,
   )
-  tell(
+  report(
     'no file is left',
     machines.map(({ goneMs }) => goneMs),
   )
 }
 
 /** Creates units, waits until all are active and reads their activation times from systemd. */
-async function create(run: Run, firstNumber: number, count: number, connections: number): Promise<Story[]> {
+async function create(run: BenchContext, firstNumber: number, count: number, connections: number): Promise<Story[]> {
   const { flotilla, watch } = run
   const { api } = flotilla
   const request = createStamped(api, SENT_AT)
@@ -165,15 +165,15 @@ async function create(run: Run, firstNumber: number, count: number, connections:
 }
 
 async function systemdTimes(
-  { agents }: Pick<Run, 'agents'>,
+  { agents }: Pick<BenchContext, 'agents'>,
   unitsOf: (machine: string) => readonly string[],
 ): Promise<Map<string, number>> {
-  const asked = MACHINES.map((machine, index) => activeSince(agents[index] ?? 0, unitsOf(machine)))
-  return new Map((await Promise.all(asked)).flatMap((times) => [...times]))
+  const requests = MACHINES.map((machine, index) => activeSince(agents[index] ?? 0, unitsOf(machine)))
+  return new Map((await Promise.all(requests)).flatMap((times) => [...times]))
 }
 
 /** Returns the time until all units are active. */
-async function byHand(collect: Collector, run: Run, count: number): Promise<number> {
+async function byHand(collect: Collector, run: BenchContext, count: number): Promise<number> {
   const { agents } = run
   const before = await processorTimes(run)
   const shares = MACHINES.map((_, machine) =>
@@ -182,7 +182,7 @@ async function byHand(collect: Collector, run: Run, count: number): Promise<numb
     ),
   )
   const share = (index: number) => shares[index] ?? []
-  const asked = await Promise.all(agents.map((pid, index) => startByHand(pid, share(index), SLEEPER)))
+  const requests = await Promise.all(agents.map((pid, index) => startByHand(pid, share(index), SLEEPER)))
   const took: number[] = []
   for (const [index, pid] of agents.entries()) {
     const all = async () => {
@@ -190,7 +190,7 @@ async function byHand(collect: Collector, run: Run, count: number): Promise<numb
       return times.size === share(index).length && times
     }
     const times = await until(all, { timeoutMs: ALL_ACTIVE_TIMEOUT_MS, what: 'units started by hand' })
-    for (const activeMs of times.values()) took.push(activeMs - (asked[index] ?? Number.NaN))
+    for (const activeMs of times.values()) took.push(activeMs - (requests[index] ?? Number.NaN))
   }
   for (const percent of [50, 99])
     collect.add('systemctl', `${count} units: asked → active in systemd, p${percent}`, 'ms', percentile(took, percent))
@@ -202,7 +202,7 @@ async function byHand(collect: Collector, run: Run, count: number): Promise<numb
 }
 
 /** When the first of them was answered: wall clock, ms. */
-async function remove({ api }: Flotilla, firstNumber: number, count: number): Promise<number> {
+async function remove({ api }: BenchFleet, firstNumber: number, count: number): Promise<number> {
   const request = deleteRequest(api)
   const { answeredAtMs } = await runLoad({
     do: 'burst',
@@ -218,7 +218,7 @@ async function remove({ api }: Flotilla, firstNumber: number, count: number): Pr
 }
 
 /** CPU time used so far by each component. Machines are included only with cgroup accounting. */
-async function processorTimes({ flotilla, agents }: Run): Promise<Record<string, number>> {
+async function processorTimes({ flotilla, agents }: BenchContext): Promise<Record<string, number>> {
   const sum = (all: readonly number[]) => all.reduce((total, one) => total + one, 0)
   const ofAgents = sum(await Promise.all(agents.map(readCpuSeconds)))
   const ofMachines = await Promise.all(MACHINES.map((name) => machineSeconds(flotilla.dataDir, name)))
@@ -230,7 +230,7 @@ async function processorTimes({ flotilla, agents }: Run): Promise<Record<string,
   }
 }
 
-function tell(collect: Collector, what: string, stories: readonly Story[], isBarred = true): void {
+function emit(collect: Collector, what: string, stories: readonly Story[], isBarred = true): void {
   const since = (end: (story: Story) => number | undefined) =>
     stories.map((story) => (end(story) ?? Number.NaN) - story.createdMs)
   const active = since(({ activeMs }) => activeMs)

@@ -9,7 +9,7 @@ import { runProcess } from '../support/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { bundle } from './flotilla/bundle.ts'
-import { startFlotilla } from './flotilla/running.ts'
+import { startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark, type Goal } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
 
@@ -47,7 +47,7 @@ export const volumeMove: Benchmark = {
   lacking: () => requirement('lab') ?? requirement('docker') ?? requirement('nftables') ?? requirement('rsync'),
   async run({ quick }) {
     const fileMiB = quick ? 4 : 128
-    await using fleet = await startFlotilla(['up', '--machines', '2'])
+    await using fleet = await startBenchFleet(['up', '--machines', '2'])
     const KUBECONFIG = join(fleet.dataDir, 'kubeconfig')
     // The server's store shares its disk with the volume.
     const admin = connect({ kubeconfigPath: KUBECONFIG, timeoutMs: 60_000 })
@@ -70,7 +70,7 @@ export const volumeMove: Benchmark = {
       const watching = new AbortController()
       const { resourceVersion = '' } = (await admin.list(VolumeTransfer)).metadata
       const phases = watchPhases(admin, resourceVersion, watching.signal)
-      const begunMs = Date.now()
+      const startMs = Date.now()
       const command = [process.execPath, bundle(), 'volume', 'move', 'pvc/data', '--to', target]
       const { code, stderr } = await runProcess(command, { env: { KUBECONFIG }, ...SLOW })
       watching.abort()
@@ -78,14 +78,14 @@ export const volumeMove: Benchmark = {
       const endedMs = Date.now()
       const times = await until(() => timesAfter(endedMs), { what: 'the application runs again', ...SLOW })
       const [finishingMs, switchingMs] = [Number(phases.get('Finishing')), Number(phases.get('Switching'))]
-      const gaps = times.map((time, at) => (time > begunMs ? time - (times[at - 1] ?? time) : 0))
+      const gaps = times.map((time, at) => (time > startMs ? time - (times[at - 1] ?? time) : 0))
       const resumedAt = times.findIndex((time) => time > finishingMs)
       const add = (what: string, ms: number, goal?: Goal) =>
         collect.add('flotilla', `${FILES * fileMiB} MiB: ${what}`, 's', ms / 1_000, goal)
       add('interruption', Number(gaps[resumedAt]), atMost(10))
       add('final pass with its comparison', switchingMs - finishingMs)
       add('longest gap between writes before it', Math.max(...gaps.slice(0, resumedAt)))
-      add('whole command', endedMs - begunMs)
+      add('whole command', endedMs - startMs)
     })
     return { figures, notes: ['interruption: from the last write on the source to the first on the target'] }
   },

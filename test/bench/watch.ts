@@ -41,7 +41,7 @@ async function round(collect: Collector, settings: Settings): Promise<void> {
   await using apis = await startApis()
   let ours: Spread | undefined
   for (const api of apis.all) {
-    settings.say(`watch: ${api.who}`)
+    settings.report(`watch: ${api.who}`)
     const delivery = await deliver(collect, api, settings)
     ours ??= delivery
     if (ours === delivery) continue

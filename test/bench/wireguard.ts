@@ -3,10 +3,10 @@ import { resolve } from 'node:path'
 import { runInOwnNamespaces } from '../support/lab/own-namespaces.ts'
 import { runProcess, startProcess } from '../support/process.ts'
 import { requirement } from '../support/requirements.ts'
-import { startFlotilla } from './flotilla/running.ts'
+import { startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
-import { BY_HAND, carry, inNetworkOf, network, openWays, PORT, TIMEOUT_MS } from './network.ts'
+import { BY_HAND, carry, inNetworkOf, network, openPaths, PORT, TIMEOUT_MS } from './network.ts'
 
 const PEERS_PROGRAM = resolve(import.meta.dirname, 'network/wireguard-peers.ts')
 /** Two test keys, by the number of the machine. */
@@ -17,12 +17,12 @@ export const wireguard: Benchmark = {
   asks: "WireGuard throughput between machines, and the cost of one machine's change at 100 and 1000 peers",
   lacking: () => network.lacking?.() ?? requirement('wireguard'),
   async run({ quick }) {
-    await using fleet = await startFlotilla(['up', '--machines', '2'])
-    const ways = await openWays(fleet, 'wireguard', tunnelByHand)
-    await using server = await startProcess(inNetworkOf(ways.receiver, 'serve', String(PORT)))
+    await using fleet = await startBenchFleet(['up', '--machines', '2'])
+    const paths = await openPaths(fleet, 'wireguard', tunnelByHand)
+    await using server = await startProcess(inNetworkOf(paths.receiver, 'serve', String(PORT)))
     await server.waitForLine(/^ready$/, { timeoutMs: TIMEOUT_MS })
     const figures = await rounds(quick ? 1 : 3, 1, async (collect) => {
-      await carry(collect, ways, quick ? 100 : 500, 'WireGuard')
+      await carry(collect, paths, quick ? 100 : 500, 'WireGuard')
       await changeOneKey(collect)
     })
     return { figures, notes: ['Both tunnels use wireguard-go if the kernel has no WireGuard.'] }

@@ -17,7 +17,7 @@ import { until } from '../support/until.ts'
 await prepareNatFleet()
 const test = suiteOf('machines behind NAT', { needs: [...NAT_FLEET_REQUIREMENTS, 'docker', 'kubectl'] })
 const IN_DEFAULT = { namespace: 'default' }
-const PATIENCE = { timeoutMs: 30_000 }
+const WAIT_OPTIONS = { timeoutMs: 30_000 }
 const HIDDEN = ['m2', 'm3', 'm4']
 let fleet: NatFleet
 
@@ -29,11 +29,14 @@ async function startPod(machine: string, name: string, port: number, hostNetwork
   const spec = { nodeName: machine, hostNetwork, containers } as Pod['spec']
   await admin.create(Pod, { metadata: { name, labels }, spec }, IN_DEFAULT)
   await admin.create(Service, { metadata: { name }, spec: { selector: labels, ports: [{ port }] } }, IN_DEFAULT)
-  await until(async () => isReady(await admin.get(Pod, name, IN_DEFAULT)), { what: `${name} is Ready`, ...PATIENCE })
+  await until(async () => isReady(await admin.get(Pod, name, IN_DEFAULT)), {
+    what: `${name} is Ready`,
+    ...WAIT_OPTIONS,
+  })
 }
 
 async function prints(expected: string, ...args: string[]): Promise<void> {
-  await until(async () => (await fleet.kubectl(...args)).includes(expected), { what: args.join(' '), ...PATIENCE })
+  await until(async () => (await fleet.kubectl(...args)).includes(expected), { what: args.join(' '), ...WAIT_OPTIONS })
 }
 
 test.before(async () => {
@@ -43,7 +46,7 @@ test.before(async () => {
     await importBusybox(await openEngine(root + DOCKER_SOCKET), tempDir())
     await until(async () => (await flotilla(['exec', machine, '--', 'true'], fleet.product)).code === 0, {
       what: `exec on ${machine}`,
-      ...PATIENCE,
+      ...WAIT_OPTIONS,
     })
   }
   await Promise.all(HIDDEN.map(prepare))
@@ -76,11 +79,11 @@ test('attach and port forwarding work with every kubectl', async () => {
   const env = { KUBECONFIG: fleet.product.kubeconfig }
   for (const { path, version } of await kubectls()) {
     await using forward = await startProcess([path, 'port-forward', 'm3', ':80'], { env })
-    const [, port] = await forward.waitForLine(/127\.0\.0\.1:(\d+)/, PATIENCE)
+    const [, port] = await forward.waitForLine(/127\.0\.0\.1:(\d+)/, WAIT_OPTIONS)
     assert.is(await (await fetch(`http://127.0.0.1:${port}`)).text(), 'm3\n')
     const input = `while :; do echo by-${version}; sleep 0.5; done | ${path} attach -i m3`
     await using attached = await startProcess(['sh', '-c', input], { env })
-    await attached.waitForLine(new RegExp(`^by-${version}`), PATIENCE)
+    await attached.waitForLine(new RegExp(`^by-${version}`), WAIT_OPTIONS)
     process.kill(-attached.pid, 'SIGKILL')
   }
 })
@@ -94,7 +97,7 @@ test('only the machines that the server cannot reach keep a tunnel open', async 
   for (const name of fleet.machines)
     await until(async () => (await hasTunnel(name)) === HIDDEN.includes(name), {
       what: `the tunnels of ${name}`,
-      ...PATIENCE,
+      ...WAIT_OPTIONS,
     })
 })
 

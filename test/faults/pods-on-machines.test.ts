@@ -68,20 +68,20 @@ test('a Service routes to a pod and a unit, and "why" reports a port without a l
       { metadata: { name }, spec: { selector: labels, ports: [{ port: 80, targetPort }] } },
       IN_DEFAULT,
     )
-  const said = async (name: string, words: RegExp) => {
+  const waitForReason = async (name: string, words: RegExp) => {
     const why = async () => (await flotilla(['why', `service/${name}`], fleet.product)).stdout
-    const look = async () => words.test(await why()) || Promise.reject(new Error(await why()))
-    await until(look, { what: `why service/${name}`, timeoutMs: 20_000 })
+    const check = async () => words.test(await why()) || Promise.reject(new Error(await why()))
+    await until(check, { what: `why service/${name}`, timeoutMs: 20_000 })
   }
   const { clusterIP } = (await serve('both', 7070)).spec
-  await said('both', /^service\/both routes to 2 endpoints\n/)
+  await waitForReason('both', /^service\/both routes to 2 endpoints\n/)
   const call = `busybox nc -w 2 ${clusterIP} 80 </dev/null`
-  const heard = new Set<string>()
-  const isBoth = async () => heard.add(await fleet.on('m2', call)).size === 2
+  const received = new Set<string>()
+  const isBoth = async () => received.add(await fleet.on('m2', call)).size === 2
   await until(isBoth, { what: 'both have answered', timeoutMs: 10_000 })
-  assert.equal([...heard].toSorted(), ['pod', 'unit'])
+  assert.equal([...received].toSorted(), ['pod', 'unit'])
   await serve('deaf', 7071)
-  await said(
+  await waitForReason(
     'deaf',
     /has no working endpoints\n {2}pod\/both does not listen on port 7071\n {2}unit\/both.service does not /,
   )
@@ -109,8 +109,8 @@ test('containers keep running when their agent is killed', async () => {
     // Only the restarted agent can repair this, which proves that it has reconciled.
     const body = { status: { hostIP: '192.0.2.1' } }
     await admin.patch(Pod, 'stays', { ...IN_DEFAULT, type: 'merge', subresource: 'status', body })
-    const isMended = async () => (await admin.get(Pod, 'stays', IN_DEFAULT)).status?.hostIP !== '192.0.2.1'
-    await until(isMended, { what: 'the next agent has looked', timeoutMs: 20_000 })
+    const isRepaired = async () => (await admin.get(Pod, 'stays', IN_DEFAULT)).status?.hostIP !== '192.0.2.1'
+    await until(isRepaired, { what: 'the next agent has looked', timeoutMs: 20_000 })
     assert.equal(await starts(), before)
   }
 })

@@ -14,7 +14,7 @@ const LONGEST_MS = 500
 const seed = Number(process.env.FLOTILLA_TEST_SEED ?? Date.now() % 1_000_000)
 const silent = () => undefined
 const { signal } = new AbortController()
-const made = releases()
+const created = releases()
 const test = suiteOf('power cuts in updates', { needs: RAUC_HOST_REQUIREMENTS })
 
 /** Continues the update from the machine's current state, as an agent would. */
@@ -22,13 +22,13 @@ async function update(host: RaucHost, version: string): Promise<void> {
   const engine = host.engine()
   await engine.confirm(signal)
   if ((await engine.inspect(signal)).version === version) return
-  await engine.stage(await host.give(await made.file(version), version), silent, signal)
+  await engine.stage(await host.give(await created.file(version), version), silent, signal)
   await engine.activate(3, signal)
 }
 
 test(`an update survives ${CUTS} power cuts (FLOTILLA_TEST_SEED=${seed})`, async () => {
   const random = seeded(seed)
-  const host = await startRaucHost(await made.signer)
+  const host = await startRaucHost(await created.signer)
   try {
     let [runs, wanted] = ['1.0', 2]
     for (let cuts = 0; cuts < CUTS; cuts++) {

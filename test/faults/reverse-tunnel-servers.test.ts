@@ -20,7 +20,7 @@ const test = suiteOf('reverse tunnels to several servers', {
 })
 const ROOT = resolve(import.meta.dirname, '../..')
 const RELEASE = '2c7118d4'
-const PATIENCE = { timeoutMs: 30_000 }
+const WAIT_OPTIONS = { timeoutMs: 30_000 }
 const HOST = '198.51.100.254'
 const PORTS = [6441, 6442, 6443] as const
 const listenOn = (port: number) => ['--listen', `${HOST}:${port}`]
@@ -65,7 +65,7 @@ test('every server reaches the machine, also behind a load balancer and after a 
   const status = async () => (await flotilla(['status'], first)).stdout
   await until(async () => /machine\/home: Reachable: server 198\.51\.100\.254:6442 cannot reach/.test(await status()), {
     what: 'status names the server without a tunnel',
-    ...PATIENCE,
+    ...WAIT_OPTIONS,
   })
   assert.is((await flotilla(['exec', 'home', '--', 'true'], first)).code, 0)
   assert.match(
@@ -81,7 +81,7 @@ test('an agent or a server of 0.2.0 is reported, and upgrading it is enough', as
   const tree = tempDir()
   const build = `git -C ${ROOT} archive ${RELEASE} | tar -x -C ${tree}; cd ${tree}
     ln -s ${ROOT}/node_modules .; npm run --silent build`
-  await runOrThrow('sh', ['-ec', build], PATIENCE)
+  await runOrThrow('sh', ['-ec', build], WAIT_OPTIONS)
   const bundle = join(tree, 'dist/flotilla.js')
   await using home = await createHostBehindNat('198.51.100.3')
   await using shop = await createHostBehindNat('198.51.100.4')
@@ -89,13 +89,13 @@ test('an agent or a server of 0.2.0 is reported, and upgrading it is enough', as
   const shared = { kubeconfig: old.kubeconfig, server: `${HOST}:6443` }
   await using agent = await startJoinedAgent('home', { ...shared, ...home })
   await using _oldAgent = await startJoinedAgent('shop', { ...shared, ...shop, bundle })
-  await agent.waitForLine(/the server is too old/, PATIENCE)
+  await agent.waitForLine(/the server is too old/, WAIT_OPTIONS)
   await old.stop()
   await using upgraded = await startProduct(['server', ...listenOn(6443)], { dataDir: old.dataDir })
   await waitForReachability(upgraded.admin, 'home', 'Tunneled')
   const isExplained = async () =>
     /newer than 0\.2\.0/.test(await waitForReachability(upgraded.admin, 'shop', 'AgentSilent'))
-  await until(isExplained, { what: 'the old agent is reported', ...PATIENCE })
+  await until(isExplained, { what: 'the old agent is reported', ...WAIT_OPTIONS })
 })
 
 test.run()

@@ -47,7 +47,7 @@ async function pathOn(machine: string, path: string): Promise<string> {
 
 /** Also samples where the fleet's processes run. Polls rarely, because the server answers from the same quarter core. */
 async function waitFor(what: string, condition: () => Promise<boolean>): Promise<void> {
-  const begunMs = performance.now()
+  const startMs = performance.now()
   let polledMs = Number.NEGATIVE_INFINITY
   const poll = () => {
     if (performance.now() - polledMs < 3_000) return false
@@ -57,7 +57,7 @@ async function waitFor(what: string, condition: () => Promise<boolean>): Promise
     return condition()
   }
   await until(poll, { what, timeoutMs: STEP_MS })
-  console.log(`${what}: ${Math.round((performance.now() - begunMs) / 1_000)} s`)
+  console.log(`${what}: ${Math.round((performance.now() - startMs) / 1_000)} s`)
 }
 
 async function rollOut(): Promise<void> {

@@ -39,15 +39,15 @@ test('a failed sync rejects the write with the cause, reads continue, and no ack
       acknowledged.set(`/w/${i}`, `before ${i}`)
     }
     for (let round = 0; round < 3; round++) {
-      disk.breakDown()
+      disk.fail()
       const refusal = await writeUntilRefused(store, acknowledged)
       assert.instance(refusal, UnavailableError)
       assert.match(String(refusal), /cannot write to its disk .*reads still work/)
       await checkKept(store, acknowledged)
-      disk.mend()
+      disk.repair()
       // The kernel may still report errors from earlier writes.
-      const mended = () => write(store, put('/w/0', `mended ${round}`))
-      await until(mended, { what: 'a write on the mended disk' })
+      const repaired = () => write(store, put('/w/0', `mended ${round}`))
+      await until(repaired, { what: 'a write on the mended disk' })
       acknowledged.set('/w/0', `mended ${round}`)
     }
   }
@@ -62,9 +62,9 @@ test('writes after a disk repair survive a reboot, even if the store was reopene
   const acknowledged = new Map<string, string>()
   for (const isRestarted of [false, true]) {
     let store = await openEmbeddedStore({ dataDir: disk.folder })
-    disk.breakDown()
+    disk.fail()
     assert.instance(await writeUntilRefused(store, acknowledged), UnavailableError)
-    disk.mend()
+    disk.repair()
     if (isRestarted) {
       await store[Symbol.asyncDispose]()
       store = await openEmbeddedStore({ dataDir: disk.folder })

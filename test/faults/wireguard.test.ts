@@ -20,7 +20,7 @@ const test = suiteOf('WireGuard across NAT and IPv6', {
   needs: [...NAT_FLEET_REQUIREMENTS, 'docker', 'kubectl', 'haproxy', 'rsync', 'wireguard'],
 })
 const IN_DEFAULT = { namespace: 'default' }
-const PATIENCE = { timeoutMs: 20_000 }
+const WAIT_OPTIONS = { timeoutMs: 20_000 }
 const RECOVERY_MS = 15_000
 const MACHINES = ['m1', 'm2', 'm3', 'm4']
 const MARKER = 'plaintext'
@@ -44,7 +44,7 @@ const inPod = (name: string, script: string) =>
 const serviceOf = (name: string) => `${name}.default.svc.cluster.local`
 const get = (host: string) => `timeout 3 wget -qO- ${host} || echo no ${host}`
 
-const matches = (read: () => Promise<string>, expected: RegExp) => untilMatches(read, expected, PATIENCE)
+const matches = (read: () => Promise<string>, expected: RegExp) => untilMatches(read, expected, WAIT_OPTIONS)
 
 async function startPod(name: string, nodeName: string, hostNetwork = false): Promise<void> {
   const { admin } = fleet.product
@@ -57,7 +57,7 @@ async function startPod(name: string, nodeName: string, hostNetwork = false): Pr
     const { status } = await admin.get(Pod, name, IN_DEFAULT)
     return status?.phase === 'Running' && status.podIP
   }
-  podIPs[name] = await until(running, { what: `${name} runs`, ...PATIENCE })
+  podIPs[name] = await until(running, { what: `${name} runs`, ...WAIT_OPTIONS })
 }
 
 function expose(name: string, targetPort: number): Promise<unknown> {
@@ -218,7 +218,7 @@ test('traffic resumes after all keys are rotated', () =>
     await patchRoot({ metadata: { annotations: { 'flotilla.dev/rotate-key': '1' } } })
     const isReplaced = async () =>
       (await fleet.on('m2', 'wg show flannel.wg peers')).split('\n').every((key) => !before.includes(key))
-    await until(isReplaced, { what: 'new keys', ...PATIENCE })
+    await until(isReplaced, { what: 'new keys', ...WAIT_OPTIONS })
   }))
 
 test('a machine that cannot encrypt says so, and leaks nothing', async () => {

@@ -61,7 +61,7 @@ test('a fleet unit that requires the daemons starts once the network exists', as
   await until(() => waiting().then(() => true), { what: 'only flanneld to wait', timeoutMs: 20_000 })
   const spec = { nodeSelector: { no: 'machine' }, containers: [{ name: 'a', image: 'a' }] }
   await fleet.product.admin.create(Pod, { metadata: { name: 'requests-a-network', namespace: 'default' }, spec })
-  await fleet.unitWhen('needs.service', isActive, 30_000)
+  await fleet.waitForUnit('needs.service', isActive, 30_000)
   assert.match(await on('systemctl show -P Description etcd'), /stand-in/)
 })
 

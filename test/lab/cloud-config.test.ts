@@ -148,7 +148,7 @@ ExecStart=/bin/sh -c 'systemctl is-active started >/var/lib/before-network; cp /
 const PASSWD = '/home/plain:/bin/bash\n/home/homeless:/bin/bash\n/usr/sbin:/usr/sbin/nologin'
 
 /** A command to run on the machine, and its expected output. */
-const AFTERWARDS: readonly (readonly [command: string, answer: string])[] = [
+const AFTERWARDS: readonly (readonly [command: string, response: string])[] = [
   ['hostname', 'web-7'],
   ['cat /etc/hosts', '127.0.0.1 localhost\n::1 localhost\n127.0.0.1 web-7'],
   ['id -nG anna', 'anna sudo'],
@@ -180,8 +180,8 @@ async function on(machine: LabMachine, script: string): Promise<string> {
 }
 
 /** Returns the output of a command on the server. */
-const ask = (words: string) => on(server, `KUBECONFIG=/var/lib/flotilla/kubeconfig ${PROGRAM} ${words}`)
-const get = async <T>(words: string): Promise<T> => JSON.parse(await ask(`get ${words} -o json`)) as T
+const query = (words: string) => on(server, `KUBECONFIG=/var/lib/flotilla/kubeconfig ${PROGRAM} ${words}`)
+const get = async <T>(words: string): Promise<T> => JSON.parse(await query(`get ${words} -o json`)) as T
 const machineSeen = () => get<Machine>('machine web-7')
 
 /** Boots as a host on which the package was installed and `flotilla install cloud-config` was run. */
@@ -195,9 +195,9 @@ function boot(name: string, config: string, units: Readonly<Record<string, strin
     binds: [
       { source: realpathSync(process.execPath), target: '/opt/flotilla/node' },
       { source: resolve(BUNDLE, '..'), target: '/opt/flotilla/dist' },
-      ...['manifests', 'prebuilds'].map((folder) => ({
-        source: join(ROOT, folder),
-        target: `/opt/flotilla/${folder}`,
+      ...['manifests', 'prebuilds'].map((directory) => ({
+        source: join(ROOT, directory),
+        target: `/opt/flotilla/${directory}`,
       })),
     ],
     files: [{ path: FILE, content: config }],
@@ -236,7 +236,7 @@ test('the first machine becomes a server and creates the fleet-wide objects', as
 
 test('the second machine joins under its new name, with its labels and address', async () => {
   const present = { 'present.service': SLEEPER, 'ended.service': SLEEPER, 'old.service': SLEEPER }
-  web = await boot('bare', webWith(await ask('token create --url 2>/dev/null')), {
+  web = await boot('bare', webWith(await query('token create --url 2>/dev/null')), {
     ...present,
     'systemd-networkd.service': NETWORKD,
   })
@@ -248,9 +248,9 @@ test('the second machine joins under its new name, with its labels and address',
 })
 
 test('users, files and units match the cloud-config', async () => {
-  const answers = []
-  for (const [command] of AFTERWARDS) answers.push([command, await on(web, command)])
-  assert.equal(answers, AFTERWARDS)
+  const responses = []
+  for (const [command] of AFTERWARDS) responses.push([command, await on(web, command)])
+  assert.equal(responses, AFTERWARDS)
   assert.is(await on(web, 'cat /etc/app/settings'), `listen=${web.address} $private_ipv4`)
 })
 

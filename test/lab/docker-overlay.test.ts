@@ -190,7 +190,7 @@ test('/run/fleet.sock serves root and core, and only while an administrator has 
     500,
     `--fail -X PUT -H 'Content-Type: application/json' -d '${body}' http://fleet/fleet/v1/units/nap.service`,
   )
-  await fleet.unitWhen('nap.service', isActive, 60_000)
+  await fleet.waitForUnit('nap.service', isActive, 60_000)
   await administer('disable')
   await eventually('fleetctl is denied', async () => (await curl(500, MACHINES)).includes('403'))
 })

@@ -8,7 +8,13 @@ import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { FAULT_REQUIREMENTS, holdFault, type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
-import { activeOf, createLabInspector, type LabInspector, type Run, SLEEPER } from '../support/lab/lab-inspector.ts'
+import {
+  activeCondition,
+  createLabInspector,
+  type LabInspector,
+  SLEEPER,
+  type UnitInvocation,
+} from '../support/lab/lab-inspector.ts'
 import { findLabResources } from '../support/lab/traces.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
@@ -19,17 +25,17 @@ const LEASE_MS = 8_000
 const test = suiteOf('failures inside machines', { needs: FAULT_REQUIREMENTS })
 let product: Product
 let faults: LabFaults
-let sight: LabInspector
+let inspector: LabInspector
 
 test.before(async () => {
   product = await startProduct(['up', '--machines', '3'])
   faults = labFaults(product)
-  sight = createLabInspector(product, faults)
+  inspector = createLabInspector(product, faults)
   const pairs = MACHINES.flatMap((machine) =>
     ['a', 'b', 'c'].map((one) => [`u-${machine}-${one}.service`, machine] as const),
   )
-  await Promise.all(pairs.map(([name, machineName]) => sight.create(name, { machineName })))
-  await sight.allActive('u-', pairs.length)
+  await Promise.all(pairs.map(([name, machineName]) => inspector.create(name, { machineName })))
+  await inspector.allActive('u-', pairs.length)
 })
 
 test.after(async () => {
@@ -40,97 +46,98 @@ test.after(async () => {
 })
 
 async function isActive(name: string): Promise<boolean> {
-  return (await sight.active(name)).has(name)
+  return (await inspector.active(name)).has(name)
 }
 
 /** Waits for systemd's result in the status, which proves that the machine's agent observes and reports again. */
 async function createdAndActive(name: string, machineName: string): Promise<void> {
-  await sight.create(name, { machineName })
+  await inspector.create(name, { machineName })
   await until(() => isActive(name), { what: `${name} active`, timeoutMs: 10_000 })
 }
 
-async function endIsTold(name: string, machine: string): Promise<void> {
+async function expectExitReported(name: string, machine: string): Promise<void> {
   await faults.inside(machine, `systemctl kill --signal=KILL ${name}`)
-  const told = async () => activeOf(await sight.unit(name))?.reason === 'Failed'
-  await until(told, { what: `${name} said to have failed`, timeoutMs: 5_000 })
+  const isReported = async () => activeCondition(await inspector.unit(name))?.reason === 'Failed'
+  await until(isReported, { what: `${name} said to have failed`, timeoutMs: 5_000 })
 }
 
-let caughtUp: { readonly before: readonly Run[]; readonly after: readonly Run[] }
+let caughtUp: { readonly before: readonly UnitInvocation[]; readonly after: readonly UnitInvocation[] }
 
 test('changes made while an agent hung and then died are applied by its successor', async () => {
-  const before = await sight.runs('m1', 'u-m1-')
+  const before = await inspector.runs('m1', 'u-m1-')
   await faults.stopAgent('m1')
   await product.admin.delete(Unit, 'u-m1-b.service')
   const content = SLEEPER.replace('infinity', '100000')
   await product.admin.patch(Unit, 'u-m1-c.service', { type: 'merge', body: { spec: { content } } })
-  await sight.create('u-m1-d.service', { machineName: 'm1' })
+  await inspector.create('u-m1-d.service', { machineName: 'm1' })
   await faults.killAgent('m1')
   const isDone = async () => {
-    const units = (await sight.runs('m1', 'u-m1-')).map(({ unit }) => unit)
+    const units = (await inspector.runs('m1', 'u-m1-')).map(({ unit }) => unit)
     return units.join(' ') === 'u-m1-a.service u-m1-c.service u-m1-d.service'
   }
   await until(isDone, { what: 'the changes on m1', timeoutMs: 10_000 })
   await until(() => isActive('u-m1-d.service'), { what: 'u-m1-d.service active' })
   const runs = async () => (await faults.inside('m1', 'systemctl show -P ExecStart u-m1-c.service')).includes('100000')
   await until(runs, { what: 'the new content to run' })
-  caughtUp = { before, after: await sight.runs('m1', 'u-m1-') }
+  caughtUp = { before, after: await inspector.runs('m1', 'u-m1-') }
 })
 
 test('a new agent adopts running units without restarting them', () => {
-  const a = ({ unit }: Run) => unit === 'u-m1-a.service'
+  const a = ({ unit }: UnitInvocation) => unit === 'u-m1-a.service'
   assert.equal(caughtUp.after.find(a), caughtUp.before.find(a))
 })
 
 test('an agent that is stopped cleanly leaves its units running, and finds them again', async () => {
-  const before = await sight.runs('m2', 'u-')
+  const before = await inspector.runs('m2', 'u-')
   await faults.inside('m2', 'systemctl stop flotilla-agent.service')
-  assert.equal(await sight.runs('m2', 'u-'), before)
+  assert.equal(await inspector.runs('m2', 'u-'), before)
   await faults.inside('m2', 'systemctl start flotilla-agent.service')
   await createdAndActive('u-m2-d.service', 'm2')
-  assert.equal((await sight.runs('m2', 'u-')).slice(0, before.length), before)
+  assert.equal((await inspector.runs('m2', 'u-')).slice(0, before.length), before)
 })
 
 test('each unit is started once if the agent dies while twenty units are being created', async () => {
   const names = Array.from({ length: 20 }, (_, i) => `many-${i}.service`)
   const [half, rest] = [names.slice(0, 10), names.slice(10)]
-  const create = (all: readonly string[]) => Promise.all(all.map((name) => sight.create(name, { machineName: 'm3' })))
+  const create = (all: readonly string[]) =>
+    Promise.all(all.map((name) => inspector.create(name, { machineName: 'm3' })))
   await create(half)
   await Promise.all([faults.killAgent('m3'), create(rest)])
-  await sight.allActive('many-', names.length)
+  await inspector.allActive('many-', names.length)
   const starts = await faults.inside('m3', "journalctl -q -o cat -u 'many-*' | grep -c ^Started")
   assert.is(Number(starts), names.length)
   await Promise.all(names.map((name) => product.admin.delete(Unit, name)))
 })
 
 test('after D-Bus is killed, nothing stops and the agent reconnects', async () => {
-  const before = await sight.runs('m3', 'u-')
+  const before = await inspector.runs('m3', 'u-')
   await faults.killDbus('m3')
   await createdAndActive('u-m3-d.service', 'm3')
-  await endIsTold('u-m3-d.service', 'm3')
-  assert.equal(await sight.runs('m3', 'u-'), before)
-  await until(async () => (await sight.ready('m3')) === 'True', { what: 'm3 Ready' })
+  await expectExitReported('u-m3-d.service', 'm3')
+  assert.equal(await inspector.runs('m3', 'u-'), before)
+  await until(async () => (await inspector.ready('m3')) === 'True', { what: 'm3 Ready' })
 })
 
 test('after systemd re-executes, nothing stops and its signals are still received', async () => {
-  const before = await sight.runs('m1', 'u-')
+  const before = await inspector.runs('m1', 'u-')
   await faults.inside('m1', 'systemctl daemon-reexec')
   await createdAndActive('u-m1-e.service', 'm1')
-  await endIsTold('u-m1-e.service', 'm1')
-  assert.equal(await sight.runs('m1', 'u-'), before)
+  await expectExitReported('u-m1-e.service', 'm1')
+  assert.equal(await inspector.runs('m1', 'u-'), before)
 })
 
 test('after journald is killed, units keep running and their later logs are served', async () => {
-  const before = await sight.runs('m2', 'u-')
+  const before = await inspector.runs('m2', 'u-')
   await faults.inside('m2', 'systemctl kill --signal=KILL systemd-journald.service')
   const content = '[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/echo said after the journal died\n'
-  await sight.create('u-m2-e.service', { machineName: 'm2', content })
+  await inspector.create('u-m2-e.service', { machineName: 'm2', content })
   await until(() => isActive('u-m2-e.service'), { what: 'u-m2-e.service active' })
   const journal = async () => (await flotilla(['journal', 'u-m2-e.service'], product)).stdout
   await until(async () => (await journal()).includes('said after the journal died'), {
     what: 'the line in the journal',
   })
   assert.equal(
-    (await sight.runs('m2', 'u-')).filter(({ unit }) => unit !== 'u-m2-e.service'),
+    (await inspector.runs('m2', 'u-')).filter(({ unit }) => unit !== 'u-m2-e.service'),
     before,
   )
 })
@@ -139,41 +146,44 @@ test('a unit that cannot run keeps its machine, reports the reason and blocks no
   const bad = { 'f-exits.service': '/bin/false', 'f-gone.service': '/no/such/program' }
   await Promise.all(
     Object.entries(bad).map(([name, program]) =>
-      sight.create(name, { machineName: 'm1', content: `[Service]\nExecStart=${program}\n` }),
+      inspector.create(name, { machineName: 'm1', content: `[Service]\nExecStart=${program}\n` }),
     ),
   )
   await createdAndActive('f-good.service', 'm1')
-  await until(async () => activeOf(await sight.unit('f-exits.service'))?.reason === 'Failed', {
+  await until(async () => activeCondition(await inspector.unit('f-exits.service'))?.reason === 'Failed', {
     what: 'f-exits failed',
   })
-  assert.match(activeOf(await sight.unit('f-exits.service'))?.message ?? '', /status(=|.*)1/)
-  await until(async () => /no\/such\/program/.test(activeOf(await sight.unit('f-gone.service'))?.message ?? ''), {
-    what: 'the program named that is not there',
-  })
-  for (const name of Object.keys(bad)) assert.is((await sight.unit(name)).spec.machineName, 'm1')
+  assert.match(activeCondition(await inspector.unit('f-exits.service'))?.message ?? '', /status(=|.*)1/)
+  await until(
+    async () => /no\/such\/program/.test(activeCondition(await inspector.unit('f-gone.service'))?.message ?? ''),
+    {
+      what: 'the program named that is not there',
+    },
+  )
+  for (const name of Object.keys(bad)) assert.is((await inspector.unit(name)).spec.machineName, 'm1')
 })
 
-let beforeFull: Run[] = []
+let beforeFull: UnitInvocation[] = []
 
 test('on a full disk, running units continue and new ones fail with a clear message', async () => {
-  beforeFull = await sight.runs('m3', 'u-')
+  beforeFull = await inspector.runs('m3', 'u-')
   await faults.fillDisk('m3')
-  await sight.create('u-m3-f.service', { machineName: 'm3' })
-  const refused = async () => /no space/i.test(activeOf(await sight.unit('u-m3-f.service'))?.message ?? '')
+  await inspector.create('u-m3-f.service', { machineName: 'm3' })
+  const refused = async () => /no space/i.test(activeCondition(await inspector.unit('u-m3-f.service'))?.message ?? '')
   await until(refused, { what: 'the refusal', timeoutMs: 5_000 })
-  assert.equal(await sight.runs('m3', 'u-'), beforeFull)
+  assert.equal(await inspector.runs('m3', 'u-'), beforeFull)
 })
 
 test('units can be stopped on a full disk', async () => {
   await product.admin.delete(Unit, 'u-m3-c.service')
-  const stopped = async () => (await sight.runs('m3', 'u-m3-c')).length === 0
+  const stopped = async () => (await inspector.runs('m3', 'u-m3-c')).length === 0
   await until(stopped, { what: 'u-m3-c.service to stop', timeoutMs: 5_000 })
 })
 
 test('failed units start automatically when disk space is available again', async () => {
   await faults.emptyDisk('m3')
   await until(() => isActive('u-m3-f.service'), { what: 'u-m3-f.service active', timeoutMs: 10_000 })
-  const runs = await sight.runs('m3', 'u-')
+  const runs = await inspector.runs('m3', 'u-')
   for (const run of beforeFull)
     if (run.unit !== 'u-m3-c.service')
       assert.ok(
@@ -192,15 +202,15 @@ test('a second machine with the same name runs no units', async () => {
   const kubeconfig = await faults.inside('m1', 'base64 -w0 /etc/flotilla/kubeconfig')
   await faults.inside('m2', `echo ${kubeconfig} | base64 -d >/run/impostor.kubeconfig\n${IMPOSTOR}`)
   await createdAndActive('u-m1-f.service', 'm1')
-  assert.is((await sight.runs('m2', 'u-m1-')).length, 0)
+  assert.is((await inspector.runs('m2', 'u-m1-')).length, 0)
 })
 
-const SAID = 'journalctl -q -o cat -u impostor.service'
+const READ_JOURNAL = 'journalctl -q -o cat -u impostor.service'
 
-let moved: Run[] = []
+let moved: UnitInvocation[] = []
 
 test('the units of a hung agent or frozen machine move after the lease expires', async () => {
-  const names = (await sight.runsOn(['m2', 'm3'], 'u-')).map(({ unit }) => unit)
+  const names = (await inspector.runsOn(['m2', 'm3'], 'u-')).map(({ unit }) => unit)
   const beganMs = performance.now()
   await Promise.all([faults.stopAgent('m2'), faults.freeze('m3')])
   const onM1 = async () =>
@@ -208,18 +218,18 @@ test('the units of a hung agent or frozen machine move after the lease expires',
       (
         (active) => (name) =>
           active.get(name) === 'm1'
-      )(await sight.active('u-')),
+      )(await inspector.active('u-')),
     ).length
   await until(async () => (await onM1()) === names.length, { what: 'all active on m1', timeoutMs: 15_000 })
   console.log(`hung and frozen: active elsewhere after ${Math.round(performance.now() - beganMs)} ms`)
-  moved = await sight.runs('m1', 'u-')
-  assert.ok((await sight.runs('m2', 'u-')).length > 0, 'a hung agent stops nothing')
+  moved = await inspector.runs('m1', 'u-')
+  assert.ok((await inspector.runs('m2', 'u-')).length > 0, 'a hung agent stops nothing')
 })
 
 test('the duplicate machine runs nothing while the original is alive, and reports why', async () => {
-  assert.is((await sight.runs('m2', 'u-m1-')).length, 0)
-  const said = async () => /another running machine uses this name/.test(await faults.inside('m2', SAID))
-  await until(said, { what: 'the reason', timeoutMs: 10_000 })
+  assert.is((await inspector.runs('m2', 'u-m1-')).length, 0)
+  const isLogged = async () => /another running machine uses this name/.test(await faults.inside('m2', READ_JOURNAL))
+  await until(isLogged, { what: 'the reason', timeoutMs: 10_000 })
   await faults.inside('m2', 'systemctl stop impostor.service')
   const ids = [
     await faults.inside('m1', 'cat /etc/machine-id'),
@@ -231,34 +241,34 @@ test('the duplicate machine runs nothing while the original is alive, and report
 test('when the agent and machine resume, the old copies stop within seconds and the new ones are unaffected', async () => {
   const beganMs = performance.now()
   await Promise.all([faults.continueAgent('m2'), faults.thaw('m3')])
-  const none = async () => (await sight.runsOn(['m2', 'm3'], 'u-')).length === 0
+  const none = async () => (await inspector.runsOn(['m2', 'm3'], 'u-')).length === 0
   await until(none, { what: 'the old copies to stop', timeoutMs: 5_000 })
   console.log(`hung and frozen: old copies stopped after ${Math.round(performance.now() - beganMs)} ms`)
-  await sight.renewed(MACHINES)
-  assert.equal(await sight.runs('m1', 'u-'), moved)
-  assert.equal(new Set((await sight.active('u-')).values()), new Set(['m1']))
+  await inspector.renewed(MACHINES)
+  assert.equal(await inspector.runs('m1', 'u-'), moved)
+  assert.equal(new Set((await inspector.active('u-')).values()), new Set(['m1']))
 })
 
 test('a control plane frozen for longer than a lease stops nothing, moves nothing and marks no machine lost', async () => {
   await createdAndActive('u-m2-g.service', 'm2')
-  const before = await sight.runsOn(MACHINES, 'u-')
+  const before = await inspector.runsOn(MACHINES, 'u-')
   faults.pauseControlPlane()
   await holdFault(LEASE_MS + 1_000)
-  assert.equal(await sight.runsOn(MACHINES, 'u-'), before)
+  assert.equal(await inspector.runsOn(MACHINES, 'u-'), before)
   faults.resumeControlPlane()
-  await sight.renewed(MACHINES, 2)
-  assert.equal(await sight.runsOn(MACHINES, 'u-'), before)
+  await inspector.renewed(MACHINES, 2)
+  assert.equal(await inspector.runsOn(MACHINES, 'u-'), before)
   const { items } = await product.admin.list(Machine)
-  for (const { metadata } of items) assert.is(await sight.ready(metadata.name), 'True')
-  assert.is((await sight.active('u-')).get('u-m2-g.service'), 'm2')
+  for (const { metadata } of items) assert.is(await inspector.ready(metadata.name), 'True')
+  assert.is((await inspector.active('u-')).get('u-m2-g.service'), 'm2')
 })
 
 test('fifty units deleted at once are also removed from their machines', async () => {
   const names = Array.from({ length: 50 }, (_, i) => `d-${i}.service`)
-  await Promise.all(names.map((name) => sight.create(name)))
-  await sight.allActive('d-', names.length, 20_000)
+  await Promise.all(names.map((name) => inspector.create(name)))
+  await inspector.allActive('d-', names.length, 20_000)
   await Promise.all(names.map((name) => product.admin.delete(Unit, name)))
-  await until(async () => (await sight.runsOn(MACHINES, 'd-')).length === 0, { what: 'none to run' })
+  await until(async () => (await inspector.runsOn(MACHINES, 'd-')).length === 0, { what: 'none to run' })
   const left =
     'ls /run/systemd/system /run/systemd/transient /var/lib/flotilla/agent/units 2>/dev/null | grep ^d- || true'
   await until(async () => (await Promise.all(MACHINES.map((m) => faults.inside(m, left)))).join('') === '', {

@@ -40,13 +40,14 @@ const rows = (name: string, ...expected: readonly string[]) =>
     timeoutMs: 10_000,
   })
 const seen = async (name: string) =>
-  (await lab.seen())
+  (await lab.systemdUnits())
     .filter(({ unit }) => unit === name)
     .map(({ machine, active, sub }) => `${machine} ${active} ${sub}`)
 
 test('units in the loaded state count toward the load of their machine', async () => {
   await lab.apply(all(numbered('idle', 1, 2), { spec: { desiredState: 'loaded' as const } }))
-  for (const name of numbered('idle', 1, 2)) await lab.unitWhen(name, ({ status }) => status?.currentState === 'loaded')
+  for (const name of numbered('idle', 1, 2))
+    await lab.waitForUnit(name, ({ status }) => status?.currentState === 'loaded')
   const idle = await Promise.all(numbered('idle', 1, 2).map(holderOf))
   await lab.apply({ 'third.service': {} })
   const [third] = await lab.activeOn('third.service')
@@ -74,7 +75,7 @@ test('three of four conflicting units run on three machines, and the fourth is l
   assert.equal(machines.toSorted(), ['m1', 'm2', 'm3'])
   await lab.apply({ 'lone@4.service': { xFleet: 'Conflicts=lone@*.service' } })
   assert.match(
-    await lab.waits('lone@4.service'),
+    await lab.waitUntilUnscheduled('lone@4.service'),
     /^0 of 3 machines are available: m1: conflicts with lone@\d\.service; m2: /,
   )
   const file = (await lab.fleet.listUnitFiles()).find(({ name }) => name === 'lone@4.service')
@@ -89,7 +90,7 @@ test('the fourth conflicting unit starts on the machine where another is destroy
 
 test('a unit with MachineOf is pending without its target and starts with it', async () => {
   await lab.apply({ 'follower.service': { xFleet: 'MachineOf=leader.service' } })
-  assert.match(await lab.waits('follower.service'), /m1: leader\.service is not placed; m2: /)
+  assert.match(await lab.waitUntilUnscheduled('follower.service'), /m1: leader\.service is not placed; m2: /)
   await lab.apply({ 'leader.service': { xFleet: to('m3') } })
   assert.equal(await lab.activeOn('leader.service', 'follower.service'), ['m3', 'm3'])
 })
@@ -104,13 +105,13 @@ test('stopping a MachineOf target keeps its follower running', async () => {
 
 test('a MachineOf follower moves with its target', async () => {
   await lab.apply({ 'leader.service': { xFleet: to('m1') } })
-  await lab.unitWhen('follower.service', (unit) => unit.spec.machineName === 'm1' && isActive(unit))
+  await lab.waitForUnit('follower.service', (unit) => unit.spec.machineName === 'm1' && isActive(unit))
   assert.equal(await lab.activeOn('leader.service', 'follower.service'), ['m1', 'm1'])
 })
 
 test('unloading a MachineOf target unschedules its follower, and both can be scheduled again', async () => {
   await lab.fleet.unload('leader.service')
-  assert.match(await lab.waits('follower.service'), /leader\.service is not placed/)
+  assert.match(await lab.waitUntilUnscheduled('follower.service'), /leader\.service is not placed/)
   await until(async () => (await seen('follower.service')).length === 0, { what: 'the follower to stop' })
   await lab.fleet.start('leader.service')
   assert.equal(await lab.activeOn('follower.service'), ['m1'])
@@ -123,7 +124,7 @@ test('Replaces always moves the replaced unit, never the replacing one', async (
   await lab.apply(all(numbered('new', ...tries), { xFleet: ['Replaces=old@%i.service', to('m2')] }))
   assert.equal(await lab.activeOn(...numbered('new', ...tries)), all4('m2'))
   for (const name of numbered('old', ...tries))
-    await lab.unitWhen(name, (unit) => unit.spec.machineName !== 'm2' && isActive(unit))
+    await lab.waitForUnit(name, (unit) => unit.spec.machineName !== 'm2' && isActive(unit))
   const moved = await lab.activeOn(...numbered('old', ...tries))
   assert.ok(
     moved.every((machine) => machine === 'm1' || machine === 'm3'),
@@ -139,7 +140,10 @@ test('a replaced unit that fits nowhere else waits, and returns when its replace
   await lab.activeOn('home.service')
   await lab.apply({ 'guest.service': { xFleet: ['Replaces=home.service', to('m3')] } })
   assert.equal(await lab.activeOn('guest.service'), ['m3'])
-  assert.match(await lab.waits('home.service'), /m1: has no metadata box=m3; m2: .*; m3: replaced by guest\.service/)
+  assert.match(
+    await lab.waitUntilUnscheduled('home.service'),
+    /m1: has no metadata box=m3; m2: .*; m3: replaced by guest\.service/,
+  )
   await until(async () => (await seen('home.service')).length === 0, { what: 'home.service to stop' })
   await lab.fleet.destroy('guest.service')
   assert.equal(await lab.activeOn('home.service'), ['m3'])
@@ -157,7 +161,7 @@ test('placement.replaces behaves like the Replaces option', async () => {
   await lab.apply({ 'was.service': { placement: { preferred: [prefer('m2')] } } })
   await lab.activeOn('was.service')
   await lab.apply({ 'is.service': { xFleet: to('m2'), placement: { replaces: ['wa?.service'] } } })
-  await lab.unitWhen('was.service', (unit) => unit.spec.machineName !== 'm2' && isActive(unit))
+  await lab.waitForUnit('was.service', (unit) => unit.spec.machineName !== 'm2' && isActive(unit))
   assert.equal(await lab.activeOn('is.service'), ['m2'])
 })
 
@@ -167,7 +171,11 @@ test('list-units shows a Global unit once per machine', async () => {
     { section: 'Service', name: 'ExecStart', value: '/bin/sleep infinity' },
     { section: 'X-Fleet', name: 'Global', value: 'true' },
   ]
-  await lab.ask('PUT', 'units/everywhere.service', { name: 'everywhere.service', desiredState: 'launched', options })
+  await lab.request('PUT', 'units/everywhere.service', {
+    name: 'everywhere.service',
+    desiredState: 'launched',
+    options,
+  })
   await rows('everywhere.service', 'm1 active', 'm2 active', 'm3 active')
   assert.equal((await lab.running())['everywhere.service'], ['m1', 'm2', 'm3'])
 })
@@ -183,17 +191,17 @@ test('list-unit-files lists the Global unit once, without a state or a machine',
 const SHOW_EVERYWHERE = 'systemctl show -P LoadState,ActiveState,SubState everywhere.service | xargs'
 
 test('a stopped Global unit has three inactive and dead rows, and an unloaded one has none', async () => {
-  await lab.ask('PUT', 'units/everywhere.service', { name: 'everywhere.service', desiredState: 'loaded' })
+  await lab.request('PUT', 'units/everywhere.service', { name: 'everywhere.service', desiredState: 'loaded' })
   await rows('everywhere.service', 'm1 inactive', 'm2 inactive', 'm3 inactive')
   const states = await Promise.all(lab.machines.map((machine) => lab.on(machine, SHOW_EVERYWHERE)))
   assert.equal(states, ['loaded inactive dead', 'loaded inactive dead', 'loaded inactive dead'])
-  await lab.ask('PUT', 'units/everywhere.service', { name: 'everywhere.service', desiredState: 'inactive' })
+  await lab.request('PUT', 'units/everywhere.service', { name: 'everywhere.service', desiredState: 'inactive' })
   await rows('everywhere.service')
   assert.equal(await seen('everywhere.service'), [])
 })
 
 test('a relaunched Global unit runs everywhere again, and a destroyed one leaves nothing', async () => {
-  await lab.ask('PUT', 'units/everywhere.service', { name: 'everywhere.service', desiredState: 'launched' })
+  await lab.request('PUT', 'units/everywhere.service', { name: 'everywhere.service', desiredState: 'launched' })
   await rows('everywhere.service', 'm1 active', 'm2 active', 'm3 active')
   await lab.fleet.destroy('everywhere.service')
   await rows('everywhere.service')
@@ -229,7 +237,10 @@ test('Global units start on the skipped machine once the conflicting unit is gon
 test('an ordinary unit that conflicts with a Global unit on every machine stays pending and reports why', async () => {
   await lab.apply({ 'm-late.service': {}, 'm-first.service': {} })
   await lab.activeOn('m-late.service')
-  assert.match(await lab.waits('m-first.service'), /m1: conflicts with [az]-global\.service; m2: conflicts/)
+  assert.match(
+    await lab.waitUntilUnscheduled('m-first.service'),
+    /m1: conflicts with [az]-global\.service; m2: conflicts/,
+  )
   const file = (await lab.fleet.listUnitFiles()).find(({ name }) => name === 'm-first.service')
   assert.is(file?.machineID, undefined)
 })
@@ -247,7 +258,7 @@ test('of two conflicting Global units, the name that sorts first runs on every m
 })
 
 const patch = (...operations: readonly (readonly [op: string, machine: string, key: string, value?: string])[]) =>
-  lab.ask(
+  lab.request(
     'PATCH',
     'machines',
     operations.map(([op, machine, key, value]) => ({
@@ -259,13 +270,13 @@ const patch = (...operations: readonly (readonly [op: string, machine: string, k
 
 async function followed(name: string, machine: string, change: () => Promise<unknown>): Promise<void> {
   await change()
-  await lab.unitWhen(name, (unit) => unit.spec.machineName === machine && isActive(unit), FOLLOWS_WITHIN_MS)
+  await lab.waitForUnit(name, (unit) => unit.spec.machineName === machine && isActive(unit), FOLLOWS_WITHIN_MS)
   assert.equal(await lab.activeOn(name), [machine])
 }
 
 test('patching machine metadata moves only the unit that depends on it', async () => {
   await lab.apply({ 'ssd.service': { xFleet: 'MachineMetadata=disk=ssd' }, 'still.service': {} })
-  await lab.waits('ssd.service')
+  await lab.waitUntilUnscheduled('ssd.service')
   await patch(['add', 'm1', 'disk', 'ssd'])
   const [home = ''] = await lab.activeOn('still.service')
   const before = await lab.mainPid('still.service', home)
@@ -285,16 +296,16 @@ test('a unit that stops slowly starts on its next machine only after it has stop
   await lab.apply({ 'slow.service': { service, xFleet: to('m1') } })
   await lab.activeOn('slow.service')
   await lab.apply({ 'slow.service': { service, xFleet: to('m2') } })
-  await lab.unitWhen('slow.service', (unit) => unit.spec.machineName === 'm2' && isActive(unit))
+  await lab.waitForUnit('slow.service', (unit) => unit.spec.machineName === 'm2' && isActive(unit))
   assert.equal(await lab.activeOn('slow.service'), ['m2'])
   const ended = await lab.on('m1', 'journalctl -u slow.service -o short-unix --no-pager -q | tail -1')
-  const begun = await lab.on('m2', 'journalctl -u slow.service -o short-unix --no-pager -q | head -1')
-  assert.ok(Number.parseFloat(ended) <= Number.parseFloat(begun), `${ended}\n${begun}`)
+  const started = await lab.on('m2', 'journalctl -u slow.service -o short-unix --no-pager -q | head -1')
+  assert.ok(Number.parseFloat(ended) <= Number.parseFloat(started), `${ended}\n${started}`)
 })
 
 test('a unit that no longer fits anywhere is stopped, and returns when a machine fits', async () => {
   await patch(['replace', 'm3', 'disk', 'hdd'])
-  assert.match(await lab.waits('ssd.service'), /m3: has no metadata disk=ssd/)
+  assert.match(await lab.waitUntilUnscheduled('ssd.service'), /m3: has no metadata disk=ssd/)
   await until(async () => (await seen('ssd.service')).length === 0, { what: 'it to stop' })
   await followed('ssd.service', 'm3', () => patch(['replace', 'm3', 'disk', 'ssd']))
 })
@@ -322,9 +333,9 @@ test('the metadata of a machine equals its unprefixed labels', async () => {
 test('list-machines shows the actual ID and address of each machine', async () => {
   for (const { id, primaryIP } of await lab.fleet.listMachines()) {
     const machine = lab.machines.find((each) => lab.ids[each] === id) ?? ''
-    const said = await lab.on(machine, 'cat /etc/machine-id; hostname -I')
-    assert.ok(said.startsWith(id), machine)
-    assert.ok(said.includes(primaryIP ?? 'none'), machine)
+    const output = await lab.on(machine, 'cat /etc/machine-id; hostname -I')
+    assert.ok(output.startsWith(id), machine)
+    assert.ok(output.includes(primaryIP ?? 'none'), machine)
   }
 })
 

@@ -14,18 +14,21 @@ let running: Readonly<Record<string, readonly string[]>>
 
 const id = (machine: string) => lab.ids[machine] ?? ''
 const wanted = (): TestUnitSpecs =>
-  Object.fromEntries(ROWS.map(([, name, asked]) => [name, typeof asked === 'function' ? asked(id) : asked]))
+  Object.fromEntries(
+    ROWS.map(([, name, buildRequest]) => [name, typeof buildRequest === 'function' ? buildRequest(id) : buildRequest]),
+  )
 
 test.before(async () => {
   lab = await startLabFleet(3)
   await Promise.all(Object.entries(LABELS).map(([machine, labels]) => lab.label(machine, ...labels)))
   await lab.apply(FIRST)
-  await lab.unitWhen('grim.service', ({ spec }) => spec.machineName === 'm2')
+  await lab.waitForUnit('grim.service', ({ spec }) => spec.machineName === 'm2')
   await lab.apply(wanted())
   for (const [, name, , outcome] of ROWS) {
-    if (typeof outcome !== 'string') await lab.waits(name)
-    else if (outcome.includes(',')) for (const at of outcome.split(',')) await lab.unitWhen(copyOf(name, at), isActive)
-    else await lab.unitWhen(name, isActive)
+    if (typeof outcome !== 'string') await lab.waitUntilUnscheduled(name)
+    else if (outcome.includes(','))
+      for (const at of outcome.split(',')) await lab.waitForUnit(copyOf(name, at), isActive)
+    else await lab.waitForUnit(name, isActive)
   }
   running = await lab.running()
 })
@@ -44,7 +47,7 @@ for (const [promise, name, , outcome] of ROWS)
     else if (typeof outcome === 'string') assert.is(machines.join(), outcome)
     else {
       assert.equal(machines, [])
-      assert.match(await lab.waits(name), outcome)
+      assert.match(await lab.waitUntilUnscheduled(name), outcome)
     }
   })
 
@@ -69,7 +72,7 @@ const optionsOf = (lines: readonly string[]) =>
 for (const [why, ...lines] of REFUSED)
   test(`rejected on create and on update: ${why}`, async () => {
     for (const name of ['never.service', 'bogus.service']) {
-      const { status, body } = await lab.ask('PUT', `units/${name}`, { name, options: optionsOf(lines) })
+      const { status, body } = await lab.request('PUT', `units/${name}`, { name, options: optionsOf(lines) })
       assert.equal([status, (body as { error: { message: string } }).error.message], [400, why])
     }
   })
@@ -86,10 +89,10 @@ test('kubectl gets the same rejections, for unit files and for fields', async ()
       },
     },
   }
-  const said = await lab.applyRefused({ ...files, ...fields })
-  for (const [why] of REFUSED) assert.ok(said.replaceAll('\\"', '"').includes(why), `${why}: ${said}`)
+  const output = await lab.applyRefused({ ...files, ...fields })
+  for (const [why] of REFUSED) assert.ok(output.replaceAll('\\"', '"').includes(why), `${why}: ${output}`)
   for (const why of ['spec.placement: ', 'must be a single key=value pair', 'must contain exactly one integer'])
-    assert.ok(said.includes(why), `${why}: ${said}`)
+    assert.ok(output.includes(why), `${why}: ${output}`)
   const refused = [...Object.keys(files), ...Object.keys(fields)]
   const stored = new Set((await lab.fleet.listUnitFiles()).map(({ name }) => name))
   assert.equal(
@@ -115,16 +118,16 @@ test('the PlacementSupported condition names an ignored placement value', async 
 })
 
 test('"flotilla why" lists the reason for each machine and the smallest change that would fix it', async () => {
-  const said = await lab.why('meta-none.service')
-  assert.match(said, /0 of 3 machines are available/)
-  for (const machine of lab.machines) assert.match(said, new RegExp(`${machine}: has no metadata region=south`))
-  assert.match(said, /kubectl label --overwrite machine m\d region=south/)
+  const output = await lab.why('meta-none.service')
+  assert.match(output, /0 of 3 machines are available/)
+  for (const machine of lab.machines) assert.match(output, new RegExp(`${machine}: has no metadata region=south`))
+  assert.match(output, /kubectl label --overwrite machine m\d region=south/)
   assert.match(await lab.why('c-name.service'), /m2: conflicts with base\.service/)
 })
 
 test('the change that "flotilla why" suggests makes the unit schedulable', async () => {
   await lab.apply({ 'gold.service': { xFleet: 'MachineMetadata=tier=gold' } })
-  await lab.waits('gold.service')
+  await lab.waitUntilUnscheduled('gold.service')
   const [, machine = ''] = /kubectl label --overwrite machine (m\d) tier=gold/.exec(await lab.why('gold.service')) ?? []
   await lab.label(machine, 'tier=gold')
   assert.equal(await lab.activeOn('gold.service'), [machine])

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { contentOf, isActive, type LabFleet, startLabFleet, type TestUnitSpec } from '../support/lab/lab-fleet.ts'
+import { buildUnitFile, isActive, type LabFleet, startLabFleet, type TestUnitSpec } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
@@ -25,7 +25,8 @@ test.after(async () => {
 const numbered = (prefix: string, count: number) =>
   Array.from({ length: count }, (_, i) => `${prefix}@${i + 1}.service`)
 const copies = (stem: string, ...machines: readonly string[]) => machines.map((machine) => `${stem}.${machine}.service`)
-const sleeping = (seconds: number) => contentOf({ service: [`ExecStart=/bin/sleep ${seconds}`, 'TimeoutStopSec=2'] })
+const sleeping = (seconds: number) =>
+  buildUnitFile({ service: [`ExecStart=/bin/sleep ${seconds}`, 'TimeoutStopSec=2'] })
 const setOf = (replicas: number, wanted: TestUnitSpec = {}): TestUnitSpec => ({
   ...wanted,
   spec: { replicas, ...wanted.spec },
@@ -33,11 +34,11 @@ const setOf = (replicas: number, wanted: TestUnitSpec = {}): TestUnitSpec => ({
 
 /** Waits until the set reports this for its current spec. */
 function progressing(name: string, reason: string): Promise<Unit> {
-  const isSo = ({ status, metadata }: Unit) => {
-    const said = findCondition(status?.conditions, 'Progressing')
-    return said?.reason === reason && said.observedGeneration === metadata.generation
+  const condition = ({ status, metadata }: Unit) => {
+    const reported = findCondition(status?.conditions, 'Progressing')
+    return reported?.reason === reason && reported.observedGeneration === metadata.generation
   }
-  return lab.unitWhen(name, isSo, ROLL_TIMEOUT_MS)
+  return lab.waitForUnit(name, condition, ROLL_TIMEOUT_MS)
 }
 
 const change = (name: string, spec: object) =>
@@ -126,10 +127,10 @@ test('maxUnavailable 0 holds a rollout until it is raised', async () => {
 const BROKEN = ['Type=exec', 'ExecStart=/no/such/program']
 
 test('a rollout stops at the first failed instance, reports it, and leaves the others unchanged', async () => {
-  await change('web@.service', { content: contentOf({ service: BROKEN }), maxUnavailable: 1 })
+  await change('web@.service', { content: buildUnitFile({ service: BROKEN }), maxUnavailable: 1 })
   const stopped = await progressing('web@.service', 'InstanceFailed')
-  const said = findCondition(stopped.status?.conditions, 'Progressing')?.message ?? ''
-  assert.ok(/^web@1\.service: .*1 of 5 instances updated/.test(said), said)
+  const condition = findCondition(stopped.status?.conditions, 'Progressing')?.message ?? ''
+  assert.ok(/^web@1\.service: .*1 of 5 instances updated/.test(condition), condition)
   const running = await lab.running()
   assert.equal(
     numbered('web', 5).filter((name) => running[name] !== undefined),
@@ -146,7 +147,10 @@ test('new content resumes the rollout, starting with the failed instance', async
 
 test('after scaling up, instances without a machine stay pending and report why', async () => {
   await lab.kubectl('scale', 'unit', 'web@.service', '--replicas=6')
-  assert.match(await lab.waits('web@6.service'), /0 of 5 machines are available: m1: has 1 of these already; m2: /)
+  assert.match(
+    await lab.waitUntilUnscheduled('web@6.service'),
+    /0 of 5 machines are available: m1: has 1 of these already; m2: /,
+  )
   assert.match(await lab.why('web@6.service'), /raise maxPerMachine above 1, or add a machine/)
 })
 
@@ -154,7 +158,7 @@ test('scaling down removes the highest instances and touches no other', async ()
   const [machine = ''] = await lab.activeOn('web@1.service')
   const before = await lab.mainPid('web@1.service', machine)
   await lab.kubectl('scale', 'unit', 'web@.service', '--replicas=2')
-  await until(async () => (await lab.seen()).length === 2, { what: 'two to be left' })
+  await until(async () => (await lab.systemdUnits()).length === 2, { what: 'two to be left' })
   assert.equal(Object.keys(await lab.running()).toSorted(), numbered('web', 2))
   assert.is(await lab.mainPid('web@1.service', machine), before)
 })
@@ -162,21 +166,21 @@ test('scaling down removes the highest instances and touches no other', async ()
 test('a manually deleted instance is recreated', async () => {
   const { uid } = (await lab.product.admin.get(Unit, 'web@2.service')).metadata
   await lab.kubectl('delete', 'unit', 'web@2.service', '--wait=false')
-  await lab.unitWhen('web@2.service', (unit) => unit.metadata.uid !== uid && isActive(unit))
+  await lab.waitForUnit('web@2.service', (unit) => unit.metadata.uid !== uid && isActive(unit))
   assert.match((await lab.activeOn('web@2.service'))[0] ?? '', /^m\d$/)
 })
 
 test('the desired state applies to all instances at once', async () => {
-  await lab.desire('loaded', 'web@.service')
+  await lab.setDesiredState('loaded', 'web@.service')
   const state = ({ status }: Unit) => status?.currentState
-  for (const name of numbered('web', 2)) await lab.unitWhen(name, (unit) => state(unit) === 'loaded')
+  for (const name of numbered('web', 2)) await lab.waitForUnit(name, (unit) => state(unit) === 'loaded')
   assert.equal(await lab.running(), {})
 })
 
 test('deleting a replicated unit deletes its instances', async () => {
   await lab.kubectl('delete', 'unit', 'web@.service')
   await until(async () => (await lab.kubectl('get', 'units', '-o', 'name')) === '', { what: 'no unit' })
-  await until(async () => (await lab.seen()).length === 0, { what: 'its instances to leave the machines' })
+  await until(async () => (await lab.systemdUnits()).length === 0, { what: 'its instances to leave the machines' })
 })
 
 test('a Global unit runs on all five machines and is updated one machine at a time', async () => {
@@ -187,7 +191,7 @@ test('a Global unit runs on all five machines and is updated one machine at a ti
   assert.equal((await lab.running())['all.service'], lab.machines)
   await change('all.service', { content: sleeping(2002) })
   await progressing('all.service', 'Complete')
-  await Promise.all(names.map((name) => lab.unitWhen(name, isActive)))
+  await Promise.all(names.map((name) => lab.waitForUnit(name, isActive)))
   const downs = await Promise.all(lab.machines.map((machine) => downTime('all.service', machine)))
   assert.is(mostDown(downs), 1)
 })
@@ -201,7 +205,7 @@ test('a Global unit on a cordoned machine stays there', async () => {
   assert.equal([running['all.service'], running['all-too.service']], [lab.machines, ['m1', 'm2', 'm3', 'm4']])
   assert.is(await lab.mainPid('all.service', 'm5'), before)
   await lab.kubectl('uncordon', 'm5')
-  await lab.unitWhen('all-too.m5.service', isActive)
+  await lab.waitForUnit('all-too.m5.service', isActive)
   await lab.clear()
 })
 
@@ -226,7 +230,7 @@ test('a cordoned machine keeps its units and gets no new ones; after uncordon it
   const before = await lab.mainPid('was.service', 'm1')
   await lab.kubectl('cordon', 'm1')
   await lab.apply({ 'pinned.service': at('m1'), 'else.service': {} })
-  assert.match(await lab.waits('pinned.service'), /m1: cordoned/)
+  assert.match(await lab.waitUntilUnscheduled('pinned.service'), /m1: cordoned/)
   assert.match(await lab.why('pinned.service'), /kubectl uncordon m1/)
   assert.is.not((await lab.activeOn('else.service'))[0], 'm1')
   await lab.kubectl('uncordon', 'm1')
@@ -237,7 +241,7 @@ test('a cordoned machine keeps its units and gets no new ones; after uncordon it
 test('NoSchedule rejects new units without a toleration and keeps existing ones', async () => {
   await taint('m1', 'NoSchedule')
   await lab.apply({ 'plain.service': at('m1'), 'tolerant.service': at('m1', TOLERANT) })
-  assert.match(await lab.waits('plain.service'), /m1: tainted gpu=yes:NoSchedule/)
+  assert.match(await lab.waitUntilUnscheduled('plain.service'), /m1: tainted gpu=yes:NoSchedule/)
   assert.equal(await lab.activeOn('tolerant.service', 'was.service'), ['m1', 'm1'])
 })
 
@@ -248,8 +252,8 @@ test('NoExecute evicts units without a toleration', async () => {
   assert.equal(await lab.activeOn('mover.service'), ['m2'])
   await taint('m1', 'NoExecute')
   await taint('m2', 'NoExecute')
-  await lab.unitWhen('mover.service', (unit) => unit.spec.machineName !== 'm2' && isActive(unit))
-  assert.match(await lab.waits('was.service'), /m1: tainted gpu=yes:NoExecute/)
+  await lab.waitForUnit('mover.service', (unit) => unit.spec.machineName !== 'm2' && isActive(unit))
+  assert.match(await lab.waitUntilUnscheduled('was.service'), /m1: tainted gpu=yes:NoExecute/)
   await until(async () => (await lab.running())['was.service'] === undefined, { what: 'was.service to stop' })
   assert.equal(await lab.activeOn('tolerant.service'), ['m1'])
 })
@@ -285,7 +289,10 @@ test('spread: a unit that would exceed the skew waits, unless it has ScheduleAny
   await lab.activeOn('hard@1.service', 'soft@1.service')
   await lab.apply({ 'hard@2.service': spread('DoNotSchedule'), 'soft@2.service': spread('ScheduleAnyway') })
   assert.match((await lab.activeOn('soft@2.service'))[0] ?? '', /^m[123]$/)
-  assert.match(await lab.waits('hard@2.service'), /m1: zone=a would have more than 1 above the smallest domain/)
+  assert.match(
+    await lab.waitUntilUnscheduled('hard@2.service'),
+    /m1: zone=a would have more than 1 above the smallest domain/,
+  )
   await lab.kubectl('delete', 'unit', 'guard-4.service')
   assert.equal(await lab.activeOn('hard@2.service'), ['m4'])
   await lab.clear()
@@ -297,7 +304,7 @@ test('countBy groups units by label, regardless of their names', async () => {
   await lab.apply(Object.fromEntries(names.slice(0, 5).map((name) => [name, wanted])))
   assert.equal((await lab.activeOn(...names.slice(0, 5))).toSorted(), lab.machines)
   await lab.apply({ 'fox.service': wanted })
-  assert.match(await lab.waits('fox.service'), /m1: has 1 of these already/)
+  assert.match(await lab.waitUntilUnscheduled('fox.service'), /m1: has 1 of these already/)
   await lab.clear()
 })
 
@@ -309,7 +316,7 @@ test('requests never exceed capacity, and a unit that does not fit reports the f
   await lab.apply(Object.fromEntries(numbered('big', 5).map((name) => [name, { spec }])))
   assert.equal((await lab.activeOn(...numbered('big', 5))).toSorted(), lab.machines)
   await lab.apply({ 'big@6.service': { spec }, 'small.service': {} })
-  assert.match(await lab.waits('big@6.service'), /m1: has insufficient memory for/)
+  assert.match(await lab.waitUntilUnscheduled('big@6.service'), /m1: has insufficient memory for/)
   assert.match(await lab.why('big@6.service'), /free\)/)
   await lab.activeOn('small.service')
 })

@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { FleetUnit, Option } from '../support/fleetctl-requests.ts'
 import { labFaults } from '../support/lab/lab-faults.ts'
-import { becauseOf, contentOf, isActive, type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
+import { activeReason, buildUnitFile, isActive, type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
@@ -39,7 +39,7 @@ const hashOf = async (name: string) => (await statesOf(name))[0]?.hash
 const nameOf = (id: string | undefined) => lab.machines.find((machine) => lab.ids[machine] === id)
 const at = (name: string) => `units/${encodeURIComponent(name)}`
 const seen = async (unit: string) =>
-  (await lab.seen())
+  (await lab.systemdUnits())
     .filter((each) => each.unit === unit)
     .map(({ machine, load, active, sub }) => `${machine} ${load} ${active} ${sub}`)
 const refusal = ({ body }: { readonly body: unknown }) => (body as { error: { message: string } }).error.message
@@ -83,8 +83,8 @@ test('equal unit files have equal hashes, regardless of their names', async () =
 })
 
 test('both APIs reject a unit file without options', async () => {
-  const answer = await lab.ask('PUT', 'units/empty.service', { name: 'empty.service', options: [] })
-  assert.equal([answer.status, refusal(answer)], [409, 'unit does not exist and options field empty'])
+  const response = await lab.request('PUT', 'units/empty.service', { name: 'empty.service', options: [] })
+  assert.equal([response.status, refusal(response)], [409, 'unit does not exist and options field empty'])
   assert.match(
     await lab.applyRefused({ 'empty.service': { spec: { content: ' \n' } } }),
     /must contain a systemd unit file/,
@@ -93,7 +93,7 @@ test('both APIs reject a unit file without options', async () => {
 
 test('a unit that systemd cannot parse reports the systemd error and blocks no other unit', async () => {
   await lab.apply({ 'garbage.service': { spec: { content: 'garbage' } }, 'beside.service': {} })
-  await lab.unitWhen('garbage.service', (unit) => becauseOf(unit) === 'Refused')
+  await lab.waitForUnit('garbage.service', (unit) => activeReason(unit) === 'Refused')
   assert.match((await lab.activeOn('beside.service'))[0] ?? '', /^m\d$/)
   assert.match(await lab.why('garbage.service'), /Assignment outside of section|bad unit file setting/)
 })
@@ -106,7 +106,7 @@ test('a unit runs with a line longer than 2,048 bytes, which fleet rejected', as
 })
 
 test('a unit with [Install] is enabled on its machine until it is removed', async () => {
-  const content = `${contentOf()}\n[Install]\nWantedBy=multi-user.target\n`
+  const content = `${buildUnitFile()}\n[Install]\nWantedBy=multi-user.target\n`
   await lab.apply({ 'wanted.service': { spec: { content } } })
   const [machine = ''] = await lab.activeOn('wanted.service')
   const link = 'ls /run/systemd/system/multi-user.target.wants /etc/systemd/system/multi-user.target.wants 2>/dev/null'
@@ -127,8 +127,8 @@ const WRONG_NAMES: readonly (readonly [name: string, why: string])[] = [
 
 test('both APIs reject an invalid name with the message that fleet used', async () => {
   for (const [name, why] of WRONG_NAMES) {
-    const answer = await lab.ask('PUT', at(name), { name, options: SLEEP })
-    assert.equal([answer.status, refusal(answer)], [400, why])
+    const response = await lab.request('PUT', at(name), { name, options: SLEEP })
+    assert.equal([response.status, refusal(response)], [400, why])
   }
   const refused = await lab.applyRefused(Object.fromEntries(WRONG_NAMES.map(([name]) => [name, {}])))
   for (const [name, why] of WRONG_NAMES.slice(1, 4)) assert.ok(refused.includes(why), `${name}: ${refused}`)
@@ -152,7 +152,7 @@ test('target, path and timer units get no .service suffix', async () => {
   })
   const active = ['stage.target', 'seen.path', 'each.timer']
   await lab.activeOn(...active)
-  const subs = Object.fromEntries((await lab.seen()).map(({ unit, sub }) => [unit, sub]))
+  const subs = Object.fromEntries((await lab.systemdUnits()).map(({ unit, sub }) => [unit, sub]))
   assert.equal(
     active.map((name) => subs[name]),
     ['active', 'waiting', 'waiting'],
@@ -161,10 +161,10 @@ test('target, path and timer units get no .service suffix', async () => {
 
 test('a socket without its service starts as soon as the service is added', async () => {
   await lab.apply({ 'early.socket': { spec: { content: '[Socket]\nListenStream=9321\n' } } })
-  await lab.unitWhen('early.socket', (unit) => becauseOf(unit) === 'Failed')
+  await lab.waitForUnit('early.socket', (unit) => activeReason(unit) === 'Failed')
   assert.match(await lab.why('early.socket'), /early\.service not loaded, refusing/)
   await lab.apply({
-    'early.service': { spec: { desiredState: 'loaded', content: contentOf({ xFleet: 'MachineOf=early.socket' }) } },
+    'early.service': { spec: { desiredState: 'loaded', content: buildUnitFile({ xFleet: 'MachineOf=early.socket' }) } },
   })
   await lab.activeOn('early.socket')
   assert.match((await seen('early.socket')).join(), /^m\d loaded active listening$/)
@@ -192,7 +192,7 @@ test('a template is stored and listed as inactive, and is not installed on any m
 test('changing or destroying the template leaves its instances alone', async () => {
   const [machine = ''] = await lab.activeOn('nap@1001.service')
   const before = await lab.mainPid('nap@1001.service', machine)
-  await lab.ask('PUT', at('nap@.service'), { name: 'nap@.service', options: SLEEP })
+  await lab.request('PUT', at('nap@.service'), { name: 'nap@.service', options: SLEEP })
   await lab.fleet.destroy('nap@.service')
   await lab.fleet.start('after.service', SLEEP)
   assert.is(await lab.mainPid('nap@1001.service', machine), before)
@@ -201,10 +201,10 @@ test('changing or destroying the template leaves its instances alone', async () 
 test('activating a template is rejected on create and on update, and affects no machine', async () => {
   const launched = { name: 'oops@.service', desiredState: 'launched' }
   const why = 'cannot activate template "oops@.service"'
-  const made = await lab.ask('PUT', at('oops@.service'), { ...launched, options: SLEEP })
-  assert.equal([made.status, refusal(made)], [400, why])
+  const created = await lab.request('PUT', at('oops@.service'), { ...launched, options: SLEEP })
+  assert.equal([created.status, refusal(created)], [400, why])
   await lab.fleet.submit('oops@.service', SLEEP)
-  const changed = await lab.ask('PUT', at('oops@.service'), launched)
+  const changed = await lab.request('PUT', at('oops@.service'), launched)
   assert.equal([changed.status, refusal(changed)], [400, why])
   assert.match(
     await lab.applyRefused({ 'oops@.service': { spec: { desiredState: 'launched' } } }),
@@ -242,9 +242,9 @@ test('list-units reports the same state as systemd for a launched unit', async (
   await lab.fleet.start('life.service')
   const [state] = await statesOf('life.service')
   const { machineID, systemdLoadState, systemdActiveState, systemdSubState } = state ?? {}
-  const told = `${nameOf(machineID)} ${systemdLoadState} ${systemdActiveState} ${systemdSubState}`
-  assert.equal(await seen('life.service'), [told])
-  assert.is(told.slice(3), 'loaded active running')
+  const summary = `${nameOf(machineID)} ${systemdLoadState} ${systemdActiveState} ${systemdSubState}`
+  assert.equal(await seen('life.service'), [summary])
+  assert.is(summary.slice(3), 'loaded active running')
   assert.is(state?.hash, sha1(SLEEP_TEXT))
 })
 
@@ -270,7 +270,7 @@ test('an unloaded unit leaves no file behind and is rescheduled to the least loa
 
 test('a failed unit stays launched on its machine and reports the systemd state', async () => {
   await lab.apply({ 'crash.service': { service: ['ExecStart=/bin/false'] } })
-  await lab.unitWhen('crash.service', (unit) => becauseOf(unit) === 'Failed')
+  await lab.waitForUnit('crash.service', (unit) => activeReason(unit) === 'Failed')
   const [state] = await statesOf('crash.service')
   assert.equal([state?.systemdActiveState, state?.systemdSubState], ['failed', 'failed'])
   const file = await fileOf('crash.service')
@@ -280,8 +280,11 @@ test('a failed unit stays launched on its machine and reports the systemd state'
 
 test('an unknown desired state is rejected for new and existing units and does not affect listing', async () => {
   const wrong = { name: 'life.service', desiredState: 'running' }
-  assert.is((await lab.ask('PUT', 'units/life.service', wrong)).status, 400)
-  assert.is((await lab.ask('PUT', 'units/new.service', { ...wrong, name: 'new.service', options: SLEEP })).status, 400)
+  assert.is((await lab.request('PUT', 'units/life.service', wrong)).status, 400)
+  assert.is(
+    (await lab.request('PUT', 'units/new.service', { ...wrong, name: 'new.service', options: SLEEP })).status,
+    400,
+  )
   assert.is((await fileOf('life.service'))?.desiredState, 'launched')
   assert.is(await fileOf('new.service'), undefined)
 })
@@ -290,7 +293,7 @@ test('starting a unit with unchanged content and state is a no-op', async () => 
   const [machine = ''] = await lab.activeOn('life.service')
   const before = await lab.mainPid('life.service', machine)
   const same = { name: 'life.service', desiredState: 'launched', options: SLEEP }
-  assert.is((await lab.ask('PUT', 'units/life.service', same)).status, 204)
+  assert.is((await lab.request('PUT', 'units/life.service', same)).status, 204)
   await lab.fleet.start('after-same.service', SLEEP)
   assert.is(await lab.mainPid('life.service', machine), before)
 })
@@ -305,7 +308,7 @@ test('until the machine has the new version, list-units shows the old hash and l
   const faults = labFaults(lab.product)
   await faults.stopAgent(machine)
   try {
-    assert.is((await lab.ask('PUT', 'units/slow.service', body)).status, 201)
+    assert.is((await lab.request('PUT', 'units/slow.service', body)).status, 201)
     assert.is(await hashOf('slow.service'), old)
     assert.equal((await fileOf('slow.service'))?.options?.length, SLEEP.length)
   } finally {
@@ -327,8 +330,8 @@ test('start --replace restarts the unit with its new content on the same machine
 })
 
 test('new content without a desired state stops the unit', async () => {
-  const answer = await lab.ask('PUT', 'units/life.service', { name: 'life.service', options: SLEEP })
-  assert.is(answer.status, 201)
+  const response = await lab.request('PUT', 'units/life.service', { name: 'life.service', options: SLEEP })
+  assert.is(response.status, 201)
   await until(async () => (await statesOf('life.service')).length === 0, { what: 'its state to go' })
   assert.is((await fileOf('life.service'))?.desiredState, 'inactive')
   assert.equal(await seen('life.service'), [])
@@ -337,7 +340,7 @@ test('new content without a desired state stops the unit', async () => {
 test('restart leaves the unit running', async () => {
   await lab.fleet.start('life.service')
   await lab.fleet.restart('life.service')
-  await lab.unitWhen('life.service', isActive)
+  await lab.waitForUnit('life.service', isActive)
   assert.is((await seen('life.service')).length, 1)
 })
 
@@ -362,10 +365,10 @@ test('the last of many consecutive changes wins, for content and state', async (
   const name = 'hasty.service'
   for (const seconds of [1, 2, 3, 4, 5]) {
     const options = service(`ExecStart=/bin/sleep 600${seconds}`, 'TimeoutStopSec=2')
-    await lab.ask('PUT', at(name), { name, desiredState: 'launched', options })
+    await lab.request('PUT', at(name), { name, desiredState: 'launched', options })
   }
   for (const desiredState of ['loaded', 'launched', 'inactive', 'launched', 'loaded', 'launched'])
-    await lab.ask('PUT', at(name), { name, desiredState })
+    await lab.request('PUT', at(name), { name, desiredState })
   const [machine = ''] = await lab.activeOn(name)
   await until(async () => /^m\d loaded active running$/.test((await seen(name)).join()), { what: 'it to run once' })
   assert.match(await lab.on(machine, `systemctl show -P ExecStart ${name}`), /sleep 6005/)
@@ -389,14 +392,14 @@ test('list-units and systemd agree on every unit of every machine', async () => 
 test('130 units are listed once each in two pages, and a page token with another limit is rejected', async () => {
   const missing = 130 - (await lab.fleet.listUnitFiles()).length
   const names = Array.from({ length: missing }, (_, i) => `page@${i}.service`)
-  await Promise.all(names.map((name) => lab.ask('PUT', at(name), { name, options: SLEEP })))
-  const first = (await lab.ask('GET', 'units')).body as { units: FleetUnit[]; nextPageToken?: string }
+  await Promise.all(names.map((name) => lab.request('PUT', at(name), { name, options: SLEEP })))
+  const first = (await lab.request('GET', 'units')).body as { units: FleetUnit[]; nextPageToken?: string }
   assert.is(first.units.length, 100)
   assert.is(first.nextPageToken, 'ZAACAA==')
   const all = (await lab.fleet.listUnitFiles()).map(({ name }) => name)
   assert.is(new Set(all).size, 130)
   assert.equal(all, all.toSorted())
-  assert.is((await lab.ask('GET', 'units?nextPageToken=MgACAA==')).status, 400)
+  assert.is((await lab.request('GET', 'units?nextPageToken=MgACAA==')).status, 400)
 })
 
 test.run()

@@ -39,8 +39,8 @@ test('installation errors name the next step', async () => {
   assert.match(await refused('first', 'flotilla install server'), taken)
   assert.is(await on('first', 'systemctl is-enabled flotilla-server || true'), 'disabled')
   await on('first', 'systemctl stop other && flotilla install server')
-  const said = await refused('first', 'flotilla install server --cluster-init')
-  assert.match(said, /in its embedded store: stop it, migrate with "flotilla backup/)
+  const output = await refused('first', 'flotilla install server --cluster-init')
+  assert.match(output, /in its embedded store: stop it, migrate with "flotilla backup/)
 })
 
 test('a host joins from the archive with its settings, and uninstall removes the services', async () => {
@@ -50,8 +50,8 @@ test('a host joins from the archive with its settings, and uninstall removes the
     /cannot access home directories.* move it under/,
   )
   const words = (await tokenLine()).replace('flotilla join ', '')
-  const said = await on('other', `${FLOTILLA} install agent ${words} --name another --lease-duration 90s`)
-  assert.match(said, /^ready: this host is machine another$/m)
+  const output = await on('other', `${FLOTILLA} install agent ${words} --name another --lease-duration 90s`)
+  assert.match(output, /^ready: this host is machine another$/m)
   const settings = 'FLOTILLA_NAME="another"\nFLOTILLA_LEASE_DURATION="90s"'
   assert.is(await on('other', 'cat /etc/flotilla/agent.env'), settings)
   await on('other', `${FLOTILLA} uninstall`)

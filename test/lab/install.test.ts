@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../api-server/pki/files.ts'
 import { type DebianHosts, openDebianHosts } from '../support/lab/debian-hosts.ts'
-import { commandsBelow, readerOf } from '../support/manual.ts'
+import { commandsBelow, createManualRunner } from '../support/manual.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
@@ -37,7 +37,7 @@ test.before(async () => {
   await Promise.all(FIRST.map(hosts.create))
   const shells = Object.fromEntries([...FIRST, ...LATER].map((name) => [name, hosts.shell(name)]))
   const known = new Map([['10.0.0.1', hosts.machine('server').address]])
-  const reader = readerOf(
+  const reader = createManualRunner(
     { ...shells, clone: hosts.clone, host: hosts.shell('web-3'), '': hosts.shell('server') },
     known,
   )
@@ -115,12 +115,12 @@ test('a removed machine is rejected and logs the reason', async () => {
   await on('web-2', 'systemctl stop flotilla-agent')
   await on('server', 'flotilla machine remove web-2 --force')
   await on('web-2', 'systemctl start flotilla-agent')
-  const says = () =>
+  const reports = () =>
     on(
       'web-2',
       "journalctl -u flotilla-agent | grep -o 'this machine was removed from the fleet, join it again: [a-z ]*'",
     )
-  await until(says, { what: 'the reason', timeoutMs: 20_000 })
+  await until(reports, { what: 'the reason', timeoutMs: 20_000 })
   assert.match(await on('web-2', `flotilla ${await joinLine('server')}`), /^ready: this host is machine web-2$/m)
 })
 

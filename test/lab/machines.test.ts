@@ -65,7 +65,7 @@ async function inside(machine: Machine, script: string): Promise<string> {
 }
 
 /** Connects from a machine and returns the response, or undefined if there is none in time. */
-async function heard(from: Machine, address: string, port = PORT, seconds = 10): Promise<string | undefined> {
+async function receive(from: Machine, address: string, port = PORT, seconds = 10): Promise<string | undefined> {
   const script = `exec 3<>/dev/tcp/${address}/${port} && cat <&3`
   const { code, stdout } = await from.exec(['timeout', String(seconds), 'bash', '-c', script])
   return code === 0 ? stdout : undefined
@@ -73,16 +73,17 @@ async function heard(from: Machine, address: string, port = PORT, seconds = 10):
 
 /** Waits only a second, because a slow host can only confirm the result. */
 async function isCutOff(from: Machine, address: string, port = PORT): Promise<boolean> {
-  return (await heard(from, address, port, 1)) === undefined
+  return (await receive(from, address, port, 1)) === undefined
 }
 
 async function reaches(from: Machine, to: Machine): Promise<boolean> {
-  return (await heard(from, to.address)) === to.name
+  return (await receive(from, to.address)) === to.name
 }
 
 /** All host resources that have a lab's prefix. */
 function traces(id: string): string[] {
-  const named = (folder: string) => (existsSync(folder) ? readdirSync(folder) : []).filter((name) => name.includes(id))
+  const named = (directory: string) =>
+    (existsSync(directory) ? readdirSync(directory) : []).filter((name) => name.includes(id))
   // Unlike readdir, find tolerates cgroups that disappear during the scan.
   const found = spawnSync('find', ['/sys/fs/cgroup', '-path', `*${id}*`], { encoding: 'utf8' })
   const cgroups = found.stdout.split('\n').filter((path) => path !== '')
@@ -175,8 +176,8 @@ test("a machine contains none of the host's users, secrets or files", async () =
 test('machines and the host reach each other over TCP', async () => {
   for (const from of machines) {
     for (const to of machines) await until(() => reaches(from, to), { what: `${from.name} hears ${to.name}` })
-    assert.is(await heard(from, lab.hostAddress, serverPort), 'root side')
-    assert.is(await heardHere(from.address), from.name)
+    assert.is(await receive(from, lab.hostAddress, serverPort), 'root side')
+    assert.is(await receivedHere(from.address), from.name)
   }
 })
 
@@ -292,7 +293,7 @@ test('a disconnected machine stays unreachable across a reboot until it is recon
   assert.ok(await isCutOff(m1, m2.address))
   await m2.heal()
   await until(() => reaches(m1, m2), { what: 'm2 is reached again' })
-  assert.is(await heard(m2, lab.hostAddress, serverPort), 'root side')
+  assert.is(await receive(m2, lab.hostAddress, serverPort), 'root side')
 })
 
 test('a machine that is partitioned from one peer still reaches the others and the host', async () => {
@@ -302,7 +303,7 @@ test('a machine that is partitioned from one peer still reaches the others and t
     [await isCutOff(m1, m2.address), await isCutOff(m2, m1.address), await reaches(m1, m3)],
     [true, true, true],
   )
-  assert.is(await heard(m1, lab.hostAddress, serverPort), 'root side')
+  assert.is(await receive(m1, lab.hostAddress, serverPort), 'root side')
   await m1.heal()
   assert.equal([await reaches(m1, m2), await reaches(m2, m1)], [true, true])
   await m1.isolate()
@@ -367,39 +368,39 @@ test('two labs use separate networks, and closing one removes all its resources'
 })
 
 test('a reopened lab reuses the disks and machine IDs', async () => {
-  const folder = tempDir()
-  const first = await openLab({ dataDir: folder, log })
+  const directory = tempDir()
+  const first = await openLab({ dataDir: directory, log })
   const machine = await first.create('m1')
   await machine.waitRunning(RUNNING_TIMEOUT_MS)
   await inside(machine, 'echo kept >/var/lib/kept; echo mine >/etc/mine; systemctl mask hog.service')
   await first.close()
-  const second = await openLab({ dataDir: folder, log })
+  const second = await openLab({ dataDir: directory, log })
   const again = await second.create('m1')
   await again.waitRunning(RUNNING_TIMEOUT_MS)
   assert.is(again.machineId, machine.machineId)
   assert.is(await inside(again, 'cat /var/lib/kept /etc/mine'), 'kept\nmine')
   await second.close({ removeData: true })
-  assert.not.ok(existsSync(join(folder, 'machines')))
+  assert.not.ok(existsSync(join(directory, 'machines')))
 })
 
 test('machines die when their supervisor is killed, and removeResidue removes the rest', async () => {
-  const folder = tempDir()
+  const directory = tempDir()
   const victim = await buildTestProgram(join(import.meta.dirname, 'machines-supervisor.ts'))
-  const supervisor = await startProcess([process.execPath, victim, folder])
+  const supervisor = await startProcess([process.execPath, victim, directory])
   const [, list = ''] = await supervisor.waitForLine(/^up (.*)$/, { timeoutMs: 30_000 })
   const pids = list.split(' ').map(Number)
   assert.ok(pids.every(isAlive))
-  await rejects(() => removeLeftovers(folder), /in use/)
+  await rejects(() => removeLeftovers(directory), /in use/)
   await supervisor.crash()
   await until(() => !pids.some(isAlive), { what: 'its machines are dead' })
-  const found = await removeLeftovers(folder, { removeData: true })
+  const found = await removeLeftovers(directory, { removeData: true })
   assert.ok(
     found.some((line) => line.startsWith('network namespace ')) && found.some((line) => line.startsWith('cgroup ')),
   )
   const id = /fl([0-9a-f]{6})/.exec(found[0] ?? '')?.[1] ?? ''
   assert.is(id.length, 6)
   assert.equal(traces(id), [])
-  assert.equal(await removeLeftovers(folder), [])
+  assert.equal(await removeLeftovers(directory), [])
 })
 
 async function rejects(call: () => Promise<unknown>, expected: RegExp): Promise<void> {
@@ -421,7 +422,7 @@ function nextEnding(machine: Machine): { readonly promise: Promise<string>; stop
 }
 
 /** Connects from the host and returns the machine's response. */
-async function heardHere(address: string): Promise<string> {
+async function receivedHere(address: string): Promise<string> {
   const socket = connect({ host: address, port: PORT, timeout: 2_000 })
   let text = ''
   for await (const chunk of socket) text += String(chunk)

@@ -67,9 +67,9 @@ async function reached(): Promise<string[]> {
       fleet.machines.map(async (to) => {
         const address = addressOf(held[to], 2)
         const ping = `busybox ping -q -c 1 -W 1 -s ${LARGEST_PING} ${address} >/dev/null`
-        const ask = `exec 3<>/dev/tcp/${address}/${PORT}; wc -c <&3`
-        const said = await fleet.on(from, `ip netns exec c timeout 3 bash -c '${ping} && ${ask}' || true`)
-        return said.trim() === String(BYTES) ? [`${from} ${to}`] : []
+        const script = `exec 3<>/dev/tcp/${address}/${PORT}; wc -c <&3`
+        const output = await fleet.on(from, `ip netns exec c timeout 3 bash -c '${ping} && ${script}' || true`)
+        return output.trim() === String(BYTES) ? [`${from} ${to}`] : []
       }),
     ),
   )
@@ -89,14 +89,14 @@ const root = () => fleet.product.admin.get(Subnet, ROOT)
 const setRoot = (spec: object) => fleet.kubectl('patch', 'subnet', ROOT, '--type=merge', '-p', JSON.stringify({ spec }))
 
 /** Waits until the Ready condition matches. */
-async function told(name: string, pattern: RegExp): Promise<string> {
-  const look = async () => {
+async function waitForCondition(name: string, pattern: RegExp): Promise<string> {
+  const check = async () => {
     const ready = findCondition((await fleet.product.admin.get(Subnet, name)).status?.conditions, 'Ready')
     const text = `${ready?.status} ${ready?.reason}: ${ready?.message}`
     if (!pattern.test(text)) throw new Error(text)
     return text
   }
-  return until(look, { what: `${name} says ${pattern}`, timeoutMs: HEALED_WITHIN_MS })
+  return until(check, { what: `${name} says ${pattern}`, timeoutMs: HEALED_WITHIN_MS })
 }
 
 test('the first Pod creates the network, and every machine leases a range', async () => {
@@ -111,7 +111,7 @@ test('the first Pod creates the network, and every machine leases a range', asyn
     assert.is(await fleet.on(machine, 'cat /run/flannel/subnet.env'), env)
     await addContainer(machine, subnet)
   }
-  await told(ROOT, /^True Ready/)
+  await waitForCondition(ROOT, /^True Ready/)
 })
 
 test('over vxlan every machine reaches the addresses of all others', async () => {
@@ -130,9 +130,9 @@ test('traffic that leaves the pod network is masqueraded', async () => {
 })
 
 test('external changes to the network configuration are repaired', async () => {
-  const look =
+  const script =
     "ip -o link show type vxlan | cut -d' ' -f2-9; ip route show proto 44; ip neigh show dev flannel.1 nud permanent | sort; bridge fdb show dev flannel.1 | sort; nft list chain ip flotilla post; nft list map ip flotilla vip; cat /run/flannel/subnet.env"
-  const before = await fleet.on('m1', look)
+  const before = await fleet.on('m1', script)
   for (const [what, harm] of [
     ['a route', 'ip route del $(ip route show proto 44 | head -1 | cut -d" " -f1)'],
     [
@@ -153,7 +153,7 @@ test('external changes to the network configuration are repaired', async () => {
   ] as const) {
     await fleet.on('m1', harm)
     const isHealed = async () => {
-      const now = await fleet.on('m1', look)
+      const now = await fleet.on('m1', script)
       if (now !== before) throw new Error(now)
       return true
     }
@@ -163,15 +163,15 @@ test('external changes to the network configuration are repaired', async () => {
 })
 
 test('kernel state owned by others is left alone', async () => {
-  const made = 'ip route add blackhole 198.51.100.0/24; nft add table ip theirs; ip link add theirs type bridge'
-  await fleet.on('m2', made)
+  const script = 'ip route add blackhole 198.51.100.0/24; nft add table ip theirs; ip link add theirs type bridge'
+  await fleet.on('m2', script)
   await setRoot({ backend: { type: 'host-gw' } })
   await until(async () => (await fleet.on('m2', 'ip -o link show type vxlan')) === '', {
     what: 'no tunnel',
     timeoutMs: HEALED_WITHIN_MS,
   })
-  const look = 'ip route show type blackhole; nft list tables | grep theirs; ip -o link show theirs | cut -d: -f2'
-  assert.is(await fleet.on('m2', look), 'blackhole 198.51.100.0/24 \ntable ip theirs\n theirs')
+  const command = 'ip route show type blackhole; nft list tables | grep theirs; ip -o link show theirs | cut -d: -f2'
+  assert.is(await fleet.on('m2', command), 'blackhole 198.51.100.0/24 \ntable ip theirs\n theirs')
 })
 
 test('over host-gw every machine reaches the addresses of all others', async () => {
@@ -187,13 +187,13 @@ test('a subnet leased by a legacy flanneld joins the overlay network', async () 
   await setRoot({ backend: { type: 'vxlan', directRouting: false, vni: 1 } })
   const value = `{"PublicIP":"${address}.99","BackendType":"vxlan","BackendData":{"VtepMAC":"82:4b:00:00:00:01"}}`
   await keys.put('/coreos.com/network/subnets/10.244.0.0-24', { value, ttl: 600 })
-  const looks = [
+  const commands = [
     'ip route show 10.244.0.0/24',
     'ip neigh show 10.244.0.0',
     'bridge fdb show dev flannel.1 | grep 82:4b',
   ].join('; ')
   const expected = new RegExp(`onlink[^@]*82:4b:00:00:00:01 PERMANENT[^@]*dst ${address}\\.99`)
-  await until(async () => expected.test(await fleet.on('m3', looks)), {
+  await until(async () => expected.test(await fleet.on('m3', commands)), {
     what: 'a way to it',
     timeoutMs: HEALED_WITHIN_MS,
   })
@@ -214,21 +214,21 @@ test('invalid Subnets report the reason, and the network keeps working', async (
     subnet('tiny', { cidr: '10.244.0.0/31', parent: ROOT, machineName: 'm1' }),
   ]
   await fleet.kubectl.given(JSON.stringify({ apiVersion: 'v1', kind: 'List', items }), 'apply', '-f', '-')
-  await told('second', /^False SecondRoot: the root Subnet is already flannel/)
-  await told('outside', /^False OutsideOfRoot/)
-  await told('tiny', /^False Invalid: .*too small/)
+  await waitForCondition('second', /^False SecondRoot: the root Subnet is already flannel/)
+  await waitForCondition('outside', /^False OutsideOfRoot/)
+  await waitForCondition('tiny', /^False Invalid: .*too small/)
   await fleet.kubectl('delete', 'subnet', 'second', 'outside', 'tiny')
   await setRoot({ cidr: '10.245.0.0/16' })
-  await told(ROOT, /^False LeasesOfBefore: .* keep their previous ranges; delete them/)
+  await waitForCondition(ROOT, /^False LeasesOfBefore: .* keep their previous ranges; delete them/)
   await allReached('9 of 9 with the ranges of before')
   await setRoot({ cidr: '10.244.0.0/16' })
-  await told(ROOT, /^True/)
+  await waitForCondition(ROOT, /^True/)
 })
 
 test("a machine's own overlapping network is left alone", async () => {
   await fleet.on('m3', 'ip link add lan type bridge; ip addr add 10.246.3.1/24 dev lan; ip link set lan up')
   await setRoot({ cidr: '10.246.0.0/16' })
-  await told(ROOT, /m3: 10\.246\.0\.0\/16 overlaps 10\.246\.3\.0\/24, which this machine uses on lan/)
+  await waitForCondition(ROOT, /m3: 10\.246\.0\.0\/16 overlaps 10\.246\.3\.0\/24, which this machine uses on lan/)
   const ready = await fleet.kubectl(
     'get',
     'machine',
@@ -239,7 +239,7 @@ test("a machine's own overlapping network is left alone", async () => {
   assert.is(ready, 'True')
   await fleet.on('m3', 'ip link del lan')
   await setRoot({ cidr: '10.244.0.0/16' })
-  await told(ROOT, /^True/)
+  await waitForCondition(ROOT, /^True/)
 })
 
 test('deleting the root Subnet removes all network state except that owned by others', async () => {

@@ -40,9 +40,10 @@ if (protocol === "tcp") require("net").connect(port, host).on("data", print).on(
 else require("dgram").createSocket(host.includes(":") ? "udp6" : "udp4").on("message", print).send("x", port, host)
 setTimeout(print, 2000, "timeout")`
 
-const ask = (machine: string, target: string, prefix = '') => on(machine, `${prefix} ${node} -e '${CLIENT}' ${target}`)
+const request = (machine: string, target: string, prefix = '') =>
+  on(machine, `${prefix} ${node} -e '${CLIENT}' ${target}`)
 const answers = (machine: string, target: string, expected: string | undefined, prefix = '') =>
-  until(async () => assert.is(await ask(machine, target, prefix), expected) ?? true, { what: target, ...WAIT })
+  until(async () => assert.is(await request(machine, target, prefix), expected) ?? true, { what: target, ...WAIT })
 
 async function create(name: string, hostPort: number) {
   const spec = buildHostMountedPod([node, '-e', SERVER], 'm1')

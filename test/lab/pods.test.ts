@@ -32,11 +32,11 @@ test.after(async () => {
   await fleet?.[Symbol.asyncDispose]()
 })
 
-const FOLDER = '/var/run/secrets/kubernetes.io/serviceaccount'
+const DIRECTORY = '/var/run/secrets/kubernetes.io/serviceaccount'
 /** Exits with the number of Pods that it may see, or with 99. */
 const PROGRAM = `
 const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = process.env
-const read = (name) => require('node:fs').readFileSync('${FOLDER}/' + name, 'utf8')
+const read = (name) => require('node:fs').readFileSync('${DIRECTORY}/' + name, 'utf8')
 const path = '/api/v1/namespaces/' + read('namespace') + '/pods'
 const headers = { authorization: 'Bearer ' + read('token') }
 require('node:https').get({ host, port, path, headers, ca: read('ca.crt') }, async (answer) => {
@@ -70,7 +70,7 @@ test('a program in a pod finds and trusts the API server, and has the permission
 const READY = '/run/ready'
 const ANNOUNCED = { 'flotilla.dev/announce': 'both' }
 const clusterIP = '10.96.1.1'
-const saying = (word: string, port: number, address: string) =>
+const replyingServer = (word: string, port: number, address: string) =>
   `require("net").createServer((s) => s.end("${word}")).listen(${port}, "${address}")`
 /** Exits with 0 once both have answered. */
 const BOTH = `
@@ -91,11 +91,11 @@ test('a Service serves from a pod and from a systemd unit, for pods and for the 
     failureThreshold: 1,
     timeoutSeconds: 20,
   }
-  const pod = withHostDirectory(onFirst([node, '-e', saying('pod', 8_080, '0.0.0.0')]), READY)
+  const pod = withHostDirectory(onFirst([node, '-e', replyingServer('pod', 8_080, '0.0.0.0')]), READY)
   for (const container of pod.containers)
     Object.assign(container, { readinessProbe, ports: [{ name: 'web', containerPort: 8_080, protocol: 'TCP' }] })
   await run('serves', pod, { labels, annotations: ANNOUNCED })
-  const service = [`ExecStart=${node} -e '${saying('unit', 8_081, '127.0.0.1')}'`]
+  const service = [`ExecStart=${node} -e '${replyingServer('unit', 8_081, '127.0.0.1')}'`]
   await fleet.apply({
     'serves.service': {
       service,

@@ -41,8 +41,8 @@ step('watch units shows the applied quickstart going active', async () => {
 step('status briefly reports a healthy fleet', async () => {
   const text = await until(
     async () => {
-      const said = await run('status')
-      return said.includes('no problems found') && said
+      const output = await run('status')
+      return output.includes('no problems found') && output
     },
     { what: 'nothing wrong' },
   )
@@ -86,7 +86,7 @@ step('delete stops the units and removes their files', async () => {
   const machine = await holderOf('web.service')
   await run('delete', '-f', QUICKSTART)
   assert.is(parseTableRows(await run('get', 'units')).filter(({ name }) => name?.includes('.')).length, 0)
-  const look = [
+  const script = [
     'exec',
     machine,
     '--',
@@ -94,7 +94,7 @@ step('delete stops the units and removes their files', async () => {
     '-c',
     'systemctl is-active web.service; find /run/systemd -name web.service',
   ]
-  const left = async () => (await flotilla(look, product)).stdout.trim() === 'inactive'
+  const left = async () => (await flotilla(script, product)).stdout.trim() === 'inactive'
   await until(left, { what: 'nothing of web.service to be left' })
 })
 

@@ -18,14 +18,14 @@ const LOGIND = ['org.freedesktop.login1', '/org/freedesktop/login1', 'org.freede
 const silent = () => undefined
 const { signal } = new AbortController()
 const dataDir = tempDir()
-const folder = tempDir()
+const directory = tempDir()
 const test = suiteOf('releases on a machine', { needs: ['lab', 'rauc', 'loop devices'] })
 let lab: Lab
 let machine: Machine
 
 test.before(async () => {
   lab = await openLab({ dataDir, log: { debug: silent, info: silent, warn: silent } })
-  machine = await lab.create('m1', withSlots((await openSigner(folder)).authority))
+  machine = await lab.create('m1', withSlots((await openSigner(directory)).authority))
   assert.is(await machine.waitRunning(BOOT_TIMEOUT_MS), 'running')
 })
 test.after(() => lab?.close())
@@ -39,7 +39,7 @@ async function engine(): Promise<UpdateEngine> {
 }
 
 async function activate(version: string, diskWriteBytesPerSecond?: number): Promise<void> {
-  const file = await copyRelease(at, await exampleBundle(folder, version), version)
+  const file = await copyRelease(at, await exampleBundle(directory, version), version)
   const rauc = await engine()
   await rauc.stage({ ...file, diskWriteBytesPerSecond }, silent, signal)
   await rauc.activate(2, signal)

@@ -165,8 +165,8 @@ async function memories(): Promise<number[]> {
 }
 
 test('lines that journald dropped or removed are reported, and none is skipped after a rotation', async () => {
-  const told = async (text: string) => (await run('journal', 'chatty.service')).includes(text)
-  await until(() => told('Suppressed'), { what: "journald's word on what it dropped", timeoutMs: 20_000 })
+  const reported = async (text: string) => (await run('journal', 'chatty.service')).includes(text)
+  await until(() => reported('Suppressed'), { what: "journald's word on what it dropped", timeoutMs: 20_000 })
   const newest = JSON.parse((await run('journal', 'chatty.service', '-n', '1', '-o', 'json')).trim())
   const behind = () => run('journal', 'chatty.service', '--after-cursor', newest.cursor, '-o', 'json')
   await until(async () => (await behind()) !== '', { what: 'more lines' })
@@ -220,9 +220,9 @@ test('restart reports the new process, and "why" shows who restarted the unit', 
 })
 
 test('a replicated unit is restarted one instance at a time', async () => {
-  const told = (await run('restart', 'web@.service')).trim().split('\n')
+  const reported = (await run('restart', 'web@.service')).trim().split('\n')
   assert.equal(
-    told.map((line) => line.split(' ')[0]),
+    reported.map((line) => line.split(' ')[0]),
     ['web@1.service', 'web@2.service', 'web@3.service', 'web@4.service'],
   )
 })
@@ -300,11 +300,11 @@ test('an inactive unit that has not failed is started by "start", and reported a
 test('a rollout whose new content is skipped stops at the first instance', async () => {
   const content = `[Unit]\n${ABSENT}\n${loop('true')}`
   await product.admin.patch(Unit, 'web@.service', { type: 'merge', body: { spec: { content } } })
-  const said = async () => run('why', 'unit/web@.service')
-  await until(async () => /web@1\.service: skipped because .*; 1 of 4 instances updated/.test(await said()), {
+  const explain = async () => run('why', 'unit/web@.service')
+  await until(async () => /web@1\.service: skipped because .*; 1 of 4 instances updated/.test(await explain()), {
     what: 'the roll to stop',
   })
-  assert.match(await said(), /3 of 4 instances run/)
+  assert.match(await explain(), /3 of 4 instances run/)
 })
 
 test.run()

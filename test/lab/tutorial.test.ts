@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { startLabFleet } from '../support/lab/lab-fleet.ts'
-import { parseManual, readerOf, type Shell } from '../support/manual.ts'
+import { createManualRunner, parseManual, type Shell } from '../support/manual.ts'
 import { runProcess } from '../support/process.ts'
 import { BUNDLE } from '../support/product.ts'
 import { commandPath, suiteOf } from '../support/requirements.ts'
@@ -26,7 +26,7 @@ test('every command succeeds and prints what the page shows', async () => {
     return { code: code ?? 1, output: stdout }
   }
   const page = readFileSync(join(ROOT, 'docs/getting-started/tutorial.md'), 'utf8')
-  await readerOf({ '': shell }, new Map())(parseManual(page, 'docs/getting-started/tutorial.md'))
+  await createManualRunner({ '': shell }, new Map())(parseManual(page, 'docs/getting-started/tutorial.md'))
 })
 
 test.run()

@@ -28,7 +28,7 @@ import { noSources } from '../support/fakes/no-sources.ts'
 import { seeded } from '../support/random.ts'
 import { until } from '../support/until.ts'
 
-const WAYS = {
+const MODES = {
   system: { kind: 'system', address: { socketPath: '/run/dbus/system_bus_socket', isBus: true } },
   'user-bus': { kind: 'user', address: { socketPath: '/run/user/0/bus', isBus: true } },
   'user-private': { kind: 'user', address: { socketPath: '/run/user/0/systemd/private', isBus: false } },
@@ -38,9 +38,9 @@ const NO_START_LIMIT = '[Unit]\nStartLimitIntervalSec=0\n'
 /** Enough for a race to show, where there is one. */
 const SOCKET_ROUNDS = 10
 
-const way = (process.argv[2] ?? 'system') as keyof typeof WAYS
-const { kind, address } = WAYS[way]
-const unitDir = `/var/lib/flotilla-${way}/agent/units`
+const mode = (process.argv[2] ?? 'system') as keyof typeof MODES
+const { kind, address } = MODES[mode]
+const unitDir = `/var/lib/flotilla-${mode}/agent/units`
 const log = pino({ level: 'error' })
 const runtimeLinks = kind === 'system' ? '/run/systemd/system' : '/run/user/0/systemd/user'
 const openDriver = () => openSystemdDriver({ kind, unitDir, log, address, stopDeadlineMs: 2000 })
@@ -100,13 +100,13 @@ function pidOf(name: string): number {
 
 /** Simulates a packaged unit: its file has lower priority than linked units, and survives reloads and reboots. */
 function packageUnit(name: string, content: string): void {
-  const folder = '/etc/systemd/system-generators'
-  mkdirSync(folder, { recursive: true })
-  writeFileSync(`${folder}/packages`, `#!/bin/sh\ncat >"$1/${name}" <<'END'\n${content}\nEND\n`, { mode: 0o755 })
+  const directory = '/etc/systemd/system-generators'
+  mkdirSync(directory, { recursive: true })
+  writeFileSync(`${directory}/packages`, `#!/bin/sh\ncat >"$1/${name}" <<'END'\n${content}\nEND\n`, { mode: 0o755 })
   manager('daemon-reload')
 }
 
-const dump = `/run/environment-${way}`
+const dump = `/run/environment-${mode}`
 
 /** Characters that are special in systemd's syntax, alone and in random combinations. */
 function unitOfOddValues() {
@@ -146,7 +146,7 @@ function unitOfOddValues() {
   return { unit, environment }
 }
 
-const test = suite(`unit driver: systemd itself (${way})`)
+const test = suite(`unit driver: systemd itself (${mode})`)
 
 test('links are in the runtime directory, and installing again restores them', () =>
   withDriver(async (driver) => {
@@ -299,9 +299,9 @@ test('an unsupported unit type is reported through its job result', () =>
       { name: 'srv-x.automount', content: '[Automount]\nWhere=/srv/x\n' },
     ])
     await driver.start(['srv-x.automount'])
-    const told = async () =>
+    const isReported = async () =>
       (await driver.observe(['srv-x.automount'])).get('srv-x.automount')?.jobResult === 'unsupported'
-    await until(told, { what: "the job's end" })
+    await until(isReported, { what: "the job's end" })
     assert.match(await driver.explain('srv-x.automount'), /not supported on this machine/)
   }))
 
@@ -327,19 +327,19 @@ test('remove kills a unit that does not stop before the deadline', () =>
 
 test("a drop-in is a runtime link that is removed with its unit, unlike the user's own", () =>
   withDriver(async (driver) => {
-    const folder = `${runtimeLinks}/a.service.d`
+    const directory = `${runtimeLinks}/a.service.d`
     const dropIns = [{ name: '10-a.conf', content: '[Unit]\nDescription=of the drop-in\n' }]
-    mkdirSync(folder, { recursive: true })
-    writeFileSync(`${folder}/own.conf`, '[Unit]\nDocumentation=man:own\n')
+    mkdirSync(directory, { recursive: true })
+    writeFileSync(`${directory}/own.conf`, '[Unit]\nDocumentation=man:own\n')
     await driver.install([{ name: 'a.service', content: SLEEPER, dropIns }])
-    assert.ok(lstatSync(`${folder}/10-a.conf`).isSymbolicLink())
+    assert.ok(lstatSync(`${directory}/10-a.conf`).isSymbolicLink())
     assert.is(manager('show', '--property=Description', '--value', 'a.service').trim(), 'of the drop-in')
     await driver.remove(['a.service'])
-    assert.equal(readdirSync(folder), ['own.conf'])
-    rmSync(folder, { recursive: true })
+    assert.equal(readdirSync(directory), ['own.conf'])
+    rmSync(directory, { recursive: true })
     await driver.install([{ name: 'a.service', content: SLEEPER, dropIns }])
     await driver.remove(['a.service'])
-    assert.not(existsSync(folder))
+    assert.not(existsSync(directory))
     assert.equal(readdirSync(unitDir), [])
   }))
 
@@ -383,13 +383,13 @@ test('units of other types are observed through the properties of their interfac
   }))
 
 test('automatic driver selection gives its reason', async () => {
-  const { driver, reason } = await openUnitDriver({ kind: 'auto', dataDir: `/var/lib/flotilla-${way}`, log })
+  const { driver, reason } = await openUnitDriver({ kind: 'auto', dataDir: `/var/lib/flotilla-${mode}`, log })
   assert.is(driver.kind, 'system')
   assert.match(reason, /root/)
   await driver.close()
 })
 
-if (way === 'system') {
+if (mode === 'system') {
   test("a Flotilla unit replaces a package's running unit, which is restored on removal", async () => {
     const programOf = (name: string) => readFileSync(`/proc/${pidOf(name)}/cmdline`, 'utf8').split('\0')[1]
     const runs = (time: string) => until(() => programOf('pack.service') === time, { what: `sleep ${time}` })
@@ -455,5 +455,5 @@ test('a missing systemd is reported within the deadline', async () => {
   assert.instance(error, DriverUnavailableError)
 })
 
-unitDriverSuite(`systemd (${way})`, { open })
+unitDriverSuite(`systemd (${mode})`, { open })
 test.run()

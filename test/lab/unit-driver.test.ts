@@ -40,8 +40,8 @@ test.before(async () => {
 
 test.after(() => lab?.close({ removeData: true }))
 
-async function runInside(way: string): Promise<void> {
-  const argv = ['env', 'XDG_RUNTIME_DIR=/run/user/0', '/opt/flotilla/node', '/opt/suite/inside.mjs', way]
+async function runInside(mode: string): Promise<void> {
+  const argv = ['env', 'XDG_RUNTIME_DIR=/run/user/0', '/opt/flotilla/node', '/opt/suite/inside.mjs', mode]
   const { code, stdout, stderr } = await machine.exec(argv, { timeoutMs: SUITE_TIMEOUT_MS })
   assert.is(code, 0, `inside the machine:\n${stdout}${stderr}`)
   assert.match(stdout, /Passed: +[1-9]/)

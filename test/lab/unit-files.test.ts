@@ -43,14 +43,14 @@ function create(name: string, spec: Partial<Unit['spec']>): Promise<Unit> {
 
 const change = (name: string, spec: object) => product.admin.patch(Unit, name, { type: 'merge', body: { spec } })
 
-function saying(name: string, reason: string): Promise<Unit> {
-  const look = async () => {
+function waitForReason(name: string, reason: string): Promise<Unit> {
+  const check = async () => {
     const unit = await product.admin.get(Unit, name)
     const active = findCondition(unit.status?.conditions, 'Active')
     if (active?.reason !== reason) throw new Error(`${active?.reason}: ${active?.message}`)
     return active.observedGeneration === unit.metadata.generation && unit
   }
-  return until(look, { what: `${name} to be ${reason}` }) as Promise<Unit>
+  return until(check, { what: `${name} to be ${reason}` }) as Promise<Unit>
 }
 
 const messageOf = (unit: Unit) => findCondition(unit.status?.conditions, 'Active')?.message ?? ''
@@ -74,7 +74,7 @@ test('a drop-in overrides the file, and removing it leaves only the file', async
     { name: '10-a.conf', content: `[Service]\nExecStart=\n${writes('first')}` },
   ]
   await create('says.service', { content, dropIns })
-  const { status } = await saying('says.service', 'Completed')
+  const { status } = await waitForReason('says.service', 'Completed')
   assert.is(await onM1('cat /run/says'), 'second')
   assert.is(status?.hash, createHash('sha1').update(content).digest('hex'), "fleet's hash is of the file alone")
   await change('says.service', { dropIns: [] })
@@ -93,7 +93,7 @@ test('a unit reports a missing ConfigMap and starts when it is created', async (
   ]
   await create('env.service', { environment })
   assert.match(
-    messageOf(await saying('env.service', 'ConfigMissing')),
+    messageOf(await waitForReason('env.service', 'ConfigMissing')),
     /^environment COLOUR comes from ConfigMap default\/settings, which does not exist: kubectl -n default create configmap settings/,
   )
   assert.is(await onM1('systemctl show -P LoadState env.service'), 'not-found')
@@ -102,7 +102,7 @@ test('a unit reports a missing ConfigMap and starts when it is created', async (
     what: 'the missing key to be named',
   })
   await setColour('blue')
-  await saying('env.service', 'Running')
+  await waitForReason('env.service', 'Running')
   const seen = await environmentOf('env.service')
   assert.ok(seen.includes(`LITERAL=${ODD}`), seen.join('\n'))
   assert.ok(seen.includes('COLOUR=blue'))
@@ -140,7 +140,7 @@ test('a service reads its credential, and the plaintext is not stored on the mac
     content,
     credentials: [{ name: 'login', secretKeyRef: { name: 'token', key: 'value' } }],
   })
-  await saying('cred.service', 'Running')
+  await waitForReason('cred.service', 'Running')
   assert.match(await onM1('cat /run/login'), sha256(TOKEN))
   for (const text of [TOKEN, Buffer.from(TOKEN).toString('base64')]) {
     const disk = await runProcess([
@@ -177,7 +177,7 @@ function agentOf(machine: string): ApiClient {
   return connect({ kubeconfig })
 }
 
-async function answer(work: Promise<unknown>): Promise<string> {
+async function respond(work: Promise<unknown>): Promise<string> {
   try {
     await work
     return 'allowed'
@@ -190,18 +190,18 @@ test('a machine can read only the Secrets that its own units reference', async (
   await product.admin.create(Secret, { metadata: { name: 'other', ...IN_DEFAULT }, stringData: { value: 'x' } })
   const [m1, m2] = [agentOf('m1'), agentOf('m2')]
   const named = { ...IN_DEFAULT, fieldSelector: 'metadata.name=token' }
-  const answers = await Promise.all([
-    answer(m1.get(Secret, 'token', IN_DEFAULT)),
-    answer(m1.list(Secret, named)),
-    answer(m1.get(ConfigMap, 'settings', IN_DEFAULT)),
-    answer(m1.get(Secret, 'other', IN_DEFAULT)),
-    answer(m1.list(Secret, IN_DEFAULT)),
-    answer(m2.get(Secret, 'token', IN_DEFAULT)),
-    answer(m2.list(Secret, named)),
-    answer(m2.get(ConfigMap, 'settings', IN_DEFAULT)),
+  const responses = await Promise.all([
+    respond(m1.get(Secret, 'token', IN_DEFAULT)),
+    respond(m1.list(Secret, named)),
+    respond(m1.get(ConfigMap, 'settings', IN_DEFAULT)),
+    respond(m1.get(Secret, 'other', IN_DEFAULT)),
+    respond(m1.list(Secret, IN_DEFAULT)),
+    respond(m2.get(Secret, 'token', IN_DEFAULT)),
+    respond(m2.list(Secret, named)),
+    respond(m2.get(ConfigMap, 'settings', IN_DEFAULT)),
   ])
   await Promise.all([m1.close(), m2.close()])
-  assert.equal(answers, [...Array(3).fill('allowed'), ...Array(5).fill('forbidden')])
+  assert.equal(responses, [...Array(3).fill('allowed'), ...Array(5).fill('forbidden')])
 })
 
 test('a machine that boots without a server starts its units with their cached sources', async () => {

@@ -53,13 +53,13 @@ function active({ metadata, status }: Unit) {
 }
 
 /** Returns the unit once its Active condition has this reason for the current spec. */
-function unitWhen(name: string, reason: string, isSo: (unit: Unit) => boolean = () => true): Promise<Unit> {
-  const look = async () => {
+function waitForUnit(name: string, reason: string, condition: (unit: Unit) => boolean = () => true): Promise<Unit> {
+  const check = async () => {
     const unit = await product.admin.get(Unit, name)
-    if (active(unit)?.reason !== reason || !isSo(unit)) throw new Error(JSON.stringify(unit.status))
+    if (active(unit)?.reason !== reason || !condition(unit)) throw new Error(JSON.stringify(unit.status))
     return unit
   }
-  return until(look, { what: `${name} to be ${reason}`, timeoutMs: 8_000 })
+  return until(check, { what: `${name} to be ${reason}`, timeoutMs: 8_000 })
 }
 
 const messageOf = (unit: Unit): string => active(unit)?.message ?? ''
@@ -105,7 +105,7 @@ test('sockets, timers, paths, mounts, slices and targets are Active with their o
     'set.target': { content: '[Unit]\nWants=wanted.service\n' },
   }
   await apply('wanted.service', { content: SLEEPER, desiredState: 'loaded' })
-  await unitWhen('wanted.service', 'Stopped')
+  await waitForUnit('wanted.service', 'Stopped')
   await Promise.all(Object.entries(units).map(([name, spec]) => apply(name, spec)))
   const expected = {
     'door.socket': 'active/listening',
@@ -117,16 +117,16 @@ test('sockets, timers, paths, mounts, slices and targets are Active with their o
     'set.target': 'active/active',
     'wanted.service': 'active/running',
   }
-  for (const [name, state] of Object.entries(expected)) assert.is(sub(await unitWhen(name, 'Running')), state, name)
+  for (const [name, state] of Object.entries(expected)) assert.is(sub(await waitForUnit(name, 'Running')), state, name)
   assert.match(await inside('grep /srv/disk /proc/mounts'), /tmpfs.*size=1024k/)
   assert.is(await show('celled.service', 'ControlGroup'), '/cell.slice/celled.service')
   assert.is((await product.admin.get(Unit, 'wanted.service')).status?.currentState, 'loaded')
 })
 
 test('a listening port is reported by its unit, or else by the machine', async () => {
-  const door = async () => (await product.admin.get(Unit, 'door.socket')).status?.listens
-  await until(door, { what: 'the port of the socket', timeoutMs: 15_000 })
-  assert.equal(await door(), [{ port: 9101, protocol: 'TCP', address: '::' }])
+  const listeners = async () => (await product.admin.get(Unit, 'door.socket')).status?.listens
+  await until(listeners, { what: 'the port of the socket', timeoutMs: 15_000 })
+  assert.equal(await listeners(), [{ port: 9101, protocol: 'TCP', address: '::' }])
   const others = await until(
     async () => {
       const { status } = await product.admin.get(Machine, 'm1')
@@ -139,7 +139,7 @@ test('a listening port is reported by its unit, or else by the machine', async (
 
 test('a path unit starts its service when the file appears', async () => {
   await inside('touch /run/drop')
-  await unitWhen('drop.service', 'Completed', ({ status }) => status?.systemd?.subState === 'exited')
+  await waitForUnit('drop.service', 'Completed', ({ status }) => status?.systemd?.subState === 'exited')
   assert.is(await inside('ls /run/drop 2>/dev/null'), '')
 })
 
@@ -155,31 +155,31 @@ test("a unit type that the machine may not support runs or reports systemd's err
     const verdict = await until(
       async () => {
         const unit = await product.admin.get(Unit, name)
-        const said = active(unit)
-        return (said?.status === 'True' || said?.reason === 'Failed') && said
+        const condition = active(unit)
+        return (condition?.status === 'True' || condition?.reason === 'Failed') && condition
       },
       { what: `a verdict about ${name}` },
     )
     if (verdict && verdict.status === 'False') assert.match(verdict.message ?? '', /not supported.*unsupported/, name)
   }
-  assert.match(messageOf(await unitWhen('srv-none.mount', 'Failed')), /\/dev\/no-such does not exist/)
+  assert.match(messageOf(await waitForUnit('srv-none.mount', 'Failed')), /\/dev\/no-such does not exist/)
   await remove('srv-swapfile.swap', 'srv-auto.automount', 'srv-auto.mount', 'srv-none.mount')
 })
 
 test('types that cannot be loaded from a file are NotSupported', async () => {
   const names = ['made.scope', 'old.snapshot', 'old.busname']
   await Promise.all(names.map((name) => apply(name, { content: '[Unit]\nDescription=nothing\n' })))
-  assert.match(messageOf(await unitWhen('made.scope', 'NotSupported')), /cannot be created from a file/)
-  assert.match(messageOf(await unitWhen('old.snapshot', 'NotSupported')), /removed in systemd/)
-  assert.match(messageOf(await unitWhen('old.busname', 'NotSupported')), /removed in systemd/)
+  assert.match(messageOf(await waitForUnit('made.scope', 'NotSupported')), /cannot be created from a file/)
+  assert.match(messageOf(await waitForUnit('old.snapshot', 'NotSupported')), /removed in systemd/)
+  assert.match(messageOf(await waitForUnit('old.busname', 'NotSupported')), /removed in systemd/)
   await remove(...names)
 })
 
 test('content that fails to load leaves the unit running, and the condition gives the reason', async () => {
   await apply('web.service', { content: SLEEPER })
-  const before = await unitWhen('web.service', 'Running')
+  const before = await waitForUnit('web.service', 'Running')
   await change('web.service', { content: `${SLEEPER}ExecStart=/bin/true\n` })
-  const refused = await unitWhen('web.service', 'Refused')
+  const refused = await waitForUnit('web.service', 'Refused')
   assert.match(messageOf(refused), /web\.service has a bad unit file setting.*more than one ExecStart=/)
   assert.match(messageOf(refused), new RegExp(`is still running as process ${pidOf(before)}`))
   assert.equal([pidOf(refused), refused.status?.hash], [pidOf(before), before.status?.hash])
@@ -200,32 +200,32 @@ test('settings that systemd ignores are reported in a condition until they are f
   const words =
     /^False line 2: Invalid memory limit '1 GB', ignoring.*; drop-in more.conf line 2: Unknown key .*TimoutSec.*; line 5: \[X-Fleet\] MachineOF= is/
   await until(() => ignored(words), { what: 'systemd’s words' })
-  const mended = { content: '[Service]\nMemoryMax=1G\nExecStart=/bin/sleep infinity\n', dropIns: null }
-  await change('vain.service', mended)
+  const repaired = { content: '[Service]\nMemoryMax=1G\nExecStart=/bin/sleep infinity\n', dropIns: null }
+  await change('vain.service', repaired)
   await until(() => ignored(/^True /), { what: 'the condition to turn' })
 })
 
 test('restoring the old content causes no restart, and valid new content replaces it', async () => {
   const pid = await show('web.service', 'MainPID')
   await change('web.service', { content: SLEEPER })
-  assert.is(String(pidOf(await unitWhen('web.service', 'Running'))), pid)
+  assert.is(String(pidOf(await waitForUnit('web.service', 'Running'))), pid)
   await change('web.service', { content: `${SLEEPER}Bogus=1\n` })
-  await unitWhen('web.service', 'Running', (unit) => ![0, Number(pid)].includes(pidOf(unit)))
+  await waitForUnit('web.service', 'Running', (unit) => ![0, Number(pid)].includes(pidOf(unit)))
 })
 
 test('a bad drop-in, and a bad socket for a valid service, are both rejected', async () => {
-  const pid = pidOf(await unitWhen('web.service', 'Running'))
+  const pid = pidOf(await waitForUnit('web.service', 'Running'))
   await change('web.service', { dropIns: [{ name: 'bad.conf', content: '[Service]\nType=oneshot\nRestart=always\n' }] })
-  assert.match(messageOf(await unitWhen('web.service', 'Refused')), /Type=oneshot/)
+  assert.match(messageOf(await waitForUnit('web.service', 'Refused')), /Type=oneshot/)
   await change('door.socket', { content: '[Socket]\nBacklog=5\n' })
-  assert.match(messageOf(await unitWhen('door.socket', 'Refused')), /no Listen setting/)
+  assert.match(messageOf(await waitForUnit('door.socket', 'Refused')), /no Listen setting/)
   assert.is(await show('door.socket', 'SubState'), 'listening')
   await change('web.service', { dropIns: null })
-  assert.is(pidOf(await unitWhen('web.service', 'Running')), pid)
+  assert.is(pidOf(await waitForUnit('web.service', 'Running')), pid)
 })
 
 test('limits apply immediately without a restart, and survive a daemon-reload', async () => {
-  const pid = pidOf(await unitWhen('web.service', 'Running'))
+  const pid = pidOf(await waitForUnit('web.service', 'Running'))
   const limits = { cpu: '500m', memory: '64Mi', tasks: 30 }
   await change('web.service', { resources: { limits } })
   const strict = { cpu: '50000', memory: 64 * MIB, tasks: 30 }
@@ -233,11 +233,11 @@ test('limits apply immediately without a restart, and survive a daemon-reload', 
   await until(isStrict, { what: 'the limits in the cgroup' })
   await inside('systemctl daemon-reload')
   assert.equal(await enforced('web.service'), strict)
-  assert.is(pidOf(await unitWhen('web.service', 'Running')), pid)
+  assert.is(pidOf(await waitForUnit('web.service', 'Running')), pid)
 })
 
 test('a changed limit is applied, and a removed one reverts to the value in the content', async () => {
-  const pid = pidOf(await unitWhen('web.service', 'Running'))
+  const pid = pidOf(await waitForUnit('web.service', 'Running'))
   await change('web.service', { resources: { limits: { cpu: 2, memory: null } } })
   await until(async () => (await enforced('web.service')).memory > 64 * MIB, { what: 'memory to be free again' })
   const { cpu, tasks } = await enforced('web.service')
@@ -245,54 +245,54 @@ test('a changed limit is applied, and a removed one reverts to the value in the 
   await change('web.service', { resources: null })
   await until(async () => (await enforced('web.service')).tasks !== 30, { what: 'tasks to be free again' })
   assert.is((await show('web.service', 'DropInPaths')).includes('flotilla'), false)
-  assert.is(pidOf(await unitWhen('web.service', 'Running')), pid)
+  assert.is(pidOf(await waitForUnit('web.service', 'Running')), pid)
 })
 
 test('the limits of a slice apply to its units without stopping them', async () => {
-  const pid = pidOf(await unitWhen('celled.service', 'Running'))
+  const pid = pidOf(await waitForUnit('celled.service', 'Running'))
   await change('cell.slice', { resources: { limits: { memory: '128Mi' } } })
   await until(async () => (await enforced('cell.slice')).memory === 128 * MIB, { what: "the slice's limit" })
   await change('cell.slice', { content: '[Slice]\nTasksMax=20\n' })
   await until(async () => (await enforced('cell.slice')).tasks === 20, { what: "the slice's new content" })
-  assert.is(pidOf(await unitWhen('celled.service', 'Running')), pid)
+  assert.is(pidOf(await waitForUnit('celled.service', 'Running')), pid)
 })
 
 test('limits apply from the start, and a timer cannot have limits', async () => {
   await apply('small.service', { content: SLEEPER, resources: { limits: { tasks: 7 } } })
-  await unitWhen('small.service', 'Running')
+  await waitForUnit('small.service', 'Running')
   assert.is((await enforced('small.service')).tasks, 7)
   const refused = await change('tick.timer', { resources: { limits: { tasks: 7 } } }).catch((error: Error) => error)
   assert.match(String(refused), /a timer unit has no processes/)
 })
 
 test('new content of a target stops nothing and starts its new dependencies', async () => {
-  const pid = pidOf(await unitWhen('wanted.service', 'Running'))
+  const pid = pidOf(await waitForUnit('wanted.service', 'Running'))
   await apply('also.service', { content: SLEEPER, desiredState: 'loaded' })
-  await unitWhen('also.service', 'Stopped')
+  await waitForUnit('also.service', 'Stopped')
   await change('set.target', { content: '[Unit]\nWants=wanted.service also.service\n' })
-  await unitWhen('also.service', 'Running')
-  assert.is(pidOf(await unitWhen('wanted.service', 'Running')), pid)
+  await waitForUnit('also.service', 'Running')
+  assert.is(pidOf(await waitForUnit('wanted.service', 'Running')), pid)
 })
 
 test('each update of a socket restarts its running service', async () => {
   await change('door.service', { desiredState: 'launched' })
   await change('door.socket', { content: '[Socket]\nListenStream=9102\n' })
-  let pid = pidOf(await unitWhen('door.service', 'Running'))
+  let pid = pidOf(await waitForUnit('door.service', 'Running'))
   for (const port of [9103, 9104, 9105]) {
     await change('door.socket', { content: `[Socket]\nListenStream=${port}\n` })
     await until(async () => (await show('door.socket', 'Listen')).includes(String(port)), { what: `port ${port}` })
-    await unitWhen('door.socket', 'Running')
-    const next = await unitWhen('door.service', 'Running', (unit) => ![0, pid].includes(pidOf(unit)))
+    await waitForUnit('door.socket', 'Running')
+    const next = await waitForUnit('door.service', 'Running', (unit) => ![0, pid].includes(pidOf(unit)))
     pid = pidOf(next)
   }
 })
 
 test('a socket created after its service still listens', async () => {
   await apply('late.service', { content: SLEEPER })
-  await unitWhen('late.service', 'Running')
+  await waitForUnit('late.service', 'Running')
   await apply('late.socket', { content: '[Socket]\nListenStream=9106\n' })
-  assert.match(messageOf(await unitWhen('late.socket', 'Running')), /running|listening/)
-  await unitWhen('late.service', 'Running')
+  assert.match(messageOf(await waitForUnit('late.socket', 'Running')), /running|listening/)
+  await waitForUnit('late.service', 'Running')
   await remove('late.socket', 'late.service')
 })
 
@@ -300,7 +300,7 @@ test('a busy mount stays mounted and reports the failure', async () => {
   await inside('systemd-run --unit=busy sh -c "cd /srv/disk && exec sleep 60"')
   await until(async () => (await inside('ls -l /proc/*/cwd | grep /srv/disk')) !== '', { what: 'the mount to be busy' })
   await change('srv-disk.mount', { content: '[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/srv/disk\nOptions=size=2M\n' })
-  await unitWhen('srv-disk.mount', 'Running', (unit) => /its last change failed/.test(messageOf(unit)))
+  await waitForUnit('srv-disk.mount', 'Running', (unit) => /its last change failed/.test(messageOf(unit)))
   await inside('systemctl stop busy.service')
 })
 
@@ -309,7 +309,7 @@ test('[Install] links are created and removed with their content', async () => {
   const links = (unit: string) => inside(`cd ${RUNTIME} && find . -type l -lname '*/${unit}' | sort`)
   await apply('main.service', install('WantedBy=multi-user.target\nAlias=chief.service\nAlso=aide.service\n'))
   await apply('aide.service', install('RequiredBy=set.target\n'))
-  await Promise.all(['main.service', 'aide.service'].map((name) => unitWhen(name, 'Running')))
+  await Promise.all(['main.service', 'aide.service'].map((name) => waitForUnit(name, 'Running')))
   const aides = './aide.service\n./set.target.requires/aide.service'
   assert.is(await links('main.service'), './chief.service\n./main.service\n./multi-user.target.wants/main.service')
   assert.is(await links('aide.service'), aides)
@@ -317,10 +317,10 @@ test('[Install] links are created and removed with their content', async () => {
 
   const pid = await show('main.service', 'MainPID')
   await change('main.service', install('WantedBy=other.target\n'))
-  await unitWhen('main.service', 'Running', (unit) => ![0, Number(pid)].includes(pidOf(unit)))
+  await waitForUnit('main.service', 'Running', (unit) => ![0, Number(pid)].includes(pidOf(unit)))
   assert.is(await links('main.service'), './main.service\n./other.target.wants/main.service')
   await change('main.service', install('Alias=wrong.socket\n'))
-  assert.match(messageOf(await unitWhen('main.service', 'Refused')), /wrong\.socket|Invalid/)
+  assert.match(messageOf(await waitForUnit('main.service', 'Refused')), /wrong\.socket|Invalid/)
   assert.is(await links('main.service'), './main.service\n./other.target.wants/main.service')
 
   await remove('main.service')
@@ -340,7 +340,7 @@ test('limits, links and mounts are restored after a reboot', async () => {
   const isBack = async () =>
     (await enforced('small.service')).tasks === 7 && (await show('srv-disk.mount', 'ActiveState')) === 'active'
   await until(isBack, { what: 'the limited service and the mount', timeoutMs: 15_000 })
-  await unitWhen('aide.service', 'Running')
+  await waitForUnit('aide.service', 'Running')
   assert.match(await inside(`ls ${RUNTIME}/set.target.requires`), /aide\.service/)
 })
 

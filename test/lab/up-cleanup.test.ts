@@ -24,11 +24,11 @@ async function applyQuickstart(product: Product): Promise<void> {
 
 /** Queries the machine's systemd directly, because the status in the API may be stale. */
 function runs(product: Product, unit: string): Promise<boolean> {
-  const ask = async () => {
+  const query = async () => {
     const { stdout } = await flotilla(['exec', `unit/${unit}`, '--', 'systemctl', 'is-active', unit], product)
     return stdout.trim() === 'active'
   }
-  return until(ask, { what: `${unit} active`, timeoutMs: 20_000 })
+  return until(query, { what: `${unit} active`, timeoutMs: 20_000 })
 }
 
 function down(dataDir: string) {

@@ -6,7 +6,7 @@ import type { Action, Operation, Outcome, State } from '../support/linearizabili
 import type { Target } from '../support/linearizability/target.ts'
 import type { Random } from '../support/random.ts'
 import type { Acknowledgment } from './evidence.ts'
-import { type Fleet, V2_PORT } from './fleet.ts'
+import { type SoakFleet, V2_PORT } from './fleet.ts'
 import { nowS, V2_LEDGER } from './records.ts'
 import { MACHINES } from './schedule.ts'
 import { SITE } from './workloads.ts'
@@ -77,12 +77,12 @@ export async function swapV2Keys({ id, addresses, random, readsQuorum, history }
     await delay(random.below(V2_PAUSE_MS))
     const [method, query] = requestFor(action, readsQuorum)
     const startedAt = performance.now()
-    const answer = await callV2(random.pick(addresses), method, `/v2/keys/swap/${key}?${query}`).catch(
+    const response = await callV2(random.pick(addresses), method, `/v2/keys/swap/${key}?${query}`).catch(
       ({ syscall }: NodeJS.ErrnoException) => (syscall === 'connect' ? 'unsent' : 'lost'),
     )
-    const outcome = typeof answer === 'string' ? 'unknown' : outcomeOf(action, answer.status, answer.body)
+    const outcome = typeof response === 'string' ? 'unknown' : outcomeOf(action, response.status, response.body)
     if (outcome !== 'unknown') history.push({ key, action, outcome, startedAt, endedAt: performance.now() })
-    else if (answer !== 'unsent' && action.do !== 'read')
+    else if (response !== 'unsent' && action.do !== 'read')
       history.push({ key, action, outcome, startedAt, endedAt: Number.POSITIVE_INFINITY })
     return outcome
   }
@@ -99,7 +99,7 @@ export async function swapV2Keys({ id, addresses, random, readsQuorum, history }
 }
 
 /** Returns each machine's answer for the Ingress, or the error. */
-export async function fetchPages({ host }: Fleet): Promise<Record<string, string>> {
+export async function fetchPages({ host }: SoakFleet): Promise<Record<string, string>> {
   const fetchPage = (name: string) =>
     send(host(name).address, `http://${SITE}/`, { timeout: PAGE_TIMEOUT_MS }).then(
       ({ status, body }) => (status === 200 ? body.trim() : `status ${status}`),

@@ -8,7 +8,7 @@ import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { type Cut, networkFaults } from '../support/lab/lab-network-faults.ts'
 import { mountsBelow } from '../support/temp-dir.ts'
 import type { InjectedFault } from './evidence.ts'
-import type { Fleet } from './fleet.ts'
+import type { SoakFleet } from './fleet.ts'
 import { findDaemons } from './processes.ts'
 import { nowS } from './records.ts'
 import { type FaultKind, MACHINES, SERVERS, type Step } from './schedule.ts'
@@ -27,7 +27,7 @@ type Fault = (host: string) => Promise<Undo>
 const STARVED = { stoppedMs: 380, runningMs: 20 }
 const NOTHING: Undo = () => undefined
 
-function processFaults({ lab }: Fleet) {
+function processFaults({ lab }: SoakFleet) {
   const signaler = (host: string, role: string) => {
     const daemon = findDaemons(lab).find((each) => each.host === host && each.role === role)
     if (daemon === undefined) throw new Error(`${role} is not running`)
@@ -77,14 +77,14 @@ async function fillDisk(volatile: string): Promise<Undo> {
   return () => rm(ballast)
 }
 
-async function createFaults(fleet: Fleet): Promise<Record<FaultKind, Fault>> {
+async function createFaults(fleet: SoakFleet): Promise<Record<FaultKind, Fault>> {
   const { host, disk } = fleet
   const { kill, freeze, starve } = processFaults(fleet)
   const network = networkFaults(labNames(fleet.dataDir))
   // Looks up the bridge ports while all hosts are up.
   for (const name of [...SERVERS, ...MACHINES]) await network.heal(name)
-  const cut = (way: Cut) => async (name: string) => {
-    await network.cut(name, way)
+  const cut = (direction: Cut) => async (name: string) => {
+    await network.cut(name, direction)
     return () => network.heal(name)
   }
   return {
@@ -128,8 +128,8 @@ async function createFaults(fleet: Fleet): Promise<Record<FaultKind, Fault>> {
 }
 
 export async function createInjector(
-  fleet: Fleet,
-  say: (text: string) => void,
+  fleet: SoakFleet,
+  report: (text: string) => void,
   signal: AbortSignal,
 ): Promise<Injector> {
   const faults = await createFaults(fleet)
@@ -137,9 +137,11 @@ export async function createInjector(
   const inject = async ({ kind, ...step }: Step, host: string): Promise<void> => {
     const forS = scaledTimeout(step.forS * 1_000) / 1_000
     const fromS = nowS()
-    const undo = await faults[kind](host).catch((error: Error) => say(`  ${host}: ${kind} skipped: ${error.message}`))
+    const undo = await faults[kind](host).catch((error: Error) =>
+      report(`  ${host}: ${kind} skipped: ${error.message}`),
+    )
     if (undo === undefined) return
-    say(`  ${host}: ${kind}${forS > 0 ? ` for ${forS} s` : ''}`)
+    report(`  ${host}: ${kind}${forS > 0 ? ` for ${forS} s` : ''}`)
     try {
       await delay(forS * 1_000, undefined, { signal })
     } finally {

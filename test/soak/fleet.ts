@@ -29,7 +29,7 @@ const LOGS = '/etc/soak/logs'
 const VAR_SIZE = '768m'
 const SETUP_TIMEOUT_MS = 240_000
 
-export interface Fleet {
+export interface SoakFleet {
   readonly lab: Lab
   /** The lab's data directory. */
   readonly dataDir: string
@@ -43,14 +43,14 @@ export interface Fleet {
   disk(name: string): string
 }
 
-export interface FleetOptions {
+export interface SoakFleetOptions {
   readonly directory: string
   /** The directory of `copyProduct`. */
   readonly product: string
   readonly leaseS: number
   readonly restartsAgents: boolean
   readonly signal: AbortSignal
-  say(text: string): void
+  report(text: string): void
   /** Registers a cleanup step. The steps must run in reverse order. */
   defer(cleanup: () => Promise<unknown>): void
 }
@@ -105,7 +105,7 @@ function machineContent(name: string, authority: string, restartsAgent: boolean)
   }
 }
 
-async function prepareDisk(disk: string, { defer }: FleetOptions): Promise<void> {
+async function prepareDisk(disk: string, { defer }: SoakFleetOptions): Promise<void> {
   const volatile = join(disk, 'var')
   for (const directory of [volatile, join(disk, LOGS)]) await mkdir(directory, { recursive: true })
   await prepareRecords(disk)
@@ -123,25 +123,25 @@ async function shell(host: Host, script: string, signal: AbortSignal): Promise<s
   return stdout.trim()
 }
 
-async function install(host: Fleet['host'], { leaseS, signal, say }: FleetOptions): Promise<void> {
+async function install(host: SoakFleet['host'], { leaseS, signal, report }: SoakFleetOptions): Promise<void> {
   const [first, ...others] = SERVERS
   const on = (name: string, script: string) => shell(host(name), script, signal)
   const token = (flags: string) => on(first, `flotilla token create --kubeconfig /var/lib/flotilla/kubeconfig ${flags}`)
   const lease = `--lease-duration ${leaseS}s`
-  say(`installing ${first}`)
+  report(`installing ${first}`)
   await on(first, `flotilla install server --cluster-init ${lease}`)
   const [joinAsServer, joinAsMachine] = await Promise.all([token('--server --url'), token('--url')])
   for (const name of others) {
-    say(`joining ${name}`)
+    report(`joining ${name}`)
     await on(name, `flotilla join '${joinAsServer}' ${lease}`)
   }
-  say(`joining ${MACHINES.join(', ')}`)
+  report(`joining ${MACHINES.join(', ')}`)
   const setup = `flotilla join '${joinAsMachine}' ${lease} || exit\n${importBusyboxScript(IMAGE, BUSYBOX)}`
   await Promise.all(MACHINES.map((name) => on(name, setup)))
 }
 
-export async function startFleet(options: FleetOptions): Promise<Fleet> {
-  const { directory, product, restartsAgents, signal, say, defer } = options
+export async function startSoakFleet(options: SoakFleetOptions): Promise<SoakFleet> {
+  const { directory, product, restartsAgents, signal, report, defer } = options
   const [dataDir, releases] = [join(directory, 'lab'), join(directory, 'releases')]
   const disk = (name: string) => join(dataDir, 'machines', name)
   const log = pino({ level: 'warn' })
@@ -156,7 +156,7 @@ export async function startFleet(options: FleetOptions): Promise<Fleet> {
   ]
   const boot = async (name: string, content: CreateOptions) =>
     (await lab.create(name, { ...content, binds, signal })).waitRunning(SETUP_TIMEOUT_MS, signal)
-  say('booting six hosts')
+  report('booting six hosts')
   await Promise.all([
     ...SERVERS.map((name) => boot(name, SERVER_CONTENT)),
     ...MACHINES.map((name) => boot(name, machineContent(name, authority, restartsAgents))),

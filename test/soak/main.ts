@@ -11,7 +11,7 @@ import { copyProduct } from './build.ts'
 import { CHECKS, type Check, JUDGES } from './checks/index.ts'
 import { CONTROL_ROUNDS, CONTROLS } from './controls.ts'
 import type { Evidence } from './evidence.ts'
-import { startFleet } from './fleet.ts'
+import { startSoakFleet } from './fleet.ts'
 import { nowS } from './records.ts'
 import { scheduleRounds } from './schedule.ts'
 import { Soak } from './soak.ts'
@@ -65,7 +65,7 @@ function parseFlags(): Flags {
 }
 
 /** Each line also has the clock of the records and journals. */
-function say(text: string): void {
+function report(text: string): void {
   console.log(`${new Date().toISOString().slice(11, 19)} ${nowS().toFixed(1)}  ${text}`)
 }
 
@@ -77,24 +77,24 @@ async function collect({ seed, minutes, lease, without }: Flags, directory: stri
   const cleanups: (() => Promise<unknown>)[] = []
   try {
     const product = join(directory, 'product')
-    for (const check of without) say(`without the protection of "${check}": ${CONTROLS[check].what}`)
+    for (const check of without) report(`without the protection of "${check}": ${CONTROLS[check].what}`)
     await copyProduct(
       product,
       without.flatMap((check) => CONTROLS[check].patch ?? []),
     )
     const restartsAgents = !without.includes('convergence')
     const defer = (cleanup: () => Promise<unknown>) => void cleanups.push(cleanup)
-    const fleet = await startFleet({ directory, product, leaseS: lease, restartsAgents, signal, say, defer })
+    const fleet = await startSoakFleet({ directory, product, leaseS: lease, restartsAgents, signal, report, defer })
     const rounds = without.length > 0 ? CONTROL_ROUNDS : scheduleRounds(seed)
-    const soak = new Soak(fleet, { seed, minutes, rounds, without, directory, signal, say })
+    const soak = new Soak(fleet, { seed, minutes, rounds, without, directory, signal, report })
     return await soak.run().catch(async (error: unknown) => {
       await soak.saveObjects()
       throw error
     })
   } finally {
-    say('stopping the hosts')
+    report('stopping the hosts')
     stop.abort()
-    for (const cleanup of cleanups.toReversed()) await cleanup().catch((error) => say(`cleanup failed: ${error}`))
+    for (const cleanup of cleanups.toReversed()) await cleanup().catch((error) => report(`cleanup failed: ${error}`))
   }
 }
 
@@ -136,7 +136,7 @@ async function main(flags: Flags): Promise<number> {
   }
   configureTimeouts(flags.lease * 1_000)
   const directory = realpathSync(mkdtempSync(join(TEMP_ROOT, `flotilla-soak-${flags.seed}-`)))
-  say(`seed ${flags.seed}, in ${directory}`)
+  report(`seed ${flags.seed}, in ${directory}`)
   const hasPassed = await soakIn(directory, flags).catch((error: Error) =>
     console.error(error.name === 'AbortError' ? 'interrupted' : error),
   )

@@ -4,7 +4,7 @@ import { CONTROLLERS_LEASE } from '../../crds/group.ts'
 import { Lease } from '../../crds/kubernetes/index.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import type { Sample } from './evidence.ts'
-import { API_PORT, type Fleet, V2_PORT } from './fleet.ts'
+import { API_PORT, type SoakFleet, V2_PORT } from './fleet.ts'
 import { type Daemon, findDaemons, readProc } from './processes.ts'
 import { nowS } from './records.ts'
 import { MACHINES } from './schedule.ts'
@@ -29,7 +29,7 @@ function countClients(pid: number, held: ReadonlySet<string>): number {
 }
 
 /** Returns the identity of the controllers' leader, or undefined if the API does not answer in time. */
-function readLeader({ admin }: Fleet): Promise<string | undefined> {
+function readLeader({ admin }: SoakFleet): Promise<string | undefined> {
   const options = { namespace: 'default', signal: AbortSignal.timeout(LEASE_TIMEOUT_MS) }
   return admin.get(Lease, CONTROLLERS_LEASE, options).then(
     ({ spec }) => spec?.holderIdentity ?? undefined,
@@ -52,7 +52,7 @@ function seriesOf({ host, role, pid }: Daemon, leader: string | undefined, leade
 }
 
 /** `leaders` collects the controllers that have been the leader. Pass the same set each time. */
-export async function sampleProcesses(fleet: Fleet, leaders: Set<number>): Promise<Sample[]> {
+export async function sampleProcesses(fleet: SoakFleet, leaders: Set<number>): Promise<Sample[]> {
   const { lab } = fleet
   const leader = await readLeader(fleet)
   const samples: Sample[] = []
@@ -74,7 +74,7 @@ export async function sampleProcesses(fleet: Fleet, leaders: Set<number>): Promi
 }
 
 /** Sums over the machines, because pods move between them. Returns nothing while one is off. */
-export async function sampleMachines({ host }: Fleet): Promise<Sample[]> {
+export async function sampleMachines({ host }: SoakFleet): Promise<Sample[]> {
   let [mounts, rules] = ['', '']
   for (const name of MACHINES) {
     const pid = host(name).pid()

@@ -20,7 +20,7 @@ import { BOOT, REBOOT_BUDGET } from './checks/runs.ts'
 import { fetchPages, LEDGER_NAMESPACE, readLedgers, swapV2Keys, writeLedger } from './clients.ts'
 import type { Acknowledgment, Evidence, Recovery, Sample } from './evidence.ts'
 import { createInjector, type Injector } from './faults.ts'
-import type { Fleet } from './fleet.ts'
+import type { SoakFleet } from './fleet.ts'
 import { createOperator, type Operator, persist } from './operator.ts'
 import { nowS, readAcknowledgments, readRuns } from './records.ts'
 import { sampleMachines, sampleProcesses } from './resources.ts'
@@ -35,7 +35,7 @@ export interface SoakOptions {
   readonly without: readonly Check[]
   readonly directory: string
   readonly signal: AbortSignal
-  say(text: string): void
+  report(text: string): void
 }
 
 const CONVERGENCE_LIMIT_MS = 60_000
@@ -49,7 +49,7 @@ const UPDATE_LIMIT_S = 300
 const DIAGNOSED: readonly Kind[] = [Machine, Unit, UpdatePolicy, Pod, Deployment, StatefulSet, Job, Event]
 
 export class Soak {
-  readonly #fleet: Fleet
+  readonly #fleet: SoakFleet
   readonly #options: SoakOptions
   readonly #operator: Operator
   readonly #acknowledged: Acknowledgment[] = []
@@ -61,16 +61,16 @@ export class Soak {
   #release = '1.0'
   #isOver = false
 
-  constructor(fleet: Fleet, options: SoakOptions) {
+  constructor(fleet: SoakFleet, options: SoakOptions) {
     this.#fleet = fleet
     this.#options = options
     this.#operator = createOperator(fleet.admin, options.signal)
   }
 
   async run(): Promise<Evidence> {
-    const { seed, say, signal } = this.#options
+    const { seed, report, signal } = this.#options
     const { targets } = this.#fleet
-    const injector = await createInjector(this.#fleet, say, signal)
+    const injector = await createInjector(this.#fleet, report, signal)
     const before = await this.#warmUp()
     const recording = startRecording({ targets, seed, clients: CLIENTS_PER_API, pauseMs: CLIENT_PAUSE_MS })
     const background = Promise.all(this.#startBackground())
@@ -83,7 +83,7 @@ export class Soak {
     await background
     const hasConverged = this.#recoveries.every(({ unmet }) => unmet.length === 0)
     const after = hasConverged ? await this.#removeWorkloads(before) : []
-    say('reading the ledgers')
+    report('reading the ledgers')
     const acknowledged = this.#allAcknowledged()
     // A server that is still down has already failed the convergence check, whose report must not be lost.
     const read = (target: Target) =>
@@ -124,8 +124,8 @@ export class Soak {
 
   /** Runs and deletes the workloads once, so that the returned baseline includes everything that is set up on demand. */
   async #warmUp(): Promise<Sample[]> {
-    const { say } = this.#options
-    say('warming up')
+    const { report } = this.#options
+    report('warming up')
     await this.#fleet.admin.create(Namespace, { metadata: { name: LEDGER_NAMESPACE } })
     await this.#operator.apply(this.#workloads())
     const { unmet } = await this.#converge(0, MACHINES)
@@ -138,9 +138,9 @@ export class Soak {
   /** Returns the mounts and firewall rules once they are back at `baseline`, or when the time is up. */
   async #removeWorkloads(baseline?: readonly Sample[]): Promise<Sample[]> {
     const { admin } = this.#fleet
-    const { say, signal } = this.#options
+    const { report, signal } = this.#options
     const limitS = this.#limitS
-    say('deleting the workloads')
+    report('deleting the workloads')
     await this.#operator.remove(this.#workloads())
     for (const endS = nowS() + limitS; ; await delay(POLL_MS, undefined, { signal })) {
       const lists = await persist(() => Promise.all([admin.list(Pod), admin.list(Unit)]), signal)
@@ -184,13 +184,13 @@ export class Soak {
   }
 
   async #playRounds(injector: Injector): Promise<void> {
-    const { rounds, minutes, say, signal } = this.#options
+    const { rounds, minutes, report, signal } = this.#options
     const endS = nowS() + minutes * 60
     let round = 0
     for (const { lanes, rolloutAtS, hasUpdate } of rounds) {
       if (nowS() >= endS) return
       round += 1
-      say(`round ${round}${hasUpdate ? ', with an OS update' : ''}; ${((endS - nowS()) / 60).toFixed(1)} min left`)
+      report(`round ${round}${hasUpdate ? ', with an OS update' : ''}; ${((endS - nowS()) / 60).toFixed(1)} min left`)
       if (hasUpdate) await this.#publishRelease(`1${round}.0`)
       this.#version = `v${round}`
       const rollout = delay(rolloutAtS * 1_000, undefined, { signal }).then(() =>
@@ -216,13 +216,13 @@ export class Soak {
   async #note(recovery: Recovery): Promise<void> {
     this.#recoveries.push(recovery)
     const { unmet, tookS } = recovery
-    this.#options.say(`  ${unmet.length === 0 ? 'converged' : 'not converged'} after ${tookS.toFixed(0)} s`)
+    this.#options.report(`  ${unmet.length === 0 ? 'converged' : 'not converged'} after ${tookS.toFixed(0)} s`)
     if (unmet.length > 0) await this.saveObjects()
   }
 
   /** Call it right after the last fault. Each reboot of an update restarts the clock, because it disrupts the workloads. */
   async #converge(round: number, writable: readonly string[]): Promise<Recovery> {
-    const { say, signal } = this.#options
+    const { report, signal } = this.#options
     const lastFaultS = nowS()
     const processes = desiredProcesses(this.#version, this.#release)
     const desired = { processes, jobs: [...this.#operator.submitted], writable, page: this.#version }
@@ -236,7 +236,7 @@ export class Soak {
       if (unmet.length === 0 || tookS > this.#limitS) return { round, tookS, limitS: this.#limitS, unmet }
       if (observed.nowS < reportS) continue
       reportS += REPORT_EVERY_S
-      say(`  waiting: ${unmet[0]}${unmet.length > 1 ? `, and ${unmet.length - 1} more` : ''}`)
+      report(`  waiting: ${unmet[0]}${unmet.length > 1 ? `, and ${unmet.length - 1} more` : ''}`)
     }
   }
 }

@@ -16,7 +16,7 @@ interface Written {
 /** The acknowledged writes, by key. */
 type Acknowledged = Map<string, Written>
 
-interface Answer {
+interface TestResponse {
   readonly node?: { readonly modifiedIndex: number; readonly value?: string; readonly nodes?: readonly Listed[] }
 }
 
@@ -48,16 +48,16 @@ export function etcdV2KillsSuite(name: string, rounds: number): void {
   test.run()
 }
 
-async function put(host: string, key: string, value: string): Promise<Answer> {
+async function put(host: string, key: string, value: string): Promise<TestResponse> {
   const body = new URLSearchParams({ value })
-  const answer = await fetch(`http://${host}/v2/keys/kill/${key}`, { method: 'PUT', body })
-  assert.ok(answer.ok)
-  return (await answer.json()) as Answer
+  const response = await fetch(`http://${host}/v2/keys/kill/${key}`, { method: 'PUT', body })
+  assert.ok(response.ok)
+  return (await response.json()) as TestResponse
 }
 
 async function checkAll(host: string, acknowledged: Acknowledged): Promise<void> {
-  const answer = await fetch(`http://${host}/v2/keys/kill`)
-  const { node } = (await answer.json()) as Answer
+  const response = await fetch(`http://${host}/v2/keys/kill`)
+  const { node } = (await response.json()) as TestResponse
   const listed = new Map((node?.nodes ?? []).map((each) => [each.key, each]))
   for (const [key, { index, value }] of acknowledged) {
     const found = listed.get(`/kill/${key}`)
@@ -80,8 +80,8 @@ async function writeUntilKilled(server: Product, { host, round, acknowledged, in
   const write = async (writer: number) => {
     for (let i = 0; ; i += 1) {
       const [key, value] = [`${writer}-${i % 50}`, `${round}-${i}`]
-      const answer = await put(host, key, value).catch(() => undefined)
-      const index = answer?.node?.modifiedIndex
+      const response = await put(host, key, value).catch(() => undefined)
+      const index = response?.node?.modifiedIndex
       if (index === undefined) return
       assert.not(indices.has(index), `index ${index} twice`)
       indices.add(index)

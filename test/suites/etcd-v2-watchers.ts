@@ -9,7 +9,7 @@ import { until } from '../support/until.ts'
 /** Server memory only, excluding kernel socket buffers. */
 const MAX_BYTES_EACH = 40 * 1024
 const AT_ONCE = 200
-const PATIENCE_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 
 export function etcdV2WatchersSuite(name: string, count: number): void {
   const test = suite(name)
@@ -32,10 +32,10 @@ export function etcdV2WatchersSuite(name: string, count: number): void {
     console.log(`${count} watches: ${(each / 1024).toFixed(1)} KiB each`)
     await fetch(`${url}/v2/keys/many/key`, { method: 'PUT', body: new URLSearchParams({ value: 'told' }) })
     for (const connection of [...single, ...streams])
-      assert.match((await connection.chunk(PATIENCE_MS)) ?? '', /"told"/)
+      assert.match((await connection.chunk(WAIT_TIMEOUT_MS)) ?? '', /"told"/)
     assert.is(await watchers(), count / 2)
     for (const connection of [...single, ...streams]) connection.close()
-    await until(async () => (await watchers()) === 0, { what: 'all watchers gone', timeoutMs: PATIENCE_MS })
+    await until(async () => (await watchers()) === 0, { what: 'all watchers gone', timeoutMs: WAIT_TIMEOUT_MS })
   })
   test.run()
 }

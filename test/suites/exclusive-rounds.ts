@@ -12,7 +12,7 @@ import { type Product, startProduct } from '../support/product.ts'
 import { type Random, seeded } from '../support/random.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { createTicker, FAULTS, freeze, settled } from './exclusive/faults.ts'
-import { findTokenRegressions, guardedResource, overlaps, type Run } from './exclusive/runs.ts'
+import { type ExclusiveRun, findTokenRegressions, guardedResource, overlaps } from './exclusive/runs.ts'
 import { forgetTicks, journaled, placeTicker, runsOf, writesOf } from './exclusive/ticker.ts'
 
 export interface ExclusiveRounds {
@@ -24,7 +24,7 @@ export interface ExclusiveRounds {
 }
 
 const MACHINES = ['m1', 'm2', 'm3']
-const LOOK_EVERY_ROUNDS = 10
+const CHECK_EVERY_ROUNDS = 10
 
 interface Bed {
   readonly product: Product
@@ -73,7 +73,8 @@ async function neverTwice({ product, faults, random, leaseMs }: Bed, names: read
   const lost = (atS: number) => void losses.push(atS)
   for (const [round, fault] of names.entries()) {
     const holder = await settled(product, faults, MACHINES)
-    if (round % LOOK_EVERY_ROUNDS === 0) assert.equal(overlaps(await runsOf(faults, MACHINES)), [], `by round ${round}`)
+    if (round % CHECK_EVERY_ROUNDS === 0)
+      assert.equal(overlaps(await runsOf(faults, MACHINES)), [], `by round ${round}`)
     const stage = { product, faults, machines: MACHINES, random, leaseMs, holder, lost }
     await during(`round ${round + 1}, ${fault} on ${holder}`, FAULTS[fault]?.(stage), faults)
   }
@@ -82,9 +83,9 @@ async function neverTwice({ product, faults, random, leaseMs }: Bed, names: read
   assert.equal(overlaps(runs), [])
   assert.equal(findTokenRegressions(runs), [])
   assert.ok(runs.length > names.length / 2, `it was started ${runs.length} times only`)
-  const told = await journaled(faults, MACHINES)
+  const logged = await journaled(faults, MACHINES)
   assert.equal(
-    [...told].filter((invocation) => !runs.some((run) => run.invocation === invocation)),
+    [...logged].filter((invocation) => !runs.some((run) => run.invocation === invocation)),
     [],
   )
   console.log(`${names.length} rounds, ${runs.length} runs, 0 overlaps; ${measured(runs, losses)}`)
@@ -118,7 +119,7 @@ async function during(what: string, work: Promise<void> | undefined, faults: Lab
 }
 
 /** Times from the fault to the end of the old run and to the start of the next. */
-function measured(runs: readonly Run[], losses: readonly number[]): string {
+function measured(runs: readonly ExclusiveRun[], losses: readonly number[]): string {
   const pairs = losses.flatMap((atS) => {
     const old = runs.find(({ fromS, toS }) => fromS < atS && toS >= atS)
     const next = runs.filter(({ fromS }) => fromS > atS).toSorted((one, other) => one.fromS - other.fromS)[0]

@@ -24,9 +24,9 @@ const gaps = new Map<string, number[]>()
 function measured(name: string, fault: Fault): Fault {
   return async (recording) => {
     await progress(recording, BETWEEN, `writes before: ${name}`)
-    const begunMs = performance.now()
+    const startMs = performance.now()
     await fault(recording)
-    const gapMs = Math.round(longestGapMs(recording, begunMs, performance.now()))
+    const gapMs = Math.round(longestGapMs(recording, startMs, performance.now()))
     gaps.set(name, [...(gaps.get(name) ?? []), gapMs])
   }
 }
@@ -35,7 +35,7 @@ function leaderFault(
   { leader }: EtcdNetwork,
   name: string,
   harm: (member: EtcdMember) => Promise<void>,
-  mend: (member: EtcdMember) => Promise<void>,
+  repair: (member: EtcdMember) => Promise<void>,
 ): Fault {
   return async (recording) => {
     const member = await leader()
@@ -43,13 +43,14 @@ function leaderFault(
       await harm(member)
       await progress(recording, DURING, `writes during: ${name}`)
     })(recording)
-    await mend(member)
+    await repair(member)
   }
 }
 
 function faultsOf(etcd: EtcdNetwork, servers: Product[], args: readonly string[]): Record<string, Fault> {
   const resolved = async (act: () => void) => act()
-  const leader = (name: string, harm: typeof etcd.heal, mend: typeof etcd.heal) => leaderFault(etcd, name, harm, mend)
+  const leader = (name: string, harm: typeof etcd.heal, repair: typeof etcd.heal) =>
+    leaderFault(etcd, name, harm, repair)
   return {
     kill: leader(
       KILL,
@@ -61,8 +62,8 @@ function faultsOf(etcd: EtcdNetwork, servers: Product[], args: readonly string[]
       (member) => member.freeze(),
       (member) => resolved(member.thaw),
     ),
-    part: leader('etcd leader cut off from its peers', etcd.partFromPeers, etcd.heal),
-    isolate: leader('etcd leader cut off from all', etcd.partFromAll, etcd.heal),
+    part: leader('etcd leader cut off from its peers', etcd.isolateFromPeers, etcd.heal),
+    isolate: leader('etcd leader cut off from all', etcd.isolateFromAll, etcd.heal),
     'kill-server': measured('one server killed', (recording) => killServer(recording, servers, args)),
     'pause-server': measured('one server paused', () => pauseServer(servers)),
   }

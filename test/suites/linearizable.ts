@@ -16,7 +16,7 @@ import { until } from '../support/until.ts'
 /** A fault that is injected while the clients run. */
 export type Fault = (recording: Recording) => Promise<void>
 
-export interface Run {
+export interface LinearizabilityOptions {
   readonly targets: readonly Target[]
   readonly clients: number
   /** Minimum number of operations. The run also continues until all faults are over. */
@@ -34,31 +34,36 @@ export function progress(recording: Recording, writes: number, what: string): Pr
   return until(() => recording.acknowledged.length >= enough, { what, timeoutMs: PROGRESS_TIMEOUT_MS })
 }
 
-async function ask(target: Target, method: string, path: string, body?: object) {
+async function request(target: Target, method: string, path: string, body?: object) {
   const caller = createCaller(target)
-  const answer = await caller.call(method, path, body)
+  const response = await caller.call(method, path, body)
   caller.close()
-  if (typeof answer === 'string' || answer.status >= 300)
-    throw new Error(`${method} ${path}: ${JSON.stringify(answer)}`)
-  return JSON.parse(answer.text)
+  if (typeof response === 'string' || response.status >= 300)
+    throw new Error(`${method} ${path}: ${JSON.stringify(response)}`)
+  return JSON.parse(response.text)
 }
 
 async function newest(target: Target): Promise<bigint> {
-  return BigInt((await ask(target, 'GET', PATH)).metadata.resourceVersion)
+  return BigInt((await request(target, 'GET', PATH)).metadata.resourceVersion)
 }
 
 /** Writes a final change and waits for every watcher to see it, which implies delivery of all earlier ones. */
 async function finish(watchers: readonly Watcher[], target: Target): Promise<void> {
-  const write = async () => ask(target, 'POST', PATH, { metadata: { name: `the-end-${await newest(target)}` } })
+  const write = async () => request(target, 'POST', PATH, { metadata: { name: `the-end-${await newest(target)}` } })
   // A member that has rejoined may still cause an election.
   const { metadata } = await until(write, { what: 'the last write', timeoutMs: 20_000 })
-  const isTold = ({ told }: Watcher) => told.some(({ key }) => key === metadata.name)
-  await until(() => watchers.every(isTold), { what: 'the last event at every watcher', timeoutMs: 20_000 })
+  const isReported = ({ received }: Watcher) => received.some(({ key }) => key === metadata.name)
+  await until(() => watchers.every(isReported), { what: 'the last event at every watcher', timeoutMs: 20_000 })
   for (const watcher of watchers) await watcher.stop()
 }
 
 /** Throws on a violation, and otherwise returns a summary. */
-export async function runUnderFaults({ targets, faults, operations, ...load }: Run): Promise<string> {
+export async function runUnderFaults({
+  targets,
+  faults,
+  operations,
+  ...load
+}: LinearizabilityOptions): Promise<string> {
   const [target] = targets as [Target]
   const after = await newest(target)
   const watchers = targets.map((_, first) => startWatcher(targets, after, first))
@@ -69,7 +74,7 @@ export async function runUnderFaults({ targets, faults, operations, ...load }: R
   await finish(watchers, target)
   const violation = findViolation(recording.operations)
   assert.is(violation, undefined, JSON.stringify(violation, undefined, 1)?.slice(0, 4_000))
-  for (const { told } of watchers) verifyEvents(told, recording)
+  for (const { received } of watchers) verifyEvents(received, recording)
   return summaryOf(recording, watchers)
 }
 

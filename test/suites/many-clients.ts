@@ -7,7 +7,7 @@ import {
   type Endpoint,
   loadEndpoint,
   measureLatenciesMs,
-  openConnections,
+  openIdleConnections,
   openWatches,
   readMetric,
 } from '../support/idle-clients.ts'
@@ -48,11 +48,11 @@ function noWatchIsLeft(server: Server, before: number): Promise<unknown> {
 async function holdConnections(server: Server, connections: number): Promise<void> {
   const { endpoint, name } = server
   // Exclude the server's one-time allocations.
-  for (const count of [1, 200]) for (const socket of await openConnections(endpoint, count)) socket.destroy()
+  for (const count of [1, 200]) for (const socket of await openIdleConnections(endpoint, count)) socket.destroy()
   const [before, filesBefore] = [await rssBytes(server), await openFiles(server)]
-  const begunMs = performance.now()
-  const sockets = await openConnections(endpoint, connections)
-  const tookS = ((performance.now() - begunMs) / 1000).toFixed(1)
+  const startMs = performance.now()
+  const sockets = await openIdleConnections(endpoint, connections)
+  const tookS = ((performance.now() - startMs) / 1000).toFixed(1)
   const kib = ((await rssBytes(server)) - before) / connections / KIB
   const medianMs = await medianAnswerMs(server)
   assert.ok((await openFiles(server)) >= filesBefore + connections - 200, 'they are all held')

@@ -3,7 +3,7 @@ import { Machine } from '../../crds/machine/machine.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { holdFault, type LabFaults } from '../support/lab/lab-faults.ts'
 import type { LabFleet } from '../support/lab/lab-fleet.ts'
-import { openConnections } from '../support/services/open-connections.ts'
+import { openServiceConnections } from '../support/services/open-connections.ts'
 import { until } from '../support/until.ts'
 
 interface Outages {
@@ -18,7 +18,7 @@ const OUTAGE_MS = 9_000
 
 export async function stayConnected(fleet: LabFleet, faults: LabFaults, { restarts }: Outages): Promise<void> {
   const machines = fleet.machines.slice(0, 2)
-  await using connections = await openConnections(fleet, machines)
+  await using connections = await openServiceConnections(fleet, machines)
   const restartAll = (time: number) => Promise.all(machines.map((machine) => restart(faults, machine, time)))
   for (let time = 1; time < restarts; time++) {
     await restartAll(time)

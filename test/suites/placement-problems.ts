@@ -22,7 +22,7 @@ const MAX_ROUNDS = 12
 
 /** Every nth problem is also run with its units reversed, which must not change the result. */
 const TURNED = 10
-let asked = 0
+let requestCount = 0
 
 const assumed: ReadonlyMap<string, string> = new Map()
 
@@ -38,10 +38,10 @@ function solve({ machines, units }: Problem): Solved {
   let objects = units.map((each) => unitObject(each, machines[each.at ?? -1]?.name ?? ''))
   for (let rounds = 1; ; rounds++) {
     const actions = plan({ machines: hosts, units: objects, assumed })
-    if (rounds === 1 && ++asked % TURNED === 0)
+    if (rounds === 1 && ++requestCount % TURNED === 0)
       assert.equal(actions.map(brief), plan({ machines: hosts, units: objects.toReversed(), assumed }).map(brief))
     const moves = actions.filter((action) => action.do !== 'explain')
-    if (moves.length === 0 || rounds > MAX_ROUNDS) return { ...said(objects, actions), rounds }
+    if (moves.length === 0 || rounds > MAX_ROUNDS) return { ...summarize(objects, actions), rounds }
     objects = objects.map((object) => after(object, moves))
   }
 }
@@ -56,7 +56,7 @@ function after(object: Unit, moves: readonly Action[]): Unit {
   return { ...object, spec: { ...object.spec, machineName: move.do === 'bind' ? move.machine : '' } }
 }
 
-function said(objects: readonly Unit[], actions: readonly Action[]): Omit<Solved, 'rounds'> {
+function summarize(objects: readonly Unit[], actions: readonly Action[]): Omit<Solved, 'rounds'> {
   const placed = objects.flatMap(({ metadata, spec }) =>
     spec.machineName ? [[metadata.name, spec.machineName] as const] : [],
   )

@@ -15,7 +15,7 @@ import { removeTree, tempDir } from '../support/temp-dir.ts'
 import { until, untilMatches } from '../support/until.ts'
 
 const IN_DEFAULT = { namespace: 'default' }
-const PATIENCE = { timeoutMs: 90_000 }
+const WAIT_OPTIONS = { timeoutMs: 90_000 }
 /** The ports that docs/getting-started/install.md tells administrators to open. */
 const PORTS = ['6443/tcp', '10250/tcp', '8472/udp']
 const NODE_PORTS = { m1: 30_081, m2: 30_082 }
@@ -30,7 +30,7 @@ const podIPs: Record<string, string> = {}
 const hostIPs: Record<string, string> = {}
 
 async function inside(machine: string, script: string): Promise<string> {
-  const { code, stdout, stderr } = await faults.exec(machine, ['sh', '-ec', script], PATIENCE)
+  const { code, stdout, stderr } = await faults.exec(machine, ['sh', '-ec', script], WAIT_OPTIONS)
   assert.is(code, 0, `${machine}: ${script}: ${stderr}${stdout}`)
   return stdout.trim()
 }
@@ -52,7 +52,7 @@ async function startPod(name: 'm1' | 'm2'): Promise<void> {
     const { status } = await admin.get(Pod, name, IN_DEFAULT)
     return status?.phase === 'Running' && status
   }
-  const { podIP = '', hostIP = '' } = await until(running, { what: `the pod on ${name} runs`, ...PATIENCE })
+  const { podIP = '', hostIP = '' } = await until(running, { what: `the pod on ${name} runs`, ...WAIT_OPTIONS })
   podIPs[name] = podIP
   hostIPs[name] = hostIP
 }
@@ -62,7 +62,7 @@ async function reports(machine: string, expected: RegExp): Promise<void> {
     assert.match(await networkReady(machine), expected)
     return true
   }
-  await until(check, { what: `${machine} reports ${expected}`, ...PATIENCE })
+  await until(check, { what: `${machine} reports ${expected}`, ...WAIT_OPTIONS })
 }
 
 async function networkReady(machine: string): Promise<string> {
@@ -78,10 +78,10 @@ async function everythingWorks(what: string): Promise<void> {
     const script = [...gets, 'timeout 5 nc 10.96.0.1 443 -e true && echo api; true'].join('; ')
     const printed = await fleet.kubectl('exec', own, '--', 'sh', '-c', script)
     assert.is(printed.trim().replaceAll('\n', ' '), `${other} ${other} ${own} unit api`, `from ${own}: ${printed}`)
-    const answer = await fetch(`http://${hostIPs[own]}:${NODE_PORTS[other]}`, { signal: AbortSignal.timeout(5_000) })
-    assert.is((await answer.text()).trim(), other)
+    const response = await fetch(`http://${hostIPs[own]}:${NODE_PORTS[other]}`, { signal: AbortSignal.timeout(5_000) })
+    assert.is((await response.text()).trim(), other)
   }
-  await until(() => Promise.all(PAIRS.map(check)), { what, ...PATIENCE })
+  await until(() => Promise.all(PAIRS.map(check)), { what, ...WAIT_OPTIONS })
   for (const machine of fleet.machines) await reports(machine, /^True InNetwork: has [\d./]+$/)
 }
 
@@ -105,7 +105,7 @@ async function setUp(): Promise<void> {
 
 /** From m1's own address, as any neighbor of m2 could try. */
 async function neighborGets(url: string): Promise<boolean> {
-  return (await faults.exec('m1', ['timeout', '3', 'busybox', 'wget', '-qO-', url], PATIENCE)).code === 0
+  return (await faults.exec('m1', ['timeout', '3', 'busybox', 'wget', '-qO-', url], WAIT_OPTIONS)).code === 0
 }
 
 function setBackend(type: string): Promise<unknown> {
@@ -153,10 +153,10 @@ async function opensWireguardPortInUfw(): Promise<void> {
   const rules = () => inside('m2', '(iptables -S INPUT; ip6tables -S INPUT) | grep -c "dport 51820" || true')
   await inside('m2', `${PORTS.map((port) => `ufw allow ${port}`).join('; ')}; ufw --force enable`)
   await setBackend('wireguard')
-  await untilMatches(rules, /^2$/, PATIENCE)
+  await untilMatches(rules, /^2$/, WAIT_OPTIONS)
   await everythingWorks('over wireguard with ufw')
   await setBackend('vxlan')
-  await untilMatches(rules, /^0$/, PATIENCE)
+  await untilMatches(rules, /^0$/, WAIT_OPTIONS)
   await inside('m2', 'ufw disable')
 }
 
@@ -174,10 +174,10 @@ async function worksWithFirewalld(): Promise<void> {
 async function opensWireguardPort(): Promise<void> {
   const ports = () => inside('m2', 'firewall-cmd --list-ports')
   await setBackend('wireguard')
-  await until(async () => (await ports()).includes('51820/udp'), { what: 'an open port', ...PATIENCE })
+  await until(async () => (await ports()).includes('51820/udp'), { what: 'an open port', ...WAIT_OPTIONS })
   await everythingWorks('over wireguard with firewalld')
   await setBackend('vxlan')
-  await until(async () => !(await ports()).includes('51820'), { what: 'a closed port', ...PATIENCE })
+  await until(async () => !(await ports()).includes('51820'), { what: 'a closed port', ...WAIT_OPTIONS })
   await everythingWorks('over vxlan with firewalld')
 }
 
@@ -205,11 +205,11 @@ export function podNetwork({ dropsDirectAccess }: { readonly dropsDirectAccess: 
     for (const machine of fleet.machines)
       await until(async () => (await inside(machine, 'ip -o link show type vxlan')) === '', {
         what: 'no tunnel',
-        ...PATIENCE,
+        ...WAIT_OPTIONS,
       })
     await everythingWorks('over host-gw')
     await setBackend('vxlan')
-    await until(() => inside('m2', 'ip -o link show type vxlan'), { what: 'a tunnel', ...PATIENCE })
+    await until(() => inside('m2', 'ip -o link show type vxlan'), { what: 'a tunnel', ...WAIT_OPTIONS })
     await everythingWorks('over vxlan again')
   })
   if (dropsDirectAccess) test("a machine's neighbors cannot route to its pods", dockerKeepsNeighborsOut)

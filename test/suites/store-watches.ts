@@ -65,9 +65,9 @@ export const WATCHES: ContractTests = {
       for await (const batch of store.watch(range, { after, until, signal })) seen.push(...batch)
       return seen.map(formatEvent)
     }
-    const told = [`put /a=2 @${end - 1n}`, `put /b=2 @${end - 1n}`, `delete /a @${end}`]
-    assert.equal(await within(5_000, read(end), 'the end'), told)
-    assert.equal(await within(5_000, read(end - 1n), 'the end'), told.slice(0, 2))
+    const expected = [`put /a=2 @${end - 1n}`, `put /b=2 @${end - 1n}`, `delete /a @${end}`]
+    assert.equal(await within(5_000, read(end), 'the end'), expected)
+    assert.equal(await within(5_000, read(end - 1n), 'the end'), expected.slice(0, 2))
     assert.equal(await within(5_000, read(end, prefixRange('/nothing')), 'the end'), [])
     assert.equal(await within(5_000, read(after), 'the end'), [])
   },

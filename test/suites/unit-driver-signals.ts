@@ -12,10 +12,10 @@ const SLEEPER = '[Service]\nExecStart=/bin/sleep infinity\n'
 async function launch(driver: UnitDriver, name: string, content: string): Promise<void> {
   assert.equal(await driver.install([{ name, content }]), [{ name }])
   assert.equal(await driver.start([name]), [{ name }])
-  await until(async () => (await look(driver, name))?.activeState === 'active', { what: `${name} to be active` })
+  await until(async () => (await observe(driver, name))?.activeState === 'active', { what: `${name} to be active` })
 }
 
-async function look(driver: UnitDriver, name: string) {
+async function observe(driver: UnitDriver, name: string) {
   return (await driver.observe([name])).get(name)
 }
 
@@ -30,7 +30,7 @@ export function registerSignalAndLogTests(test: Suite): void {
   test('a signal reaches the main process, and a fatal one terminates it', async ({ rig: { driver } }) => {
     await launch(driver, 'a.service', SLEEPER)
     assert.equal(await driver.signal('a.service', 'SIGKILL', 'main'), { name: 'a.service' })
-    await until(async () => (await look(driver, 'a.service'))?.result === 'signal', { what: 'the end of it' })
+    await until(async () => (await observe(driver, 'a.service'))?.result === 'signal', { what: 'the end of it' })
   })
 
   test('a signal to an inactive unit is rejected', async ({ rig: { driver } }) => {
@@ -74,15 +74,15 @@ export function reloadTests(test: Suite): void {
   }) => {
     const reloads = (command: string) => `[Service]\nExecStart=/bin/sleep infinity\nExecReload=${command}\n`
     await launch(driver, 'a.service', reloads('/bin/true'))
-    const { mainPID } = (await look(driver, 'a.service')) ?? {}
+    const { mainPID } = (await observe(driver, 'a.service')) ?? {}
     assert.equal(await driver.reload('a.service'), { name: 'a.service' })
-    assert.is((await look(driver, 'a.service'))?.mainPID, mainPID)
+    assert.is((await observe(driver, 'a.service'))?.mainPID, mainPID)
     await launch(driver, 'b.service', SLEEPER)
     assert.is((await driver.reload('b.service')).refused, 'Job type reload is not applicable for unit b.service.')
     await launch(driver, 'c.service', reloads('/bin/false'))
     assert.match((await driver.reload('c.service')).refused ?? '', /^Job for c\.service failed/)
     await driver.stop(['a.service'])
-    await until(async () => (await look(driver, 'a.service'))?.activeState === 'inactive', { what: 'its end' })
+    await until(async () => (await observe(driver, 'a.service'))?.activeState === 'inactive', { what: 'its end' })
     assert.is((await driver.reload('a.service')).refused, 'a.service is not active, cannot reload.')
   })
 }

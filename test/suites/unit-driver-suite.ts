@@ -60,7 +60,7 @@ export function unitDriverSuite(name: string, { needs = [], open }: UnitDriverSu
 
 type Suite = ReturnType<typeof suiteOf<{ rig: UnitDriverRig }>>
 
-async function look(driver: UnitDriver, name: string): Promise<ObservedUnit> {
+async function observe(driver: UnitDriver, name: string): Promise<ObservedUnit> {
   const unit = (await driver.observe([name])).get(name)
   assert.ok(unit, `observe says nothing of ${name}`)
   return unit as ObservedUnit
@@ -80,7 +80,7 @@ function seen(driver: UnitDriver, name: string, activeState: string, timeoutMs =
   const what = `${name} to be ${activeState}`
   return until(
     async () => {
-      const unit = await look(driver, name)
+      const unit = await observe(driver, name)
       if (unit.activeState !== activeState) throw new Error(`${unit.activeState}/${unit.subState} ${unit.result}`)
       return unit
     },
@@ -91,7 +91,7 @@ function seen(driver: UnitDriver, name: string, activeState: string, timeoutMs =
 function startTests(test: Suite): void {
   test('an installed unit is loaded and does not run until it is started', async ({ rig: { driver } }) => {
     await put(driver, 'a.service', SLEEPER)
-    const { loadState, activeState, mainPID } = await look(driver, 'a.service')
+    const { loadState, activeState, mainPID } = await observe(driver, 'a.service')
     assert.equal([loadState, activeState, mainPID], ['loaded', 'inactive', 0])
     assert.equal([...(await driver.installed()).values()], [{ name: 'a.service', content: SLEEPER }])
   })
@@ -108,7 +108,7 @@ function startTests(test: Suite): void {
     const { mainPID } = await launch(driver, 'a.service', SLEEPER)
     await put(driver, 'a.service', SLEEPER)
     assert.equal(await driver.start(['a.service']), [{ name: 'a.service' }])
-    assert.is((await look(driver, 'a.service')).mainPID, mainPID)
+    assert.is((await observe(driver, 'a.service')).mainPID, mainPID)
   })
 
   test('a stopped service is inactive and has no process, and stopping is idempotent', async ({ rig }) => {
@@ -122,7 +122,7 @@ function startTests(test: Suite): void {
   test('a restart replaces the process and starts an inactive unit', async ({ rig: { driver } }) => {
     const { mainPID } = await launch(driver, 'a.service', SLEEPER)
     assert.equal(await driver.restart(['a.service']), [{ name: 'a.service' }])
-    await until(async () => ![0, mainPID].includes((await look(driver, 'a.service')).mainPID), {
+    await until(async () => ![0, mainPID].includes((await observe(driver, 'a.service')).mainPID), {
       what: 'another process',
     })
     await driver.stop(['a.service'])
@@ -137,9 +137,11 @@ function shapeTests(test: Suite): void {
     const { mainPID } = await launch(driver, 'a.service', SLEEPER)
     const changed = '[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n'
     await put(driver, 'a.service', changed)
-    assert.is((await look(driver, 'a.service')).mainPID, mainPID)
+    assert.is((await observe(driver, 'a.service')).mainPID, mainPID)
     await driver.restart(['a.service'])
-    await until(async () => (await look(driver, 'a.service')).subState === 'exited', { what: 'the new content to run' })
+    await until(async () => (await observe(driver, 'a.service')).subState === 'exited', {
+      what: 'the new content to run',
+    })
     assert.is((await driver.installed()).get('a.service')?.content, changed)
   })
 
@@ -172,7 +174,7 @@ function shapeTests(test: Suite): void {
 }
 
 /** Content that logs `word` if it is the one in effect. */
-function says(word: string): string {
+function printing(word: string): string {
   return `[Service]\nExecStart=\nExecStart=/bin/sh -c 'echo says ${word}; ${LINGER}'\n`
 }
 
@@ -180,43 +182,49 @@ function dropInTests(test: Suite): void {
   test('drop-ins override the file in name order, and all are reported as installed', async ({ rig: { driver } }) => {
     const name = freshName()
     const dropIns = [
-      { name: '20-b.conf', content: says('twenty') },
-      { name: '10-a.conf', content: says('ten') },
+      { name: '20-b.conf', content: printing('twenty') },
+      { name: '10-a.conf', content: printing('ten') },
     ]
-    assert.equal(await driver.install([{ name, content: says('file'), dropIns }]), [{ name }])
+    assert.equal(await driver.install([{ name, content: printing('file'), dropIns }]), [{ name }])
     await driver.start([name])
     await untilLine(driver, name, 'says twenty')
-    assert.equal((await driver.installed()).get(name), { name, content: says('file'), dropIns: dropIns.toReversed() })
+    assert.equal((await driver.installed()).get(name), {
+      name,
+      content: printing('file'),
+      dropIns: dropIns.toReversed(),
+    })
   })
 
   test('changing or removing a drop-in of a running unit takes effect at the next restart', async ({
     rig: { driver },
   }) => {
     const name = freshName()
-    const content = says('file')
+    const content = printing('file')
     const next = async (dropIns: UnitFile['dropIns'], line: string) => {
       assert.equal(await driver.install([{ name, content, ...(dropIns && { dropIns }) }]), [{ name }])
       assert.equal(await driver.restart([name]), [{ name }])
       await untilLine(driver, name, line)
     }
-    await next([{ name: 'a.conf', content: says('one') }], 'says one')
-    await next([{ name: 'a.conf', content: says('two') }], 'says two')
-    await next([{ name: 'b.conf', content: says('three') }], 'says three')
+    await next([{ name: 'a.conf', content: printing('one') }], 'says one')
+    await next([{ name: 'a.conf', content: printing('two') }], 'says two')
+    await next([{ name: 'b.conf', content: printing('three') }], 'says three')
     await next(undefined, 'says file')
     assert.equal((await driver.installed()).get(name), { name, content })
   })
 
   test('drop-ins are removed with their unit', async ({ rig: { driver } }) => {
     const name = freshName()
-    await driver.install([{ name, content: says('old'), dropIns: [{ name: 'a.conf', content: says('drop-in') }] }])
+    await driver.install([
+      { name, content: printing('old'), dropIns: [{ name: 'a.conf', content: printing('drop-in') }] },
+    ])
     await driver.remove([name])
-    await launch(driver, name, says('new'))
+    await launch(driver, name, printing('new'))
     assert.match((await untilLine(driver, name, 'says new')).message, 'new')
   })
 
   test('a drop-in name that escapes its directory is rejected', async ({ rig: { driver } }) => {
     for (const wrong of ['../../evil.conf', '.hidden.conf', 'a', 'a b.conf', '']) {
-      const dropIns = [{ name: wrong, content: says('evil') }]
+      const dropIns = [{ name: wrong, content: printing('evil') }]
       const [outcome] = await driver.install([{ name: 'a.service', content: SLEEPER, dropIns }])
       assert.match(outcome?.refused ?? '', 'is not a valid drop-in name')
     }
@@ -231,7 +239,7 @@ function failureTests(test: Suite): void {
     await hintAfter(rig.driver, 'a.service', stopping.signal, () => rig.kill(mainPID, 'SIGKILL'))
     const again = await until(
       async () => {
-        const unit = await look(rig.driver, 'a.service')
+        const unit = await observe(rig.driver, 'a.service')
         return unit.activeState === 'active' && unit.mainPID !== mainPID && unit
       },
       { what: 'the restart', timeoutMs: 1000 },
@@ -285,7 +293,7 @@ function refusalTests(test: Suite): void {
     const [bad, good] = await driver.start(['bad.service', 'good.service'])
     assert.match(bad?.refused ?? '', 'Unit bad.service has a bad unit file setting.')
     assert.equal(good, { name: 'good.service' })
-    assert.is((await look(driver, 'bad.service')).loadState, 'bad-setting')
+    assert.is((await observe(driver, 'bad.service')).loadState, 'bad-setting')
     assert.match(await driver.explain('bad.service'), /no ExecStart=/)
     await seen(driver, 'good.service', 'active')
   })
@@ -297,7 +305,7 @@ function refusalTests(test: Suite): void {
     assert.match(refused?.refused ?? '', /a\.service has a bad unit file setting.*ExecStart=/)
     assert.equal(other, { name: 'b.service' })
     assert.is((await driver.installed()).get('a.service')?.content, SLEEPER)
-    const { loadState, mainPID: after } = await look(driver, 'a.service')
+    const { loadState, mainPID: after } = await observe(driver, 'a.service')
     assert.equal([loadState, after], ['loaded', mainPID])
     await put(driver, 'a.service', `${SLEEPER}Restart=always\n`)
   })
@@ -331,7 +339,7 @@ function persistenceTests(test: Suite): void {
     assert.is(after.mainPID, before.mainPID)
     assert.ok(rig.isAlive(before.mainPID))
     rig.kill(after.mainPID, 'SIGKILL')
-    await until(async () => ![0, before.mainPID].includes((await look(driver, 'a.service')).mainPID), {
+    await until(async () => ![0, before.mainPID].includes((await observe(driver, 'a.service')).mainPID), {
       what: 'the restart',
     })
     await driver.close({ stopUnits: true })
@@ -344,7 +352,7 @@ function removalTests(test: Suite): void {
     const { mainPID } = await launch(rig.driver, 'a.service', SLEEPER)
     assert.equal(await rig.driver.remove(['a.service']), [{ name: 'a.service' }])
     assert.not(rig.isAlive(mainPID))
-    assert.is((await look(rig.driver, 'a.service')).loadState, 'not-found')
+    assert.is((await observe(rig.driver, 'a.service')).loadState, 'not-found')
     assert.is((await rig.driver.installed()).size, 0)
     assert.ok((await rig.driver.start(['a.service']))[0]?.refused)
   })
@@ -354,9 +362,9 @@ function removalTests(test: Suite): void {
     await driver.start(['a.service'])
     await seen(driver, 'a.service', 'failed')
     await driver.remove(['a.service'])
-    assert.equal([(await look(driver, 'a.service')).loadState, await driver.explain('a.service')], ['not-found', ''])
+    assert.equal([(await observe(driver, 'a.service')).loadState, await driver.explain('a.service')], ['not-found', ''])
     await put(driver, 'a.service', SLEEPER)
-    assert.is((await look(driver, 'a.service')).activeState, 'inactive')
+    assert.is((await observe(driver, 'a.service')).activeState, 'inactive')
   })
 
   test('removing an unknown unit or a template succeeds', async ({ rig: { driver } }) => {
@@ -455,13 +463,13 @@ function journalTests(test: Suite): void {
     await launch(driver, talkerName, talker)
     const three = await untilLine(driver, talkerName, 'three')
     const lines = await readAll(driver, talkerName)
-    const spoken = lines.filter(({ message }) => ['one', 'two', 'three'].includes(message))
+    const printed = lines.filter(({ message }) => ['one', 'two', 'three'].includes(message))
     assert.equal(
-      spoken.map(({ message }) => message),
+      printed.map(({ message }) => message),
       ['one', 'two', 'three'],
     )
     assert.ok(three.timestampUs > before - 1_000_000 && three.timestampUs < Date.now() * 1000 + 1_000_000)
-    const rest = await readAll(driver, talkerName, { after: spoken[0]?.cursor ?? '' })
+    const rest = await readAll(driver, talkerName, { after: printed[0]?.cursor ?? '' })
     assert.equal(
       rest.map(({ message }) => message).filter((message) => /^(one|two|three)$/.test(message)),
       ['two', 'three'],

@@ -34,7 +34,7 @@ async function stage({ engine, release }: UpdateEngineRig, version: string): Pro
 }
 
 /** Describes the running release and the one that boots next. */
-async function look({ engine }: UpdateEngineRig): Promise<{ runs: string; next: string | undefined }> {
+async function observe({ engine }: UpdateEngineRig): Promise<{ runs: string; next: string | undefined }> {
   const { version, slots }: EngineStatus = await engine.inspect(signal)
   assert.is(slots.filter(({ isBooted }) => isBooted).length, 1, 'one slot is booted')
   return { runs: version, next: slots.find(({ isNext }) => isNext)?.version }
@@ -64,7 +64,7 @@ function stagingTests(test: Suite): void {
     const spare = (await rig.engine.inspect(signal)).slots.find(({ isBooted }) => !isBooted)
     assert.equal([spare?.version, spare?.isNext], ['2.0', false])
     await rig.reboot()
-    assert.is((await look(rig)).runs, '1.0')
+    assert.is((await observe(rig)).runs, '1.0')
   })
 
   test('an unacceptable release is rejected, and nothing changes', async ({ rig }) => {
@@ -75,7 +75,7 @@ function stagingTests(test: Suite): void {
       assert.is((error as UpdateRefusedError).reason, reason)
     }
     await rig.reboot()
-    assert.is((await look(rig)).runs, '1.0')
+    assert.is((await observe(rig)).runs, '1.0')
   })
 
   test('a release can be staged again after staging fails', async ({ rig }) => {
@@ -84,7 +84,7 @@ function stagingTests(test: Suite): void {
     await stage(rig, '2.0')
     await rig.engine.activate(3, signal)
     await rig.reboot()
-    assert.is((await look(rig)).runs, '2.0')
+    assert.is((await observe(rig)).runs, '2.0')
   })
 }
 
@@ -93,11 +93,11 @@ function bootTests(test: Suite): void {
     await stage(rig, '2.0')
     await rig.engine.activate(3, signal)
     await rig.engine.activate(3, signal)
-    assert.equal(await look(rig), { runs: '1.0', next: '2.0' })
+    assert.equal(await observe(rig), { runs: '1.0', next: '2.0' })
     await rig.reboot()
     await rig.engine.confirm(signal)
     for (let boots = 0; boots < 2; boots++) await rig.reboot()
-    assert.equal(await look(rig), { runs: '2.0', next: '2.0' })
+    assert.equal(await observe(rig), { runs: '2.0', next: '2.0' })
   })
 
   test('an unconfirmed release is abandoned when its boot attempts are used up', async ({ rig }) => {
@@ -106,7 +106,7 @@ function bootTests(test: Suite): void {
     const seen: string[] = []
     for (let boots = 0; boots < 3; boots++) {
       await rig.reboot()
-      seen.push((await look(rig)).runs)
+      seen.push((await observe(rig)).runs)
     }
     assert.equal(seen, ['2.0', '2.0', '1.0'])
   })
@@ -115,12 +115,12 @@ function bootTests(test: Suite): void {
     await stage(rig, '2.0')
     await rig.engine.activate(3, signal)
     await rig.engine.reject(signal)
-    assert.equal(await look(rig), { runs: '1.0', next: '1.0' })
+    assert.equal(await observe(rig), { runs: '1.0', next: '1.0' })
     await rig.reboot()
-    assert.is((await look(rig)).runs, '1.0')
+    assert.is((await observe(rig)).runs, '1.0')
     await rig.engine.activate(3, signal)
     await rig.reboot()
-    assert.is((await look(rig)).runs, '2.0')
+    assert.is((await observe(rig)).runs, '2.0')
   })
 
   test('a rollback boots the previous release and stays on it', async ({ rig }) => {
@@ -129,10 +129,10 @@ function bootTests(test: Suite): void {
     await rig.reboot()
     await rig.engine.confirm(signal)
     await rig.engine.rollBack(signal)
-    assert.equal(await look(rig), { runs: '2.0', next: '1.0' })
+    assert.equal(await observe(rig), { runs: '2.0', next: '1.0' })
     await rig.reboot()
     await rig.engine.confirm(signal)
     await rig.reboot()
-    assert.equal(await look(rig), { runs: '1.0', next: '1.0' })
+    assert.equal(await observe(rig), { runs: '1.0', next: '1.0' })
   })
 }

@@ -5,9 +5,9 @@ const ROOT = join(import.meta.dirname, '../..')
 const built = new Map<string, Promise<string>>()
 
 async function build(source: string): Promise<string> {
-  const made = await bundle(ROOT, [source])
-  process.once('exit', () => made[Symbol.dispose]())
-  const program = made.programOf(source)
+  const created = await bundle(ROOT, [source])
+  process.once('exit', () => created[Symbol.dispose]())
+  const program = created.programOf(source)
   if (program === undefined) throw new Error(`${source} cannot be bundled: npm run check says why`)
   return program
 }

@@ -43,11 +43,11 @@ export interface Bundle extends Disposable {
 export async function bundle(root: string, paths: readonly string[]): Promise<Bundle> {
   const cache = join(root, 'node_modules/.cache')
   mkdirSync(cache, { recursive: true })
-  const folder = mkdtempSync(join(cache, 'tests-')) // EXTERNAL must resolve from here
+  const directory = mkdtempSync(join(cache, 'tests-')) // EXTERNAL must resolve from here
   const built = await build({
     absWorkingDir: root,
     entryPoints: Object.fromEntries(paths.map((path) => [nameOf(path), path])),
-    outdir: folder,
+    outdir: directory,
     outExtension: { '.js': '.mjs' },
     bundle: true,
     splitting: true,
@@ -66,7 +66,7 @@ export async function bundle(root: string, paths: readonly string[]): Promise<Bu
     () => false,
   )
   return {
-    programOf: (path) => (built && paths.includes(path) ? join(folder, `${nameOf(path)}.mjs`) : undefined),
-    [Symbol.dispose]: () => removeTree(folder),
+    programOf: (path) => (built && paths.includes(path) ? join(directory, `${nameOf(path)}.mjs`) : undefined),
+    [Symbol.dispose]: () => removeTree(directory),
   }
 }

@@ -5,7 +5,7 @@ import type { InputStream, Io, OutputStream } from '../../bin/cli/terminal/io.ts
 import { createProgram } from '../../bin/program.ts'
 import { type UntilOptions, until } from './until.ts'
 
-export interface Run {
+export interface CommandResult {
   readonly code: number
   readonly stdout: string
   readonly stderr: string
@@ -15,12 +15,12 @@ export interface RunningCommand {
   readonly stderr: () => string
   readonly lines: () => string[]
   /** Waits until the output so far matches. */
-  see(pattern: RegExp, options?: Partial<UntilOptions>): Promise<RegExpExecArray>
+  waitForOutput(pattern: RegExp, options?: Partial<UntilOptions>): Promise<RegExpExecArray>
   /** Simulates Ctrl-C. */
-  interrupt(): Promise<Run>
-  readonly ended: Promise<Run>
+  interrupt(): Promise<CommandResult>
+  readonly ended: Promise<CommandResult>
 }
-export interface RunOptions {
+export interface CommandOptions {
   readonly kubeconfig?: string
   readonly env?: Readonly<Record<string, string>>
   readonly stdin?: string | Readable
@@ -38,7 +38,7 @@ export function programWith(io: Io): Command {
 
 export function startCommand(
   args: readonly string[],
-  { kubeconfig, env = {}, stdin = '' }: RunOptions,
+  { kubeconfig, env = {}, stdin = '' }: CommandOptions,
 ): RunningCommand {
   const [stdout, stderr] = [collect(), collect()]
   const stop = new AbortController()
@@ -63,7 +63,7 @@ export function startCommand(
     stdout: stdout.text,
     stderr: stderr.text,
     lines: () => stdout.text().split('\n').slice(0, -1),
-    see: (pattern, options) =>
+    waitForOutput: (pattern, options) =>
       until(() => pattern.exec(stdout.text() + stderr.text()), {
         what: `${args.join(' ')} to print ${pattern}`,
         ...options,
@@ -76,7 +76,7 @@ export function startCommand(
   }
 }
 
-export function runCommand(args: readonly string[], options: RunOptions): Promise<Run> {
+export function runCommand(args: readonly string[], options: CommandOptions): Promise<CommandResult> {
   return startCommand(args, options).ended
 }
 

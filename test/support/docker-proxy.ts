@@ -16,10 +16,10 @@ export async function startDockerProxy(socketPath: string): Promise<DockerProxy>
   const forward = async (incoming: IncomingMessage, response: ServerResponse) => {
     const { method = '', url: path = '', headers } = incoming
     const verdict = await proxy.intercept?.(method, path)
-    const outgoing = request({ socketPath, method, path, headers, agent: false }, (answer) => {
+    const outgoing = request({ socketPath, method, path, headers, agent: false }, (reply) => {
       if (verdict === 'drop') return void response.destroy()
-      response.writeHead(answer.statusCode ?? 502, answer.headers).flushHeaders()
-      answer.on('error', () => response.destroy()).pipe(response)
+      response.writeHead(reply.statusCode ?? 502, reply.headers).flushHeaders()
+      reply.on('error', () => response.destroy()).pipe(response)
     })
     outgoing.on('error', () => response.destroy())
     response.on('close', () => outgoing.destroy())

@@ -12,9 +12,9 @@ export interface EtcdNetwork extends AsyncDisposable {
   /** Waits for a leader and returns it. */
   leader(): Promise<EtcdMember>
   /** Drops all traffic between the member and its peers. Clients still reach it. */
-  partFromPeers(member: EtcdMember): Promise<void>
+  isolateFromPeers(member: EtcdMember): Promise<void>
   /** Drops traffic from both peers and clients. */
-  partFromAll(member: EtcdMember): Promise<void>
+  isolateFromAll(member: EtcdMember): Promise<void>
   heal(member: EtcdMember): Promise<void>
 }
 
@@ -77,8 +77,8 @@ export async function startEtcdNetwork(size: number): Promise<EtcdNetwork> {
   return {
     members,
     leader: () => findLeader(members),
-    partFromPeers: (member) => drop(member, othersThan(member)),
-    partFromAll: (member) => drop(member, [...othersThan(member), OWN_ADDRESS]),
+    isolateFromPeers: (member) => drop(member, othersThan(member)),
+    isolateFromAll: (member) => drop(member, [...othersThan(member), OWN_ADDRESS]),
     heal: (member) => must([...member.place.before, 'iptables', '-w', '-F']),
     async [Symbol.asyncDispose]() {
       for (const member of members) await member[Symbol.asyncDispose]()

@@ -24,23 +24,28 @@ export function requestFleetV1(
   url: string,
   method: string,
   path: string,
-  ask: FleetV1RequestOptions = {},
+  options: FleetV1RequestOptions = {},
 ): Promise<FleetV1Response> {
-  const { body, type = body === undefined ? null : 'application/json' } = ask
+  const { body, type = body === undefined ? null : 'application/json' } = options
   const where = url.startsWith('unix://')
     ? { socketPath: url.slice('unix://'.length) }
     : { host: new URL(url).hostname, port: new URL(url).port }
-  const asked = new Promise<FleetV1Response>((resolve, reject) => {
+  const pending = new Promise<FleetV1Response>((resolve, reject) => {
     const outgoing = request({ ...where, method, path, headers: type === null ? {} : { 'Content-Type': type } })
     outgoing.on('error', reject)
-    outgoing.on('response', (answer) => {
-      const { statusCode: status, headers } = answer
-      text(answer).then(
-        (said) => resolve({ status, type: headers['content-type'], body: said === '' ? undefined : JSON.parse(said) }),
+    outgoing.on('response', (response) => {
+      const { statusCode: status, headers } = response
+      text(response).then(
+        (responseText) =>
+          resolve({
+            status,
+            type: headers['content-type'],
+            body: responseText === '' ? undefined : JSON.parse(responseText),
+          }),
         reject,
       )
     })
     outgoing.end(body === undefined || typeof body === 'string' ? body : JSON.stringify(body))
   })
-  return within(TIMEOUT_MS, asked, `an answer to ${method} ${path}`)
+  return within(TIMEOUT_MS, pending, `an answer to ${method} ${path}`)
 }

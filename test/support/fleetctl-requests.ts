@@ -71,9 +71,9 @@ function apiOf(endpoint: string, timeoutMs: number): Api {
   const call = (method: string, path: string, body?: object): Promise<FleetV1Response> =>
     requestFleetV1(endpoint, method, `/fleet/v1/${path}${path.includes('?') ? '&' : '?'}alt=json`, { body })
   const wanted = async (method: string, path: string, body?: object): Promise<unknown> => {
-    const answer = await call(method, path, body)
-    if ((answer.status ?? 500) >= 300) throw new Error(`${method} ${path}: ${JSON.stringify(answer.body)}`)
-    return answer.body
+    const response = await call(method, path, body)
+    if ((response.status ?? 500) >= 300) throw new Error(`${method} ${path}: ${JSON.stringify(response.body)}`)
+    return response.body
   }
   const all = async <T>(path: string, list: string): Promise<T[]> => {
     const found: T[] = []

@@ -38,7 +38,7 @@ const OPEN_TIMEOUT_MS = 20_000
 const sourceOf = (at: number) => `127.0.1.${1 + (at % 8)}`
 
 /** Opens `count` TLS connections and completes one request on each. */
-export async function openConnections(endpoint: Endpoint, count: number): Promise<TLSSocket[]> {
+export async function openIdleConnections(endpoint: Endpoint, count: number): Promise<TLSSocket[]> {
   return inBatches(count, async (at) => {
     const options: ConnectionOptions & { readonly localAddress: string } = { ...endpoint, localAddress: sourceOf(at) }
     const socket = connect(options)
@@ -82,13 +82,13 @@ async function inBatches<T>(count: number, open: (at: number) => Promise<T>): Pr
 
 /** Measures request latency, excluding connection setup. */
 export async function measureLatenciesMs(endpoint: Endpoint, count: number): Promise<number[]> {
-  const [socket] = await openConnections(endpoint, 1)
+  const [socket] = await openIdleConnections(endpoint, 1)
   const times: number[] = []
   for (let at = 0; at < count && socket; at++) {
-    const begun = performance.now()
+    const startMs = performance.now()
     socket.write('GET /version HTTP/1.1\r\nhost: x\r\n\r\n')
     await within(OPEN_TIMEOUT_MS, once(socket, 'data'), 'an answer')
-    times.push(performance.now() - begun)
+    times.push(performance.now() - startMs)
   }
   socket?.destroy()
   return times.sort((a, b) => a - b)

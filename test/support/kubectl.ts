@@ -97,17 +97,17 @@ function resultOf({ code, signal, stdout, stderr }: Finished, args: readonly str
 /** Unpacks into a temporary directory and renames it, so that concurrent tests never see a partial package. */
 async function fetchOldKubectl(): Promise<void> {
   await mkdir(CACHE, { recursive: true })
-  const folder = await mkdtemp(join(CACHE, 'kubectl-'))
+  const directory = await mkdtemp(join(CACHE, 'kubectl-'))
   try {
-    await must(['apt-get', 'download', PACKAGE], folder)
-    const archive = (await readdir(folder)).find((name) => name.endsWith('.deb'))
+    await must(['apt-get', 'download', PACKAGE], directory)
+    const archive = (await readdir(directory)).find((name) => name.endsWith('.deb'))
     if (archive === undefined) throw new Error('apt-get left no package')
-    await must(['dpkg', '-x', archive, 'tree'], folder)
-    await rename(join(folder, 'tree'), UNPACKED).catch((error: unknown) => acceptIfThere(error))
+    await must(['dpkg', '-x', archive, 'tree'], directory)
+    await rename(join(directory, 'tree'), UNPACKED).catch((error: unknown) => acceptIfThere(error))
   } catch (cause) {
     throw new Error(`no kubectl 1.20: install it, or let "apt-get download ${PACKAGE}" work`, { cause })
   } finally {
-    await rm(folder, { recursive: true, force: true })
+    await rm(directory, { recursive: true, force: true })
   }
 }
 

@@ -15,13 +15,13 @@ export interface ManualCommand {
   readonly shown: readonly string[]
 }
 
-export interface Answer {
+export interface ShellResult {
   readonly code: number
   /** Both streams, as on a terminal. */
   readonly output: string
 }
 
-export type Shell = (command: string) => Promise<Answer>
+export type Shell = (command: string) => Promise<ShellResult>
 
 const DOCS = resolve(import.meta.dirname, '../../docs')
 const PROMPT = /^([a-z][\w-]*)?\$ +(.*)$/
@@ -97,38 +97,38 @@ export function compare(shown: readonly string[], output: string): ReadonlyMap<s
 }
 
 /** Read-only commands, which are retried until their output matches. */
-const LOOKS =
+const READ_ONLY_COMMANDS =
   /^(?:kubectl (?:get|logs)|flotilla (?:get|journal|why|cluster status|user list|token list)|systemctl status)\b/
-const LOOKS_TIMEOUT_MS = 30_000
+const POLL_TIMEOUT_MS = 30_000
 
-export type Follow = (commands: readonly ManualCommand[]) => Promise<void>
+export type ManualRunner = (commands: readonly ManualCommand[]) => Promise<void>
 
 /**
  * Follows the manual, and rejects at the first command that fails or prints different output. `known` maps example
  * values to actual ones; more are learned from the output. Commands that match `retried` may take `timeoutMs` to match.
  */
-export function readerOf(
+export function createManualRunner(
   shells: Readonly<Record<string, Shell>>,
   known: ReadonlyMap<string, string>,
-  { retried = LOOKS, timeoutMs = LOOKS_TIMEOUT_MS } = {},
-): Follow {
+  { retried = READ_ONLY_COMMANDS, timeoutMs = POLL_TIMEOUT_MS } = {},
+): ManualRunner {
   const values = new Map(known)
   const run = async ({ host, text, shown, place }: ManualCommand): Promise<void> => {
     const shell = shells[host]
     if (!shell) throw new Error(`${place}: there is no host "${host}"`)
-    const command = [...values].reduce((said, [name, value]) => said.replaceAll(name, value), text)
-    let told = ''
+    const command = [...values].reduce((output, [name, value]) => output.replaceAll(name, value), text)
+    let parsed = ''
     const isAsShown = async () => {
       const { code, output } = await shell(command)
-      told = `${place}: ${host}$ ${command}\n${output}(exit code ${code})`
+      parsed = `${place}: ${host}$ ${command}\n${output}(exit code ${code})`
       const learned = shown.length === 0 ? new Map<string, string>() : compare(shown, output)
       for (const [name, value] of learned ?? []) values.set(name, value)
       return code === 0 && learned !== undefined
     }
-    const isSo = retried.test(text)
+    const condition = retried.test(text)
       ? await until(isAsShown, { what: command, timeoutMs }).catch(() => false)
       : await isAsShown()
-    if (!isSo) throw new Error(`not as the manual says: ${told}`)
+    if (!condition) throw new Error(`not as the manual says: ${parsed}`)
   }
   return async (commands) => {
     for (const command of commands) await run(command)

@@ -24,7 +24,7 @@ export interface OpenId extends AsyncDisposable {
   /** CA certificate of the provider (PEM). */
   readonly ca: string
   /** Number of requests for the signing keys. */
-  readonly asked: number
+  readonly requestCount: number
   /** An id token for one of the people, good for `seconds` (an hour unless given) and for `clientId`. */
   login(name: string, options?: { readonly seconds?: number; readonly clientId?: string }): Promise<string>
   /** Logs a user in at an authorization URL and returns the redirect URL. */
@@ -42,9 +42,9 @@ export async function startOpenId(people: Readonly<Record<string, Claims>>): Pro
   const pki = await openPki(tempDir())
   const { certificate: cert, key } = await pki.serverCredentials(['127.0.0.1'])
   let serve: RequestListener
-  const state = { asked: 0, granted: 0, away: false, seconds: 3_600 }
+  const state = { requestCount: 0, granted: 0, away: false, seconds: 3_600 }
   const server = createServer({ cert, key }, (incoming, response) => {
-    if (incoming.url?.endsWith('/jwks')) state.asked++
+    if (incoming.url?.endsWith('/jwks')) state.requestCount++
     if (incoming.url === '/token') state.granted++
     if (state.away) response.destroy()
     else serve(incoming, response)
@@ -63,8 +63,8 @@ export async function startOpenId(people: Readonly<Record<string, Claims>>): Pro
   return {
     issuerUrl,
     ca: pki.caCertificate,
-    get asked() {
-      return state.asked
+    get requestCount() {
+      return state.requestCount
     },
     get granted() {
       return state.granted

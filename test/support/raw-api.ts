@@ -20,7 +20,7 @@ export const STRATEGIC = 'application/strategic-merge-patch+json'
 // biome-ignore lint/suspicious/noExplicitAny: tests inspect arbitrary responses field by field
 export type Json = any
 
-export interface Answer {
+export interface ApiResponse {
   readonly code: number
   readonly headers: IncomingHttpHeaders
   readonly text: string
@@ -28,7 +28,7 @@ export interface Answer {
   readonly body: Json
 }
 
-export interface Ask {
+export interface RawRequestOptions {
   readonly body?: unknown
   readonly type?: string | null
   readonly headers?: Readonly<Record<string, string>>
@@ -45,14 +45,14 @@ export interface RawClient {
   readonly adminCaller: Caller
   readonly anonymous: Caller
   caller(pair: KeyPair | undefined): Caller
-  ask(method: string, path: string, options?: Ask): Promise<Answer>
+  request(method: string, path: string, options?: RawRequestOptions): Promise<ApiResponse>
   /** Resolves with the response headers, before the body arrives. */
-  open(path: string, options?: Ask): Promise<IncomingMessage>
+  open(path: string, options?: RawRequestOptions): Promise<IncomingMessage>
   /** A TLS connection with the administrator's certificate, for bytes that no HTTP client would send. */
   connect(): Promise<TLSSocket>
 }
 
-const ANSWER_TIMEOUT_MS = 15_000
+const RESPONSE_TIMEOUT_MS = 15_000
 
 /** A client of the server on this loopback port. */
 export function createRawClient(port: number, ca: string, adminPair: KeyPair): RawClient & { close(): void } {
@@ -69,9 +69,9 @@ export function createRawClient(port: number, ca: string, adminPair: KeyPair): R
     anonymous: caller(undefined),
     caller,
     open: (path, options = {}) => send(options.as ?? adminCaller, 'GET', path, options),
-    ask: (method, path, options = {}) => {
-      const response = send(options.as ?? adminCaller, method, path, options).then(answerOf)
-      return within(ANSWER_TIMEOUT_MS, response, `a response to ${method} ${path.slice(0, 200)}`)
+    request: (method, path, options = {}) => {
+      const response = send(options.as ?? adminCaller, method, path, options).then(readResponse)
+      return within(RESPONSE_TIMEOUT_MS, response, `a response to ${method} ${path.slice(0, 200)}`)
     },
     connect: async () => {
       const socket = connect({ host: '127.0.0.1', port, ca, cert: adminPair.certificate, key: adminPair.key })
@@ -84,7 +84,12 @@ export function createRawClient(port: number, ca: string, adminPair: KeyPair): R
   }
 }
 
-function send({ agent, tls }: Caller, method: string, path: string, options: Ask): Promise<IncomingMessage> {
+function send(
+  { agent, tls }: Caller,
+  method: string,
+  path: string,
+  options: RawRequestOptions,
+): Promise<IncomingMessage> {
   const { body, headers = {}, type = 'application/json' } = options
   const bytes = body === undefined ? undefined : Buffer.isBuffer(body) ? body : Buffer.from(textOf(body))
   const length = bytes && { 'content-length': String(bytes.length) }
@@ -101,7 +106,7 @@ function textOf(body: unknown): string {
   return typeof body === 'string' ? body : toJson(body)
 }
 
-export async function answerOf(incoming: IncomingMessage): Promise<Answer> {
+export async function readResponse(incoming: IncomingMessage): Promise<ApiResponse> {
   let text = ''
   for await (const piece of incoming.setEncoding('utf8')) text += piece
   return { code: incoming.statusCode ?? 0, headers: incoming.headers, text, body: parsed(text) }
@@ -142,7 +147,7 @@ export class WatchReader {
   }
 
   /** `ADDED a.service`, `BOOKMARK`. */
-  get told(): string[] {
+  get summaries(): string[] {
     return this.events.map(({ type, object }) => `${type} ${object.metadata?.name ?? ''}`.trim())
   }
 
@@ -151,7 +156,7 @@ export class WatchReader {
   }
 }
 
-export async function watchOf(api: RawClient, path: string, options?: Ask): Promise<WatchReader> {
+export async function openWatch(api: RawClient, path: string, options?: RawRequestOptions): Promise<WatchReader> {
   return new WatchReader(await within(5_000, api.open(path, options), `the head of ${path}`))
 }
 
@@ -167,11 +172,11 @@ export function unitBody(name: string, spec: Record<string, unknown> = {}, metad
 export const RBAC = '/apis/rbac.authorization.k8s.io/v1'
 
 /** Grants a user a ClusterRole cluster-wide. */
-export function bindRole(api: RawClient, name: string, role: string, user: string): Promise<Answer> {
+export function bindRole(api: RawClient, name: string, role: string, user: string): Promise<ApiResponse> {
   const body = {
     metadata: { name },
     roleRef: { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: role },
     subjects: [{ kind: 'User', name: user }],
   }
-  return api.ask('POST', `${RBAC}/clusterrolebindings`, { body })
+  return api.request('POST', `${RBAC}/clusterrolebindings`, { body })
 }

@@ -27,8 +27,8 @@ function executable(path: string): boolean {
 
 /** Absolute path of a command, searched in $PATH and in the system directories that an unprivileged $PATH omits. */
 export function commandPath(name: string): string | undefined {
-  const folders = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/sbin', '/usr/local/sbin']
-  return folders.map((folder) => join(folder, name)).find(executable)
+  const directories = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/sbin', '/usr/local/sbin']
+  return directories.map((directory) => join(directory, name)).find(executable)
 }
 
 /** Makes the programs that `.ci/install` keeps in the checkout available to this process and its children. */
@@ -160,18 +160,18 @@ const LAB: readonly Probe[] = ['root', 'systemd', 'dbus', 'iproute2', 'iptables'
 
 export type Requirement = Probe | 'lab'
 
-const answers = new Map<Probe, string | undefined>()
+const results = new Map<Probe, string | undefined>()
 
-function ask(probe: Probe): string | undefined {
-  if (!answers.has(probe)) answers.set(probe, PROBES[probe].holds() ? undefined : PROBES[probe].lacking)
-  return answers.get(probe)
+function runProbe(probe: Probe): string | undefined {
+  if (!results.has(probe)) results.set(probe, PROBES[probe].holds() ? undefined : PROBES[probe].lacking)
+  return results.get(probe)
 }
 
 /** Returns the reason why a requirement is unmet, or undefined if it is met. Probed once per process. */
 export function requirement(name: Requirement): string | undefined {
-  if (name !== 'lab') return ask(name)
+  if (name !== 'lab') return runProbe(name)
   for (const probe of LAB) {
-    const reason = ask(probe)
+    const reason = runProbe(probe)
     if (reason !== undefined) return reason
   }
   return undefined

@@ -11,8 +11,8 @@ async function must(...argv: string[]): Promise<void> {
 }
 
 /** Retries, because loop devices and killed processes release their files with a delay. */
-function unmount(folder: string): Promise<unknown> {
-  return until(() => must('umount', folder).then(() => true), { what: `umount ${folder}` })
+function unmount(directory: string): Promise<unknown> {
+  return until(() => must('umount', directory).then(() => true), { what: `umount ${directory}` })
 }
 
 export interface SmallDisk extends AsyncDisposable {
@@ -24,10 +24,10 @@ export interface SmallDisk extends AsyncDisposable {
 }
 
 /** Fills by the largest pieces that still fit. */
-function ballastIn(folder: string) {
+function ballastIn(directory: string) {
   const files: string[] = []
   const add = (bytes: number) => {
-    const file = join(folder, `ballast-${files.length}`)
+    const file = join(directory, `ballast-${files.length}`)
     files.push(file)
     writeFileSync(file, Buffer.alloc(bytes, 'b'))
   }
@@ -48,21 +48,21 @@ function ballastIn(folder: string) {
 }
 
 export async function smallTmpfs(mebibytes: number): Promise<SmallDisk> {
-  const folder = tempDir()
-  await must('mount', '-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'tmpfs', folder)
+  const directory = tempDir()
+  await must('mount', '-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'tmpfs', directory)
   return {
-    folder,
-    ...ballastIn(folder),
-    resize: (size) => must('mount', '-o', `remount,size=${size}m`, folder),
-    [Symbol.asyncDispose]: async () => void (await unmount(folder)),
+    folder: directory,
+    ...ballastIn(directory),
+    resize: (size) => must('mount', '-o', `remount,size=${size}m`, directory),
+    [Symbol.asyncDispose]: async () => void (await unmount(directory)),
   }
 }
 
 export interface FailingDisk extends AsyncDisposable {
   readonly folder: string
   /** Makes syncs of new blocks fail with an I/O error. */
-  breakDown(): void
-  mend(): void
+  fail(): void
+  repair(): void
   /** Makes the file system read-only even while files are open, as ext4 does after an error. */
   turnReadOnly(): Promise<void>
   /** Remounts the disk, discarding unsynced data as a reboot would. */
@@ -75,23 +75,23 @@ export interface FailingDisk extends AsyncDisposable {
  */
 export async function failingDisk(): Promise<FailingDisk> {
   const below = await smallTmpfs(96)
-  const [image, folder] = [join(below.folder, 'disk'), join(below.folder, 'mounted')]
-  mkdirSync(folder)
+  const [image, directory] = [join(below.folder, 'disk'), join(below.folder, 'mounted')]
+  mkdirSync(directory)
   await must('truncate', '-s', '512M', image)
   await must('mkfs.ext4', '-q', '-F', '-O', '^has_journal', '-E', 'lazy_itable_init=0', image)
-  const mount = () => must('mount', '-o', 'loop,errors=continue', image, folder)
+  const mount = () => must('mount', '-o', 'loop,errors=continue', image, directory)
   await mount()
   return {
-    folder,
-    breakDown: () => below.fill(),
-    mend: () => below.free(),
-    turnReadOnly: () => must('mount', '-o', 'remount,abort', folder),
+    folder: directory,
+    fail: () => below.fill(),
+    repair: () => below.free(),
+    turnReadOnly: () => must('mount', '-o', 'remount,abort', directory),
     async remount() {
-      await unmount(folder)
+      await unmount(directory)
       await mount()
     },
     async [Symbol.asyncDispose]() {
-      await unmount(folder)
+      await unmount(directory)
       await below[Symbol.asyncDispose]()
     },
   }

@@ -34,8 +34,8 @@ export async function startStorageProxy(storage: Storage): Promise<StorageProxy>
     if (listing) return void response.setHeader('content-type', headers.accept ?? '').end(JSON.stringify(listing))
     await traffic.hold(path)
     if (incoming.socket.destroyed) return
-    const forwarded = request({ host, port, path, method, headers, agent: false }, (answer) =>
-      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
+    const forwarded = request({ host, port, path, method, headers, agent: false }, (reply) =>
+      reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers)),
     )
     response.once('close', () => forwarded.destroy())
     incoming.pipe(forwarded.on('error', () => response.destroy()))

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 
 /** The runner gives each test file its own directory, so that even a killed file leaves nothing behind. */
 export const TEMP_ROOT = process.env.FLOTILLA_TEST_TMP ?? tmpdir()
-const made: string[] = []
+const created: string[] = []
 
 /** Mount points at or below `dir`, innermost last. */
 export function mountsBelow(dir: string): string[] {
@@ -26,7 +26,7 @@ export function removeTree(dir: string): void {
 
 /** Runs when the test process exits, unless a test calls it earlier. */
 export function removeTempDirs(): void {
-  for (const dir of made.splice(0)) {
+  for (const dir of created.splice(0)) {
     try {
       removeTree(dir)
     } catch (error) {
@@ -38,8 +38,8 @@ export function removeTempDirs(): void {
 
 /** Creates an empty directory with a path short enough for sockets. It is removed when the test process exits. */
 export function tempDir(): string {
-  if (made.length === 0) process.once('exit', removeTempDirs)
+  if (created.length === 0) process.once('exit', removeTempDirs)
   const dir = mkdtempSync(join(TEMP_ROOT, 'fl-'))
-  made.push(dir)
+  created.push(dir)
   return dir
 }

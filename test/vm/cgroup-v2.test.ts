@@ -1,12 +1,12 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { tempDir } from '../support/temp-dir.ts'
-import { bootDisk, startFleet } from '../support/vm/first-boot.ts'
+import { bootDisk, startHostServer } from '../support/vm/first-boot.ts'
 import { publicKey } from '../support/vm/guest.ts'
 import { noCloudCdrom } from '../support/vm/hardware.ts'
-import { scenario, shell, trace } from '../support/vm/host.ts'
+import { shell, trace, vmTest } from '../support/vm/host.ts'
 import { buildRelease, IMAGE } from '../support/vm/page.ts'
-import { BUSYBOX, importBusybox } from '../support/vm/workloads.ts'
+import { BUSYBOX, importBusyboxOnGuest } from '../support/vm/workloads.ts'
 
 const pod = (name: string, script: string, limits = '{}') => `---
 apiVersion: v1
@@ -24,9 +24,9 @@ const PODS = [
 
 const RESULT = '{.status.phase} {..state.terminated.reason} {..state.terminated.exitCode}'
 
-scenario('on cgroup v2, exceeding the memory limit kills the whole container, and open files are limited', async () => {
+vmTest('on cgroup v2, exceeding the memory limit kills the whole container, and open files are limited', async () => {
   await buildRelease('1.0')
-  const fleet = await startFleet()
+  const fleet = await startHostServer()
   const cdrom = await noCloudCdrom({
     'meta-data': `local-hostname: worker\npublic-keys: ["${await publicKey()}"]\n`,
     'user-data': fleet.cloudConfig,
@@ -35,7 +35,7 @@ scenario('on cgroup v2, exceeding the memory limit kills the whole container, an
   await shell(`qemu-img create -q -f qcow2 -F qcow2 -b $PWD/${IMAGE} ${disk} 6G`)
   const guest = await bootDisk(`format=qcow2,file=${disk}`, `-machine sata=on ${cdrom}`)
   assert.is(await guest.run('stat --file-system --format %T /sys/fs/cgroup'), 'cgroup2fs')
-  await importBusybox(guest)
+  await importBusyboxOnGuest(guest)
   const kubectl = (args: string, stdin = '') => guest.kubectl(`--kubeconfig ${fleet.kubeconfig} ${args}`, stdin)
   await kubectl('create --validate=false -f -', PODS)
   const outcomeOf = async (name: string) => {

@@ -34,7 +34,7 @@ moveToOwnNetwork()
 const test = suiteOf('kernel WireGuard', {
   needs: [...NAMESPACE_REQUIREMENTS, 'nftables', 'wireguard', 'grub in qemu', 'kmod'],
 })
-const PATIENCE = { timeoutMs: 20_000 }
+const WAIT_OPTIONS = { timeoutMs: 20_000 }
 const [SHELL_PORT, PORT] = [2_323, 8_080]
 const GUEST_POD = '10.244.3.2'
 let fleet: SimulatedFleet
@@ -84,7 +84,7 @@ function inGuest(script: string): Promise<string> {
   return text(socket)
 }
 
-async function matches(read: () => Promise<string>, expected: RegExp, patience = PATIENCE): Promise<void> {
+async function matches(read: () => Promise<string>, expected: RegExp, patience = WAIT_OPTIONS): Promise<void> {
   await until(async () => assert.match(await read(), expected) ?? true, { what: String(expected), ...patience }).catch(
     (error: Error) => assert.unreachable(`${error.message}\n${qemu?.lines.slice(-25).join('\n')}`),
   )

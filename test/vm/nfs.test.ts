@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { scenario } from '../support/vm/host.ts'
+import { vmTest } from '../support/vm/host.ts'
 import { resume } from '../support/vm/page.ts'
 import { BUSYBOX } from '../support/vm/workloads.ts'
 
@@ -45,7 +45,7 @@ spec:
 
 const countMounts = "cat /proc/[0-9]*/mounts 2>/dev/null | grep -c '^10.0.2.15:' || true"
 
-scenario('a pod mounts NFS exports inline and through a PersistentVolume, and leaves no mount behind', async () => {
+vmTest('a pod mounts NFS exports inline and through a PersistentVolume, and leaves no mount behind', async () => {
   const guest = await resume('updated')
   await guest.run(EXPORT)
   await guest.kubectl('create --validate=false -f -', OBJECTS)

@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
-import { scenario } from '../support/vm/host.ts'
+import { vmTest } from '../support/vm/host.ts'
 import { bootAndJoin, save } from '../support/vm/page.ts'
 
-scenario('on BIOS, following the manual gives a machine that runs a unit, pod and volume on cgroup v2', async () => {
+vmTest('on BIOS, following the manual gives a machine that runs a unit, pod and volume on cgroup v2', async () => {
   const guest = await bootAndJoin()
   assert.is(await guest.run('test ! -e /sys/firmware/efi; stat -fc %T /sys/fs/cgroup'), 'cgroup2fs')
   assert.is((await guest.kubectl('exec deploy/notes -- cat /sys/fs/cgroup/memory.max')).trim(), String(64 * 2 ** 20))

@@ -1,8 +1,8 @@
-import { scenario } from '../support/vm/host.ts'
+import { vmTest } from '../support/vm/host.ts'
 import { bootAndJoin, buildRelease, publishUpdate } from '../support/vm/page.ts'
 import { expectWorkloads, waitForUpdate } from '../support/vm/workloads.ts'
 
-scenario('on UEFI, following the manual gives a joined machine that updates itself', async () => {
+vmTest('on UEFI, following the manual gives a joined machine that updates itself', async () => {
   await buildRelease('2.0')
   const guest = await bootAndJoin('--uefi')
   await guest.run('test -d /sys/firmware/efi')

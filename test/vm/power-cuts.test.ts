@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
-import { scenario } from '../support/vm/host.ts'
+import { vmTest } from '../support/vm/host.ts'
 import { buildRelease, publishUpdate, resume, runServer } from '../support/vm/page.ts'
 import { expectWorkloads, waitForUpdate } from '../support/vm/workloads.ts'
 
-scenario('an update completes despite power cuts during the installation and during the trial', async () => {
+vmTest('an update completes despite power cuts during the installation and during the trial', async () => {
   await buildRelease('2.0')
   const installing = await resume('joined')
   await publishUpdate(installing)

@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
-import { scenario } from '../support/vm/host.ts'
+import { vmTest } from '../support/vm/host.ts'
 import { followOnServer, resume, serveReleases } from '../support/vm/page.ts'
 import { expectWorkloads, waitForUpdate } from '../support/vm/workloads.ts'
 
-scenario('a rollback boots the previous release, and keeps data and local changes', async () => {
+vmTest('a rollback boots the previous release, and keeps data and local changes', async () => {
   const guest = await resume('updated')
   await serveReleases()
   await followOnServer(guest, 'Roll back')

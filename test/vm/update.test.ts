@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
-import { scenario } from '../support/vm/host.ts'
+import { vmTest } from '../support/vm/host.ts'
 import { save, updateByChannel } from '../support/vm/page.ts'
 
-scenario('a release that is published to a channel is confirmed, and data and local changes are kept', async () => {
+vmTest('a release that is published to a channel is confirmed, and data and local changes are kept', async () => {
   const guest = await updateByChannel()
   assert.match(await guest.run('cat /proc/cmdline'), /example\.release=2 .*rauc\.slot=B/)
   assert.match(await guest.run('cat /boot/grubenv'), /^PROVEN=B$/m)

@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { median } from '../harness/statistics.ts'
 import { startNomad } from './nomad.ts'
-import { startFlotilla, startKubernetes } from './orchestrators.ts'
+import { startFlotillaSystem, startKubernetes } from './orchestrators.ts'
 import { eventually, HOST, REPORT_PORT } from './system.ts'
 
 export interface Size {
@@ -20,7 +20,7 @@ export interface Size {
 }
 export type Measurement = Awaited<ReturnType<typeof measure>>
 
-const SYSTEMS = { flotilla: startFlotilla, kubernetes: startKubernetes, nomad: startNomad }
+const SYSTEMS = { flotilla: startFlotillaSystem, kubernetes: startKubernetes, nomad: startNomad }
 export type SystemName = keyof typeof SYSTEMS
 
 const ORCHESTRATOR = /^(?:\S*\/)?(?:node \S*flotilla\.js|etcd|kube-\S+|kubelet|nomad|ip (?:-4 )?monitor|nft monitor)\b/

@@ -10,7 +10,7 @@ export const CONTAINERD_SOCKET = '/run/containerd/containerd.sock'
 const words = (text: string) => text.trim().split(/\s+/)
 
 /** With its defaults, which include TLS, RBAC, an audit log and a DNS server. It also boots the machine's systemd. */
-export async function startFlotilla(program: string) {
+export async function startFlotillaSystem(program: string) {
   const kubeconfig = '/var/lib/flotilla/kubeconfig'
   startDaemon('flotilla', 'node', program, ...words('up --machines 1 --data-dir /var/lib/flotilla'))
   await eventually('flotilla up', () => /^ready: /m.test(readFileSync('flotilla.log', 'utf8')))

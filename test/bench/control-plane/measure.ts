@@ -60,9 +60,9 @@ async function measurePhases(plane: Plane, nodes: SimulatedNodes, who: string, c
   await using _sampling = { [Symbol.asyncDispose]: async () => void (await memory.stop()) }
   let [seconds, cpuSeconds] = [0, 0]
   for (const phase of PHASES) {
-    const [begunMs, begunCpu] = [performance.now(), await totalCpuSeconds(plane)]
+    const [startMs, begunCpu] = [performance.now(), await totalCpuSeconds(plane)]
     const report = async (progress: string) => {
-      const [took, used] = [(performance.now() - begunMs) / 1_000, (await totalCpuSeconds(plane)) - begunCpu]
+      const [took, used] = [(performance.now() - startMs) / 1_000, (await totalCpuSeconds(plane)) - begunCpu]
       const cost = `${took.toFixed(1)} s, ${used.toFixed(1)} s of CPU, ${(await totalResidentMB(plane)).toFixed(0)} MB`
       console.error(`… ${who}: ${phase}: ${progress} after ${cost}`)
       return { took, used }

@@ -36,13 +36,13 @@ export async function preparePhases(
   const phase =
     (write: (name: string) => Promise<unknown>, isDone: (name: string) => boolean, isSettled: () => unknown) =>
     async (report: Report) => {
-      const begunMs = performance.now()
+      const startMs = performance.now()
       const progress = () => `${names.filter(isDone).length} of ${names.length} done, ${nodes.pods().length} pods bound`
       await forEachConcurrently(names, WRITERS, async (name) => void (await write(name)))
-      for (let reportedMs = begunMs; !(names.every(isDone) && (await isSettled())); await delay(POLL_MS)) {
+      for (let reportedMs = startMs; !(names.every(isDone) && (await isSettled())); await delay(POLL_MS)) {
         const nowMs = performance.now()
-        if (nowMs - Math.max(begunMs, observer.changedMs()) > STALLED_MS) throw new Error(`stalled at ${progress()}`)
-        if (nowMs - begunMs > TIMEOUT_MS) throw new Error(`timed out at ${progress()}`)
+        if (nowMs - Math.max(startMs, observer.changedMs()) > STALLED_MS) throw new Error(`stalled at ${progress()}`)
+        if (nowMs - startMs > TIMEOUT_MS) throw new Error(`timed out at ${progress()}`)
         if (nowMs - reportedMs < REPORT_MS) continue
         reportedMs = nowMs
         await report(progress())

@@ -11,9 +11,9 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { bundle } from '../flotilla/bundle.ts'
 import { readCpuSeconds, residentMB } from '../flotilla/proc.ts'
-import { nodeFlags, startFlotilla } from '../flotilla/running.ts'
+import { nodeFlags, startBenchFleet } from '../flotilla/running.ts'
 import type { Target } from '../load/connection.ts'
-import { startEtcd } from '../peers/etcd.ts'
+import { startPeerEtcd } from '../peers/etcd.ts'
 import { startKubeApiserver } from '../peers/kube-apiserver.ts'
 
 export const PLANES = ['embedded', 'etcd', 'kubernetes'] as const
@@ -99,11 +99,11 @@ async function startPart(add: AddPart, name: string, command: readonly string[])
 }
 
 async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Target> {
-  const etcd = store === 'etcd' ? await startEtcd(ETCD_FLAGS) : undefined
+  const etcd = store === 'etcd' ? await startPeerEtcd(ETCD_FLAGS) : undefined
   if (etcd) add('etcd', etcd.pid, etcd[Symbol.asyncDispose])
   const lease = `--lease-duration=${NODE_LEASE_SECONDS}s`
   const endpoints = etcd ? [`--etcd-endpoints=http://127.0.0.1:${etcd.target.port}`] : []
-  const server = await startFlotilla(['server', lease, `--store=${store}`, ...endpoints])
+  const server = await startBenchFleet(['server', lease, `--store=${store}`, ...endpoints])
   add('API server', server.pid, server[Symbol.asyncDispose], server.lines)
   const files = [`--kubeconfig=${join(server.dataDir, 'controllers.kubeconfig')}`, `--data-dir=${server.dataDir}`]
   await startPart(add, 'controllers', [process.execPath, ...nodeFlags(), bundle(), 'controllers', lease, ...files])

@@ -18,12 +18,12 @@ export function bundle(): string {
 
 function copyOf(dist: string): string {
   mkdirSync(CACHE, { recursive: true })
-  const folder = mkdtempSync(join(CACHE, 'bench-'))
-  process.once('exit', () => rmSync(folder, { recursive: true, force: true }))
-  cpSync(dist, join(folder, 'dist'), { recursive: true, filter: (path) => !path.endsWith('.map') })
+  const directory = mkdtempSync(join(CACHE, 'bench-'))
+  process.once('exit', () => rmSync(directory, { recursive: true, force: true }))
+  cpSync(dist, join(directory, 'dist'), { recursive: true, filter: (path) => !path.endsWith('.map') })
   for (const name of ['prebuilds', 'manifests']) {
     const beside = join(dist, '..', name)
-    if (existsSync(beside)) cpSync(beside, join(folder, name), { recursive: true })
+    if (existsSync(beside)) cpSync(beside, join(directory, name), { recursive: true })
   }
-  return folder
+  return directory
 }

@@ -46,8 +46,10 @@ export interface Gone {
  * Polls through the agent's root directory, because starting a process for each poll would dominate the machine's load.
  */
 export async function goneFrom(pid: number, prefix: string): Promise<Gone> {
-  const noneIn = async (folders: readonly string[]) => {
-    const listed = await Promise.all(folders.map((folder) => readdir(`/proc/${pid}/root${folder}`).catch(() => [])))
+  const noneIn = async (directories: readonly string[]) => {
+    const listed = await Promise.all(
+      directories.map((directory) => readdir(`/proc/${pid}/root${directory}`).catch(() => [])),
+    )
     return !listed.flat().some((name) => name.startsWith(prefix)) && wallClockMs()
   }
   const options = { timeoutMs: 60_000 }
@@ -63,8 +65,8 @@ export async function goneFrom(pid: number, prefix: string): Promise<Gone> {
 export async function startByHand(pid: number, units: readonly string[], content: string): Promise<number> {
   const write = 'dir=/run/systemd/system; text=$1; shift; for unit; do printf %s "$text" >"$dir/$unit"; done'
   await inside(pid, ['sh', '-c', write, 'sh', content, ...units])
-  const asked = 'date +%s.%N; exec systemctl start --no-block "$@"'
-  return Number(await inside(pid, ['sh', '-c', asked, 'sh', ...units])) * 1000
+  const script = 'date +%s.%N; exec systemctl start --no-block "$@"'
+  return Number(await inside(pid, ['sh', '-c', script, 'sh', ...units])) * 1000
 }
 
 export async function removeByHand(pid: number, units: readonly string[]): Promise<void> {
@@ -76,10 +78,10 @@ export async function removeByHand(pid: number, units: readonly string[]): Promi
 export async function machineSeconds(dataDir: string, name: string): Promise<number | undefined> {
   const names = await labNames(dataDir)
   for (const hierarchy of await findHierarchies()) {
-    const folder = machineCgroupPath(hierarchy, names, name)
-    const nanoseconds = await readFile(join(folder, 'cpuacct.usage'), 'utf8').catch(() => undefined)
+    const directory = machineCgroupPath(hierarchy, names, name)
+    const nanoseconds = await readFile(join(directory, 'cpuacct.usage'), 'utf8').catch(() => undefined)
     if (nanoseconds !== undefined) return Number(nanoseconds) / 1e9
-    const stat = await readFile(join(folder, 'cpu.stat'), 'utf8').catch(() => '')
+    const stat = await readFile(join(directory, 'cpu.stat'), 'utf8').catch(() => '')
     const microseconds = /^usage_usec (\d+)$/m.exec(stat)?.[1]
     if (microseconds !== undefined && hierarchy.name === '.') return Number(microseconds) / 1e6
   }

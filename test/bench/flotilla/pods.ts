@@ -9,7 +9,7 @@ import { BUSYBOX, importBusybox } from '../../support/pods/dockerd.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { wallClockMs } from '../load/template.ts'
-import type { Flotilla } from './running.ts'
+import type { BenchFleet } from './running.ts'
 
 const COMMAND = ['sleep', 'infinity']
 const IN_DEFAULT = { namespace: 'default' }
@@ -35,7 +35,7 @@ export interface BenchPods extends AsyncDisposable {
 }
 
 /** Runs pods as a user's program would: creates, and a watch. */
-export async function benchPods({ dataDir }: Flotilla): Promise<BenchPods> {
+export async function benchPods({ dataDir }: BenchFleet): Promise<BenchPods> {
   const client = connect({ kubeconfigPath: join(dataDir, 'kubeconfig') })
   const ready = new Map<string, { readonly atMs: number; readonly machine: string }>()
   const informer = createInformer({ client, kind: Pod, log: pino({ level: 'silent' }) })
@@ -51,11 +51,11 @@ export async function benchPods({ dataDir }: Flotilla): Promise<BenchPods> {
   return {
     run: async (count) => {
       const names = Array.from({ length: count }, () => `bench-${last++}`)
-      const begunMs = wallClockMs()
+      const startMs = wallClockMs()
       await Promise.all(names.map((name) => client.create(Pod, { metadata: { name }, spec: sleeper() }, IN_DEFAULT)))
       const seen = () => names.flatMap((name) => ready.get(`default/${name}`) ?? [])
       await until(() => seen().length === count, { what: `${count} pods Ready`, timeoutMs: TIMEOUT_MS })
-      return seen().map(({ atMs, machine }) => ({ tookMs: atMs - begunMs, machine }))
+      return seen().map(({ atMs, machine }) => ({ tookMs: atMs - startMs, machine }))
     },
     clear: async (engines) => {
       await Promise.all(informer.list().map(({ metadata }) => client.delete(Pod, metadata.name, IN_DEFAULT)))

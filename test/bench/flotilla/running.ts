@@ -7,7 +7,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 import type { Target } from '../load/connection.ts'
 import { bundle } from './bundle.ts'
 
-export interface Flotilla extends AsyncDisposable {
+export interface BenchFleet extends AsyncDisposable {
   readonly pid: number
   readonly dataDir: string
   /** `<data-dir>/endpoints.json`. */
@@ -25,8 +25,8 @@ const READY_TIMEOUT_MS = 90_000
 const STOP_TIMEOUT_MS = 60_000
 
 /** Runs `flotilla <args>` until disposed, in a new data directory by default. */
-export async function startFlotilla(args: readonly string[], dataDir = tempDir()): Promise<Flotilla> {
-  const begun = performance.now()
+export async function startBenchFleet(args: readonly string[], dataDir = tempDir()): Promise<BenchFleet> {
+  const startMs = performance.now()
   const command = [
     process.execPath,
     ...nodeFlags(),
@@ -43,7 +43,7 @@ export async function startFlotilla(args: readonly string[], dataDir = tempDir()
   started.add(running)
   try {
     const ready = await running.waitForLine(/^ready: kubeconfig (.+)$/, { timeoutMs: READY_TIMEOUT_MS })
-    const readyMs = performance.now() - begun
+    const readyMs = performance.now() - startMs
     const api = await targetOf(ready[1] ?? '')
     const endpoints = JSON.parse(await readFile(join(dataDir, 'endpoints.json'), 'utf8'))
     const { pid, lines } = running

@@ -37,7 +37,7 @@ export interface Settings {
   /** Smoke test mode, with fewer and shorter runs. */
   readonly quick: boolean
   /** Prints progress, which is not part of the result. */
-  readonly say: (text: string) => void
+  readonly report: (text: string) => void
 }
 
 export interface Benchmark {

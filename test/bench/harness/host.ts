@@ -39,9 +39,9 @@ function syncMs(): number {
   const block = Buffer.alloc(1024, 'x')
   const took = Array.from({ length: SYNCS }, () => {
     writeSync(file, block)
-    const begun = performance.now()
+    const startMs = performance.now()
     fdatasyncSync(file)
-    return performance.now() - begun
+    return performance.now() - startMs
   })
   closeSync(file)
   return median(took)

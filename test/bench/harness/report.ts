@@ -25,8 +25,8 @@ function shown(value: number, unit: Unit): string {
 function row(figure: Figure): string[] {
   const { what, who, unit, runs, bar } = figure
   const range = runs.length > 1 ? `${shown(Math.min(...runs), unit)} – ${shown(Math.max(...runs), unit)}` : ''
-  const asked = bar ? `${bar.at === 'most' ? '≤' : '≥'} ${shown(bar.value, unit)}` : ''
-  return [what, who, shown(median(runs), unit), range, asked, verdict(figure) ?? '']
+  const goal = bar ? `${bar.at === 'most' ? '≤' : '≥'} ${shown(bar.value, unit)}` : ''
+  return [what, who, shown(median(runs), unit), range, goal, verdict(figure) ?? '']
 }
 
 /** Ratios come first, because they depend least on the host. */
@@ -66,10 +66,10 @@ export function resultText(result: Result): string {
   ].join('\n')
 }
 
-export function resultJson(box: BenchHost, results: readonly Result[]): string {
+export function resultJson(host: BenchHost, results: readonly Result[]): string {
   const withMedians = results.map((result) => ({
     ...result,
     figures: result.figures.map((figure) => ({ ...figure, median: median(figure.runs), verdict: verdict(figure) })),
   }))
-  return JSON.stringify({ box, results: withMedians }, null, 2)
+  return JSON.stringify({ box: host, results: withMedians }, null, 2)
 }

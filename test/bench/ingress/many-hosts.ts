@@ -68,8 +68,8 @@ async function requestsPerSecond(port: number): Promise<number> {
 
 await runOrThrow('ip', ['link', 'set', 'lo', 'up'])
 const stage = await startStage()
-const answer = 'http-request return status 200 content-type text/plain lf-string %[dst]'
-await startHaproxy('backend.cfg', `frontend backend\n bind :${BACKEND_PORT}\n ${answer}`)
+const response = 'http-request return status 200 content-type text/plain lf-string %[dst]'
+await startHaproxy('backend.cfg', `frontend backend\n bind :${BACKEND_PORT}\n ${response}`)
 await startHaproxy('by-hand.cfg', byHand(), `${bufferSettings([]).join('\n')}\n`)
 await forEachConcurrently(names, 16, (name) => stage.expose(name, BACKEND_PORT))
 await forEachConcurrently(names, 16, async (name) => {

@@ -30,13 +30,18 @@ export async function agents({ target, machines, firstNumber }: Agents): Promise
       running.push(await startAgent(target, `sim-${String(mine).padStart(4, '0')}`, events))
   }
   await Promise.all(Array.from({ length: STARTED_AT_ONCE }, startSome))
-  let before = running.map(({ heard }) => heard())
+  let before = running.map(({ received }) => received())
   return {
     count: running.length,
     result: () => {
-      const now = running.map(({ heard }) => heard())
-      const heard = now.map((count, index) => count - (before[index] ?? 0))
-      const result = { heard, writesMs: latencies.length > 0 ? spreadOf(latencies) : undefined, refused, failures }
+      const now = running.map(({ received }) => received())
+      const counts = now.map((count, index) => count - (before[index] ?? 0))
+      const result = {
+        received: counts,
+        writesMs: latencies.length > 0 ? spreadOf(latencies) : undefined,
+        refused,
+        failures,
+      }
       before = now
       latencies = []
       refused = {}

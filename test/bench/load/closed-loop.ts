@@ -51,14 +51,14 @@ export function closedLoop(job: ClosedLoop): Promise<LoadResult> {
   return withConnections(job, async (connections) => {
     let sentCount = 0
     const { firstNumber, ring = Number.POSITIVE_INFINITY } = job
-    const begun = performance.now() + job.warmupMs
-    const end = begun + job.durationMs
+    const startMs = performance.now() + job.warmupMs
+    const end = startMs + job.durationMs
     await pump(connections, () => {
       const sent = performance.now()
       if (sent >= end) return undefined
       const answered = (status: number, bodyBytes: number) => {
         const now = performance.now()
-        if (now >= begun && now < end) counted.answer(status, bodyBytes, now - sent)
+        if (now >= startMs && now < end) counted.answer(status, bodyBytes, now - sent)
       }
       return { bytes: fill(firstNumber + (sentCount++ % ring)), answered }
     })
@@ -72,7 +72,7 @@ export function burst(job: Burst): Promise<BurstResult> {
   const answeredAtMs = new Array<number>(job.requests).fill(0)
   return withConnections(job, async (connections) => {
     let sentCount = 0
-    const begun = performance.now()
+    const startMs = performance.now()
     await pump(connections, () => {
       if (sentCount === job.requests) return undefined
       const place = sentCount++
@@ -83,6 +83,6 @@ export function burst(job: Burst): Promise<BurstResult> {
       }
       return { bytes: fill(job.firstNumber + place), answered }
     })
-    return { ...counted.result((performance.now() - begun) / 1000), answeredAtMs }
+    return { ...counted.result((performance.now() - startMs) / 1000), answeredAtMs }
   })
 }

@@ -35,14 +35,14 @@ export async function takeTurns(
   collect: Collector,
   contenders: readonly Contender[],
   load: Load,
-  { quick, say }: Settings,
+  { quick, report }: Settings,
 ): Promise<void> {
   const { what, connections, bars = {} } = load
   const at = `${connections} connection${connections === 1 ? '' : 's'}`
   let ours: LoadResult | undefined
   for (const contender of contenders) {
     const { who } = contender
-    say(`${what}: ${who}, ${at}`)
+    report(`${what}: ${who}, ${at}`)
     const result = await bear(contender, load, quick ? SHORT : (load.times ?? LONG))
     ours ??= result
     collect.add(who, `${what}, ${at}`, '/s', rateOf(result))

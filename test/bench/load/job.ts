@@ -100,7 +100,7 @@ export interface WatchResult {
 /** Statistics since the previous result. */
 export interface AgentsResult {
   /** Number of unit changes that each agent's watch received. */
-  readonly heard: readonly number[]
+  readonly received: readonly number[]
   /** The agents' own writes (leases, claims, reports), from when each was due; undefined when there were none. */
   readonly writesMs: Spread | undefined
   /** Answers other than 2xx, by status. */

@@ -16,28 +16,29 @@ export async function paced(job: Paced): Promise<LoadResult> {
   const all = [...free]
   const counted = tally()
   const send = sender(job, free, counted.answer)
-  const begun = performance.now()
+  const startMs = performance.now()
   const total = Math.round((job.perSecond * job.durationMs) / 1000)
-  for (let asked = 0; asked < total || free.length < all.length; ) {
+  for (let requestCount = 0; requestCount < total || free.length < all.length; ) {
     if (broken) throw broken
-    const due = Math.min(total, Math.floor(((performance.now() - begun) * job.perSecond) / 1000))
-    for (; asked < due && free.length > 0; asked++) send(asked, begun + (asked * 1000) / job.perSecond)
+    const due = Math.min(total, Math.floor(((performance.now() - startMs) * job.perSecond) / 1000))
+    for (; requestCount < due && free.length > 0; requestCount++)
+      send(requestCount, startMs + (requestCount * 1000) / job.perSecond)
     await delay(TICK_MS)
   }
   for (const connection of all) connection.close()
-  return counted.result((performance.now() - begun) / 1000)
+  return counted.result((performance.now() - startMs) / 1000)
 }
 
 function sender(
   { request, firstNumber, ring }: Paced,
   free: Connection[],
-  answer: (status: number, bodyBytes: number, tookMs: number) => void,
+  respond: (status: number, bodyBytes: number, tookMs: number) => void,
 ): (index: number, dueMs: number) => void {
   const fill = template(request)
   return (index, dueMs) => {
     const connection = free.pop()
     connection?.send(fill(firstNumber + (index % ring)), (status, bodyBytes) => {
-      answer(status, bodyBytes, performance.now() - dueMs)
+      respond(status, bodyBytes, performance.now() - dueMs)
       free.push(connection)
     })
   }

@@ -25,7 +25,7 @@ export interface AgentEvents {
 
 export interface SimulatedAgent {
   /** Number of unit changes received so far. */
-  readonly heard: () => number
+  readonly received: () => number
   readonly close: () => void
 }
 
@@ -46,7 +46,7 @@ export async function startAgent(target: Target, name: string, events: AgentEven
     Math.random() * (LEASE_MS / RENEWALS_PER_LEASE),
   )
   return {
-    heard: watch.heard,
+    received: watch.received,
     close: () => {
       clearInterval(timer)
       calls.close()
@@ -66,10 +66,10 @@ function caller(connection: Connection, { host, port }: Target, { onAnswer }: Ag
   return (method, path, body, type = 'application/json') =>
     new Promise((resolve) => {
       const text = requestText({ method, path, host: `${host}:${port}`, type, body: JSON.stringify(body) })
-      const askedMs = performance.now()
+      const requestedMs = performance.now()
       const send = () =>
         connection.send(Buffer.from(text), (status) => {
-          onAnswer(status, performance.now() - askedMs)
+          onAnswer(status, performance.now() - requestedMs)
           resolve(status)
           next()
         })
@@ -102,10 +102,10 @@ async function followUnits(target: Target, name: string, call: Call, { onFailure
   const taken = new Set<string>()
   /** Events that arrive while a unit is being claimed. They are processed if the claim conflicts. */
   const meanwhile = new Map<string, string>()
-  let heard = 0
+  let received = 0
   const onLine = (line: string): void => {
     if (line.startsWith('{"type":"BOOKMARK"')) return
-    heard += 1
+    received += 1
     // Skip claimed units: real agents each have their own machine, but these share two cores.
     const unitName = /"name":"([^"]+)"/.exec(line)?.[1] ?? ''
     if (meanwhile.has(unitName)) meanwhile.set(unitName, line)
@@ -127,12 +127,12 @@ async function followUnits(target: Target, name: string, call: Call, { onFailure
   const connection = await new Promise<Connection>((resolve, reject) => {
     const onHead = (status: number) => (status === 200 ? resolve(opened) : reject(new Error(`watch: ${status}`)))
     let opened: Connection
-    openConnection(target, { onHead, onBody: lineReader(onLine), onFailure }).then((made) => {
-      opened = made
-      made.send(Buffer.from(request), () => undefined)
+    openConnection(target, { onHead, onBody: lineReader(onLine), onFailure }).then((created) => {
+      opened = created
+      created.send(Buffer.from(request), () => undefined)
     }, reject)
   })
-  return { heard: () => heard, close: () => connection.close() }
+  return { received: () => received, close: () => connection.close() }
 }
 
 /** Claims the unit and reports it as running. Returns false on a conflict. */

@@ -31,10 +31,10 @@ function subnetsOf(count: number): Subnet[] {
 }
 
 async function round(subnets: readonly Subnet[]): Promise<{ readonly ms: number; readonly lines: number }> {
-  const begun = performance.now()
+  const startMs = performance.now()
   const kernel = await observe('flannel.1')
   const lines = await apply(plan(wanted(subnets), kernel))
-  return { ms: performance.now() - begun, lines }
+  return { ms: performance.now() - startMs, lines }
 }
 
 function wanted(subnets: readonly Subnet[]): Mesh {

@@ -58,9 +58,9 @@ async function main(peers: number): Promise<number> {
   const times: number[] = []
   for (let change = 1; change <= CHANGES; change++) {
     subnets[subnets.length - 1] = lease(peers, peers + change)
-    const begun = performance.now()
+    const startMs = performance.now()
     await reconciler.reconcile(signal)
-    times.push(performance.now() - begun)
+    times.push(performance.now() - startMs)
   }
   const keys = (await runOrThrow('wg', ['show', 'flannel.wg', 'peers'])).trim().split('\n')
   await reconciler.stop()

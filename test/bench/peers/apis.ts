@@ -1,6 +1,6 @@
 /** The Kubernetes APIs to compare: Flotilla, then kube-apiserver if it is available. */
 import { call } from '../flotilla/call.ts'
-import { startFlotilla } from '../flotilla/running.ts'
+import { startBenchFleet } from '../flotilla/running.ts'
 import type { Method } from '../load/authentication.ts'
 import type { Target } from '../load/connection.ts'
 import { startKubeApiserver } from './kube-apiserver.ts'
@@ -41,7 +41,7 @@ async function createAdminToken(target: Target): Promise<string> {
 
 /** Starts both with empty stores. */
 export async function startApis(): Promise<Apis> {
-  const flotilla = await startFlotilla(['server'])
+  const flotilla = await startBenchFleet(['server'])
   const stopAndThrow = async (error: unknown): Promise<never> => {
     await flotilla[Symbol.asyncDispose]()
     throw error

@@ -25,7 +25,7 @@ export interface Etcd extends AsyncDisposable {
 }
 
 /** Starts one member in a new directory with the v2 API enabled. Rejects with instructions if etcd is unavailable. */
-export async function startEtcd(flags: readonly string[] = []): Promise<Etcd> {
+export async function startPeerEtcd(flags: readonly string[] = []): Promise<Etcd> {
   const dataDir = tempDir()
   const [client, peer] = [await freePort(), await freePort()]
   const [clientUrl, peerUrl] = [`http://127.0.0.1:${client}`, `http://127.0.0.1:${peer}`]
@@ -70,18 +70,18 @@ async function etcdPath(): Promise<string> {
 /** Unpacks into a temporary directory and renames it, so that concurrent runs never see a partial package. */
 async function fetchPackage(): Promise<void> {
   await mkdir(CACHE, { recursive: true })
-  const folder = await mkdtemp(join(CACHE, 'etcd-'))
+  const directory = await mkdtemp(join(CACHE, 'etcd-'))
   try {
-    await must(['apt-get', 'download', PACKAGE], folder)
-    const archive = (await readdir(folder)).find((name) => name.endsWith('.deb'))
+    await must(['apt-get', 'download', PACKAGE], directory)
+    const archive = (await readdir(directory)).find((name) => name.endsWith('.deb'))
     if (archive === undefined) throw new Error('apt-get left no package')
-    await must(['dpkg', '-x', archive, 'tree'], folder)
-    await rename(join(folder, 'tree'), UNPACKED)
+    await must(['dpkg', '-x', archive, 'tree'], directory)
+    await rename(join(directory, 'tree'), UNPACKED)
   } catch (cause) {
     if (!existsSync(UNPACKED))
       throw new Error(`no etcd: install it, or let "apt-get download ${PACKAGE}" work`, { cause })
   } finally {
-    await rm(folder, { recursive: true, force: true })
+    await rm(directory, { recursive: true, force: true })
   }
 }
 

@@ -20,7 +20,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { call, callText } from '../flotilla/call.ts'
 import type { Target } from '../load/connection.ts'
-import { startEtcd } from './etcd.ts'
+import { startPeerEtcd } from './etcd.ts'
 
 export interface KubeApiserver extends AsyncDisposable {
   /** Itself and its etcd. */
@@ -44,7 +44,7 @@ const DAYS = 1
 export async function startKubeApiserver(etcdFlags?: readonly string[]): Promise<KubeApiserver | undefined> {
   const program = process.env.KUBE_APISERVER
   if (!program) return undefined
-  const etcd = await startEtcd(etcdFlags)
+  const etcd = await startPeerEtcd(etcdFlags)
   const [port = 0] = await freePorts(1)
   const { files, tls, token } = await credentials()
   const running = await startProcess([program, ...optionsOf(port, etcd.target.port, files)])
@@ -106,7 +106,7 @@ async function credentials(): Promise<{
   readonly tls: NonNullable<Target['tls']>
   readonly token: string
 }> {
-  const folder = tempDir()
+  const directory = tempDir()
   const issuer: Issuer = { subject: { commonName: 'benchmark' }, key: await generatePrivateKey() }
   const { notBefore, notAfter } = validity(DAYS, Date.now())
   const ca = await signCaCertificate(issuer, notBefore, notAfter)
@@ -125,13 +125,13 @@ async function credentials(): Promise<{
   }
   const [server, client] = await Promise.all([sign('kube-apiserver', true), sign('admin', false)])
   const file = (name: string, text: string) => {
-    const path = join(folder, name)
+    const path = join(directory, name)
     writeFileSync(path, text, { mode: 0o600 })
     return path
   }
   const token = randomUUID()
   const files = {
-    folder,
+    folder: directory,
     authority: file('ca.crt', ca),
     certificate: file('server.crt', server.certificate),
     key: file('server.key', server.key),

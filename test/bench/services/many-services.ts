@@ -18,7 +18,7 @@ export interface Taken {
 }
 
 const CONNECTS = join(import.meta.dirname, 'connects.mjs')
-const ASKS = join(import.meta.dirname, 'asks.mjs')
+const CLIENT_SCRIPT = join(import.meta.dirname, 'asks.mjs')
 const ENDPOINTS = 10
 const QUESTIONS = 5_000
 const AT_ONCE = 50
@@ -57,22 +57,26 @@ async function processorMs(pid: number): Promise<number> {
 
 /** Resolves once every machine sends to the endpoint. */
 async function reached({ machines }: SimulatedFleet, number: number, slot: number, endpoint: string): Promise<void> {
-  const look = `nft get element ip flotilla eps '{ ${addressOf(number)} . tcp . 80 . ${slot} }'`
+  const script = `nft get element ip flotilla eps '{ ${addressOf(number)} . tcp . 80 . ${slot} }'`
   for (const machine of machines)
-    await until(async () => (await machine.run(look)).includes(endpoint), { what: endpoint, timeoutMs: 60_000 })
+    await until(async () => (await machine.run(script)).includes(endpoint), { what: endpoint, timeoutMs: 60_000 })
 }
 
 async function changeOne(fleet: SimulatedFleet, turn: number): Promise<number> {
   const number = turn * 7 + 1
   const endpoints = endpointsOf(number, 2).with(-1, { addresses: [`10.243.0.${turn + 1}`] })
   await fleet.admin.patch(EndpointSlice, `s${number}`, { ...NAMESPACE, type: 'merge', body: { endpoints } })
-  const begun = performance.now()
+  const startMs = performance.now()
   await reached(fleet, number, ENDPOINTS - 1, `10.243.0.${turn + 1} . `)
-  return performance.now() - begun
+  return performance.now() - startMs
 }
 
 /** Runs a script in a container and returns its output. */
-async function told(from: NetworkNamespace, script: string, ...args: readonly (string | number)[]): Promise<string> {
+async function runScript(
+  from: NetworkNamespace,
+  script: string,
+  ...args: readonly (string | number)[]
+): Promise<string> {
   const argv = ['nsenter', '-t', String(from.pid), '-n', '--', process.execPath, script, ...args.map(String)]
   const { code, stdout, stderr } = await runProcess(argv, { timeoutMs: 60_000 })
   if (code !== 0) throw new Error(`${script} ${args.join(' ')}: ${stderr}`)
@@ -94,12 +98,12 @@ async function main(services: number, changes: number, turns: number, turnMs: nu
   const reachMs: number[] = []
   for (let turn = 0; turn < changes; turn++) reachMs.push(await changeOne(fleet, turn))
   const after = await processorMs(m1.agentPid())
-  const namesMs = JSON.parse(await told(caller, ASKS, 's0.default.svc.cluster.local', QUESTIONS))
+  const namesMs = JSON.parse(await runScript(caller, CLIENT_SCRIPT, 's0.default.svc.cluster.local', QUESTIONS))
   const connections: { direct: number; service: number }[] = []
   for (let turn = 0; turn < turns; turn++)
     connections.push({
-      direct: Number(await told(caller, CONNECTS, called.address, PORT, turnMs)),
-      service: Number(await told(caller, CONNECTS, addressOf(0), 80, turnMs)),
+      direct: Number(await runScript(caller, CONNECTS, called.address, PORT, turnMs)),
+      service: Number(await runScript(caller, CONNECTS, addressOf(0), 80, turnMs)),
     })
   return { processorMs: (after - before) / changes, reachMs, namesMs, connections }
 }

@@ -60,8 +60,8 @@ function openRawEtcd(url: string): Contender {
       const request = { key: bytes('/'), range_end: bytes('0'), start_revision: String(after + 1n) }
       stream.write({ create_request: { ...request, prev_kv: true, fragment: true } })
       let seen = 0
-      for await (const answer of stream) {
-        seen += answer.events.length
+      for await (const response of stream) {
+        seen += response.events.length
         if (seen >= events) break
       }
       close()

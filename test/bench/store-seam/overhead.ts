@@ -1,7 +1,7 @@
 /** Measures the API server's CPU time per write and per watch event, excluding the store's share. */
 import { call } from '../flotilla/call.ts'
 import { readCpuSeconds } from '../flotilla/proc.ts'
-import { type Flotilla, startFlotilla } from '../flotilla/running.ts'
+import { type BenchFleet, startBenchFleet } from '../flotilla/running.ts'
 import { createIdle, hostOf, UNITS } from '../flotilla/units.ts'
 import type { Settings } from '../harness/figure.ts'
 import type { Collector } from '../harness/rounds.ts'
@@ -15,7 +15,7 @@ const WATCHERS = 100
 const MARKER = '"bench.flotilla.dev/no-stamp":"'
 
 /** The server's CPU time per create, in µs. */
-async function microsPerCreate({ api, pid }: Flotilla, firstNumber: number, requests: number): Promise<number> {
+async function microsPerCreate({ api, pid }: BenchFleet, firstNumber: number, requests: number): Promise<number> {
   const before = await readCpuSeconds(pid)
   const request = createIdle(api, VALUE_BYTES)
   const { refused } = await runLoad({ do: 'burst', target: api, request, connections: WRITERS, firstNumber, requests })
@@ -25,9 +25,9 @@ async function microsPerCreate({ api, pid }: Flotilla, firstNumber: number, requ
 
 /** `storeMicros` is the store's CPU time per put with the same number of writers. */
 export async function measureOverhead(collect: Collector, settings: Settings, storeMicros: number): Promise<void> {
-  settings.say('store: the API server above it')
+  settings.report('store: the API server above it')
   const requests = settings.quick ? 2_000 : 20_000
-  await using flotilla = await startFlotilla(['server'])
+  await using flotilla = await startBenchFleet(['server'])
   await microsPerCreate(flotilla, 0, 2_000)
   const alone = await microsPerCreate(flotilla, 1_000_000, requests)
   collect.add('flotilla server', `CPU time per create, ${WRITERS} connections`, 'µs', alone)
@@ -38,7 +38,7 @@ export async function measureOverhead(collect: Collector, settings: Settings, st
 }
 
 /** Watches from the latest version, so that existing objects are not sent. */
-async function withWatchers<T>({ api }: Flotilla, work: () => Promise<T>): Promise<T> {
+async function withWatchers<T>({ api }: BenchFleet, work: () => Promise<T>): Promise<T> {
   const { metadata } = (await call(api, 'GET', `${UNITS}?limit=1`)) as { metadata: { resourceVersion: string } }
   const path = `${UNITS}?watch=1&resourceVersion=${metadata.resourceVersion}`
   const request = requestText({ method: 'GET', path, host: hostOf(api) })

@@ -16,9 +16,9 @@ async function putting(store: Contender, writers: number, goesOn: (sent: number)
   let sent = 0
   const write = async () => {
     while (goesOn(sent)) {
-      const begunMs = performance.now()
+      const startMs = performance.now()
       await store.put(keyOf(sent++), VALUE)
-      latencies.push(performance.now() - begunMs)
+      latencies.push(performance.now() - startMs)
     }
   }
   await Promise.all(Array.from({ length: writers }, write))
@@ -26,13 +26,13 @@ async function putting(store: Contender, writers: number, goesOn: (sent: number)
 }
 
 async function putsOf(store: Contender, writers: number, durationMs: number): Promise<PutResult> {
-  const begunMs = performance.now()
+  const startMs = performance.now()
   const cpu = process.cpuUsage()
-  const latencies = await putting(store, writers, () => performance.now() < begunMs + durationMs)
+  const latencies = await putting(store, writers, () => performance.now() < startMs + durationMs)
   const { user, system } = process.cpuUsage(cpu)
   return {
     writers,
-    perSecond: latencies.length / ((performance.now() - begunMs) / 1_000),
+    perSecond: latencies.length / ((performance.now() - startMs) / 1_000),
     latencyMs: spreadOf(latencies),
     cpuMicrosPerPut: (user + system) / latencies.length,
   }
@@ -41,9 +41,9 @@ async function putsOf(store: Contender, writers: number, durationMs: number): Pr
 async function rangesOf(store: Contender): Promise<number[]> {
   const took: number[] = []
   for (let i = 0; i < RANGES; i++) {
-    const begunMs = performance.now()
+    const startMs = performance.now()
     const found = await store.range(PREFIX)
-    took.push(performance.now() - begunMs)
+    took.push(performance.now() - startMs)
     if (found !== KEYS) throw new Error(`a range of ${found} instead of ${KEYS} keys`)
   }
   return took
@@ -55,9 +55,9 @@ async function getsBesideWrites(store: Contender, durationMs: number): Promise<n
   const latencies: number[] = []
   const read = async (first: number) => {
     for (let number = first; goesOn(); number += GETTERS) {
-      const begunMs = performance.now()
+      const startMs = performance.now()
       await store.get(keyOf(number))
-      latencies.push(performance.now() - begunMs)
+      latencies.push(performance.now() - startMs)
       await new Promise((resolve) => setImmediate(resolve)) // yield, or synchronous gets would starve the writers
     }
   }
@@ -72,9 +72,9 @@ export async function speedOf(store: Contender, { writers, durationMs }: SpeedJo
   const rangeMs = spreadOf(await rangesOf(store))
   const before = await store.revision()
   await putting(store, READS_BESIDE, (sent) => sent < KEYS)
-  const begunMs = performance.now()
+  const startMs = performance.now()
   await store.replay(before, KEYS)
-  const replayMs = performance.now() - begunMs
+  const replayMs = performance.now() - startMs
   const getMs = spreadOf(await getsBesideWrites(store, durationMs))
   return { puts, rangeMs, replayMs, getMs }
 }

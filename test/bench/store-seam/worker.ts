@@ -5,7 +5,7 @@ import { fillLike } from './fill.ts'
 import type { Job } from './job.ts'
 import { speedOf } from './speed.ts'
 
-async function answerTo(job: Job): Promise<unknown> {
+async function responseTo(job: Job): Promise<unknown> {
   if (job.do === 'fill') {
     await fillLike(job)
     return { rssMB: await residentMB(process.pid) }
@@ -16,4 +16,4 @@ async function answerTo(job: Job): Promise<unknown> {
   return result
 }
 
-console.log(JSON.stringify(await answerTo(JSON.parse(process.argv[2] ?? ''))))
+console.log(JSON.stringify(await responseTo(JSON.parse(process.argv[2] ?? ''))))

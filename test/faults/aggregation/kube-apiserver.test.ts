@@ -51,8 +51,8 @@ test.before(async () => {
     (name) => `--requestheader-${name}=${JSON.parse(data[`requestheader-${name}`] ?? '')}`,
   )
   backend = await startKubeApiServer([`--requestheader-client-ca-file=${caFile}`, ...lists])
-  await backend.ask('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', { body: DEFINITION })
-  const isPublished = async () => (await backend.ask('GET', '/openapi/v3')).text.includes(GROUP)
+  await backend.request('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', { body: DEFINITION })
+  const isPublished = async () => (await backend.request('GET', '/openapi/v3')).text.includes(GROUP)
   await until(isPublished, { what: 'the CRD to be served', timeoutMs: 60_000 })
   await fleet.startMachine('m1')
   await exposeUnit(fleet.admin, 'boats', backend.port)
@@ -83,10 +83,10 @@ test('kubectl applies, watches, explains and deletes the objects of an aggregate
   await watch.waitForLine(/^anna +1$/, { timeoutMs: 30_000 })
   await run('apply -f -', boat('anna', 2))
   await watch.waitForLine(/^anna +2$/, { timeoutMs: 30_000 })
-  assert.is((await backend.ask('GET', `${BOATS}/anna`)).body.spec.masts, 2)
+  assert.is((await backend.request('GET', `${BOATS}/anna`)).body.spec.masts, 2)
   assert.match(await run('explain boats.spec.masts'), 'The number of masts.')
   await run('delete boat anna')
-  assert.is((await backend.ask('GET', `${BOATS}/anna`)).code, 404)
+  assert.is((await backend.request('GET', `${BOATS}/anna`)).code, 404)
 })
 
 test('the extension server sees the user and applies its own permissions', async () => {
@@ -95,11 +95,11 @@ test('the extension server sees the user and applies its own permissions', async
 })
 
 test('deleting a namespace deletes its objects in the aggregated API', async () => {
-  await backend.ask('POST', '/api/v1/namespaces', { body: { metadata: { name: 'harbor' } } })
+  await backend.request('POST', '/api/v1/namespaces', { body: { metadata: { name: 'harbor' } } })
   await run('create namespace harbor')
   await run('create -n harbor -f -', boat('berta', 3))
   await run('delete namespace harbor')
-  assert.equal((await backend.ask('GET', BOATS.replace('default', 'harbor'))).body.items, [])
+  assert.equal((await backend.request('GET', BOATS.replace('default', 'harbor'))).body.items, [])
 })
 
 test('without endpoints, the APIService is unavailable and other groups keep working', async () => {

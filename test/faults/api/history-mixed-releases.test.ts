@@ -83,7 +83,7 @@ test('after a rollback and an old restore, history remains except for the values
   await using api = await startTestServer({ store: 'embedded', dataDir: restored })
   const current = historyClient(() => api)
   assert.is((await current.undo(paths[0])).action, 'Updated')
-  assert.match((await api.ask('POST', `${paths[1]}/undo`)).text, 'was not kept')
+  assert.match((await api.request('POST', `${paths[1]}/undo`)).text, 'was not kept')
   assert.is((await current.get(paths[1])).data.n, base64('2'))
   await current.send('POST', KEYS)
   await until(async () => !(await current.get(KEYS)).isRotating, { what: 'a rotation by the new server' })

@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
-import { commandsBelow, readerOf } from '../../support/manual.ts'
+import { commandsBelow, createManualRunner } from '../../support/manual.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 
@@ -18,7 +18,7 @@ test('an installed server backs up by default, and the commands in the manual re
   const fileOf = (path: string) => join(`/proc/${hosts.machine('server').pid()}/root`, path)
   const backupIn = (directory: string) =>
     until(() => on(`ls ${directory}/*.backup`), { what: `a backup in ${directory}`, timeoutMs: 30_000 })
-  const follow = readerOf({ server: hosts.shell('server'), new: hosts.shell('server') }, new Map())
+  const follow = createManualRunner({ server: hosts.shell('server'), new: hosts.shell('server') }, new Map())
 
   await on('apt install ./flotilla_*.deb')
   assert.match(await on('flotilla install server'), 'keep a copy of /var/lib/flotilla/pki/backup.key')

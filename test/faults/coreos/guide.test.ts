@@ -9,7 +9,7 @@ import * as assert from 'uvu/assert'
 import { optionsOf } from '../../../api-server/legacy/fleet-v1/unit-options.ts'
 import { fleetctl } from '../../support/fleetctl-requests.ts'
 import { type DebianHosts, openDebianHosts } from '../../support/lab/debian-hosts.ts'
-import { commandsBelow, type ManualCommand, readerOf, type Shell } from '../../support/manual.ts'
+import { commandsBelow, createManualRunner, type ManualCommand, type Shell } from '../../support/manual.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
@@ -17,7 +17,7 @@ import { until } from '../../support/until.ts'
 const test = suiteOf('the CoreOS guide', { needs: ['lab', 'mmdebstrap', 'docker'] })
 const PAGE = 'getting-started/from-coreos.md'
 const HOSTS = ['core1', 'core2', 'core3']
-const PATIENCE_MS = 180_000
+const WAIT_TIMEOUT_MS = 180_000
 const page = readFileSync(resolve(import.meta.dirname, '../../../docs/getting-started/from-coreos.md'), 'utf8')
 const blocksOf = (language: string) =>
   page
@@ -29,12 +29,12 @@ const UNITS = new Map(blocksOf('ini').map((text) => [text.slice(2, text.indexOf(
 let hosts: DebianHosts
 
 const pathOn = (host: string, path: string) => join(`/proc/${hosts.machine(host).pid()}/root`, path)
-const machineOf = (unit: string, asked: string) =>
-  hosts.on(asked, `flotilla get units --no-headers | grep '^${unit} ' | grep -o 'core[1-3]'`)
+const machineOf = (unit: string, host: string) =>
+  hosts.on(host, `flotilla get units --no-headers | grep '^${unit} ' | grep -o 'core[1-3]'`)
 
 /** fleetctl takes an instance's content from its template. */
 const replayFleetctl: Shell = async (command) => {
-  const client = fleetctl(`unix://${pathOn('core2', 'run/fleet.sock')}`, PATIENCE_MS)
+  const client = fleetctl(`unix://${pathOn('core2', 'run/fleet.sock')}`, WAIT_TIMEOUT_MS)
   const [, verb, ...names] = command.split(' ')
   for (const name of names) {
     const options = UNITS.get(name) ?? (await client.cat(name.replace(/@[^.]+/, '@')))
@@ -52,7 +52,7 @@ async function follow(heading: string, proxy = ''): Promise<void> {
   }
   const known = new Map(HOSTS.map((name, at) => [`10.0.0.${at + 1}`, hosts.machine(name).address]))
   const retried = /^(?:systemctl is-active|curl|ETCDCTL_API=2 etcdctl get)\b/
-  const read = readerOf(shells, known, { retried, timeoutMs: PATIENCE_MS })
+  const read = createManualRunner(shells, known, { retried, timeoutMs: WAIT_TIMEOUT_MS })
   const expand = (command: ManualCommand) =>
     (command.host === 'each' ? HOSTS : [command.host]).map((host) => ({ ...command, host }))
   for (const command of commandsBelow(PAGE, heading)) await Promise.all(expand(command).map((one) => read([one])))
@@ -103,7 +103,7 @@ async function followGuide(): Promise<void> {
       web,
       "for unit in flotilla-cloud-config flanneld; do systemctl -q is-active $unit || exit; done; flotilla cluster status | grep '3 of 3'",
     )
-  await until(isBack, { what: `${web} rejoins`, timeoutMs: PATIENCE_MS })
+  await until(isBack, { what: `${web} rejoins`, timeoutMs: WAIT_TIMEOUT_MS })
   const fetch = 'wget -qO- $(ETCDCTL_API=2 etcdctl get /services/web/1)'
   assert.is(await hosts.on(web, `docker run --rm busybox ${fetch}`), 'hello from web@1')
   assert.is(await machineOf('web@1.service', proxy), spare)

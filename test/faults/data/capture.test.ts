@@ -8,12 +8,12 @@ import { BackupPolicy, BackupRepository, PersistentVolumeClaim, VolumeBackup } f
 import { suiteOf } from '../../support/requirements.ts'
 import { type StorageProxy, startStorageProxy } from '../../support/storage-proxy.ts'
 import { until } from '../../support/until.ts'
-import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from './lab.ts'
+import { type BackupLab, DATA_REQUIREMENTS, SLOW, startBackupLab } from './lab.ts'
 
 const test = suiteOf('taking backups', { needs: DATA_REQUIREMENTS })
 /** At any instant, the log is ahead of the data by at most one line. */
 const WRITER = 'trap exit TERM; while :; do echo >>/wal/lines; echo >>/data/lines; /usr/bin/sleep 0.02; done'
-let fleet: DataFleet
+let fleet: BackupLab
 let proxy: StorageProxy
 
 const createPolicy = (name: string, spec: object) =>
@@ -34,7 +34,7 @@ function untilBackups(namespace: string, phase: string, count: number): Promise<
 }
 
 test.before(async () => {
-  fleet = await startDataFleet(1)
+  fleet = await startBackupLab(1)
   proxy = await startStorageProxy(fleet.storage)
   await patchRepository({ url: proxy.url })
 })

@@ -7,14 +7,14 @@ import { BackupPolicy, BackupRepository, RestoreTest } from '../../../crds/index
 import { startReceiver } from '../../support/receiver.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { DATA_REQUIREMENTS, type DataFleet, otherMachine, SLOW, startDataFleet } from './lab.ts'
+import { type BackupLab, DATA_REQUIREMENTS, otherMachine, SLOW, startBackupLab } from './lab.ts'
 
 const test = suiteOf('restore tests', { needs: DATA_REQUIREMENTS })
 const SCRATCH = '/var/lib/flotilla/agent/restore-tests'
-let fleet: DataFleet
+let fleet: BackupLab
 
 test.before(async () => {
-  fleet = await startDataFleet()
+  fleet = await startBackupLab()
 })
 test.after(() => fleet?.[Symbol.asyncDispose]())
 

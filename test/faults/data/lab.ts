@@ -19,12 +19,12 @@ export const DATA_REQUIREMENTS: readonly Requirement[] = [
 ]
 export const SLOW = { timeoutMs: 120_000 }
 
-export type DataFleet = Awaited<ReturnType<typeof startDataFleet>>
+export type BackupLab = Awaited<ReturnType<typeof startBackupLab>>
 
 export const otherMachine = (machine: string) => (machine === 'm1' ? 'm2' : 'm1')
 
 /** The default policy is suspended, so that a volume has only the backups that its test takes or schedules. */
-export async function startDataFleet(machineCount = 2, flags: readonly string[] = ['--lease-duration', '30s']) {
+export async function startBackupLab(machineCount = 2, flags: readonly string[] = ['--lease-duration', '30s']) {
   const fleet = await startLabFleet(machineCount, flags)
   const { admin } = fleet.product
   const hostAddress = await fleet.on('m1', "getent hosts up.flotilla.internal | cut -d' ' -f1")

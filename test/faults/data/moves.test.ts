@@ -5,13 +5,13 @@ import { Unit } from '../../../crds/index.ts'
 import { isActive } from '../../support/lab/lab-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { DATA_REQUIREMENTS, type DataFleet, otherMachine, SLOW, startDataFleet } from './lab.ts'
+import { type BackupLab, DATA_REQUIREMENTS, otherMachine, SLOW, startBackupLab } from './lab.ts'
 
 const test = suiteOf('moves', { needs: [...DATA_REQUIREMENTS, 'postgresql', 'sqlite'] })
-let fleet: DataFleet
+let fleet: BackupLab
 
 test.before(async () => {
-  fleet = await startDataFleet()
+  fleet = await startBackupLab()
 })
 test.after.each(async () => void (await fleet.run('uncordon m1 m2')))
 test.after(async () => fleet?.[Symbol.asyncDispose]())

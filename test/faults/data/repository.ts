@@ -15,7 +15,7 @@ import { startControlPlane } from '../../support/control-plane.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-export type RepositoryFleet = Awaited<ReturnType<typeof startRepositoryFleet>>
+export type BackupControlPlane = Awaited<ReturnType<typeof startBackupControlPlane>>
 
 export const eventually = <T>(what: string, condition: () => Promise<T>) =>
   until(condition, { what, timeoutMs: 90_000 })
@@ -23,7 +23,7 @@ export const eventually = <T>(what: string, condition: () => Promise<T>) =>
 const { signal } = new AbortController()
 
 /** `storageFlags` are for `rclone serve restic`. The default policy is suspended, and keeps the last 10 backups. */
-export async function startRepositoryFleet(storageFlags: readonly string[] = []) {
+export async function startBackupControlPlane(storageFlags: readonly string[] = []) {
   const fleet = await startControlPlane({ controllers: false })
   const client = fleet.admin
   const directory = tempDir()

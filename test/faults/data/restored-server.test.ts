@@ -7,12 +7,12 @@ import { flotilla, startProduct } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { DATA_REQUIREMENTS, otherMachine, SLOW, startDataFleet } from './lab.ts'
+import { DATA_REQUIREMENTS, otherMachine, SLOW, startBackupLab } from './lab.ts'
 
 const test = suiteOf('a restored server and newer volumes', { needs: DATA_REQUIREMENTS })
 
 test('a server backup follows a transfer, and pods get their current data even from an older one', async () => {
-  await using fleet = await startDataFleet()
+  await using fleet = await startBackupLab()
   const [moved, reverted] = await Promise.all([fleet.startApplication('moved'), fleet.startApplication('reverted')])
   for (const application of [moved, reverted]) await application.exec('echo old >/data/orders')
   await fleet.backUp('pvc/moved/data')

@@ -10,13 +10,13 @@ import { runProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { DATA_REQUIREMENTS, type DataFleet, SLOW, startDataFleet } from './lab.ts'
+import { type BackupLab, DATA_REQUIREMENTS, SLOW, startBackupLab } from './lab.ts'
 
 const test = suiteOf('restores', { needs: [...DATA_REQUIREMENTS, 'helm'] })
-let fleet: DataFleet
+let fleet: BackupLab
 
 test.before(async () => {
-  fleet = await startDataFleet()
+  fleet = await startBackupLab()
 })
 test.after(() => fleet?.[Symbol.asyncDispose]())
 
@@ -100,7 +100,7 @@ test('a completed Unit gets its first backup at once, and a restore names the di
   const applyJob = async (directories: string) => {
     const service = ['Type=oneshot', 'ExecStart=/bin/true', `StateDirectory=${directories}`]
     await fleet.apply({ 'job.service': { service, labels } })
-    await fleet.unitWhen('job.service', isSettled)
+    await fleet.waitForUnit('job.service', isSettled)
   }
   await applyJob('job')
   const spec = { units: { selector: { matchLabels: labels } }, schedule: '0 0 1 1 *' }

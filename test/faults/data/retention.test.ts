@@ -8,7 +8,7 @@ import { IMPORTED } from '../../../crds/backup/volume-backup.ts'
 import { BackupPolicy, Namespace, VolumeBackup } from '../../../crds/index.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { eventually, type RepositoryFleet, startRepositoryFleet } from './repository.ts'
+import { type BackupControlPlane, eventually, startBackupControlPlane } from './repository.ts'
 
 const test = suiteOf('backup retention', { needs: ['restic', 'rclone'] })
 const LONG_AGO = new Date(0).toISOString()
@@ -21,7 +21,7 @@ const CLAIM = {
   spec: { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } },
 }
 
-function apply(fleet: RepositoryFleet, object: object, command = 'apply') {
+function apply(fleet: BackupControlPlane, object: object, command = 'apply') {
   const file = join(tempDir(), 'object.json')
   writeFileSync(file, JSON.stringify(object))
   return fleet.flotilla(`${command} -f ${file}`)
@@ -33,7 +33,7 @@ function keepOne(claims: object) {
 }
 
 /** Runs retention once, as if the fleet had been tracking its volumes for days. */
-async function runRetention(fleet: RepositoryFleet, { isDelayOver = false } = {}) {
+async function runRetention(fleet: BackupControlPlane, { isDelayOver = false } = {}) {
   const sources = (await fleet.status()).retention?.sources?.map(({ previous, ...tracked }) => ({
     ...tracked,
     sinceTime: LONG_AGO,
@@ -44,7 +44,7 @@ async function runRetention(fleet: RepositoryFleet, { isDelayOver = false } = {}
 }
 
 test('a shorter retention warns, and waits for a day across restarts', async () => {
-  await using fleet = await startRepositoryFleet()
+  await using fleet = await startBackupControlPlane()
   await apply(fleet, CLAIM)
   const old = await fleet.backUp('default')
   const newest = await fleet.backUp('default')
@@ -64,7 +64,7 @@ test('a shorter retention warns, and waits for a day across restarts', async () 
 })
 
 test('an empty, recreated claim is reported until accepted, and keeps its earlier backup', async () => {
-  await using fleet = await startRepositoryFleet()
+  await using fleet = await startBackupControlPlane()
   await apply(fleet, keepOne({}))
   await apply(fleet, CLAIM)
   const good = await fleet.backUp('default')
@@ -80,7 +80,7 @@ test('an empty, recreated claim is reported until accepted, and keeps its earlie
 })
 
 test('confirmed backups follow their namespace, also in a read-only fleet', async () => {
-  await using fleet = await startRepositoryFleet()
+  await using fleet = await startBackupControlPlane()
   const saved = await fleet.backUp('shop')
   await fleet.upload('shop', { series: 'first', set: 'unconfirmed' })
   await fleet.patchSpec({ readOnly: true, suspend: true })
@@ -104,7 +104,7 @@ test('confirmed backups follow their namespace, also in a read-only fleet', asyn
 })
 
 test('a rejection by release 0.3.0 outlives its object on append-only storage', async () => {
-  await using fleet = await startRepositoryFleet(['--append-only'])
+  await using fleet = await startBackupControlPlane(['--append-only'])
   const { client } = fleet
   const good = await fleet.upload('default')
   const bad = await fleet.upload('default')

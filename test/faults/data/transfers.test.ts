@@ -6,15 +6,15 @@ import { isFinished, KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts
 import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { DATA_REQUIREMENTS, type DataFleet, otherMachine, SLOW, startDataFleet } from './lab.ts'
+import { type BackupLab, DATA_REQUIREMENTS, otherMachine, SLOW, startBackupLab } from './lab.ts'
 
 const test = suiteOf('volume transfers', { needs: DATA_REQUIREMENTS })
 const VOLUMES = '/var/lib/flotilla/agent/volumes'
 const CLAIMS = ['data', 'wal']
-let fleet: DataFleet
+let fleet: BackupLab
 
 test.before(async () => {
-  fleet = await startDataFleet()
+  fleet = await startBackupLab()
 })
 test.after(() => fleet?.[Symbol.asyncDispose]())
 

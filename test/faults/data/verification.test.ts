@@ -6,20 +6,20 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { FIRST_PASS } from '../../../lib/restic/snapshots.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { eventually, type RepositoryFleet, startRepositoryFleet } from './repository.ts'
+import { type BackupControlPlane, eventually, startBackupControlPlane } from './repository.ts'
 
 const test = suiteOf('verification of the backup repository', { needs: ['restic', 'rclone'] })
 const DUE = { lastAttemptTime: new Date(0).toISOString() }
 
 /** Also waits for the retention that follows. */
-async function verify(fleet: RepositoryFleet) {
+async function verify(fleet: BackupControlPlane) {
   await fleet.restart({ verification: DUE, retention: { lastAttemptTime: null } })
   await eventually('the maintenance', async () => (await fleet.status()).retention?.lastAttemptTime)
   return (await fleet.status()).verification ?? {}
 }
 
 /** Uploads a snapshot, and overwrites a part of the pack with its data. */
-async function uploadDamaged(fleet: RepositoryFleet) {
+async function uploadDamaged(fleet: BackupControlPlane) {
   const content = randomBytes(1_000_000)
   const snapshotID = await fleet.upload('default', {}, content)
   const data = join(fleet.directory, 'data')
@@ -30,7 +30,7 @@ async function uploadDamaged(fleet: RepositoryFleet) {
 }
 
 test('damage is found within one cycle, and stops deletions until the printed steps have repaired it', async () => {
-  await using fleet = await startRepositoryFleet()
+  await using fleet = await startBackupControlPlane()
   const { snapshotID, pack } = await uploadDamaged(fleet)
   await fleet.patchSpec({ verifyDataPercent: 50 })
   assert.ok((await verify(fleet)).damage ?? (await verify(fleet)).damage)
@@ -54,7 +54,7 @@ test('damage is found within one cycle, and stops deletions until the printed st
 })
 
 test('a new location clears damage, and an outage is not damage', async () => {
-  await using fleet = await startRepositoryFleet()
+  await using fleet = await startBackupControlPlane()
   await uploadDamaged(fleet)
   await fleet.patchSpec({ verifyDataPercent: 100 })
   assert.ok((await verify(fleet)).damage)

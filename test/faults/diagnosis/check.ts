@@ -11,7 +11,7 @@ export interface Expectation {
   readonly object: string
   readonly reason: string
   /** What `flotilla why` must print. */
-  readonly says: readonly RegExp[]
+  readonly messages: readonly RegExp[]
 }
 
 interface Target {
@@ -26,7 +26,7 @@ export async function readStatus({ kubeconfig }: Target): Promise<FleetReport & 
 
 export async function expectFault(
   target: Target,
-  { object, reason, says }: Expectation,
+  { object, reason, messages }: Expectation,
   timeoutMs = 30_000,
 ): Promise<void> {
   const isReported = async () => {
@@ -43,10 +43,10 @@ export async function expectFault(
     output = stdout + stderr
     // Events are excluded, so that the diagnosis itself must name the cause.
     const diagnosis = stdout.replace(/\nEvents .*?(?:\n\n|$)/s, '')
-    return says.every((pattern) => pattern.test(diagnosis))
+    return messages.every((pattern) => pattern.test(diagnosis))
   }
   await until(isExplained, { what: `why ${object}`, timeoutMs: 4_000 }).catch(() =>
-    assert.unreachable(`expected ${says.join(' and ')} in:\n${output}`),
+    assert.unreachable(`expected ${messages.join(' and ')} in:\n${output}`),
   )
 }
 

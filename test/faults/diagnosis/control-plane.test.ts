@@ -17,7 +17,11 @@ import { expectFault, expectNotified, expectResolved, readStatus } from './check
 const test = suiteOf('diagnosis of the control plane', { needs: ['root', 'etcd'] })
 const DAY_MS = 86_400_000
 
-const check = (name: string, reason: string, ...says: RegExp[]) => ({ object: `controlplane/${name}`, reason, says })
+const check = (name: string, reason: string, ...messages: RegExp[]) => ({
+  object: `controlplane/${name}`,
+  reason,
+  messages,
+})
 
 test('status reports a hung leader, an agent newer than the server, and an almost full disk', async () => {
   await using disk = await smallTmpfs(256)

@@ -199,8 +199,8 @@ step('each fault is in exactly one problem message and one resolved message', as
   )
 })
 
-const expect = (object: string, reason: string, ...says: Expectation['says']) =>
-  expectFault(product, { object, reason, says }, 20_000)
+const expect = (object: string, reason: string, ...messages: Expectation['messages']) =>
+  expectFault(product, { object, reason, messages }, 20_000)
 
 step('a bad rollout and a bad ConfigMap are traced to their edits', async () => {
   const reader = podSpec(

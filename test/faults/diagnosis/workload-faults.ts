@@ -20,11 +20,11 @@ export interface Fault extends Expectation {
   readonly objects: readonly Manifest[]
 }
 
-const fault = (title: string, object: string, reason: string, says: RegExp[], ...objects: Manifest[]): Fault => ({
+const fault = (title: string, object: string, reason: string, messages: RegExp[], ...objects: Manifest[]): Fault => ({
   title,
   object,
   reason,
-  says,
+  messages,
   objects,
 })
 

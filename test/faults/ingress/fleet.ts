@@ -76,8 +76,8 @@ export async function startIngressFleet(onStarted: (lab: LabFleet) => void): Pro
 export async function untilAnswered(addresses: readonly string[], url: string, body: string): Promise<void> {
   for (const address of addresses) {
     const check = async () => {
-      const answer = await send(address, url)
-      return answer.body === body || Promise.reject(new Error(`${answer.status} ${answer.body}`))
+      const response = await send(address, url)
+      return response.body === body || Promise.reject(new Error(`${response.status} ${response.body}`))
     }
     await until(check, { what: `${url} at ${address}`, ...SLOW })
   }

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { appendFileSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
-import type { Answer } from '../../support/manual.ts'
+import type { ShellResult } from '../../support/manual.ts'
 import { commandPath } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
@@ -31,7 +31,7 @@ export type Reply = readonly [RegExp, string]
 export type SshHosts = Awaited<ReturnType<typeof openSshHosts>>
 
 /** With `replies`, the command runs on a terminal. */
-async function runIn(directory: string, command: string, replies?: readonly Reply[]): Promise<Answer> {
+async function runIn(directory: string, command: string, replies?: readonly Reply[]): Promise<ShellResult> {
   const env = {
     PATH: `${directory}/tools:${process.env.PATH}`,
     SHELL: '/bin/bash',

@@ -3,7 +3,7 @@
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { commandsBelow, readerOf } from '../../support/manual.ts'
+import { commandsBelow, createManualRunner } from '../../support/manual.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
@@ -12,12 +12,12 @@ import { openSshHosts, PASSWORD, type SshHosts } from './hosts.ts'
 const test = suiteOf('machine add creates three servers', { needs: ['lab', 'mmdebstrap', 'sshd'] })
 const step = scenario(test)
 const SERVERS = ['host1', 'host2', 'host3']
-const PATIENCE_MS = 90_000
+const WAIT_TIMEOUT_MS = 90_000
 let hosts: SshHosts
 
 const follow = (page: string, heading: string) => {
   const shell = (command: string) => hosts.workstation(`unset KUBECONFIG; ${command}`)
-  return readerOf({ '': shell, clone: shell }, new Map())(commandsBelow(page, heading))
+  return createManualRunner({ '': shell, clone: shell }, new Map())(commandsBelow(page, heading))
 }
 const pids = () =>
   Promise.all(SERVERS.map((name) => hosts.on(name, 'systemctl show -P MainPID flotilla-{server,agent} site')))
@@ -33,7 +33,7 @@ async function waitForPage(name: string): Promise<void> {
     const response = await fetch(`http://${hosts.machine(name).address}/`, { signal: AbortSignal.timeout(5_000) })
     return /^hello from \S+\n$/.test(await response.text())
   }
-  await until(isServed, { what: `the page on ${name}`, timeoutMs: PATIENCE_MS })
+  await until(isServed, { what: `the page on ${name}`, timeoutMs: WAIT_TIMEOUT_MS })
 }
 
 test.before(async () => {
@@ -52,7 +52,7 @@ step('the three commands of the README serve a page on every host', async () => 
 })
 
 step('the installation page repeats the command, which restarts nothing, and adds a machine', async () => {
-  await until(async () => !/^0$/m.test((await pids()).join('\n')), { what: 'the units', timeoutMs: PATIENCE_MS })
+  await until(async () => !/^0$/m.test((await pids()).join('\n')), { what: 'the units', timeoutMs: WAIT_TIMEOUT_MS })
   const before = await pids()
   await hosts.on('host4', "echo 'admin ALL=NOPASSWD: ALL' >/etc/sudoers.d/admin")
   await follow('getting-started/install.md', 'On several hosts')
@@ -65,7 +65,7 @@ step('without the first server, the page is served and a removed machine is adde
   await hosts.on('host2', 'flotilla machine remove host4 --force')
   await hosts.machine('host1').kill()
   await waitForPage('host2')
-  await until(() => hosts.on('host2', 'flotilla token create'), { what: 'a write', timeoutMs: PATIENCE_MS })
+  await until(() => hosts.on('host2', 'flotilla token create'), { what: 'a write', timeoutMs: WAIT_TIMEOUT_MS })
   await hosts.on('host4', 'rm /etc/sudoers.d/admin')
   const output = await succeeds(
     `flotilla machine add root@host2 admin@host4 --sudo-password-file <(echo '${PASSWORD}')`,

@@ -69,8 +69,8 @@ test.after(async () => fleet?.[Symbol.asyncDispose]())
 async function waitForValue(query: string, holds: (value: number) => boolean): Promise<void> {
   const path = `/api/v1/namespaces/default/pods/prometheus/proxy/api/v1/query?query=${encodeURIComponent(query)}`
   const check = async () => {
-    const answer = await kubectl(['get', '--raw', path])
-    if (!holds(Number(JSON.parse(answer).data.result[0]?.value[1]))) throw new Error(answer)
+    const response = await kubectl(['get', '--raw', path])
+    if (!holds(Number(JSON.parse(response).data.result[0]?.value[1]))) throw new Error(response)
     return true
   }
   await until(check, { what: query, timeoutMs: 90_000 })

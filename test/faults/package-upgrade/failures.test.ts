@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
-import { LEASE, openUpgradeHosts, PACKAGES, PATIENCE_MS, signalAt, type UpgradeHosts } from './hosts.ts'
+import { LEASE, openUpgradeHosts, PACKAGES, signalAt, type UpgradeHosts, WAIT_TIMEOUT_MS } from './hosts.ts'
 
 const test = suiteOf('upgrades that fail', { needs: ['lab', 'etcd', 'mmdebstrap'] })
 const step = scenario(test)
@@ -72,7 +72,7 @@ step("a machine that fails its policy's health gate rolls back", async () => {
 step('a machine that loses power before it is confirmed rolls back at its next boot', async () => {
   await hosts.attempt('server', signalAt('web-1: installing', 'KILL', command('newer', '--soak 1h')))
   const isUnpacking = () => hosts.on('web-1', 'grep Unpacking /var/lib/flotilla-upgrade/work/dpkg.log')
-  await until(isUnpacking, { what: 'dpkg', timeoutMs: PATIENCE_MS })
+  await until(isUnpacking, { what: 'dpkg', timeoutMs: WAIT_TIMEOUT_MS })
   await hosts.machine('web-1').kill()
   await hosts.machine('web-1').start()
   assert.match(await hosts.result('web-1'), /^rolled-back\nthe upgrade was interrupted/)

@@ -4,7 +4,7 @@ import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
 import { until } from '../../support/until.ts'
 
 export const PACKAGES = '/opt/packages/all'
-export const PATIENCE_MS = 60_000
+export const WAIT_TIMEOUT_MS = 60_000
 /** All hosts share the cores of one. */
 export const LEASE = '--lease-duration 2m'
 
@@ -37,7 +37,7 @@ export async function openUpgradeHosts(repository: readonly string[] = []) {
         () => on(name, '[ ! -e /etc/systemd/system/flotilla-upgrade.service ] && cat /var/lib/flotilla-upgrade/result'),
         {
           what: `the result of ${name}`,
-          timeoutMs: PATIENCE_MS,
+          timeoutMs: WAIT_TIMEOUT_MS,
         },
       ),
   }

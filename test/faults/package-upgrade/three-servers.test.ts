@@ -9,7 +9,7 @@ import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
-import { LEASE, openUpgradeHosts, PACKAGES, PATIENCE_MS, signalAt, type UpgradeHosts } from './hosts.ts'
+import { LEASE, openUpgradeHosts, PACKAGES, signalAt, type UpgradeHosts, WAIT_TIMEOUT_MS } from './hosts.ts'
 import { createLoad } from './load.ts'
 
 const test = suiteOf('upgrade of three servers from 0.2.0', { needs: ['lab', 'etcd', 'mmdebstrap', 'docker'] })
@@ -84,7 +84,7 @@ test.before(async () => {
   await hosts.createAll(ALL)
   await install()
   const isServing = async () => (await Promise.all(ALL.map(getPage))) && (await workloads()).every((pid) => pid !== '0')
-  await until(async () => (await isServing()) && clientLog(), { what: 'the workloads', timeoutMs: PATIENCE_MS })
+  await until(async () => (await isServing()) && clientLog(), { what: 'the workloads', timeoutMs: WAIT_TIMEOUT_MS })
   workloadsBefore = await workloads()
   for (const name of ALL) load.add(name, 100, () => getPage(name))
   load.add('API', 300, writeObject)
@@ -141,7 +141,10 @@ step('no workload restarted, and no request failed', async () => {
   await load.stop()
   assert.equal(await workloads(), workloadsBefore)
   const earlier = await clientLog()
-  await until(async () => (await clientLog()) !== earlier, { what: "the pod's next request", timeoutMs: PATIENCE_MS })
+  await until(async () => (await clientLog()) !== earlier, {
+    what: "the pod's next request",
+    timeoutMs: WAIT_TIMEOUT_MS,
+  })
   const lines = (await clientLog()).split('\n')
   console.log(`${load.requests} requests to the Ingress and the API, ${lines.length} from a pod to a Service by name`)
   assert.equal([...load.failures, ...lines.filter((line) => !ALL.includes(line))], [])

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type Storage, startS3 } from '../../support/backup-repository.ts'
 import { type DebianHosts, openDebianHosts } from '../../support/lab/debian-hosts.ts'
-import { commandsBelow, readerOf } from '../../support/manual.ts'
+import { commandsBelow, createManualRunner } from '../../support/manual.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
@@ -106,7 +106,7 @@ step('new hosts with other names and addresses get the same data', async () => {
   write('server', 'backup.key', `${key}\n`)
   await hosts.on('web-1', 'apt install busybox-static')
   const shells = { server: hosts.shell('server'), 'web-1': hosts.shell('web-1') }
-  const follow = readerOf(shells, new Map([['s3:https://s3.example/backups', storage.url]]), {
+  const follow = createManualRunner(shells, new Map([['s3:https://s3.example/backups', storage.url]]), {
     retried: /volume list/,
     ...SLOW,
   })

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
-import { commandsBelow, readerOf } from '../../support/manual.ts'
+import { commandsBelow, createManualRunner } from '../../support/manual.ts'
 import { until } from '../../support/until.ts'
 
 export const DATA = '/var/lib/flotilla'
@@ -36,7 +36,7 @@ export async function openRecoveryHosts() {
         ['10.0.0.1', hosts.machine('server').address],
         ['10.0.0.9', spareAddress()],
       ])
-      return readerOf(shells, addresses)(commandsBelow(page, heading))
+      return createManualRunner(shells, addresses)(commandsBelow(page, heading))
     },
     read: (name: string, path: string) => readFileSync(pathOf(name, path)),
     write: (name: string, path: string, content: Buffer) => writeFileSync(pathOf(name, path), content),

@@ -2,7 +2,7 @@
 /** `apply --atomic`, `restart`, `top` and `journal` on machines with systemd and Docker. */
 import * as assert from 'uvu/assert'
 import { PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import { type Run, type RunningCommand, startCommand } from '../../support/cli.ts'
+import { type CommandResult, type RunningCommand, startCommand } from '../../support/cli.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
 import { findNodeBinary } from '../../support/pods/host-mounted-pod.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -27,7 +27,7 @@ function start(line: string, objects: readonly object[] = []): RunningCommand {
   return startCommand(line.split(' '), { kubeconfig: fleet.product.kubeconfig, stdin })
 }
 
-async function flotilla(code: number, line: string, objects: readonly object[] = []): Promise<Run> {
+async function flotilla(code: number, line: string, objects: readonly object[] = []): Promise<CommandResult> {
   const run = await start(line, objects).ended
   assert.is(run.code, code, `flotilla ${line}\n${run.stdout}${run.stderr}`)
   return run
@@ -116,13 +116,13 @@ test('journal merges units and pods by time and follows a restart, and top lists
     workload('Deployment', 'tick', podSpec(ticks('pod'))),
   )
   const following = start('logs -f deployment/default/tick tick')
-  await following.see(/ m1 pod\/default\/tick-\S+ c: pod\n[\s\S]* m1 tick.service sh\[\d+\]: unit\n/, SLOW)
+  await following.waitForOutput(/ m1 pod\/default\/tick-\S+ c: pod\n[\s\S]* m1 tick.service sh\[\d+\]: unit\n/, SLOW)
   const [old] = await podsOf('tick')
   await flotilla(0, 'restart deployment/tick tick')
   const [fresh] = await podsOf('tick')
   assert.is.not(fresh?.metadata.name, old?.metadata.name)
-  await following.see(new RegExp(`${fresh?.metadata.name} c: pod starts`), SLOW)
-  await following.see(new RegExp(`-- pod/default/${old?.metadata.name} is gone --`), SLOW)
+  await following.waitForOutput(new RegExp(`${fresh?.metadata.name} c: pod starts`), SLOW)
+  await following.waitForOutput(new RegExp(`-- pod/default/${old?.metadata.name} is gone --`), SLOW)
   await following.interrupt()
   const readTicks = async () => {
     const { stdout } = await flotilla(0, 'journal deploy/tick tick -n 8 -o json')
@@ -166,7 +166,7 @@ test('journal shows the Jobs of a CronJob, and each run of a container that rest
   await deploy({ apiVersion: 'batch/v1', kind: 'CronJob', metadata: { name: 'report' }, spec })
   await fleet.kubectl('create', 'job', 'first', '--from=cronjob/report')
   const following = start('logs cronjob/report -f -o cat')
-  await following.see(/^run\nrun\n/, SLOW)
+  await following.waitForOutput(/^run\nrun\n/, SLOW)
   await following.interrupt()
   assert.match((await flotilla(0, 'logs job/first')).stdout, / pod\/default\/first-\S+ c: run\n/)
   assert.match((await flotilla(1, 'restart cronjob/report')).stderr, 'create job NAME --from=cronjob/report')

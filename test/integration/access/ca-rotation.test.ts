@@ -35,8 +35,8 @@ const startAgent = () => {
   const place = ['--driver', 'process', '--listen', '127.0.0.1:0', '--etcd-v2-listen', '', '--data-dir', agentDir]
   return startFlotilla(['agent', '--kubeconfig', join(configDir, 'kubeconfig'), ...place], server.kubeconfig)
 }
-const joinAs = (line: string, name: string, folder: string) =>
-  run(...line.trim().split(' ').slice(1), '--name', name, '--config-dir', folder, '--no-start')
+const joinAs = (line: string, name: string, directory: string) =>
+  run(...line.trim().split(' ').slice(1), '--name', name, '--config-dir', directory, '--no-start')
 
 test.before(async () => {
   server = await startProduct(['server'])
@@ -104,8 +104,8 @@ test('after "finish" only the new CA is trusted, the machine keeps working, and 
   const content = "[Service]\nExecStart=/bin/sh -c 'echo still here; sleep 60'\n"
   const admin = connect({ kubeconfigPath: server.kubeconfig })
   await admin.create(Unit, { metadata: { name: 'a.service' }, spec: { content, machineName: 'm1' } })
-  const says = async () => /still here/.test(await run('journal', 'a.service', '-o', 'cat'))
-  await until(says, { what: "the unit's log, through server and agent", timeoutMs: 15_000 })
+  const reports = async () => /still here/.test(await run('journal', 'a.service', '-o', 'cat'))
+  await until(reports, { what: "the unit's log, through server and agent", timeoutMs: 15_000 })
   await admin.delete(Unit, 'a.service')
   await admin.close()
   stop.abort()
@@ -117,7 +117,7 @@ test('after "finish" only the new CA is trusted, the machine keeps working, and 
 })
 
 test('a machine that missed the rotation can rejoin, and one that joined during it is unaffected', async () => {
-  const machineOf = (folder: string, name: string) => machineAs(join(folder, 'kubeconfig'), name)
+  const machineOf = (directory: string, name: string) => machineAs(join(directory, 'kubeconfig'), name)
   assert.is((await machineOf(newDir, 'm3')).metadata.name, 'm3')
   const refusal = await machineOf(lateDir, 'm2').catch(String)
   assert.match(String(refusal), /certificate/)

@@ -53,9 +53,9 @@ const ENDPOINTS: readonly (readonly [endpoint: string, port: () => number, strea
 ]
 
 async function get(agent: Agent, port: number, path: string): Promise<{ answer: IncomingMessage; resumed: boolean }> {
-  const asked = request({ host: '127.0.0.1', port, servername: 'flotilla', agent, path }).end()
-  const [answer] = (await within(5_000, once(asked, 'response'), `an answer to ${path}`)) as [IncomingMessage]
-  return { answer, resumed: (answer.socket as TLSSocket).isSessionReused() }
+  const requested = request({ host: '127.0.0.1', port, servername: 'flotilla', agent, path }).end()
+  const [response] = (await within(5_000, once(requested, 'response'), `an answer to ${path}`)) as [IncomingMessage]
+  return { answer: response, resumed: (response.socket as TLSSocket).isSessionReused() }
 }
 
 /** An identity with full permissions that expires after a few seconds. */

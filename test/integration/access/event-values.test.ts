@@ -24,9 +24,9 @@ test.before(async () => {
     { apiGroups: ['', 'events.k8s.io'], resources: ['events'], verbs: ['*'] },
     { apiGroups: [''], resources: ['configmaps'], resourceNames: ['open'], verbs: ['get'] },
   ]
-  await api.ask('POST', `${RBAC}/clusterroles`, { body: { metadata: { name: 'events' }, rules } })
+  await api.request('POST', `${RBAC}/clusterroles`, { body: { metadata: { name: 'events' }, rules } })
   await bindRole(api, 'events', 'events', 'reader')
-  await until(async () => (await api.ask('GET', CORE, { as: reader })).code === 200, { what: 'the role applies' })
+  await until(async () => (await api.request('GET', CORE, { as: reader })).code === 200, { what: 'the role applies' })
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -35,9 +35,9 @@ const editsOf = (name: string) => `fieldSelector=involvedObject.name=${name},rea
 /** Edits a short and a long value, and returns the name of the Event. */
 async function edit(name: string): Promise<string> {
   const data = (age: string) => ({ short: `${age}-hunter2`, long: `line\n${age}-hunter2\n` })
-  await api.ask('POST', CONFIG_MAPS, { body: { metadata: { name }, data: data('old') } })
-  await api.ask('PATCH', `${CONFIG_MAPS}/${name}`, { type: MERGE, body: { data: data('new') } })
-  const find = async () => (await api.ask('GET', `${CORE}?${editsOf(name)}`)).body.items[0]?.metadata.name
+  await api.request('POST', CONFIG_MAPS, { body: { metadata: { name }, data: data('old') } })
+  await api.request('PATCH', `${CONFIG_MAPS}/${name}`, { type: MERGE, body: { data: data('new') } })
+  const find = async () => (await api.request('GET', `${CORE}?${editsOf(name)}`)).body.items[0]?.metadata.name
   return until(find, { what: 'the Event' })
 }
 
@@ -52,11 +52,11 @@ test('get, list and watch hide the values in every format of both APIs', async (
   const paths = EVENT_APIS.flatMap((base) => [`${base}/${event}?`, `${base}?`, `${base}?watch=1&timeoutSeconds=1&`])
   const check = async (path: string, accept: string) => {
     const url = `${path}includeObject=Object`
-    assert.match((await api.ask('GET', url, { headers: { accept } })).text, 'hunter2', `admin: ${url} ${accept}`)
-    assertRedacted((await api.ask('GET', url, { as: reader, headers: { accept } })).text, event, `${url} ${accept}`)
+    assert.match((await api.request('GET', url, { headers: { accept } })).text, 'hunter2', `admin: ${url} ${accept}`)
+    assertRedacted((await api.request('GET', url, { as: reader, headers: { accept } })).text, event, `${url} ${accept}`)
   }
   await Promise.all(paths.flatMap((path) => accepts.map((accept) => check(path, accept))))
-  assert.is((await api.ask('GET', `${CORE}/${event}`, { as: reader })).body.message, 'admin edited it')
+  assert.is((await api.request('GET', `${CORE}/${event}`, { as: reader })).body.message, 'admin edited it')
 })
 
 test('concurrent watchers each get their own version of a new Event', async () => {
@@ -76,7 +76,7 @@ test('concurrent watchers each get their own version of a new Event', async () =
 })
 
 test('a reader who may get the object sees the values', async () => {
-  const { body } = await api.ask('GET', `${CORE}/${await edit('open')}`, { as: reader })
+  const { body } = await api.request('GET', `${CORE}/${await edit('open')}`, { as: reader })
   assert.is(body.message, 'admin edited it: data.short old-hunter2 → new-hunter2, data.long')
   assert.is(body.metadata.annotations['flotilla.dev/diff'], '-old-hunter2\n+new-hunter2')
 })
@@ -85,15 +85,18 @@ test('writing an Event does not reveal its values', async () => {
   const event = await edit('written')
   for (const base of EVENT_APIS) {
     const body = { metadata: { annotations: { 'flotilla.dev/user': null } } }
-    assert.is((await api.ask('PATCH', `${base}/${event}`, { as: reader, type: MERGE, body })).code, 403)
+    assert.is((await api.request('PATCH', `${base}/${event}`, { as: reader, type: MERGE, body })).code, 403)
     assertRedacted(
-      (await api.ask('DELETE', `${base}?dryRun=All&fieldSelector=metadata.name=${event}`, { as: reader })).text,
+      (await api.request('DELETE', `${base}?dryRun=All&fieldSelector=metadata.name=${event}`, { as: reader })).text,
       event,
       base,
     )
   }
-  await api.ask('PATCH', `${CORE}/${event}`, { type: MERGE, body: { metadata: { finalizers: ['example.com/keep'] } } })
-  assertRedacted((await api.ask('DELETE', `${CORE}/${event}`, { as: reader })).text, event, 'delete')
+  await api.request('PATCH', `${CORE}/${event}`, {
+    type: MERGE,
+    body: { metadata: { finalizers: ['example.com/keep'] } },
+  })
+  assertRedacted((await api.request('DELETE', `${CORE}/${event}`, { as: reader })).text, event, 'delete')
 })
 
 test('a stored Event about a kind that no longer exists is redacted, and found under both source names', async () => {
@@ -104,9 +107,9 @@ test('a stored Event about a kind that no longer exists is redacted, and found u
     reason: 'Stored',
     message: 'bob edited it: spec.password a, b it: c → hunter2',
   }
-  await api.ask('POST', CORE, { body })
+  await api.request('POST', CORE, { body })
   for (const source of ['people', 'user-actions']) {
-    const { items } = (await api.ask('GET', `${CORE}?fieldSelector=source=${source},reason=Stored`, { as: reader }))
+    const { items } = (await api.request('GET', `${CORE}?fieldSelector=source=${source},reason=Stored`, { as: reader }))
       .body
     assert.equal(
       items.map(({ message }: Json) => message),

@@ -14,7 +14,7 @@ const operator = { 'impersonate-user': 'operator' }
 let api: TestServer
 
 async function create(path: string, body: object): Promise<void> {
-  const { code, text } = await api.ask('POST', path, { body })
+  const { code, text } = await api.request('POST', path, { body })
   assert.is(code, 201, text)
 }
 
@@ -59,41 +59,41 @@ for (const [path, protectedObject, ordinary] of ROWS)
     const item = `${path}/${protectedObject.metadata.name}`
     const patch = { type: MERGE, body: { metadata: { annotations: { changed: 'yes' } } } }
     const apply = { type: 'application/apply-patch+yaml', headers: tenant }
-    const refused = await api.ask('POST', path, { body: protectedObject, headers: tenant })
+    const refused = await api.request('POST', path, { body: protectedObject, headers: tenant })
     assert.is(refused.code, 403, refused.text)
     assert.match(refused.body.message, 'permissions in the namespace "default" are not enough')
-    const created = await api.ask('POST', path, { body: protectedObject, headers: operator })
+    const created = await api.request('POST', path, { body: protectedObject, headers: operator })
     assert.is(created.code, 201, created.text)
     const { managedFields: _, ...metadata } = created.body.metadata
     const selector = `fieldSelector=metadata.name%3D${protectedObject.metadata.name}`
-    const answers = [
-      await api.ask('PATCH', item, { ...patch, headers: tenant }),
-      await api.ask('PATCH', `${item}?fieldManager=t`, { ...apply, body: { ...created.body, metadata } }),
-      await api.ask('PUT', item, { body: created.body, headers: tenant }),
-      await api.ask('DELETE', item, { headers: tenant }),
-      await api.ask('DELETE', `${path}?${selector}`, { headers: tenant }),
+    const responses = [
+      await api.request('PATCH', item, { ...patch, headers: tenant }),
+      await api.request('PATCH', `${item}?fieldManager=t`, { ...apply, body: { ...created.body, metadata } }),
+      await api.request('PUT', item, { body: created.body, headers: tenant }),
+      await api.request('DELETE', item, { headers: tenant }),
+      await api.request('DELETE', `${path}?${selector}`, { headers: tenant }),
     ]
     assert.equal(
-      answers.map(({ code }) => code),
+      responses.map(({ code }) => code),
       [403, 403, 403, 403, 403],
     )
-    assert.is((await api.ask('GET', item, { headers: tenant })).code, 200)
-    assert.is((await api.ask('PATCH', item, { ...patch, headers: operator })).code, 200)
-    assert.is((await api.ask('POST', path, { body: ordinary, headers: tenant })).code, 201)
-    assert.is((await api.ask('DELETE', `${path}/${ordinary.metadata.name}`, { headers: tenant })).code, 200)
+    assert.is((await api.request('GET', item, { headers: tenant })).code, 200)
+    assert.is((await api.request('PATCH', item, { ...patch, headers: operator })).code, 200)
+    assert.is((await api.request('POST', path, { body: ordinary, headers: tenant })).code, 201)
+    assert.is((await api.request('DELETE', `${path}/${ordinary.metadata.name}`, { headers: tenant })).code, 200)
   })
 
 test('the Service of the API and its endpoints cannot be changed', async () => {
   const patch = { type: MERGE, body: { metadata: { labels: { changed: 'yes' } } }, headers: tenant }
   for (const path of [`${CORE}/services/kubernetes`, `${CORE}/endpoints/kubernetes`, `${SLICES}/kubernetes`])
-    assert.is((await api.ask('PATCH', path, patch)).code, 403, path)
+    assert.is((await api.request('PATCH', path, patch)).code, 403, path)
 })
 
 test('an ordinary EndpointSlice cannot be relabeled as a list of API servers', async () => {
   await create(SLICES, named('flotilla-later', slice))
   const labels = { 'endpointslice.kubernetes.io/managed-by': 'api-server.flotilla.dev' }
   const patch = { type: MERGE, body: { metadata: { labels } }, headers: tenant }
-  assert.is((await api.ask('PATCH', `${SLICES}/flotilla-later`, patch)).code, 403)
+  assert.is((await api.request('PATCH', `${SLICES}/flotilla-later`, patch)).code, 403)
 })
 
 test('a Role with millions of combinations is refused instead of expanded', async () => {
@@ -102,12 +102,12 @@ test('a Role with millions of combinations is refused instead of expanded', asyn
   const admin = binding('tenant')
   await create(`${RBAC}/namespaces/team/rolebindings`, { ...admin, roleRef: { ...admin.roleRef, name: 'admin' } })
   const rules = [{ verbs: many, apiGroups: many, resources: many, resourceNames: many }]
-  const answer = await api.ask('POST', `${RBAC}/namespaces/team/roles`, {
+  const response = await api.request('POST', `${RBAC}/namespaces/team/roles`, {
     body: named('huge', { rules }),
     headers: tenant,
   })
-  assert.is(answer.code, 403)
-  assert.match(answer.body.message, 'too many combinations')
+  assert.is(response.code, 403)
+  assert.match(response.body.message, 'too many combinations')
 })
 
 test.run()

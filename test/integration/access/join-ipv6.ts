@@ -15,8 +15,8 @@ ip address add ${ADDRESS}/64 dev out0 nodad
 ip link set out0 up && ip link set out1 up
 ip -6 route add default dev out0`
 
-const made = await runProcess(['sh', '-ec', NETWORK])
-assert.is(made.code, 0, made.stderr)
+const created = await runProcess(['sh', '-ec', NETWORK])
+assert.is(created.code, 0, created.stderr)
 await using server = await startProduct(['server', '--store', 'memory', '--listen', '[::]:6443'])
 const { stdout: url } = await flotilla(['token', 'create', '--url'], server)
 assert.ok(url.startsWith(`https://[${ADDRESS}]:6443/#machine:`), url)

@@ -60,8 +60,8 @@ test('unit writes on the fleet listener are logged, without reads or content', a
 
 test('a write on the TLS port is logged once, with its user and impersonator', async () => {
   const path = '/fleet/v1/units/remote.service'
-  await api.ask('PUT', path, { body: UNIT, headers: { 'impersonate-user': 'eve' } })
-  await api.ask('PUT', path, { body: UNIT })
+  await api.request('PUT', path, { body: UNIT, headers: { 'impersonate-user': 'eve' } })
+  await api.request('PUT', path, { body: UNIT })
   const found = await lines(/remote\.service/, 2)
   assert.equal(found.map(summary), [
     'fleet-v1 eve create units remote.service 403',
@@ -73,9 +73,9 @@ test('a write on the TLS port is logged once, with its user and impersonator', a
 test('a metadata patch has a line for each machine', async () => {
   const machines = { m1: 'a'.repeat(32), m2: 'b'.repeat(32) }
   for (const [name, machineID] of Object.entries(machines)) {
-    await api.ask('POST', `${FLOTILLA}/machines`, { body: { metadata: { name }, spec: {} } })
+    await api.request('POST', `${FLOTILLA}/machines`, { body: { metadata: { name }, spec: {} } })
     const patch = { type: 'application/merge-patch+json', body: { status: { machineID } } }
-    await api.ask('PATCH', `${FLOTILLA}/machines/${name}/status`, patch)
+    await api.request('PATCH', `${FLOTILLA}/machines/${name}/status`, patch)
   }
   const patch = Object.values(machines).map((id) => ({ op: 'add', path: `/${id}/metadata/a`, value: { value: 'b' } }))
   await send(`${api.fleetV1Url}/fleet/v1/machines`, 'PATCH', patch)
@@ -86,7 +86,7 @@ test('a metadata patch has a line for each machine', async () => {
 })
 
 test('reboot locks are logged, through FleetLock and locksmith', async () => {
-  await api.ask('POST', `${FLOTILLA}/updatepolicies`, {
+  await api.request('POST', `${FLOTILLA}/updatepolicies`, {
     body: { metadata: { name: 'web' }, spec: { maxUnavailable: 5 } },
   })
   const body = { client_params: { id: 'host-1', group: 'web' } }
@@ -121,17 +121,17 @@ test('ordinary keys are logged on request, without their values', async () => {
 })
 
 test('an encryption key rotation is audited', async () => {
-  await api.ask('GET', '/flotilla.dev/secret-keys')
-  await api.ask('POST', '/flotilla.dev/secret-keys')
+  await api.request('GET', '/flotilla.dev/secret-keys')
+  await api.request('POST', '/flotilla.dev/secret-keys')
   assert.equal((await lines(/secret-keys/, 1)).map(summary), [' admin post   200'])
 })
 
 test('a pipelined write is logged although its client disconnects', async () => {
   const socket = await api.connect()
   const head = (line: string) => `${line} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n`
-  await api.ask('PUT', '/v2/keys/coreos.com/updateengine/pipelined?value=1')
+  await api.request('PUT', '/v2/keys/coreos.com/updateengine/pipelined?value=1')
   socket.write(head('GET /v2/keys/never?wait=true') + head('DELETE /v2/keys/coreos.com/updateengine?recursive=true'))
-  const isDeleted = async () => (await api.ask('GET', '/v2/keys/coreos.com/updateengine/pipelined')).code === 404
+  const isDeleted = async () => (await api.request('GET', '/v2/keys/coreos.com/updateengine/pipelined')).code === 404
   await until(isDeleted, { what: 'the pipelined delete' })
   socket.destroy()
   assert.is((await lines(/updateengine$/, 1))[0].verb, 'delete')

@@ -23,9 +23,9 @@ let m1: Caller
 
 async function join(name: keyof typeof ID): Promise<Caller> {
   const pair = await api.pki.issueClient({ commonName: `machine:${name}`, organizations: [MACHINES_GROUP] })
-  await api.ask('POST', MACHINES, { body: { metadata: { name } } })
+  await api.request('POST', MACHINES, { body: { metadata: { name } } })
   const status = { keyHashes: [pair.keyHash], machineID: ID[name] }
-  assert.is((await api.ask('PATCH', `${MACHINES}/${name}/status`, { type: MERGE, body: { status } })).code, 200)
+  assert.is((await api.request('PATCH', `${MACHINES}/${name}/status`, { type: MERGE, body: { status } })).code, 200)
   return api.caller(pair)
 }
 
@@ -40,33 +40,33 @@ test.before(async () => {
   await join('m2')
   for (const name of ['m1', 'm2']) {
     const body = unitBody(`on-${name}.service`, { machineName: name })
-    assert.is((await api.ask('POST', UNITS, { body })).code, 201)
+    assert.is((await api.request('POST', UNITS, { body })).code, 201)
     const pod = { metadata: { name: `on-${name}` }, spec: { nodeName: name, containers: [{ name: 'c', image: 'i' }] } }
-    assert.is((await api.ask('POST', `${CORE}/pods`, { body: pod })).code, 201)
+    assert.is((await api.request('POST', `${CORE}/pods`, { body: pod })).code, 201)
   }
   for (const body of [
     { metadata: { name: 'flannel' }, spec: { cidr: '10.1.0.0/16', prefixLength: 24 } },
     leased('10.1.2.0/24', 'm2'),
   ])
-    assert.is((await api.ask('POST', SUBNETS, { body })).code, 201)
+    assert.is((await api.request('POST', SUBNETS, { body })).code, 201)
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
 type Row = readonly [what: string, request: string, body: unknown, code: number]
 
-async function ask(request: string, body: unknown) {
+async function query(request: string, body: unknown) {
   const [method = '', path = ''] = request.split(' ')
   const isKeys = path.startsWith(KEYS)
   const type = isKeys ? 'application/x-www-form-urlencoded' : method === 'PATCH' ? MERGE : 'application/json'
   const sent = isKeys ? new URLSearchParams(body as Record<string, string>).toString() : body
-  return api.ask(method, path, { as: m1, type: path.startsWith(FLEET) ? 'application/json' : type, body: sent })
+  return api.request(method, path, { as: m1, type: path.startsWith(FLEET) ? 'application/json' : type, body: sent })
 }
 
-function rows(door: string, table: readonly Row[]): void {
+function rows(endpoint: string, table: readonly Row[]): void {
   for (const [what, request, body, code] of table)
-    test(`${door}: ${what}: ${code < 300 ? 'allowed' : 'denied'}`, async () => {
-      const answer = await ask(request, body)
-      assert.is(answer.code, code, answer.text)
+    test(`${endpoint}: ${what}: ${code < 300 ? 'allowed' : 'denied'}`, async () => {
+      const response = await query(request, body)
+      assert.is(response.code, code, response.text)
     })
 }
 
@@ -202,23 +202,23 @@ rows('fleet', [
 ])
 
 test('a denial through etcd v2 uses the etcd format and gives the reason', async () => {
-  const lease = await ask(`PUT ${NETWORK}/subnets/10.1.2.0-24`, LEASE)
+  const lease = await query(`PUT ${NETWORK}/subnets/10.1.2.0-24`, LEASE)
   const { cause, ...rest } = lease.body
   assert.equal(rest, { errorCode: 110, message: 'The request requires user authentication', index: 0 })
   assert.match(cause, /^subnets\.flotilla\.dev "10\.1\.2\.0-24" is forbidden: User "machine:m1" cannot update/)
-  const foreignLock = await ask(`PUT ${REBOOT_LOCKS}/semaphore`, semaphoreBody(1, ID.m2))
+  const foreignLock = await query(`PUT ${REBOOT_LOCKS}/semaphore`, semaphoreBody(1, ID.m2))
   assert.is(foreignLock.body.cause, 'machine m1 may only acquire and release its own reboot lock')
 })
 
 test('a machine can confirm the deletion of its own pod', async () => {
-  assert.is((await api.ask('DELETE', `${CORE}/pods/on-m1`)).code, 200)
-  assert.is((await ask(`DELETE ${CORE}/pods/on-m1`, { gracePeriodSeconds: 0 })).code, 200)
-  assert.is((await api.ask('GET', `${CORE}/pods/on-m1`)).code, 404)
+  assert.is((await api.request('DELETE', `${CORE}/pods/on-m1`)).code, 200)
+  assert.is((await query(`DELETE ${CORE}/pods/on-m1`, { gracePeriodSeconds: 0 })).code, 200)
+  assert.is((await api.request('GET', `${CORE}/pods/on-m1`)).code, 404)
 })
 
 test('a subnet leased through an etcd key is attributed to the machine', async () => {
-  await ask(`PUT ${NETWORK}/subnets/10.1.5.0-24?prevExist=false`, LEASE)
-  const { spec } = (await api.ask('GET', `${SUBNETS}/10.1.5.0-24`)).body
+  await query(`PUT ${NETWORK}/subnets/10.1.5.0-24?prevExist=false`, LEASE)
+  const { spec } = (await api.request('GET', `${SUBNETS}/10.1.5.0-24`)).body
   assert.equal(spec, { cidr: '10.1.5.0/24', parent: 'flannel', publicIP: '192.0.2.1', machineName: 'm1' })
 })
 
@@ -229,21 +229,21 @@ test('a role bound to all machines applies through every API', async () => {
   })
   for (const [name, resource] of Object.entries({ ranges: 'subnets', locks: 'updatepolicies/status' })) {
     const bound = { metadata: { name }, roleRef: { kind: 'ClusterRole', name }, subjects: masters }
-    assert.is((await api.ask('POST', `${RBAC}/clusterroles`, { body: role(name, resource) })).code, 201)
-    assert.is((await api.ask('POST', `${RBAC}/clusterrolebindings`, { body: bound })).code, 201)
+    assert.is((await api.request('POST', `${RBAC}/clusterroles`, { body: role(name, resource) })).code, 201)
+    assert.is((await api.request('POST', `${RBAC}/clusterrolebindings`, { body: bound })).code, 201)
   }
-  assert.is((await ask(`PUT ${NETWORK}/subnets/10.1.2.0-24`, LEASE)).code, 200)
-  assert.is((await ask(`DELETE ${SUBNETS}/10.1.2.0-24`, undefined)).code, 200)
-  assert.is((await ask(`PUT ${REBOOT_LOCKS}/semaphore`, semaphoreBody(2, ID.m2))).code, 200)
+  assert.is((await query(`PUT ${NETWORK}/subnets/10.1.2.0-24`, LEASE)).code, 200)
+  assert.is((await query(`DELETE ${SUBNETS}/10.1.2.0-24`, undefined)).code, 200)
+  assert.is((await query(`PUT ${REBOOT_LOCKS}/semaphore`, semaphoreBody(2, ID.m2))).code, 200)
 })
 
 test('ordinary etcd v2 keys are accessible to machines until etcd authentication is enabled', async () => {
-  const asAdmin = (path: string, body: object) => api.ask('PUT', `/v2/auth/${path}`, { body })
+  const asAdmin = (path: string, body: object) => api.request('PUT', `/v2/auth/${path}`, { body })
   assert.is((await asAdmin('users/root', { user: 'root', password: 'secret' })).code, 201)
   assert.is((await asAdmin('enable', {})).code, 200)
   const everything = { kv: { read: ['/*'], write: ['/*'] } }
   assert.is((await asAdmin('roles/guest', { role: 'guest', revoke: everything })).code, 200)
-  const { code, body } = await ask(`PUT ${KEYS}/plain`, { value: 'x' })
+  const { code, body } = await query(`PUT ${KEYS}/plain`, { value: 'x' })
   assert.equal([code, body.cause], [401, 'Insufficient credentials'])
 })
 

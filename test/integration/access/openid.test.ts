@@ -10,8 +10,8 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('OIDC users')
-const folder = tempDir()
-const caFile = join(folder, 'provider.pem')
+const directory = tempDir()
+const caFile = join(directory, 'provider.pem')
 let openId: OpenId
 let server: Product
 
@@ -36,11 +36,11 @@ const kubectl = (kubeconfig: string, ...args: readonly string[]) =>
 
 /** A kubeconfig whose plugin prints what a login helper prints. */
 function loggedIn(name: string, token: string): string {
-  const plugin = join(folder, `${name}-login`)
+  const plugin = join(directory, `${name}-login`)
   const credential = { apiVersion: 'client.authentication.k8s.io/v1', kind: 'ExecCredential', status: { token } }
   writeFileSync(plugin, `#!/bin/sh\necho '${JSON.stringify(credential)}'\n`)
   chmodSync(plugin, 0o700)
-  const kubeconfig = join(folder, name)
+  const kubeconfig = join(directory, name)
   const exec = { apiVersion: credential.apiVersion, command: plugin, interactiveMode: 'Never' }
   const cluster = { server: server.endpoints.api, 'certificate-authority': join(server.dataDir, 'pki/ca.crt') }
   const content = {

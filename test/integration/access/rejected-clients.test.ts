@@ -9,7 +9,15 @@ import * as assert from 'uvu/assert'
 import { API_AUDIENCE, createAccountTokens, type KubernetesClaim } from '../../../api-server/auth/account-tokens.ts'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Answer, type Ask, type Json, LEASES, MACHINES, MERGE, UNITS } from '../../support/raw-api.ts'
+import {
+  type ApiResponse,
+  type Json,
+  LEASES,
+  MACHINES,
+  MERGE,
+  type RawRequestOptions,
+  UNITS,
+} from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
@@ -20,12 +28,12 @@ let holder: KubernetesClaim
 
 test.before(async () => {
   api = await startTestServer()
-  holder = { namespace: 'default', serviceaccount: await made('robot') }
+  holder = { namespace: 'default', serviceaccount: await create('robot') }
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-async function made(name: string): Promise<{ name: string; uid: string }> {
-  const { body } = await api.ask('POST', ACCOUNTS, { body: { metadata: { name } } })
+async function create(name: string): Promise<{ name: string; uid: string }> {
+  const { body } = await api.request('POST', ACCOUNTS, { body: { metadata: { name } } })
   return { name, uid: body.metadata.uid }
 }
 
@@ -37,8 +45,8 @@ const lines = (of = api): Json[] =>
     .map((line) => JSON.parse(line))
 
 /** Waits for the newest matching line. */
-const recorded = (says: (line: Json) => boolean, what: string, of = api): Promise<Json> =>
-  until(async () => lines(of).findLast(says), { what: `a line of ${what}` })
+const recorded = (matches: (line: Json) => boolean, what: string, of = api): Promise<Json> =>
+  until(async () => lines(of).findLast(matches), { what: `a line of ${what}` })
 
 const sign = (whose = holder, terms = {}) =>
   createAccountTokens(api.pki.tokenKeys).sign(whose, {
@@ -73,8 +81,8 @@ const TOKENS: Readonly<Record<string, readonly [token: () => Promise<string> | s
     ],
     'a token of a deleted account': [
       async () => {
-        const token = await sign({ ...holder, serviceaccount: await made('gone') })
-        await api.ask('DELETE', `${ACCOUNTS}/gone`)
+        const token = await sign({ ...holder, serviceaccount: await create('gone') })
+        await api.request('DELETE', `${ACCOUNTS}/gone`)
         return token
       },
       /default\/gone that the token belongs to was deleted/,
@@ -84,11 +92,11 @@ const TOKENS: Readonly<Record<string, readonly [token: () => Promise<string> | s
     'a malformed token': [() => 'secret-password', /format is not recognized/, { token: 'of no known form' }],
   }
 
-for (const [what, [make, why, claimed]] of Object.entries(TOKENS))
+for (const [what, [create, why, claimed]] of Object.entries(TOKENS))
   test(what, async () => {
-    const token = await make()
+    const token = await create()
     // Each uses its own address, because repeated rejections from one address are logged only as a total.
-    const { code } = await askWith(token)
+    const { code } = await requestWith(token)
     assert.is(code, 401)
     const line = await recorded(({ source }) => source === addressOf(from), what)
     assert.match(line.why, why)
@@ -100,21 +108,21 @@ for (const [what, [make, why, claimed]] of Object.entries(TOKENS))
 
 let from = 1
 const addressOf = (host: number) => `127.0.0.${host}`
-function askWith(token: string, ask: Ask = {}): Promise<Answer> {
+function requestWith(token: string, options: RawRequestOptions = {}): Promise<ApiResponse> {
   from++
   const caller = api.caller(undefined)
   Object.assign(caller.agent.options, { localAddress: addressOf(from) })
-  return api.ask('GET', UNITS, { ...ask, as: caller, headers: { authorization: `Bearer ${token}` } })
+  return api.request('GET', UNITS, { ...options, as: caller, headers: { authorization: `Bearer ${token}` } })
 }
 
 test('foreign and expired certificates are audited', async () => {
   const stranger = await openPki(tempDir())
   const foreign = api.caller(await stranger.issueClient({ commonName: 'admin', organizations: ['system:masters'] }))
-  assert.is((await api.ask('GET', UNITS, { as: foreign })).code, 401)
+  assert.is((await api.request('GET', UNITS, { as: foreign })).code, 401)
   const { claimed } = await recorded((each) => /CN=admin/.test(each.claimed?.certificate ?? ''), 'the stranger')
   assert.match(claimed.certificate, /O=system:masters/)
   const old = api.caller(await api.pki.issueClient({ commonName: 'old', organizations: [], days: 0 }))
-  assert.is((await api.ask('GET', UNITS, { as: old })).code, 401)
+  assert.is((await api.request('GET', UNITS, { as: old })).code, 401)
   assert.match(
     (await recorded((each) => /CN=old/.test(each.claimed?.certificate ?? ''), 'the old one')).why,
     /has expired/,
@@ -123,12 +131,12 @@ test('foreign and expired certificates are audited', async () => {
 
 test('a machine that accesses objects of another machine is audited', async () => {
   const admitted = await api.pki.issueClient({ commonName: 'machine:m1', organizations: ['flotilla:machines'] })
-  await api.ask('POST', MACHINES, { body: { metadata: { name: 'm1' } } })
+  await api.request('POST', MACHINES, { body: { metadata: { name: 'm1' } } })
   const status = { status: { keyHashes: [admitted.keyHash] } }
-  assert.is((await api.ask('PATCH', `${MACHINES}/m1/status`, { body: status, type: MERGE })).code, 200)
+  assert.is((await api.request('PATCH', `${MACHINES}/m1/status`, { body: status, type: MERGE })).code, 200)
   const as = api.caller(admitted)
-  assert.is((await api.ask('PATCH', `${MACHINES}/m2/status`, { as, body: {}, type: MERGE })).code, 403)
-  assert.is((await api.ask('GET', `${LEASES}/m2`, { as })).code, 403)
+  assert.is((await api.request('PATCH', `${MACHINES}/m2/status`, { as, body: {}, type: MERGE })).code, 403)
+  assert.is((await api.request('GET', `${LEASES}/m2`, { as })).code, 403)
   const write = await recorded((each) => each.verb === 'patch' && each.user === 'machine:m1', 'the write')
   assert.equal([write.name, write.code, /cannot patch/.test(write.why)], ['m2', 403, true])
   assert.is(
@@ -138,7 +146,7 @@ test('a machine that accesses objects of another machine is audited', async () =
 })
 
 test('oversized bodies, timeouts and TLS failures are audited', async () => {
-  assert.is((await api.ask('POST', UNITS, { body: Buffer.alloc(4 * 1024 * 1024, ' ') })).code, 413)
+  assert.is((await api.request('POST', UNITS, { body: Buffer.alloc(4 * 1024 * 1024, ' ') })).code, 413)
   assert.is((await recorded((each) => each.code === 413, 'the large body')).user, 'admin')
   // A separate server, because a stall would make these timeouts hit ordinary requests too.
   await using strict = await startTestServer({ limits: { headersMs: 1_000, requestMs: 1_000, checkEveryMs: 100 } })
@@ -163,13 +171,13 @@ test('a flood of rejected requests from one address is aggregated into a few aud
   const caller = api.caller(undefined)
   Object.assign(caller.agent.options, { localAddress: addressOf(200) })
   const headers = { authorization: 'Bearer nothing' }
-  for (let at = 0; at < 200; at++) await api.ask('POST', UNITS, { as: caller, headers, body: {} })
+  for (let at = 0; at < 200; at++) await api.request('POST', UNITS, { as: caller, headers, body: {} })
   await api.close()
-  const told = lines()
+  const logged = lines()
     .slice(before)
     .filter(({ source }) => source === addressOf(200))
-  const sum = told.pop()
-  assert.equal([told.length, sum.repeated, sum.code], [10, 190, 401])
+  const sum = logged.pop()
+  assert.equal([logged.length, sum.repeated, sum.code], [10, 190, 401])
 })
 
 test.run()

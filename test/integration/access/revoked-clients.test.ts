@@ -37,10 +37,10 @@ const ca = () => fleet.pki.caCertificate
 const showing = (token: string): RequestOptions => ({ headers: { authorization: `Bearer ${token}` } })
 
 async function open(path: string, who: RequestOptions): Promise<IncomingMessage> {
-  const asked = get(new URL(path, fleet.url), { ...who, ca: ca(), servername: 'flotilla', agent: new Agent() })
-  const [answer] = await within(5_000, once(asked, 'response'), `the head of ${path}`)
-  assert.is(answer.statusCode, 200, path)
-  return answer
+  const request = get(new URL(path, fleet.url), { ...who, ca: ca(), servername: 'flotilla', agent: new Agent() })
+  const [response] = await within(5_000, once(request, 'response'), `the head of ${path}`)
+  assert.is(response.statusCode, 200, path)
+  return response
 }
 const watchAs = async (path: string, who: RequestOptions) => new WatchReader(await open(path, who))
 
@@ -77,8 +77,8 @@ const CALLERS: Readonly<
   'a program whose token was bound to a Secret': [
     WATCH,
     async () => {
-      const door = await fleet.admin.create(Secret, { metadata: { name: 'door', ...inDefault } })
-      return [await program(await account('guest'), door), () => fleet.admin.delete(Secret, 'door', inDefault)]
+      const secret = await fleet.admin.create(Secret, { metadata: { name: 'door', ...inDefault } })
+      return [await program(await account('guest'), secret), () => fleet.admin.delete(Secret, 'door', inDefault)]
     },
     /the Secret default\/door that the token belongs to was deleted/,
   ],

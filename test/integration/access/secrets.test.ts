@@ -25,8 +25,8 @@ async function words(client: ApiClient, name: string): Promise<string> {
 }
 
 /** Whether any file under the directory contains the text. */
-function isOnDisk(folder: string): boolean {
-  const files = readdirSync(folder, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile())
+function isOnDisk(directory: string): boolean {
+  const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile())
   return files.some(({ parentPath, name }) => readFileSync(join(parentPath, name)).includes(ENCODED))
 }
 
@@ -88,16 +88,16 @@ test('no Secret plaintext is on disk before or after a rotation under load, and 
   assert.not.ok(isOnDisk(elsewhere))
   await using restored = await startProduct(['server'], { dataDir: elsewhere })
   assert.is(await words(restored.admin, 'a'), WORDS)
-  const authorities = [dataDir, elsewhere].map((folder) => readFileSync(join(folder, 'pki/ca.key'), 'utf8'))
+  const authorities = [dataDir, elsewhere].map((directory) => readFileSync(join(directory, 'pki/ca.key'), 'utf8'))
   assert.is.not(authorities[0], authorities[1])
 })
 
 /** A new data directory with the CA of another server. */
 function besides({ dataDir }: Product): string {
-  const folder = tempDir()
-  mkdirSync(join(folder, 'pki'))
-  for (const file of ['ca.key', 'ca.crt']) copyFileSync(join(dataDir, 'pki', file), join(folder, 'pki', file))
-  return folder
+  const directory = tempDir()
+  mkdirSync(join(directory, 'pki'))
+  for (const file of ['ca.key', 'ca.crt']) copyFileSync(join(dataDir, 'pki', file), join(directory, 'pki', file))
+  return directory
 }
 
 async function inEtcd(etcd: EtcdMember): Promise<string> {

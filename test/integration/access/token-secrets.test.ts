@@ -16,24 +16,24 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-const createAccount = (name: string, server = api) => server.ask('POST', ACCOUNTS, { body: { metadata: { name } } })
+const createAccount = (name: string, server = api) => server.request('POST', ACCOUNTS, { body: { metadata: { name } } })
 
 function createSecret(name: string, more = {}, server = api) {
   const metadata = { name, annotations: { 'kubernetes.io/service-account.name': name } }
-  return server.ask('POST', SECRETS, { body: { metadata, type: 'kubernetes.io/service-account-token', ...more } })
+  return server.request('POST', SECRETS, { body: { metadata, type: 'kubernetes.io/service-account-token', ...more } })
 }
 
 async function dataOf(name: string, server = api): Promise<Record<string, string>> {
   const read = async () => {
-    const { data = {} } = (await server.ask('GET', `${SECRETS}/${name}`)).body
+    const { data = {} } = (await server.request('GET', `${SECRETS}/${name}`)).body
     const entries = Object.entries<string>(data).map(([key, value]) => [key, Buffer.from(value, 'base64').toString()])
     return data.namespace && Object.fromEntries(entries)
   }
   return until(read, { what: `${name} to be filled` })
 }
 
-const askWith = (token: string | undefined, path: string, server = api) =>
-  server.ask('GET', path, { as: server.anonymous, headers: { authorization: `Bearer ${token}` } })
+const requestWith = (token: string | undefined, path: string, server = api) =>
+  server.request('GET', path, { as: server.anonymous, headers: { authorization: `Bearer ${token}` } })
 
 test('a Secret is filled once its ServiceAccount exists, and deleting it revokes the token', async () => {
   await createSecret('deployer')
@@ -41,19 +41,21 @@ test('a Secret is filled once its ServiceAccount exists, and deleting it revokes
   const { token, ...others } = await dataOf('deployer')
   assert.equal(others, { 'ca.crt': api.pki.caCertificate, namespace: 'default' })
   assert.match(
-    (await askWith(token, SECRETS)).body.message,
+    (await requestWith(token, SECRETS)).body.message,
     'User "system:serviceaccount:default:deployer" cannot list',
   )
-  await api.ask('DELETE', `${SECRETS}/deployer`)
-  assert.is((await askWith(token, '/api')).code, 401)
+  await api.request('DELETE', `${SECRETS}/deployer`)
+  assert.is((await requestWith(token, '/api')).code, 401)
 })
 
 test('deleting the ServiceAccount deletes the Secret', async () => {
   await createAccount('brief')
   await createSecret('brief')
   await dataOf('brief')
-  await api.ask('DELETE', `${ACCOUNTS}/brief`)
-  await until(async () => (await api.ask('GET', `${SECRETS}/brief`)).code === 404, { what: 'the Secret to be deleted' })
+  await api.request('DELETE', `${ACCOUNTS}/brief`)
+  await until(async () => (await api.request('GET', `${SECRETS}/brief`)).code === 404, {
+    what: 'the Secret to be deleted',
+  })
 })
 
 test('a token that the user supplied is kept', async () => {
@@ -66,14 +68,14 @@ test('the published keys verify a token, and only ServiceAccounts may read them 
   await createAccount('verified')
   await createSecret('verified')
   const { token = '' } = await dataOf('verified')
-  const { issuer, jwks_uri: url } = (await askWith(token, '/.well-known/openid-configuration')).body
-  const keys = JSON.parse((await askWith(token, new URL(url).pathname)).text)
+  const { issuer, jwks_uri: url } = (await requestWith(token, '/.well-known/openid-configuration')).body
+  const keys = JSON.parse((await requestWith(token, new URL(url).pathname)).text)
   const { payload } = await jwtVerify(token, createLocalJWKSet(keys), { issuer })
   assert.equal(
     [payload.sub, payload.exp, keys.keys[0].d],
     ['system:serviceaccount:default:verified', undefined, undefined],
   )
-  assert.is((await api.ask('GET', '/openid/v1/jwks', { as: api.anonymous })).code, 401)
+  assert.is((await api.request('GET', '/openid/v1/jwks', { as: api.anonymous })).code, 401)
 })
 
 test('a CA rotation replaces the token and the front-proxy CA', async () => {

@@ -67,36 +67,36 @@ const takes = (name: string) => unit({ credentials: [{ name: 'c', secretKeyRef: 
 const freshName = () => `n-${randomUUID().slice(0, 8)}`
 const data = (k: string) => ({ data: { k } })
 
-function told(sources: UnitSources, name: string, expected: object): Promise<unknown> {
-  const look = async () => {
+function waitForSources(sources: UnitSources, name: string, expected: object): Promise<unknown> {
+  const check = async () => {
     const found = sources.resolve([names(name)], true).configMapKey(name, 'k')
     if (JSON.stringify(found) !== JSON.stringify(expected)) throw new Error(JSON.stringify(found))
     return true
   }
-  return until(look, { what: `${name} to be ${JSON.stringify(expected)}` })
+  return until(check, { what: `${name} to be ${JSON.stringify(expected)}` })
 }
 
 test('the creation, changes and deletion of a ConfigMap each wake the agent', () =>
   withSources(async ({ sources, dataDir, wakes }) => {
     const name = freshName()
     assert.equal(sources.resolve([names(name)], true).configMapKey(name, 'k'), { absent: 'unknown' })
-    await told(sources, name, { absent: 'no-object' })
+    await waitForSources(sources, name, { absent: 'no-object' })
     await admin.create(ConfigMap, { metadata: { name, ...IN_DEFAULT }, ...data('one') })
-    await told(sources, name, { value: 'one' })
+    await waitForSources(sources, name, { value: 'one' })
     const before = wakes()
     await admin.patch(ConfigMap, name, { ...IN_DEFAULT, type: 'merge', body: data('two') })
-    await told(sources, name, { value: 'two' })
+    await waitForSources(sources, name, { value: 'two' })
     assert.ok(wakes() > before)
     assert.is(readdirSync(join(dataDir, 'agent/objects/ConfigMap')).length, 1)
     await admin.delete(ConfigMap, name, IN_DEFAULT)
-    await told(sources, name, { absent: 'no-object' })
+    await waitForSources(sources, name, { absent: 'no-object' })
     assert.equal(readdirSync(join(dataDir, 'agent/objects/ConfigMap')), [])
   }))
 
 test('the same result object is returned while no source changes', () =>
   withSources(async ({ sources }) => {
     const name = freshName()
-    await told(sources, name, { absent: 'no-object' })
+    await waitForSources(sources, name, { absent: 'no-object' })
     assert.is(sources.resolve([names(name)], true), sources.resolve([names(name)], true))
   }))
 
@@ -108,7 +108,7 @@ test('cached sources are used offline, and the server is awaited when online', a
   const both = [names(name), takes(name)]
   await withSources(
     async ({ sources }) => {
-      await told(sources, name, { value: 'kept' })
+      await waitForSources(sources, name, { value: 'kept' })
       await until(async () => 'blobPath' in sources.resolve(both, true).secretKey(name, 'k', 'c'), { what: 'the blob' })
     },
     { dataDir },
@@ -141,9 +141,9 @@ test('a Secret is published only after its blob is stored, and errors are report
   const refusing: Encrypt = () => Promise.reject(new Error('systemd-creds is not on this machine'))
   await withSources(
     async ({ sources, dataDir }) => {
-      const look = () => sources.resolve([takes(name)], true).secretKey(name, 'k', 'c')
-      await until(async () => 'why' in look(), { what: 'the reason' })
-      assert.equal(look(), { absent: 'not-encrypted', why: 'systemd-creds is not on this machine' })
+      const check = () => sources.resolve([takes(name)], true).secretKey(name, 'k', 'c')
+      await until(async () => 'why' in check(), { what: 'the reason' })
+      assert.equal(check(), { absent: 'not-encrypted', why: 'systemd-creds is not on this machine' })
       assert.not(readdirSync(dataDir, { recursive: true }).some((file) => String(file).endsWith('.cred')))
     },
     { encrypt: refusing },
@@ -157,7 +157,7 @@ test('no Secret is requested if the manager cannot decrypt it', async () => {
   await withSources(
     async ({ sources }) => {
       sources.resolve([takes(name), names(name)], true)
-      await told(sources, name, { absent: 'no-object' })
+      await waitForSources(sources, name, { absent: 'no-object' })
       assert.equal(sources.resolve([takes(name), names(name)], true).secretKey(name, 'k', 'c'), { absent: 'unknown' })
     },
     { encrypt: never, readsSecrets: false },
@@ -169,7 +169,7 @@ test('an unreferenced source is neither watched nor cached', () =>
     const name = freshName()
     await admin.create(ConfigMap, { metadata: { name, ...IN_DEFAULT }, ...data('x') })
     await admin.create(Secret, { metadata: { name, ...IN_DEFAULT }, stringData: { k: 'v' } })
-    await told(sources, name, { value: 'x' })
+    await waitForSources(sources, name, { value: 'x' })
     await until(async () => 'blobPath' in sources.resolve([names(name), takes(name)], true).secretKey(name, 'k', 'c'), {
       what: 'the blob',
     })

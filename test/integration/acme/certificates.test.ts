@@ -96,8 +96,8 @@ test.before(async () => {
   // Bound at once, before another process can take the port.
   ;[httpPort = 0] = await freePorts(1)
   const config = join(tempDir(), 'haproxy.cfg')
-  const answer = `http-request return status 200 content-type text/plain lf-string "%[path,field(-1,/)].${thumbprint}"`
-  writeFileSync(config, `global\nmaxconn 50\nfrontend all\nmode http\nbind 127.0.0.1:${httpPort}\n${answer}\n`)
+  const response = `http-request return status 200 content-type text/plain lf-string "%[path,field(-1,/)].${thumbprint}"`
+  writeFileSync(config, `global\nmaxconn 50\nfrontend all\nmode http\nbind 127.0.0.1:${httpPort}\n${response}\n`)
   proxy = await startProcess([commandPath('haproxy') ?? '', '-db', '-f', config])
   pebble = await startPebble({ httpPort, lifetimeSeconds: LIFETIME_SECONDS })
   assert.not.match(proxy.lines.join(), 'cannot bind')

@@ -87,8 +87,8 @@ export async function startResolver(knot: Knot) {
     const { id, questions = [] } = dnsPacket.decode(message)
     const name = questions[0]?.name ?? ''
     const values = await knot.txt((await knot.cname(name)) ?? name).catch(() => [])
-    const answers = values.map((data) => ({ type: 'TXT' as const, name, data }))
-    socket.send(dnsPacket.encode({ type: 'response', id, questions, answers }), port, address)
+    const responses = values.map((data) => ({ type: 'TXT' as const, name, data }))
+    socket.send(dnsPacket.encode({ type: 'response', id, questions, answers: responses }), port, address)
   })
   await once(socket.bind(0, '127.0.0.1'), 'listening')
   return { address: `127.0.0.1:${socket.address().port}`, stop: () => void socket.close() }

@@ -41,14 +41,14 @@ export async function startRelay({ port, ca, serving }: Pebble) {
       status ? send(status, problem, retryAfter && { 'retry-after': retryAfter }) : response.destroy()
     if (fault && !fault.isExecuted) return void fail(fault)
     if (path.startsWith('/renewal/')) return void send(200, { suggestedWindow: renewal.window?.(path.slice(9)) })
-    request({ host: '127.0.0.1', port, path, method, headers, ca, agent: false }, async (answer) => {
-      const content = await text(answer)
+    request({ host: '127.0.0.1', port, path, method, headers, ca, agent: false }, async (reply) => {
+      const content = await text(reply)
       // Pebble rejects 5% of valid nonces, and the client then repeats the same order.
       if (content.includes('urn:ietf:params:acme:error:badNonce')) orders.delete(order)
       const renewalInfo = renewal.window && `https://${headers.host}/renewal`
       if (fault) fail(fault)
       else if (path === '/dir') send(200, { ...JSON.parse(content), renewalInfo })
-      else response.writeHead(answer.statusCode ?? 502, answer.headers).end(content)
+      else response.writeHead(reply.statusCode ?? 502, reply.headers).end(content)
     })
       .on('error', () => response.destroy())
       .end(body)

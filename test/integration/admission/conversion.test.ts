@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { storeKey } from '../../../api-server/registry/entry.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Json, MERGE, watchOf } from '../../support/raw-api.ts'
+import { type Json, MERGE, openWatch } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { collection, cronTab, cronTabs, customKinds, DEFINITIONS, definitionAt } from '../api/custom-kinds.ts'
 import { type Handler, startWebhookServer, type WebhookServer } from './webhook-server.ts'
@@ -39,13 +39,13 @@ async function define(group: string): Promise<readonly [current: string, beta: s
   beta.selectableFields = [{ jsonPath: '.spec.shade' }]
   const webhook = { clientConfig: server.serve(group, convert), conversionReviewVersions: ['v1'] }
   definition.spec.conversion = { strategy: 'Webhook', webhook }
-  await kinds.made(DEFINITIONS, definition)
+  await kinds.create(DEFINITIONS, definition)
   await kinds.served('served', kinds.answers(collection(group, 'v1beta1'), 200))
   return [collection(group), collection(group, 'v1beta1')]
 }
 
-const get = async (path: string) => (await api.ask('GET', path)).body
-const patch = (path: string, body: Json) => api.ask('PATCH', path, { body, type: MERGE })
+const get = async (path: string) => (await api.request('GET', path)).body
+const patch = (path: string, body: Json) => api.request('PATCH', path, { body, type: MERGE })
 
 async function stored(group: string, name: string): Promise<Json> {
   const { store, feed } = api.registry
@@ -56,9 +56,12 @@ async function stored(group: string, name: string): Promise<Json> {
 test('objects are written, read, selected and watched in either version', async () => {
   const group = 'both.example.com'
   const [current, beta] = await define(group)
-  const { metadata } = await kinds.made(current, cronTab(group, 'a', { color: 'red' }))
-  const watch = await watchOf(api, `${beta}?watch=1`)
-  const created = await kinds.made(beta, { ...cronTab(group, 'b', { shade: 'blue' }), apiVersion: `${group}/v1beta1` })
+  const { metadata } = await kinds.create(current, cronTab(group, 'a', { color: 'red' }))
+  const watch = await openWatch(api, `${beta}?watch=1`)
+  const created = await kinds.create(beta, {
+    ...cronTab(group, 'b', { shade: 'blue' }),
+    apiVersion: `${group}/v1beta1`,
+  })
   assert.equal(
     [created.spec.shade, (await stored(group, 'b')).spec.color, (await get(`${current}/b`)).spec.color],
     ['blue', 'blue', 'blue'],
@@ -72,8 +75,8 @@ test('objects are written, read, selected and watched in either version', async 
     [patchedBeta.spec.shade, patchedBeta.metadata.generation, (await get(`${current}/a`)).spec.color],
     ['red', 2, 'red'],
   )
-  await api.ask('DELETE', `${beta}/b`)
-  const resumed = await watchOf(api, `${beta}?watch=1&resourceVersion=${metadata.resourceVersion}`)
+  await api.request('DELETE', `${beta}/b`)
+  const resumed = await openWatch(api, `${beta}?watch=1&resourceVersion=${metadata.resourceVersion}`)
   await until(() => watch.events.length === 4 && resumed.events.length === 3, { what: 'the events' })
   const summary = ({ events }: Json) => events.map(({ type, object }: Json) => `${type} ${object.spec.shade}`)
   assert.equal(summary(watch), ['ADDED red', 'ADDED blue', 'MODIFIED red', 'DELETED blue'])
@@ -84,7 +87,7 @@ test('objects are written, read, selected and watched in either version', async 
 test('after the storage version changes, a deletion keeps the content and a rewrite migrates it', async () => {
   const group = 'moved.example.com'
   const [current, beta] = await define(group)
-  await kinds.made(current, cronTab(group, 'a', { color: 'red' }, { finalizers: ['example.com/keep'] }))
+  await kinds.create(current, cronTab(group, 'a', { color: 'red' }, { finalizers: ['example.com/keep'] }))
   const { versions } = (await get(definitionAt(group))).spec
   await patch(definitionAt(group), {
     spec: { versions: versions.map((one: Json) => ({ ...one, storage: !one.storage })) },
@@ -92,7 +95,7 @@ test('after the storage version changes, a deletion keeps the content and a rewr
   await until(() => api.registry.feed.kinds.find(group, 'v1', 'crontabs')?.storedAs.endsWith('beta1'), {
     what: 'the new storage version',
   })
-  await api.ask('DELETE', `${beta}/a`)
+  await api.request('DELETE', `${beta}/a`)
   assert.equal([(await get(`${current}/a`)).spec.color, (await get(`${beta}/a`)).spec.shade], ['red', 'red'])
   await patch(`${current}/a`, {})
   const { apiVersion, spec } = await stored(group, 'a')
@@ -102,11 +105,11 @@ test('after the storage version changes, a deletion keeps the content and a rewr
 test('revisions are shown and restored in the requested version', async () => {
   const group = 'history.example.com'
   const [current, beta] = await define(group)
-  await kinds.made(current, cronTab(group, 'a', { color: 'red' }))
+  await kinds.create(current, cronTab(group, 'a', { color: 'red' }))
   await patch(`${beta}/a`, { spec: { shade: 'blue' } })
   assert.is((await get(`${beta}/a/revisions`)).revisions[0].summary, 'spec.shade red → blue')
-  await api.ask('DELETE', `${beta}/a`)
-  await api.ask('POST', `${beta}/a/undo`, { body: { to: 1 } })
+  await api.request('DELETE', `${beta}/a`)
+  await api.request('POST', `${beta}/a/undo`, { body: { to: 1 } })
   assert.is((await get(`${current}/a`)).spec.color, 'red')
 })
 
@@ -118,12 +121,12 @@ test('with a broken webhook, only requests that need a conversion fail', async (
     response.convertedObjects[0].metadata.name = 'renamed'
     return response
   })
-  const watch = await watchOf(api, `${beta}?watch=1`)
-  await kinds.made(current, cronTab(group, 'a'))
-  const create = api.ask('POST', beta, { body: { ...cronTab(group, 'b'), apiVersion: `${group}/v1beta1` } })
+  const watch = await openWatch(api, `${beta}?watch=1`)
+  await kinds.create(current, cronTab(group, 'a'))
+  const create = api.request('POST', beta, { body: { ...cronTab(group, 'b'), apiVersion: `${group}/v1beta1` } })
   for (const { code, body } of await Promise.all([
-    api.ask('GET', `${beta}/a`),
-    api.ask('GET', beta),
+    api.request('GET', `${beta}/a`),
+    api.request('GET', beta),
     create,
     patch(`${beta}/a`, {}),
   ])) {
@@ -132,8 +135,11 @@ test('with a broken webhook, only requests that need a conversion fail', async (
   }
   assert.equal([await watch.ended, watch.events[0]?.type, watch.events[0]?.object.code], ['clean', 'ERROR', 500])
   const accept = 'application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1'
-  assert.is((await api.ask('GET', beta, { headers: { accept } })).body.items[0].metadata.name, 'a')
-  assert.equal([(await api.ask('GET', `${current}/a`)).code, (await api.ask('DELETE', `${beta}/a`)).code], [200, 200])
+  assert.is((await api.request('GET', beta, { headers: { accept } })).body.items[0].metadata.name, 'a')
+  assert.equal(
+    [(await api.request('GET', `${current}/a`)).code, (await api.request('DELETE', `${beta}/a`)).code],
+    [200, 200],
+  )
 })
 
 test.run()

@@ -44,7 +44,7 @@ test('inactive admission objects are marked once, listed by status, and enforced
   {
     await using earlier = await startTestServer({ store: 'embedded', dataDir })
     for (const [path, body] of Object.entries({ ...BLOCKERS, ...OTHERS })) {
-      const { code, text } = await earlier.ask('POST', path, { body: { metadata: { name: 'old' }, ...body } })
+      const { code, text } = await earlier.request('POST', path, { body: { metadata: { name: 'old' }, ...body } })
       assert.is(code, 201, text)
     }
     // Neither the store nor a backup of an earlier release has this key.
@@ -55,9 +55,9 @@ test('inactive admission objects are marked once, listed by status, and enforced
   }
   {
     await using api = await startTestServer({ store: 'embedded', dataDir })
-    const tryPod = async () => (await api.ask('POST', `${DEFAULT}/pods?dryRun=All`, { body: podBody('p') })).code
+    const tryPod = async () => (await api.request('POST', `${DEFAULT}/pods?dryRun=All`, { body: podBody('p') })).code
     const mark = (path: string, value: string | null) =>
-      api.ask('PATCH', `${path}/old`, { type: MERGE, body: { metadata: { annotations: { [INACTIVE]: value } } } })
+      api.request('PATCH', `${path}/old`, { type: MERGE, body: { metadata: { annotations: { [INACTIVE]: value } } } })
     assert.is(await tryPod(), 201)
     const { stdout } = await flotilla(['status'], { kubeconfig: api.kubeconfigPath })
     assert.is(stdout.match(/kubectl annotate /g)?.length, 7, stdout)
@@ -70,7 +70,10 @@ test('inactive admission objects are marked once, listed by status, and enforced
     await mark(`${DEFAULT}/resourcequotas`, null)
   }
   await using restarted = await startTestServer({ store: 'embedded', dataDir })
-  assert.match((await restarted.ask('POST', `${DEFAULT}/pods`, { body: podBody('p') })).body.message, 'exceeded quota')
+  assert.match(
+    (await restarted.request('POST', `${DEFAULT}/pods`, { body: podBody('p') })).body.message,
+    'exceeded quota',
+  )
 })
 
 test.run()

@@ -20,8 +20,8 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-const post = (path: string, body: Json) => api.ask('POST', path, { body })
-const patch = async (path: string, body: Json) => (await api.ask('PATCH', path, { body, type: MERGE })).code
+const post = (path: string, body: Json) => api.request('POST', path, { body })
+const patch = async (path: string, body: Json) => (await api.request('PATCH', path, { body, type: MERGE })).code
 const named = (fields: object) => ({ metadata: { name: 'a' }, ...fields })
 const workload = (spec: object) => named({ spec: { ...workloadBody('a').spec, ...spec } })
 const job = (spec: object) =>
@@ -59,8 +59,8 @@ const INVALID: readonly (readonly [path: string, body: Json, field: string])[] =
 
 for (const [path, body, field] of INVALID)
   test(`${path.split('/').at(-1)}: an invalid ${field} is rejected`, async () => {
-    const answer = await post(`${path}?dryRun=All`, body)
-    assert.equal([answer.code, answer.body.details?.causes?.map((cause: Json) => cause.field)], [422, [field]])
+    const response = await post(`${path}?dryRun=All`, body)
+    assert.equal([response.code, response.body.details?.causes?.map((cause: Json) => cause.field)], [422, [field]])
   })
 
 test('a value that Go cannot decode is rejected, unless the stored object has one', async () => {

@@ -6,7 +6,7 @@ import type { Kind } from '../../../crds/kind/kind.ts'
 import { Deployment } from '../../../crds/kubernetes/apps.ts'
 import { requestsOf } from '../../../crds/kubernetes/pod/requests.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Answer, EVENTS, type Json, LEASES, MERGE, UNITS, unitBody } from '../../support/raw-api.ts'
+import { type ApiResponse, EVENTS, type Json, LEASES, MERGE, UNITS, unitBody } from '../../support/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('validation of pods and selectors')
@@ -20,8 +20,8 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-const dryRun = (path: string, body: Json) => api.ask('POST', `${path}?dryRun=All`, { body })
-const fieldsOf = ({ body }: Answer) => body.details?.causes?.map(({ field }: Json) => field)
+const dryRun = (path: string, body: Json) => api.request('POST', `${path}?dryRun=All`, { body })
+const fieldsOf = ({ body }: ApiResponse) => body.details?.causes?.map(({ field }: Json) => field)
 
 test('a pod needs an existing RuntimeClass and receives its overhead and scheduling', async () => {
   const create = (spec: object) =>
@@ -33,7 +33,7 @@ test('a pod needs an existing RuntimeClass and receives its overhead and schedul
   )
   const scheduling = { nodeSelector: { vm: 'yes' }, tolerations: [{ key: 'vm', operator: 'Exists' }] }
   const body = { metadata: { name: 'kata' }, handler: 'kata', overhead: { podFixed: { cpu: '250m' } }, scheduling }
-  await api.ask('POST', '/apis/node.k8s.io/v1/runtimeclasses', { body })
+  await api.request('POST', '/apis/node.k8s.io/v1/runtimeclasses', { body })
   const { spec } = (await create({ nodeSelector: { disk: 'ssd' } })).body
   assert.equal([spec.nodeSelector, spec.tolerations], [{ disk: 'ssd', vm: 'yes' }, scheduling.tolerations])
   assert.is(requestsOf(spec).cpu, '1.25')
@@ -110,32 +110,35 @@ test('a selector that no label can match is rejected', async () => {
 })
 
 test('a stored workload with an invalid field can be updated and its controller can create pods', async () => {
-  await api.ask('POST', `${APPS}/deployments`, { body: workloadBody('old') })
+  await api.request('POST', `${APPS}/deployments`, { body: workloadBody('old') })
   await editStored(api, Deployment as Kind, 'default/old', ({ spec }) =>
     Object.assign(spec.template.spec, { hostname: 'Web_1' }),
   )
   const patch = (spec: object) =>
-    api.ask('PATCH', `${APPS}/deployments/old`, { type: MERGE, body: { spec: { template: { spec } } } })
+    api.request('PATCH', `${APPS}/deployments/old`, { type: MERGE, body: { spec: { template: { spec } } } })
   assert.is((await patch({ subdomain: 'web' })).code, 200)
   assert.equal(fieldsOf(await patch({ hostname: 'Web_2' })), ['spec.template.spec.hostname'])
   const as = api.caller(await api.pki.issueClient({ commonName: CONTROLLERS_USER }))
-  assert.is((await api.ask('POST', `${CORE}/pods`, { as, body: podBody('old-1', { hostname: 'Web_1' }) })).code, 201)
+  assert.is(
+    (await api.request('POST', `${CORE}/pods`, { as, body: podBody('old-1', { hostname: 'Web_1' }) })).code,
+    201,
+  )
 })
 
 test('an AppArmor annotation sets the field and cannot be changed later', async () => {
   const key = 'container.apparmor.security.beta.kubernetes.io/c'
   const body = { ...podBody(''), metadata: { name: 'confined', annotations: { [key]: 'localhost/web' } } }
-  const { spec } = (await api.ask('POST', `${CORE}/pods`, { body })).body
+  const { spec } = (await api.request('POST', `${CORE}/pods`, { body })).body
   assert.equal(spec.containers[0].securityContext, { appArmorProfile: { type: 'Localhost', localhostProfile: 'web' } })
-  assert.is((await api.ask('PUT', `${CORE}/pods/confined`, { body })).code, 200)
+  assert.is((await api.request('PUT', `${CORE}/pods/confined`, { body })).code, 200)
   const removal = { metadata: { annotations: { [key]: null } } }
-  assert.is((await api.ask('PATCH', `${CORE}/pods/confined`, { type: MERGE, body: removal })).code, 422)
+  assert.is((await api.request('PATCH', `${CORE}/pods/confined`, { type: MERGE, body: removal })).code, 422)
 })
 
 test('an Event may have any name, and a PUT creates it unless it refers to a deleted object', async () => {
   const event = { involvedObject: { kind: 'Pod', name: 'p', namespace: 'default' }, reason: 'Seen' }
   assert.is((await dryRun(EVENTS, { metadata: { generateName: 'p.' }, ...event })).code, 201)
-  const put = async (path: string, body: object) => (await api.ask('PUT', path, { body })).code
+  const put = async (path: string, body: object) => (await api.request('PUT', path, { body })).code
   assert.equal([await put(`${EVENTS}/p.1`, event), await put(`${EVENTS}/p.1`, event)], [201, 200])
   assert.is(await put(`${LEASES}/gone`, { metadata: { resourceVersion: '1' } }), 404)
   assert.is(await put(`${CORE}/configmaps/absent`, {}), 404)
@@ -143,12 +146,12 @@ test('an Event may have any name, and a PUT creates it unless it refers to a del
 
 test('new workloads have the status counters and the scale patch that generated clients need', async () => {
   const statusOf = async (plural: string) =>
-    (await api.ask('POST', `${APPS}/${plural}`, { body: workloadBody('new') })).body.status
+    (await api.request('POST', `${APPS}/${plural}`, { body: workloadBody('new') })).body.status
   assert.equal(await statusOf('statefulsets'), { replicas: 0, availableReplicas: 0 })
   assert.equal(await statusOf('replicasets'), { replicas: 0 })
   assert.is((await statusOf('daemonsets')).numberReady, 0)
   const body = { kind: 'StatefulSet', spec: { replicas: 3 } }
-  assert.is((await api.ask('PATCH', `${APPS}/statefulsets/new/scale`, { type: MERGE, body })).body.spec.replicas, 3)
+  assert.is((await api.request('PATCH', `${APPS}/statefulsets/new/scale`, { type: MERGE, body })).body.spec.replicas, 3)
 })
 
 test("a unit's minReadySeconds may be a fraction", async () => {

@@ -6,7 +6,7 @@ import type { Kind } from '../../../crds/kind/kind.ts'
 import { Namespace } from '../../../crds/kubernetes/namespace.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { flotilla } from '../../support/product.ts'
-import { type Answer, type Json, MERGE, NAMESPACES, STRATEGIC } from '../../support/raw-api.ts'
+import { type ApiResponse, type Json, MERGE, NAMESPACES, STRATEGIC } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { editStored, podBody, warningsOf, workloadBody } from './support.ts'
@@ -27,13 +27,13 @@ test.after(async () => api[Symbol.asyncDispose]())
 const labelsOf = (modes: Record<string, string>) =>
   Object.fromEntries(Object.entries(modes).map(([mode, level]) => [LABEL + mode, level]))
 const createNamespace = (name: string, modes: Record<string, string> = {}, on = api) =>
-  on.ask('POST', NAMESPACES, { body: { metadata: { name, labels: labelsOf(modes) } } })
+  on.request('POST', NAMESPACES, { body: { metadata: { name, labels: labelsOf(modes) } } })
 const patchNamespace = (path: string, metadata: object, on = api) =>
-  on.ask('PATCH', `${NAMESPACES}/${path}`, { type: MERGE, body: { metadata } })
+  on.request('PATCH', `${NAMESPACES}/${path}`, { type: MERGE, body: { metadata } })
 const createPod = (namespace: string, body: Json, on = api) =>
-  on.ask('POST', `${NAMESPACES}/${namespace}/pods`, { body })
+  on.request('POST', `${NAMESPACES}/${namespace}/pods`, { body })
 
-function auditAnnotations({ headers }: Answer): Promise<Json> {
+function auditAnnotations({ headers }: ApiResponse): Promise<Json> {
   const read = async () => {
     const lines = readFileSync(join(api.dataDir, 'audit.log'), 'utf8').split('\n').slice(0, -1)
     return lines.map((line) => JSON.parse(line)).find(({ requestId }) => requestId === headers['audit-id'])?.annotations
@@ -44,12 +44,12 @@ function auditAnnotations({ headers }: Answer): Promise<Json> {
 test('enforce rejects a pod that is created, applied or dry-run', async () => {
   await createNamespace('locked', { enforce: 'baseline' })
   const [pods, body] = [`${NAMESPACES}/locked/pods`, { apiVersion: 'v1', kind: 'Pod', ...podBody('p', HOST_PID) }]
-  for (const answer of [
-    await api.ask('POST', pods, { body }),
-    await api.ask('POST', `${pods}?dryRun=All`, { body }),
-    await api.ask('PATCH', `${pods}/p?fieldManager=me`, { body, type: 'application/apply-patch+yaml' }),
+  for (const response of [
+    await api.request('POST', pods, { body }),
+    await api.request('POST', `${pods}?dryRun=All`, { body }),
+    await api.request('PATCH', `${pods}/p?fieldManager=me`, { body, type: 'application/apply-patch+yaml' }),
   ])
-    assert.equal([answer.code, answer.body.message], [403, `pods "p" is forbidden: violates ${VIOLATION}`])
+    assert.equal([response.code, response.body.message], [403, `pods "p" is forbidden: violates ${VIOLATION}`])
   const allowed = await createPod('locked', podBody('p'))
   assert.equal([allowed.code, warningsOf(allowed)], [201, ''])
 })
@@ -77,8 +77,8 @@ test('a workload whose pods would be rejected is stored with a warning', async (
     'batch/v1/cronjobs': { metadata, spec: { schedule: '* * * * *', jobTemplate: { spec: { template } } } },
   }
   for (const [resource, body] of Object.entries(bodies)) {
-    const answer = await api.ask('POST', `/apis/${resource.replace('v1/', 'v1/namespaces/workloads/')}`, { body })
-    assert.equal([answer.code, warningsOf(answer)], [201, `299 - "would violate ${VIOLATION}"`], resource)
+    const response = await api.request('POST', `/apis/${resource.replace('v1/', 'v1/namespaces/workloads/')}`, { body })
+    assert.equal([response.code, warningsOf(response)], [201, `299 - "would violate ${VIOLATION}"`], resource)
   }
 })
 
@@ -106,11 +106,11 @@ test('a stricter label warns about existing pods, which can be managed but canno
   }
   const pods = `${NAMESPACES}/tightened/pods`
   const patch = async (path: string, body: object) =>
-    (await api.ask('PATCH', `${pods}/${path}`, { type: STRATEGIC, body })).code
+    (await api.request('PATCH', `${pods}/${path}`, { type: STRATEGIC, body })).code
   const debug = (privileged: boolean) => ({
     spec: { ephemeralContainers: [{ name: 'e', image: 'app:1', securityContext: { privileged } }] },
   })
-  assert.is((await api.ask('POST', `${pods}/a/binding`, { body: { target: { name: 'm1' } } })).code, 201)
+  assert.is((await api.request('POST', `${pods}/a/binding`, { body: { target: { name: 'm1' } } })).code, 201)
   assert.is(await patch('a', { metadata: { labels: { a: 'b' } }, spec: { activeDeadlineSeconds: 60 } }), 200)
   assert.is(await patch('a/status', { status: { phase: 'Running' } }), 200)
   assert.is(await patch('a', { spec: { containers: [{ name: 'c', image: 'app:2' }] } }), 403)
@@ -132,7 +132,7 @@ test('namespaces labeled before the upgrade only warn, and are listed, until the
   {
     await using upgraded = await startTestServer({ store: 'embedded', dataDir })
     await createNamespace('new', { enforce: 'baseline' }, upgraded)
-    const { items } = (await upgraded.ask('GET', NAMESPACES)).body
+    const { items } = (await upgraded.request('GET', NAMESPACES)).body
     const marked = items.filter(({ metadata }: Json) => metadata.annotations?.[INACTIVE] === 'true')
     assert.equal(
       marked.map(({ metadata }: Json) => metadata.name),

@@ -14,21 +14,21 @@ test.before(async () => {
   api = await startTestServer()
 })
 test.after.each(async () => {
-  for (const path of [BINDINGS, POLICIES]) assert.is((await api.ask('DELETE', path)).code, 200)
+  for (const path of [BINDINGS, POLICIES]) assert.is((await api.request('DELETE', path)).code, 200)
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-const post = (path: string, body: Json) => api.ask('POST', path, { body })
+const post = (path: string, body: Json) => api.request('POST', path, { body })
 const policyOf = (spec: object, resources = 'deployments') => ({
   metadata: { name: 'p' },
   spec: { matchConstraints: { resourceRules: [ruleFor(resources)] }, ...spec },
 })
 
 async function install(policy: Json, binding: object = {}): Promise<void> {
-  for (const path of [BINDINGS, POLICIES]) await api.ask('DELETE', path)
+  for (const path of [BINDINGS, POLICIES]) await api.request('DELETE', path)
   const spec = { policyName: 'p', validationActions: ['Deny'], ...binding }
-  for (const answer of [await post(POLICIES, policy), await post(BINDINGS, { metadata: { name: 'b' }, spec })])
-    assert.is(answer.code, 201, answer.text)
+  for (const response of [await post(POLICIES, policy), await post(BINDINGS, { metadata: { name: 'b' }, spec })])
+    assert.is(response.code, 201, response.text)
 }
 
 function deploy(replicas: number, name = 'web') {
@@ -87,9 +87,9 @@ test('expressions can use the request, the namespace, the authorizer and the Kub
   await install(policyOf({ validations: expressions.map((expression) => ({ expression })) }), {
     validationActions: ['Warn'],
   })
-  const answer = await deploy(1)
+  const response = await deploy(1)
   // The only warning is the prediction of the dry run.
-  assert.equal([answer.code, warningsOf(answer)], [201, '299 - "1 pod would wait: 0 of 0 machines are available"'])
+  assert.equal([response.code, warningsOf(response)], [201, '299 - "1 pod would wait: 0 of 0 machines are available"'])
 })
 
 test('the failure policy decides about errors, including an exceeded cost limit', async () => {
@@ -117,7 +117,7 @@ test('a policy covers Units, and one that denies everything can be removed', asy
   await install(policyOf({ validations: [{ expression: 'false' }] }, '*/*'))
   const unit = { metadata: { name: 'a.service' }, spec: { content: '[Service]\nExecStart=/bin/true\n' } }
   assert.match((await post(UNITS, unit)).body.message, 'denied request')
-  assert.is((await api.ask('DELETE', `${POLICIES}/p`)).code, 200)
+  assert.is((await api.request('DELETE', `${POLICIES}/p`)).code, 200)
   assert.is((await post(UNITS, unit)).code, 201)
 })
 

@@ -13,20 +13,20 @@ test('100 concurrent creates fill the quota exactly', async () => {
   await using first = await start()
   await using second = await start()
   const at = `${NAMESPACES}/default`
-  await first.ask('POST', `${at}/resourcequotas`, {
+  await first.request('POST', `${at}/resourcequotas`, {
     body: { metadata: { name: 'q' }, spec: { hard: { 'count/leases.coordination.k8s.io': '37' } } },
   })
-  await second.ask('GET', `${at}/resourcequotas/q`)
+  await second.request('GET', `${at}/resourcequotas/q`)
   const leases = '/apis/coordination.k8s.io/v1/namespaces/default/leases'
   const create = (_: unknown, index: number) =>
-    (index % 2 ? first : second).ask('POST', leases, { body: { metadata: { name: `l${index}` } } })
+    (index % 2 ? first : second).request('POST', leases, { body: { metadata: { name: `l${index}` } } })
   const codes = (await Promise.all(Array.from({ length: 100 }, create))).map(({ code }) => code)
   assert.equal(
     [201, 403].map((code) => codes.filter((one) => one === code).length),
     [37, 63],
   )
-  assert.is((await second.ask('GET', leases)).body.items.length, 37)
-  assert.equal(Object.values((await first.ask('GET', `${at}/resourcequotas/q`)).body.status.used), ['37'])
+  assert.is((await second.request('GET', leases)).body.items.length, 37)
+  assert.equal(Object.values((await first.request('GET', `${at}/resourcequotas/q`)).body.status.used), ['37'])
 })
 
 test.run()

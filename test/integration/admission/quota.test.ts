@@ -15,8 +15,8 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-const post = (path: string, body: Json) => api.ask('POST', path, { body })
-const patch = (path: string, body: Json) => api.ask('PATCH', path, { body, type: MERGE })
+const post = (path: string, body: Json) => api.request('POST', path, { body })
+const patch = (path: string, body: Json) => api.request('PATCH', path, { body, type: MERGE })
 
 /** Creates a namespace with one object named `q`, and returns the namespace's path. */
 async function namespaceWith(name: string, plural: string, spec: object): Promise<string> {
@@ -28,7 +28,7 @@ async function namespaceWith(name: string, plural: string, spec: object): Promis
 
 function untilUsed(namespace: string, used: object): Promise<unknown> {
   const isCurrent = async () =>
-    isDeepStrictEqual((await api.ask('GET', `${namespace}/resourcequotas/q`)).body.status.used, used)
+    isDeepStrictEqual((await api.request('GET', `${namespace}/resourcequotas/q`)).body.status.used, used)
   return until(isCurrent, { what: `usage ${JSON.stringify(used)}` })
 }
 
@@ -56,8 +56,8 @@ test('the quota of a terminating pod is released when its grace period ends, wit
   const at = await namespaceWith('grace', 'resourcequotas', { hard: { pods: '5', 'count/pods': '5' } })
   for (const name of ['soon', 'later']) await post(`${at}/pods`, podBody(name, { nodeName: 'lost' }))
   await untilUsed(at, { pods: '2', 'count/pods': '2' })
-  await api.ask('DELETE', `${at}/pods/later?gracePeriodSeconds=3600`)
-  await api.ask('DELETE', `${at}/pods/soon?gracePeriodSeconds=2`)
+  await api.request('DELETE', `${at}/pods/later?gracePeriodSeconds=3600`)
+  await api.request('DELETE', `${at}/pods/soon?gracePeriodSeconds=2`)
   await untilUsed(at, { pods: '1', 'count/pods': '2' })
 })
 
@@ -80,7 +80,7 @@ test('scopes select pods, also when an update moves a pod into one', async () =>
     scopes: ['Terminating', 'BestEffort'],
   })
   const deadline = { activeDeadlineSeconds: 60 }
-  const answers = [
+  const responses = [
     await post(`${at}/pods`, podBody('a', deadline)),
     await post(`${at}/pods`, podBody('b', deadline)),
     await post(`${at}/pods`, podBody('c', deadline, { resources: { requests: { cpu: '1' } } })),
@@ -88,7 +88,7 @@ test('scopes select pods, also when an update moves a pod into one', async () =>
     await patch(`${at}/pods/d`, { spec: deadline }),
   ]
   assert.equal(
-    answers.map(({ code }) => code),
+    responses.map(({ code }) => code),
     [201, 403, 201, 201, 403],
   )
   for (const spec of [
@@ -112,7 +112,7 @@ test('Services, claims and Units are counted', async () => {
       spec: { storageClassName, accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } },
     })
   const options = [{ section: 'Service', name: 'ExecStart', value: '/bin/true' }]
-  const answers = [
+  const responses = [
     await post(`${at}/services`, {
       metadata: { name: 's' },
       spec: {
@@ -125,11 +125,11 @@ test('Services, claims and Units are counted', async () => {
     await patch(`${at}/services/s`, { spec: { type: 'NodePort' } }),
     await claim('a', 'slow'),
     await claim('b', 'fast'),
-    await api.ask('PUT', '/fleet/v1/units/a.service', { body: { options } }),
-    await api.ask('PUT', '/fleet/v1/units/b.service', { body: { options } }),
+    await api.request('PUT', '/fleet/v1/units/a.service', { body: { options } }),
+    await api.request('PUT', '/fleet/v1/units/b.service', { body: { options } }),
   ]
   assert.equal(
-    answers.map(({ code }) => code),
+    responses.map(({ code }) => code),
     [201, 403, 201, 403, 201, 403],
   )
 })

@@ -5,7 +5,7 @@ import { Deployment, StatefulSet } from '../../../crds/kubernetes/apps.ts'
 import { Job } from '../../../crds/kubernetes/batch.ts'
 import { applyPodDefaults } from '../../../crds/kubernetes/pod/pod-defaults.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Answer, type Json, MERGE, STRATEGIC } from '../../support/raw-api.ts'
+import { type ApiResponse, type Json, MERGE, STRATEGIC } from '../../support/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('pod-only defaults in templates')
@@ -24,30 +24,30 @@ const container = (memory: string, requests?: object) => ({
   ports: [{ containerPort: 80 }],
   resources: { limits: { memory }, requests },
 })
-const containerIn = ({ body, text }: Answer) => body.spec?.template.spec.containers[0] ?? assert.unreachable(text)
+const containerIn = ({ body, text }: ApiResponse) => body.spec?.template.spec.containers[0] ?? assert.unreachable(text)
 const asStoredByEarlierRelease = (name: string, kind = Deployment as Kind) =>
   editStored(api, kind, `default/${name}`, ({ spec }) => applyPodDefaults(spec.template.spec))
 
-function serverSideApply(manifest: Json): Promise<Answer> {
+function serverSideApply(manifest: Json): Promise<ApiResponse> {
   const body = { apiVersion: 'apps/v1', kind: 'Deployment', ...manifest }
-  return api.ask('PATCH', `${DEPLOYMENTS}/${body.metadata.name}?fieldManager=me`, {
+  return api.request('PATCH', `${DEPLOYMENTS}/${body.metadata.name}?fieldManager=me`, {
     body,
     type: 'application/apply-patch+yaml',
   })
 }
 
 /** Sends the manifest with its annotation, as kubectl does. A pod spec without hostNetwork turns it off. */
-async function clientSideApply(manifest: Json): Promise<Answer> {
+async function clientSideApply(manifest: Json): Promise<ApiResponse> {
   const body = structuredClone(manifest)
   body.metadata.annotations = { 'kubectl.kubernetes.io/last-applied-configuration': JSON.stringify(manifest) }
   body.spec.template.spec.hostNetwork ??= null
-  const patched = await api.ask('PATCH', `${DEPLOYMENTS}/${body.metadata.name}`, { body, type: STRATEGIC })
-  return patched.code === 404 ? api.ask('POST', DEPLOYMENTS, { body }) : patched
+  const patched = await api.request('PATCH', `${DEPLOYMENTS}/${body.metadata.name}`, { body, type: STRATEGIC })
+  return patched.code === 404 ? api.request('POST', DEPLOYMENTS, { body }) : patched
 }
 
-function patchLimit(name: string, memory: string): Promise<Answer> {
+function patchLimit(name: string, memory: string): Promise<ApiResponse> {
   const body = { spec: { template: { spec: { containers: [{ name: 'c', resources: { limits: { memory } } }] } } } }
-  return api.ask('PATCH', `${DEPLOYMENTS}/${name}`, { body, type: STRATEGIC })
+  return api.request('PATCH', `${DEPLOYMENTS}/${name}`, { body, type: STRATEGIC })
 }
 
 test('a pod gets the defaults and a template does not', async () => {
@@ -56,16 +56,16 @@ test('a pod gets the defaults and a template does not', async () => {
     resources.requests,
     ports[0].hostPort,
   ]
-  const pod = await api.ask('POST', '/api/v1/namespaces/default/pods', {
+  const pod = await api.request('POST', '/api/v1/namespaces/default/pods', {
     body: podBody('p', HOST_NETWORK, container('1Gi')),
   })
   assert.equal(defaults(pod.body.spec), [true, { memory: '1Gi' }, 80])
-  const { body } = await api.ask('POST', DEPLOYMENTS, { body: workloadBody('new', HOST_NETWORK, container('1Gi')) })
+  const { body } = await api.request('POST', DEPLOYMENTS, { body: workloadBody('new', HOST_NETWORK, container('1Gi')) })
   assert.equal(defaults(body.spec.template.spec), [undefined, undefined, undefined])
 })
 
 test('an explicit request is kept when the limit is raised, and blocks a lower limit', async () => {
-  await api.ask('POST', DEPLOYMENTS, { body: workloadBody('explicit', {}, container('1Gi', { memory: '1Gi' })) })
+  await api.request('POST', DEPLOYMENTS, { body: workloadBody('explicit', {}, container('1Gi', { memory: '1Gi' })) })
   assert.is((await patchLimit('explicit', '512Mi')).code, 422)
   assert.equal(containerIn(await patchLimit('explicit', '4Gi')).resources.requests, { memory: '1Gi' })
 })
@@ -93,7 +93,7 @@ for (const [mode, apply] of Object.entries({ client: clientSideApply, server: se
 }
 
 test('a plain patch, as Helm sends it, can lower a stored limit', async () => {
-  await api.ask('POST', DEPLOYMENTS, { body: workloadBody('patched', {}, container('1Gi')) })
+  await api.request('POST', DEPLOYMENTS, { body: workloadBody('patched', {}, container('1Gi')) })
   await asStoredByEarlierRelease('patched')
   assert.equal(containerIn(await patchLimit('patched', '512Mi')).resources, { limits: { memory: '512Mi' } })
 })
@@ -109,9 +109,9 @@ test('replacing a stored Deployment or Job with its manifest changes nothing', a
       { metadata: { name: 'same' }, spec: { manualSelector: true, selector, template } },
     ],
   ] as const) {
-    await api.ask('POST', path, { body })
+    await api.request('POST', path, { body })
     await asStoredByEarlierRelease('same', kind as Kind)
-    const replaced = await api.ask('PUT', `${path}/same`, { body })
+    const replaced = await api.request('PUT', `${path}/same`, { body })
     assert.equal([replaced.code, replaced.body.metadata.generation], [200, 1], replaced.text)
   }
 })
@@ -120,7 +120,7 @@ test('a StatefulSet can change to OnDelete, also with a stored default partition
   for (const name of ['fresh', 'stored']) {
     const body = workloadBody(name)
     body.spec.updateStrategy = { type: 'RollingUpdate' }
-    assert.equal((await api.ask('POST', `${APPS}/statefulsets`, { body })).body.spec.updateStrategy, {
+    assert.equal((await api.request('POST', `${APPS}/statefulsets`, { body })).body.spec.updateStrategy, {
       type: 'RollingUpdate',
     })
     if (name === 'stored')
@@ -128,7 +128,7 @@ test('a StatefulSet can change to OnDelete, also with a stored default partition
         Object.assign(spec.updateStrategy, { rollingUpdate: { partition: 0 } }),
       )
     const updateStrategy = { type: 'OnDelete' }
-    const changed = await api.ask('PATCH', `${APPS}/statefulsets/${name}`, {
+    const changed = await api.request('PATCH', `${APPS}/statefulsets/${name}`, {
       type: MERGE,
       body: { spec: { updateStrategy } },
     })

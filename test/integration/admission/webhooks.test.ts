@@ -33,7 +33,7 @@ test.before(async () => {
 })
 test.after.each(async () => {
   for (const type of ['mutating', 'validating'])
-    assert.is((await api.ask('DELETE', `${REGISTRATION}/${type}webhookconfigurations`)).code, 200)
+    assert.is((await api.request('DELETE', `${REGISTRATION}/${type}webhookconfigurations`)).code, 200)
 })
 test.after(async () => {
   server.close()
@@ -42,17 +42,17 @@ test.after(async () => {
 
 const hook = (name: string, rule: Json, handler: Handler, more = {}) =>
   webhookOf(name, server.serve(name, handler), rule, more)
-const post = (path: string, body: Json) => api.ask('POST', path, { body })
-const patch = (path: string, body: Json) => api.ask('PATCH', path, { body, type: MERGE })
+const post = (path: string, body: Json) => api.request('POST', path, { body })
+const patch = (path: string, body: Json) => api.request('PATCH', path, { body, type: MERGE })
 const createMap = (metadata: Json = {}, query = '', path = DEFAULT) =>
   post(`${path}/configmaps${query}`, { metadata: { generateName: 'map-', ...metadata } })
 
 async function register(type: 'mutating' | 'validating', ...webhooks: Json[]): Promise<void> {
   const body = { apiVersion: 'admissionregistration.k8s.io/v1', metadata: { name: 'test' }, webhooks }
   const path = `${REGISTRATION}/${type}webhookconfigurations`
-  await api.ask('DELETE', path)
-  const answer = await post(path, body)
-  assert.equal([answer.code, warningsOf(answer)], [201, ''], answer.text)
+  await api.request('DELETE', path)
+  const response = await post(path, body)
+  assert.equal([response.code, warningsOf(response)], [201, ''], response.text)
 }
 
 test('an injected container gets defaults and a token, and webhooks are reinvoked on request', async () => {
@@ -108,7 +108,7 @@ test('a validating webhook sees the user, both objects and dry runs, and its den
   assert.match(warningsOf(await createMap({ name: 'kept' }, '?dryRun=All')), 'careful')
   await createMap({ name: 'kept' })
   await patch(`${DEFAULT}/configmaps/kept`, { data: { a: 'b' } })
-  const { code, body } = await api.ask('DELETE', `${DEFAULT}/configmaps/kept`)
+  const { code, body } = await api.request('DELETE', `${DEFAULT}/configmaps/kept`)
   assert.equal([code, body.message], [403, 'admission webhook "guard.example.com" denied the request: keep it'])
   const seen = server.received.get('guard') ?? []
   assert.equal(
@@ -144,14 +144,14 @@ test('selectors and match conditions decide whether a webhook is called', async 
     hook('selective', ruleFor('configmaps'), () => denied('no'), selectors),
   )
   const selected = `${NAMESPACES}/selected`
-  const answers = [
+  const responses = [
     await createMap({ name: 'x1' }, '', selected),
     await createMap({ name: 'y' }, '', selected),
     await createMap({ name: 'x2', labels: { skip: '' } }, '', selected),
     await createMap({ name: 'x3' }),
   ]
   assert.equal(
-    answers.map(({ code }) => code),
+    responses.map(({ code }) => code),
     [403, 201, 201, 201],
   )
   const broken = hook('broken', ruleFor('pods'), ALLOW, { matchConditions: [{ name: 'a', expression: '1 +' }] })
@@ -180,15 +180,15 @@ test('subresources are admitted with their own objects, and only by rules that n
   assert.is((await patch(`${deployments}/web/scale`, { spec: { replicas: 50 } })).body.spec.replicas, 3)
   const pod = `${DEFAULT}/pods/target`
   const upgrade = { connection: 'Upgrade', upgrade: 'SPDY/3.1' }
-  const answers = [
+  const responses = [
     await patch(`${pod}/status`, { status: { message: 'm' } }),
     await post(`${pod}/binding`, { metadata: { name: 'target' }, target: { name: 'm1' } }),
     await post(`${pod}/eviction`, { metadata: { name: 'target' } }),
-    await api.ask('POST', `${pod}/exec?command=sh&stdout=true`, { headers: upgrade }),
+    await api.request('POST', `${pod}/exec?command=sh&stdout=true`, { headers: upgrade }),
     await post(`${DEFAULT}/serviceaccounts/default/token`, {}),
   ]
   assert.equal(
-    answers.map(({ code }) => code),
+    responses.map(({ code }) => code),
     [403, 403, 403, 403, 403],
   )
   assert.equal(
@@ -235,19 +235,19 @@ test('Units are admitted, also through the fleet API', async () => {
     hook('team', ruleFor('units'), () => patched({ op: 'add', path: '/metadata/labels', value: { team: 'a' } })),
   )
   const options = [{ section: 'Service', name: 'ExecStart', value: '/bin/true' }]
-  const put = (body: Json) => api.ask('PUT', '/fleet/v1/units/a.service', { body })
+  const put = (body: Json) => api.request('PUT', '/fleet/v1/units/a.service', { body })
   const refused = await put({ options })
   assert.equal(
     [refused.code, refused.body.error.message],
     [403, 'admission webhook "user.example.com" denied the request: set User='],
   )
   assert.is((await put({ options: [...options, { section: 'Service', name: 'User', value: 'app' }] })).code, 201)
-  assert.equal((await api.ask('GET', `${UNITS}/a.service`)).body.metadata.labels, { team: 'a' })
+  assert.equal((await api.request('GET', `${UNITS}/a.service`)).body.metadata.labels, { team: 'a' })
   const body = {
     metadata: { name: 'instance.service' },
     spec: { content: '[Service]\nExecStart=/bin/true\nUser=app\n' },
   }
-  const instance = await api.ask('POST', UNITS, { body, headers: { 'impersonate-user': CONTROLLERS_USER } })
+  const instance = await api.request('POST', UNITS, { body, headers: { 'impersonate-user': CONTROLLERS_USER } })
   assert.equal([instance.code, instance.body.metadata.labels], [201, undefined])
 })
 
@@ -298,10 +298,10 @@ test('a hanging webhook on everything delays neither heartbeats nor its own remo
   const blocked = [`${MACHINES}/m1`, `${leases}/m1`].map((path) => patch(path, { metadata: { labels: { a: 'b' } } }))
   await until(() => held.length === 2, { what: 'both edits to wait for the webhook' })
   const headers = { 'impersonate-user': machineUser('m1'), 'impersonate-group': MACHINES_GROUP }
-  const asMachine = (path: string, body: Json) => api.ask('PATCH', path, { body, headers, type: MERGE })
+  const asMachine = (path: string, body: Json) => api.request('PATCH', path, { body, headers, type: MERGE })
   const renewed = await asMachine(`${leases}/m1`, { spec: { renewTime: '2030-01-01T00:00:00.000000Z' } })
   const reported = await asMachine(`${MACHINES}/m1/status`, { status: { machineID: 'a'.repeat(32) } })
-  const removed = await api.ask('DELETE', `${REGISTRATION}/validatingwebhookconfigurations/test`)
+  const removed = await api.request('DELETE', `${REGISTRATION}/validatingwebhookconfigurations/test`)
   assert.equal(
     [renewed.code, reported.code, removed.code, held.length],
     [200, 200, 200, 2],
@@ -338,7 +338,7 @@ test('concurrent patches of one object all pass a webhook', async () => {
   await register('validating', hook('busy', ruleFor('configmaps'), ALLOW))
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`)
   await Promise.all(keys.map((key) => patch(`${DEFAULT}/configmaps/busy`, { data: { [key]: '' } })))
-  assert.equal(Object.keys((await api.ask('GET', `${DEFAULT}/configmaps/busy`)).body.data).sort(), keys.sort())
+  assert.equal(Object.keys((await api.request('GET', `${DEFAULT}/configmaps/busy`)).body.data).sort(), keys.sort())
 })
 
 test.run()

@@ -95,14 +95,14 @@ const runs = (name: string, other = 0) =>
 const ends = (name: string) => until(async () => (await pidOf(name)) === 0, { what: `${name} ends` })
 
 function mirror(name: string, holds: (unit: Unit) => unknown): Promise<Unit> {
-  const look = async () => {
+  const check = async () => {
     const unit = await admin.get(Unit, name).catch((error: unknown) => {
       if (isApiError(error, 404)) return undefined
       throw error
     })
     return unit && holds(unit) ? unit : undefined
   }
-  return until(look, { what: `${name}: ${holds}` }) as Promise<Unit>
+  return until(check, { what: `${name}: ${holds}` }) as Promise<Unit>
 }
 
 const isRunning = ({ status }: Unit) => findCondition(status?.conditions, 'Active')?.reason === 'Running'
@@ -167,8 +167,8 @@ step('a server that starts later shows the mirror objects and the errors of inva
   assert.is(spec.unitName, 'web.service')
   assert.is(metadata.annotations?.['kubernetes.io/config.source'], 'file')
   assert.is(status?.systemd?.mainPID, web)
-  const look = async () => findCondition((await admin.get(Machine, 'm1')).status?.conditions, 'ManifestsRead')?.message
-  const why = await until(look, { what: 'what the machine says of its files' })
+  const check = async () => findCondition((await admin.get(Machine, 'm1')).status?.conditions, 'ManifestsRead')?.message
+  const why = await until(check, { what: 'what the machine says of its files' })
   assert.match(why ?? '', /web\.yaml: Unit web\.service: .*contents/)
   assert.match(why ?? '', /broken\.yaml: /)
 })
@@ -193,8 +193,8 @@ step('a static Unit takes precedence over a Unit of the same name until it is re
   rmSync(join(manifests, 'web.yaml'))
   await runs('web.service', web)
   const isGone = (error: unknown) => isApiError(error, 404)
-  const look = () => admin.get(Unit, 'web.m1.service').then(() => false, isGone)
-  await until(look, { what: 'the mirror goes with the file' })
+  const check = () => admin.get(Unit, 'web.m1.service').then(() => false, isGone)
+  await until(check, { what: 'the mirror goes with the file' })
 })
 
 step('removing the directory stops everything, and a recreated one is read', async () => {

@@ -25,7 +25,7 @@ function openIn(dir: string): Promise<UnitDriver> {
   return openProcessDriver({ unitDir: join(dir, 'units'), runDir: join(dir, 'run'), logDir: join(dir, 'logs'), log })
 }
 
-async function look(driver: UnitDriver, name = 'a.service'): Promise<ObservedUnit> {
+async function observe(driver: UnitDriver, name = 'a.service'): Promise<ObservedUnit> {
   const unit = (await driver.observe([name])).get(name)
   if (!unit) throw new Error(`observe says nothing of ${name}`)
   return unit
@@ -33,7 +33,7 @@ async function look(driver: UnitDriver, name = 'a.service'): Promise<ObservedUni
 
 function seen(driver: UnitDriver, activeState: string): Promise<ObservedUnit> {
   const found = async () => {
-    const unit = await look(driver)
+    const unit = await observe(driver)
     if (unit.activeState !== activeState) throw new Error(`${unit.activeState}/${unit.subState} ${unit.result}`)
     return unit
   }
@@ -92,7 +92,10 @@ test('a killed agent leaves its services running, and the next one takes them ov
   const unit = await seen(driver, 'active')
   assert.is(unit.mainPID, before)
   process.kill(unit.mainPID, 'SIGKILL')
-  await until(async () => ![0, before].includes((await look(driver)).mainPID), { what: 'the restart', timeoutMs: 1000 })
+  await until(async () => ![0, before].includes((await observe(driver)).mainPID), {
+    what: 'the restart',
+    timeoutMs: 1000,
+  })
   assert.is(carriers(marker).length, 1)
   await driver.close({ stopUnits: true })
   assert.equal(carriers(marker), [])
@@ -172,7 +175,7 @@ test('stopping reaches processes that left the session, and closing with stopUni
   await driver.close({ stopUnits: true })
   assert.equal(carriers(marker), [])
   assert.equal(
-    ['units', 'run', 'logs'].flatMap((folder) => readdirSync(join(dir, folder))),
+    ['units', 'run', 'logs'].flatMap((directory) => readdirSync(join(dir, directory))),
     [],
   )
 })
@@ -212,10 +215,10 @@ ExecStopPost=/bin/sh -c 'echo "stop-post $$SERVICE_RESULT"'
   await until(async () => (await readAll(driver)).includes('main'), { what: 'the main process to speak' })
   await driver.stop(['a.service'])
   await seen(driver, 'inactive')
-  const spoken = (await readAll(driver)).filter((line) => /^(pre|main|post|stop)/.test(line))
-  assert.equal(spoken.toSorted(), ['main', 'post', 'pre', 'stop with a pid', 'stop-post success'])
-  assert.is(spoken[0], 'pre')
-  assert.is(spoken.at(-1), 'stop-post success')
+  const printed = (await readAll(driver)).filter((line) => /^(pre|main|post|stop)/.test(line))
+  assert.equal(printed.toSorted(), ['main', 'post', 'pre', 'stop with a pid', 'stop-post success'])
+  assert.is(printed[0], 'pre')
+  assert.is(printed.at(-1), 'stop-post success')
   await driver.close({ stopUnits: true })
 })
 

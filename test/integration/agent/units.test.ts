@@ -286,8 +286,8 @@ test('a killed process shows its restart within two seconds', () =>
 
 test('a unit with a readinessProbe is ready while that succeeds', () =>
   withAgent(async ({ name }) => {
-    let answer = 503
-    const web = createServer((_, response) => response.writeHead(answer).end()).listen(0, '127.0.0.1')
+    let reply = 503
+    const web = createServer((_, response) => response.writeHead(reply).end()).listen(0, '127.0.0.1')
     await once(web, 'listening')
     const { port } = web.address() as AddressInfo
     const often = { periodSeconds: 1, failureThreshold: 1 }
@@ -303,7 +303,7 @@ test('a unit with a readinessProbe is ready while that succeeds', () =>
     const change = (spec: object) => admin.patch(Unit, unit, { type: 'merge', body: { spec } })
     await ready('ProbeFailed', 'HTTP probe failed with statuscode: 503')
     await until(async () => (await eventReasons(unit)).includes('Unhealthy'), { what: 'an event about it' })
-    answer = 200
+    reply = 200
     await ready('ProbeSucceeded')
     await change({ readinessProbe: { httpGet: null, exec: { command: ['sh', '-c', 'echo not yet; exit 3'] } } })
     await ready('ProbeFailed', 'not yet\n')
@@ -324,8 +324,8 @@ test('an unsupported unit is reported and not installed', () =>
       metadata: { name: unit },
       spec: { content: '[Socket]\nListenStream=1\n', machineName: name },
     })
-    const told = await active(unit, 'NotSupported')
-    assert.is(told.status?.currentState, 'inactive')
+    const condition = await active(unit, 'NotSupported')
+    assert.is(condition.status?.currentState, 'inactive')
     assert.is((await driver.installed()).size, 0)
   }))
 
@@ -388,8 +388,8 @@ test('with machine permissions, a unit waits for its ConfigMap and then starts',
 test('credentials are rejected without a systemd that can decrypt them', () =>
   withAgent(async ({ name }) => {
     const unit = await createUnit(name, { credentials: [{ name: 'c', secretKeyRef: { name: 's', key: 'k' } }] })
-    const told = await active(unit, 'NotSupported')
-    assert.match(condition(told, 'Active')?.message ?? '', 'spec.credentials')
+    const reported = await active(unit, 'NotSupported')
+    assert.match(condition(reported, 'Active')?.message ?? '', 'spec.credentials')
   }))
 
 test('an exclusive unit is rejected without a systemd that can fence it', () =>
@@ -397,9 +397,9 @@ test('an exclusive unit is rejected without a systemd that can fence it', () =>
     const unit = await createUnit(name, { failover: 'exclusive' })
     const metadata = { finalizers: ['flotilla.dev/stopped'] }
     await admin.patch(Unit, unit, { type: 'merge', body: { metadata } })
-    const told = await active(unit, 'NotSupported')
+    const reported = await active(unit, 'NotSupported')
     assert.match(
-      condition(told, 'Active')?.message ?? '',
+      condition(reported, 'Active')?.message ?? '',
       'failover: exclusive requires the system instance of systemd',
     )
     assert.equal(driver.running(), [])

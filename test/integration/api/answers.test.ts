@@ -91,36 +91,40 @@ const WRITTEN: readonly (readonly [title: string, path: string, written: object,
   ['an Event needs no involved object', `${IN_DEFAULT}/events`, {}, { involvedObject: {} }],
 ]
 
-function has(answer: Json, expected: Json, path: string): void {
+function has(response: Json, expected: Json, path: string): void {
   const fields = Object.entries(expected !== null && typeof expected === 'object' ? expected : {})
-  if (fields.length === 0) assert.equal(answer, expected, path)
-  for (const [field, value] of fields) has(answer?.[field], value, `${path}.${field}`)
+  if (fields.length === 0) assert.equal(response, expected, path)
+  for (const [field, value] of fields) has(response?.[field], value, `${path}.${field}`)
 }
 
 for (const [at, [title, path, written, answered]] of WRITTEN.entries())
   test(title, async ({ api }) => {
     const body = { ...written, metadata: { name: `a${at}`, ...(written as { metadata?: object }).metadata } }
-    const { code, body: answer, text } = await api.ask('POST', path, { body })
+    const { code, body: response, text } = await api.request('POST', path, { body })
     assert.is(code, 201, text)
-    has(answer, answered, '')
-    const again = await api.ask('PATCH', `${path}/a${at}`, { type: STRATEGIC, body: written })
-    assert.equal([again.code, again.body.metadata.resourceVersion], [200, answer.metadata.resourceVersion], again.text)
+    has(response, answered, '')
+    const again = await api.request('PATCH', `${path}/a${at}`, { type: STRATEGIC, body: written })
+    assert.equal(
+      [again.code, again.body.metadata.resourceVersion],
+      [200, response.metadata.resourceVersion],
+      again.text,
+    )
   })
 
 test('quantities in other kinds are not normalized', async ({ api }) => {
   const requests = { cpu: '0.5', memory: '1024Mi' }
-  const { body } = await api.ask('POST', UNITS, { body: unitBody('sized.service', { resources: { requests } }) })
+  const { body } = await api.request('POST', UNITS, { body: unitBody('sized.service', { resources: { requests } }) })
   assert.equal(body.spec.resources.requests, requests)
 })
 
 test('a generated name has at most 63 characters', async ({ api }) => {
   const body = { metadata: { generateName: 'x'.repeat(80) } }
-  const { body: made } = await api.ask('POST', `${IN_DEFAULT}/configmaps`, { body })
-  assert.match(made.metadata.name, /^x{58}[a-z0-9]{5}$/)
+  const { body: created } = await api.request('POST', `${IN_DEFAULT}/configmaps`, { body })
+  assert.match(created.metadata.name, /^x{58}[a-z0-9]{5}$/)
 })
 
 test('a finalizer without a domain causes a warning where it is allowed', async ({ api }) => {
-  const { code, headers } = await api.ask('POST', UNITS, {
+  const { code, headers } = await api.request('POST', UNITS, {
     body: unitBody('tidy.service', {}, { finalizers: ['tidy'] }),
   })
   assert.is(code, 201)
@@ -177,7 +181,7 @@ const AS_TABLE = { accept: 'application/json;as=Table;v=v1;g=meta.k8s.io' }
 
 for (const [path, columns] of Object.entries(TABLES))
   test(`the columns of ${path} have the same types as in Kubernetes`, async ({ api }) => {
-    const { body } = await api.ask('GET', path, { headers: AS_TABLE })
+    const { body } = await api.request('GET', path, { headers: AS_TABLE })
     const shown = body.columnDefinitions.map((one: Json) => [one.name, one.type, one.format, one.priority])
     assert.equal(
       shown,
@@ -196,30 +200,30 @@ for (const [query, agent, isIndented] of READERS)
   test(`${agent} gets ${isIndented ? 'indented' : 'compact'} JSON for "${query}"`, async ({ api }) => {
     const headers = { 'user-agent': agent }
     for (const path of ['/api/v1/namespaces/default', '/api/v1/namespaces', '/api/v1/namespaces/none', '/version'])
-      assert.is((await api.ask('GET', path + query, { headers })).text.startsWith('{\n  "'), isIndented, path)
+      assert.is((await api.request('GET', path + query, { headers })).text.startsWith('{\n  "'), isIndented, path)
   })
 
 test('the kubernetes Service is recreated after deletion', async ({ api }) => {
   const port = Number(new URL(api.url).port)
   const paths = [`${DISCOVERY}/endpointslices/kubernetes`, `${IN_DEFAULT}/services/kubernetes`]
-  const look = () => Promise.all(paths.map((path) => api.ask('GET', path)))
+  const poll = () => Promise.all(paths.map((path) => api.request('GET', path)))
   const check = async () => {
-    const [slice, service] = (await look()).map(({ body }) => body)
+    const [slice, service] = (await poll()).map(({ body }) => body)
     assert.equal(service.metadata.labels, { component: 'apiserver', provider: 'kubernetes' })
     assert.equal(service.spec.ports, [{ name: 'https', protocol: 'TCP', port: 443, targetPort: port }])
     assert.equal(slice.endpoints, [{ addresses: ['127.0.0.1'], conditions: { ready: true } }])
     assert.equal(slice.ports, [{ name: 'https', protocol: 'TCP', port }])
   }
   await check()
-  for (const path of paths) assert.is((await api.ask('DELETE', path)).code, 200)
-  await until(async () => (await look()).every(({ code }) => code === 200), { what: 'both to be there again' })
+  for (const path of paths) assert.is((await api.request('DELETE', path)).code, 200)
+  await until(async () => (await poll()).every(({ code }) => code === 200), { what: 'both to be there again' })
   await check()
 })
 
 test('the Table row of an Event has no null cells', async ({ api }) => {
   const body = { metadata: { name: 'bare' }, involvedObject: { kind: 'Pod', namespace: 'default' } }
-  await api.ask('POST', `${IN_DEFAULT}/events`, { body })
-  const { body: table } = await api.ask('GET', `${IN_DEFAULT}/events/bare`, { headers: AS_TABLE })
+  await api.request('POST', `${IN_DEFAULT}/events`, { body })
+  const { body: table } = await api.request('GET', `${IN_DEFAULT}/events/bare`, { headers: AS_TABLE })
   assert.equal(table.rows[0].cells.slice(1, 7), ['', '', 'pod', '', '', ''])
   assert.equal(table.rows[0].cells.slice(8), [1, 'bare'])
 })
@@ -232,7 +236,7 @@ const HASHES: Readonly<Record<string, string>> = {
 }
 
 test('discovery reports the storage version', async ({ api }) => {
-  const { body } = await api.ask('GET', '/api/v1')
+  const { body } = await api.request('GET', '/api/v1')
   for (const [plural, hash] of Object.entries(HASHES))
     assert.is(body.resources.find(({ name }: Json) => name === plural).storageVersionHash, hash)
   assert.is(body.resources.find(({ name }: Json) => name === 'pods/status').storageVersionHash, undefined)
@@ -247,11 +251,14 @@ const NOT_ALLOWED = [
 
 for (const [method, path] of NOT_ALLOWED)
   test(`${method} ${path} is not allowed`, async ({ api }) => {
-    assert.is((await api.ask(method, path, { body: {} })).code, 405)
+    assert.is((await api.request(method, path, { body: {} })).code, 405)
   })
 
 test('an object cannot be sent as a patch', async ({ api }) => {
-  const { code } = await api.ask('POST', `${IN_DEFAULT}/configmaps`, { type: MERGE, body: { metadata: { name: 'x' } } })
+  const { code } = await api.request('POST', `${IN_DEFAULT}/configmaps`, {
+    type: MERGE,
+    body: { metadata: { name: 'x' } },
+  })
   assert.is(code, 415)
 })
 
@@ -292,10 +299,10 @@ const INCOMPLETE: readonly (readonly [path: string, body: object, fields: readon
 
 for (const [path, body, fields] of INCOMPLETE)
   test(`all validation errors are reported together: ${path} ${JSON.stringify(body)}`, async ({ api }) => {
-    const answer = await api.ask('POST', path, { body: { ...body, metadata: { name: 'Not_a.name?' } } })
-    const told = answer.body.details.causes.map(({ field }: Json) => field)
+    const response = await api.request('POST', path, { body: { ...body, metadata: { name: 'Not_a.name?' } } })
+    const reported = response.body.details.causes.map(({ field }: Json) => field)
     const named = path.startsWith(RBAC) ? [] : ['metadata.name']
-    assert.equal([answer.code, told], [422, [...named, ...fields]])
+    assert.equal([response.code, reported], [422, [...named, ...fields]])
   })
 
 test.run()

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../../api-server/registry/managed-fields/ownership.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Ask, JSON_PATCH, type Json, LEASES, MERGE, UNITS } from '../../support/raw-api.ts'
+import { JSON_PATCH, type Json, LEASES, MERGE, type RawRequestOptions, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('server-side apply requests')
 
@@ -35,13 +35,13 @@ const unit = (name: string, spec: object = {}) => ({
 })
 
 const apply = (path: string, body: unknown, query = 'fieldManager=m1') =>
-  api.ask('PATCH', `${path}?${query}`, { type: APPLY, body })
+  api.request('PATCH', `${path}?${query}`, { type: APPLY, body })
 
 interface Refusal {
   readonly title: string
   readonly path?: string
   readonly query?: string
-  readonly ask?: Ask
+  readonly request?: RawRequestOptions
   readonly code: number
   readonly message: RegExp
   readonly cause?: readonly [reason: string, field: string]
@@ -67,36 +67,36 @@ const REFUSALS: readonly Refusal[] = [
   {
     title: 'force is set on another patch type',
     query: 'fieldManager=m1&force=false',
-    ask: { type: MERGE, body: {} },
+    request: { type: MERGE, body: {} },
     code: 422,
     message: /force: Forbidden: may not be specified for non-apply patch$/,
     cause: ['FieldValueForbidden', 'force'],
   },
   {
     title: 'the body has managedFields',
-    ask: { body: configMap('x', {}, { managedFields: [] }) },
+    request: { body: configMap('x', {}, { managedFields: [] }) },
     code: 400,
     message: /^metadata\.managedFields must be nil$/,
   },
   {
     title: 'the name does not match',
-    ask: { body: configMap('y') },
+    request: { body: configMap('y') },
     code: 400,
     message: /does not match the name on the URL/,
   },
-  { title: 'the kind does not match', ask: { body: unit('x') }, code: 400, message: /does not match/ },
-  { title: 'the body is not an object', ask: { body: [] }, code: 400, message: /must be an object/ },
-  { title: 'the body is not YAML', ask: { body: '{' }, code: 400, message: /yaml parse error/ },
+  { title: 'the kind does not match', request: { body: unit('x') }, code: 400, message: /does not match/ },
+  { title: 'the body is not an object', request: { body: [] }, code: 400, message: /must be an object/ },
+  { title: 'the body is not YAML', request: { body: '{' }, code: 400, message: /yaml parse error/ },
   {
     title: 'a field is unknown',
     query: 'fieldManager=m1&fieldValidation=Strict',
-    ask: { body: { ...configMap('x'), bogus: 1 } },
+    request: { body: { ...configMap('x'), bogus: 1 } },
     code: 400,
     message: /strict decoding error: unknown field "bogus"/,
   },
   {
     title: 'the body identifies another object',
-    ask: { body: configMap('x', {}, { uid: 'u' }) },
+    request: { body: configMap('x', {}, { uid: 'u' }) },
     code: 409,
     message: /uid mismatch/,
   },
@@ -109,14 +109,14 @@ const REFUSALS: readonly Refusal[] = [
   {
     title: 'the status of a missing object',
     path: `${UNITS}/none.service/status`,
-    ask: { body: unit('none.service') },
+    request: { body: unit('none.service') },
     code: 404,
     message: /not found/,
   },
   {
     title: 'a key is duplicated',
     path: `${UNITS}/x.service`,
-    ask: { body: unit('x.service', { environment: [{ name: 'a' }, { name: 'a' }] }) },
+    request: { body: unit('x.service', { environment: [{ name: 'a' }, { name: 'a' }] }) },
     code: 400,
     message:
       /^failed to create typed patch object \(\/x\.service; flotilla\.dev\/v1, Kind=Unit\): \.spec\.environment: duplicate entries for key \[name="a"\]$/,
@@ -124,19 +124,19 @@ const REFUSALS: readonly Refusal[] = [
   {
     title: 'a value has the wrong type',
     path: `${UNITS}/x.service`,
-    ask: { body: unit('x.service', { environment: { a: 1 } }) },
+    request: { body: unit('x.service', { environment: { a: 1 } }) },
     code: 422,
     message: /spec\.environment/,
   },
 ]
 
-for (const { title, path = x, query = 'fieldManager=m1', ask, code, message, cause } of REFUSALS)
+for (const { title, path = x, query = 'fieldManager=m1', request, code, message, cause } of REFUSALS)
   test(`an apply request is rejected: ${title}`, async () => {
-    const answer = await api.ask('PATCH', `${path}?${query}`, { type: APPLY, body: configMap('x'), ...ask })
-    assert.is(answer.code, code)
-    assert.match(answer.body.message, message)
-    if (cause) assert.equal([answer.body.details.causes[0].reason, answer.body.details.causes[0].field], cause)
-    assert.is((await api.ask('GET', path.replace(/\/status$/, ''))).code, 404)
+    const response = await api.request('PATCH', `${path}?${query}`, { type: APPLY, body: configMap('x'), ...request })
+    assert.is(response.code, code)
+    assert.match(response.body.message, message)
+    if (cause) assert.equal([response.body.details.causes[0].reason, response.body.details.causes[0].field], cause)
+    assert.is((await api.request('GET', path.replace(/\/status$/, ''))).code, 404)
   })
 
 test('returns 201 on create and 200 on update, for YAML and JSON', async () => {
@@ -149,7 +149,7 @@ test('returns 201 on create and 200 on update, for YAML and JSON', async () => {
 test('a dry run creates nothing', async () => {
   const { code, body } = await apply(`${CONFIG_MAPS}/dry`, configMap('dry'), 'fieldManager=m1&dryRun=All')
   assert.equal([code, body.metadata.managedFields[0].manager], [201, 'm1'])
-  assert.is((await api.ask('GET', `${CONFIG_MAPS}/dry`)).code, 404)
+  assert.is((await api.request('GET', `${CONFIG_MAPS}/dry`)).code, 404)
 })
 
 test('a stale resourceVersion is a conflict', async () => {
@@ -162,12 +162,12 @@ test('a stale resourceVersion is a conflict', async () => {
 
 test('concurrent applies that create one object all succeed and keep their fields', async () => {
   const managers = Array.from({ length: 12 }, (_, n) => `m${n}`)
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     managers.map((name) => apply(`${CONFIG_MAPS}/crowd`, configMap('crowd', { [name]: 'x' }), `fieldManager=${name}`)),
   )
-  assert.equal(answers.filter(({ code }) => code === 201).length, 1)
-  assert.ok(answers.every(({ code }) => code < 300))
-  const { body } = await api.ask('GET', `${CONFIG_MAPS}/crowd`)
+  assert.equal(responses.filter(({ code }) => code === 201).length, 1)
+  assert.ok(responses.every(({ code }) => code < 300))
+  const { body } = await api.request('GET', `${CONFIG_MAPS}/crowd`)
   assert.equal(Object.keys(body.data).toSorted(), managers.toSorted())
   assert.equal(body.metadata.managedFields.length, managers.length)
 })
@@ -181,9 +181,9 @@ const entries = ({ metadata }: Json) =>
 
 test('the field manager defaults to the User-Agent', async () => {
   const headers = { 'user-agent': 'my-tool/1.2 (linux)' }
-  const { body } = await api.ask('POST', CONFIG_MAPS, { body: configMap('agent'), headers })
+  const { body } = await api.request('POST', CONFIG_MAPS, { body: configMap('agent'), headers })
   assert.equal(entries(body), [['my-tool', 'Update', '']])
-  const patched = await api.ask('PATCH', `${CONFIG_MAPS}/agent?fieldManager=named`, {
+  const patched = await api.request('PATCH', `${CONFIG_MAPS}/agent?fieldManager=named`, {
     type: JSON_PATCH,
     body: [{ op: 'add', path: '/data/b', value: '2' }],
     headers,
@@ -214,10 +214,10 @@ const EMPTIED: readonly (readonly [path: string, body: object])[] = [
 for (const [path, body] of EMPTIED)
   test(`an empty template field is treated as absent: ${path}`, async () => {
     for (const code of [201, 200]) {
-      const answer = await apply(path, body, 'fieldManager=kubectl')
-      assert.is(answer.code, code, answer.text)
-      const { managedFields: _fields, ...metadata } = answer.body.metadata
-      assert.not.match(JSON.stringify({ ...answer.body, metadata }), 'null')
+      const response = await apply(path, body, 'fieldManager=kubectl')
+      assert.is(response.code, code, response.text)
+      const { managedFields: _fields, ...metadata } = response.body.metadata
+      assert.not.match(JSON.stringify({ ...response.body, metadata }), 'null')
     }
   })
 
@@ -238,7 +238,7 @@ test('scale is applied as its own subresource', async () => {
   assert.match(refused.body.message, 'conflict with "m1": .spec.replicas')
   const forced = await apply(`${UNITS}/s@.service/scale`, scale, 'fieldManager=scaler&force=true')
   assert.equal([forced.code, forced.body.spec.replicas], [200, 2])
-  const { body } = await api.ask('GET', `${UNITS}/s@.service`)
+  const { body } = await api.request('GET', `${UNITS}/s@.service`)
   assert.equal(
     entries(body).find(([manager]) => manager === 'scaler'),
     ['scaler', 'Apply', 'scale'],
@@ -247,14 +247,14 @@ test('scale is applied as its own subresource', async () => {
 
 test('a Lease that is renewed 100 times keeps a single managedFields entry', async () => {
   const lease = (renewTime: string) => ({ metadata: { name: 'beat' }, spec: { holderIdentity: 'm', renewTime } })
-  const { body: made } = await api.ask('POST', LEASES, { body: lease('2026-01-01T00:00:00.000000Z') })
-  let last = made
+  const { body: created } = await api.request('POST', LEASES, { body: lease('2026-01-01T00:00:00.000000Z') })
+  let last = created
   for (let n = 1; n <= 100; n++) {
     const body = lease(`2026-01-01T00:00:00.000${String(n).padStart(3, '0')}Z`)
-    last = (await api.ask('PATCH', `${LEASES}/beat`, { type: MERGE, body })).body
+    last = (await api.request('PATCH', `${LEASES}/beat`, { type: MERGE, body })).body
   }
   const fields = ({ metadata }: Json) => metadata.managedFields.map(({ fieldsV1 }: Entry) => fieldsV1)
-  assert.equal(fields(last), fields(made))
+  assert.equal(fields(last), fields(created))
 })
 
 test.run()

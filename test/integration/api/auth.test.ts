@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Answer, bindRole, type Caller, MERGE, RBAC, UNITS } from '../../support/raw-api.ts'
+import { type ApiResponse, bindRole, type Caller, MERGE, RBAC, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('authorization and reviews')
 
@@ -17,8 +17,8 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-const post = (path: string, body: unknown, rest: object = {}): Promise<Answer> =>
-  api.ask('POST', path, { body, ...rest })
+const post = (path: string, body: unknown, rest: object = {}): Promise<ApiResponse> =>
+  api.request('POST', path, { body, ...rest })
 
 const bind = (name: string, role: string, user: string) => bindRole(api, name, role, user)
 
@@ -62,11 +62,11 @@ test('an invalid review gets a detailed error', async () => {
     [`${AUTHORIZATION}/nothings`, {}, 404, /could not find/],
   ]
   for (const [path, body, code, message] of rows) {
-    const answer = await post(path, body)
-    assert.is(answer.code, code, `${path} ${JSON.stringify(body)}`)
-    assert.match(answer.body.message, message)
+    const response = await post(path, body)
+    assert.is(response.code, code, `${path} ${JSON.stringify(body)}`)
+    assert.match(response.body.message, message)
   }
-  assert.is((await api.ask('GET', `${AUTHORIZATION}/subjectaccessreviews`)).code, 405)
+  assert.is((await api.request('GET', `${AUTHORIZATION}/subjectaccessreviews`)).code, 405)
 })
 
 test('a review returns its spec, a reason and the Kubernetes kind', async () => {
@@ -133,16 +133,16 @@ test('each impersonation header needs its own permission, and the real user is f
     ],
   ]
   for (const [headers, message] of refusals) {
-    const answer = await whoami(headers, alice)
-    assert.equal([answer.code, answer.body.message], [403, message])
+    const response = await whoami(headers, alice)
+    assert.equal([response.code, response.body.message], [403, message])
   }
   assert.is((await whoami({ 'Impersonate-User': 'bob' }, api.anonymous)).code, 401)
 })
 
 test('impersonating a user without permissions grants none', async () => {
   const headers = { 'Impersonate-User': 'nobody' }
-  assert.is((await api.ask('GET', UNITS, { headers })).code, 403)
-  assert.is((await api.ask('GET', '/metrics', { headers })).code, 403)
+  assert.is((await api.request('GET', UNITS, { headers })).code, 403)
+  assert.is((await api.request('GET', '/metrics', { headers })).code, 403)
 })
 
 test('a removed rule takes effect on the next request', async () => {
@@ -153,11 +153,11 @@ test('a removed rule takes effect on the next request', async () => {
   })
   await bind('alice-looks', 'look', 'alice')
   for (let round = 0; round < 20; round++) {
-    assert.is((await api.ask('GET', UNITS, { as: alice })).code, 200)
+    assert.is((await api.request('GET', UNITS, { as: alice })).code, 200)
     const rules = (verb: string) => ({ rules: [{ verbs: [verb], apiGroups: ['flotilla.dev'], resources: ['units'] }] })
-    await api.ask('PATCH', path, { body: rules('get'), type: MERGE })
-    assert.is((await api.ask('GET', UNITS, { as: alice })).code, 403)
-    await api.ask('PATCH', path, { body: rules('list'), type: MERGE })
+    await api.request('PATCH', path, { body: rules('get'), type: MERGE })
+    assert.is((await api.request('GET', UNITS, { as: alice })).code, 403)
+    await api.request('PATCH', path, { body: rules('list'), type: MERGE })
   }
 })
 
@@ -174,14 +174,14 @@ test('server-side apply of a role is subject to the privilege escalation check',
     rules: [{ verbs: ['get'], apiGroups: [''], resources: ['secrets'] }],
   }
   const path = `${RBAC}/namespaces/default/roles/r?fieldManager=t`
-  const spared = await api.ask('PATCH', path, { body, type: 'application/apply-patch+yaml', as: alice })
+  const spared = await api.request('PATCH', path, { body, type: 'application/apply-patch+yaml', as: alice })
   assert.is(spared.code, 201) // `*` on roles is `escalate`, too
-  await api.ask('PATCH', `${RBAC}/clusterroles/role-writer`, {
+  await api.request('PATCH', `${RBAC}/clusterroles/role-writer`, {
     body: { rules: [{ verbs: ['create', 'patch'], apiGroups: ['rbac.authorization.k8s.io'], resources: ['roles'] }] },
     type: MERGE,
   })
   const more = { ...body, metadata: { name: 's' } }
-  const refused = await api.ask('PATCH', path.replace('/r?', '/s?'), {
+  const refused = await api.request('PATCH', path.replace('/r?', '/s?'), {
     body: more,
     type: 'application/apply-patch+yaml',
     as: alice,
@@ -228,7 +228,7 @@ test('a Unit may reference only Secrets that its author may read', async () => {
   assert.is((await create('mine.service', {})).code, 201)
   assert.is((await create('theirs.service', { credentials }, {})).code, 201)
   const patch = (name: string, spec: object) =>
-    api.ask('PATCH', `${UNITS}/${name}`, { body: { spec }, type: MERGE, headers })
+    api.request('PATCH', `${UNITS}/${name}`, { body: { spec }, type: MERGE, headers })
   assert.is((await patch('mine.service', { credentials })).code, 403)
   assert.is((await patch('theirs.service', { content: `${content}ExecStartPre=/bin/cat x\n` })).code, 403)
   assert.is((await patch('theirs.service', { desiredState: 'loaded' })).code, 200)

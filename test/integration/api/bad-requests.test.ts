@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import type { Answer, Caller } from '../../support/raw-api.ts'
+import type { ApiResponse, Caller } from '../../support/raw-api.ts'
 import { prepare, THERE } from '../bad-requests/fixtures.ts'
 import { BAD_REQUESTS } from '../bad-requests/index.ts'
 import type { ExpectedStatus, Row, Who } from '../bad-requests/row.ts'
@@ -18,11 +18,11 @@ test.before(async (context) => {
 
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
 
-function checkRefusal({ code, headers, body, text }: Answer, { message, ...expected }: ExpectedStatus): void {
+function checkRefusal({ code, headers, body, text }: ApiResponse, { message, ...expected }: ExpectedStatus): void {
   assert.is(code, expected.code, text.slice(0, 1_000))
-  const { message: said, ...status } = body
-  if (message instanceof RegExp) assert.match(said, message)
-  else assert.is(said, message)
+  const { message: output, ...status } = body
+  if (message instanceof RegExp) assert.match(output, message)
+  else assert.is(output, message)
   assert.equal(status, { kind: 'Status', apiVersion: 'v1', metadata: {}, status: 'Failure', ...expected })
   assert.is(headers['cache-control'], 'no-cache, private')
   assert.match(headers['content-type'] ?? '', /^application\/json/)
@@ -30,10 +30,14 @@ function checkRefusal({ code, headers, body, text }: Answer, { message, ...expec
   assert.ok(text.length < 60_000, 'an answer that can be read')
 }
 
-async function isRefused(api: TestServer, as: Caller, { ask, refused, title: _title, ...rest }: Row): Promise<void> {
-  const [method = '', path = ''] = ask.split(/ (.*)/s)
+async function isRefused(
+  api: TestServer,
+  as: Caller,
+  { request, refused, title: _title, ...rest }: Row,
+): Promise<void> {
+  const [method = '', path = ''] = request.split(/ (.*)/s)
   const before = api.registry.store.revision
-  checkRefusal(await api.ask(method, path, { ...rest, as }), refused)
+  checkRefusal(await api.request(method, path, { ...rest, as }), refused)
   assert.is(api.registry.store.revision, before, 'nothing is stored')
 }
 
@@ -47,7 +51,7 @@ test('the table of bad requests has the expected size and no duplicates', async 
   const rows = all.flatMap(([concern, list]) => list.map(({ title }) => `${concern}: ${title}`))
   assert.ok(rows.length >= FEWEST_ROWS, `${rows.length} rows`)
   assert.is(new Set(rows).size, rows.length)
-  assert.is((await api.ask('GET', THERE)).code, 200, 'the server goes on')
+  assert.is((await api.request('GET', THERE)).code, 200, 'the server goes on')
 })
 
 test.run()

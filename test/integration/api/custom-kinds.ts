@@ -90,7 +90,7 @@ export const SOON_MS = 5_000
 
 export interface CustomKinds {
   /** The created object. */
-  made(path: string, body: Json): Promise<Json>
+  create(path: string, body: Json): Promise<Json>
   /** Resolves when `condition` holds; rejects after `SOON_MS`. */
   served(what: string, condition: () => Promise<boolean>): Promise<unknown>
   answers(path: string, code: number): () => Promise<boolean>
@@ -101,23 +101,23 @@ export interface CustomKinds {
 
 /** `api` is evaluated on each call, because a test may restart its server. */
 export function customKinds(api: () => TestServer): CustomKinds {
-  const made = async (path: string, body: Json) => {
-    const answer = await api().ask('POST', path, { body })
-    assert.is(answer.code, 201, answer.text)
-    return answer.body
+  const create = async (path: string, body: Json) => {
+    const response = await api().request('POST', path, { body })
+    assert.is(response.code, 201, response.text)
+    return response.body
   }
-  const answers = (path: string, code: number) => async () => (await api().ask('GET', path)).code === code
+  const answers = (path: string, code: number) => async () => (await api().request('GET', path)).code === code
   const served: CustomKinds['served'] = (what, condition) => until(condition, { timeoutMs: SOON_MS, what })
   return {
-    made,
+    create,
     answers,
     served,
     define: async (group) => {
-      await made(DEFINITIONS, cronTabs(group))
+      await create(DEFINITIONS, cronTabs(group))
       await served(`crontabs.${group} served`, answers(collection(group), 200))
     },
     conditions: async (path) => {
-      const { body } = await api().ask('GET', path)
+      const { body } = await api().request('GET', path)
       return Object.fromEntries((body.status?.conditions ?? []).map((one: Json) => [one.type, one]))
     },
   }

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Answer, bindRole, type Caller, MACHINES, MERGE, UNITS } from '../../support/raw-api.ts'
+import { type ApiResponse, bindRole, type Caller, MACHINES, MERGE, UNITS } from '../../support/raw-api.ts'
 
 const test = suite('units as seen by kubectl drain')
 const ROLES = '/apis/rbac.authorization.k8s.io/v1/clusterroles'
@@ -17,10 +17,10 @@ test.before(async () => {
   api = await startTestServer()
   bob = api.caller(await api.pki.issueClient({ commonName: 'bob', organizations: ['devs'] }))
   const rules = [{ verbs: ['*'], apiGroups: [''], resources: ['pods', 'pods/eviction', 'nodes'] }]
-  await api.ask('POST', ROLES, { body: { metadata: { name: 'evictor' }, rules } })
+  await api.request('POST', ROLES, { body: { metadata: { name: 'evictor' }, rules } })
   await bindRole(api, 'evictor', 'evictor', 'bob')
-  for (const name of ['m1', 'm2']) await api.ask('POST', MACHINES, { body: { metadata: { name } } })
-  await api.ask('PATCH', `${MACHINES}/m1`, { body: { spec: { unschedulable: true } }, type: MERGE })
+  for (const name of ['m1', 'm2']) await api.request('POST', MACHINES, { body: { metadata: { name } } })
+  await api.request('PATCH', `${MACHINES}/m1`, { body: { spec: { unschedulable: true } }, type: MERGE })
   await unit('web.service', { machineName: 'm1' }, { app: 'web' })
   await unit('log.service', { machineName: 'm1', placement: { machineOf: ['web.service'] } })
   await unit('db.service', { machineName: 'm1', failover: 'none' })
@@ -31,24 +31,25 @@ test.after(async () => api[Symbol.asyncDispose]())
 
 async function unit(name: string, spec: object, labels: Readonly<Record<string, string>> = {}): Promise<void> {
   const body = { metadata: { name, labels }, spec: { content: '[Service]\nExecStart=/bin/true\n', ...spec } }
-  const { code, text } = await api.ask('POST', UNITS, { body })
+  const { code, text } = await api.request('POST', UNITS, { body })
   assert.is(code, 201, text)
 }
 
-const namesIn = ({ body }: Answer) => body.items.map(({ metadata }: { metadata: { name: string } }) => metadata.name)
+const namesIn = ({ body }: ApiResponse) =>
+  body.items.map(({ metadata }: { metadata: { name: string } }) => metadata.name)
 const evict = (name: string, query = '', rest: object = {}) => {
   const body = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name, namespace: 'flotilla-units' } }
-  return api.ask('POST', `${PODS}/${name}/eviction${query}`, { body, headers, ...rest })
+  return api.request('POST', `${PODS}/${name}/eviction${query}`, { body, headers, ...rest })
 }
 async function wishOf(name: string): Promise<string | undefined> {
-  return (await api.ask('GET', `${UNITS}/${name}`)).body.metadata.annotations?.['flotilla.dev/evict-from']
+  return (await api.request('GET', `${UNITS}/${name}`)).body.metadata.annotations?.['flotilla.dev/evict-from']
 }
 
 test('movable units are listed as pods of the node, and the others as warnings', async () => {
-  const answer = await api.ask('GET', ON_M1, { headers })
-  assert.equal(namesIn(answer).toSorted(), ['log.service', 'web.service'])
-  assert.match(String(answer.headers.warning), /unit\/db\.service stays on m1: its failover is none/)
-  const [pod] = answer.body.items
+  const response = await api.request('GET', ON_M1, { headers })
+  assert.equal(namesIn(response).toSorted(), ['log.service', 'web.service'])
+  assert.match(String(response.headers.warning), /unit\/db\.service stays on m1: its failover is none/)
+  const [pod] = response.body.items
   assert.equal(
     [pod.kind, pod.metadata.namespace, pod.spec.nodeName, pod.metadata.ownerReferences[0].kind],
     ['Pod', 'flotilla-units', 'm1', 'Unit'],
@@ -57,7 +58,7 @@ test('movable units are listed as pods of the node, and the others as warnings',
 })
 
 test('a label selector selects by the labels of the units', async () => {
-  assert.equal(namesIn(await api.ask('GET', `${ON_M1}&labelSelector=app%3Dweb`, { headers })), ['web.service'])
+  assert.equal(namesIn(await api.request('GET', `${ON_M1}&labelSelector=app%3Dweb`, { headers })), ['web.service'])
 })
 
 test('mirror pods are hidden from other clients and other lists', async () => {
@@ -67,16 +68,16 @@ test('mirror pods are hidden from other clients and other lists', async () => {
     ['/api/v1/pods', headers],
     [PODS, headers],
   ] as const)
-    assert.equal(namesIn(await api.ask('GET', path, { headers: given })), [], path)
-  assert.is((await api.ask('GET', `${PODS}/web.service`)).code, 404)
+    assert.equal(namesIn(await api.request('GET', path, { headers: given })), [], path)
+  assert.is((await api.request('GET', `${PODS}/web.service`)).code, 404)
   assert.is((await evict('web.service', '', { headers: {} })).code, 404)
 })
 
 test('a mirror pod exists while a machine has its unit', async () => {
-  const { code, body } = await api.ask('GET', `${PODS}/web.service`, { headers })
+  const { code, body } = await api.request('GET', `${PODS}/web.service`, { headers })
   assert.equal([code, body.spec.nodeName], [200, 'm1'])
   for (const name of ['nowhere.service', 'unknown.service'])
-    assert.is((await api.ask('GET', `${PODS}/${name}`, { headers })).code, 404, name)
+    assert.is((await api.request('GET', `${PODS}/${name}`, { headers })).code, 404, name)
 })
 
 test('an eviction is recorded on the unit, except in a dry run', async () => {
@@ -84,7 +85,7 @@ test('an eviction is recorded on the unit, except in a dry run', async () => {
   assert.is(await wishOf('web.service'), undefined)
   assert.is((await evict('web.service')).code, 201)
   assert.is(await wishOf('web.service'), 'm1')
-  assert.is((await api.ask('DELETE', `${PODS}/log.service`, { headers })).code, 200)
+  assert.is((await api.request('DELETE', `${PODS}/log.service`, { headers })).code, 200)
   assert.is(await wishOf('log.service'), 'm1')
 })
 
@@ -97,14 +98,14 @@ test('evicting an immovable unit returns 429, and evicting one that has moved re
 })
 
 test('a user without permissions on units is forbidden, even for units that do not exist', async () => {
-  for (const answer of [
-    await api.ask('GET', ON_M1, { headers, as: bob }),
-    await api.ask('GET', `${PODS}/web.service`, { headers, as: bob }),
-    await api.ask('GET', `${PODS}/unknown.service`, { headers, as: bob }),
+  for (const response of [
+    await api.request('GET', ON_M1, { headers, as: bob }),
+    await api.request('GET', `${PODS}/web.service`, { headers, as: bob }),
+    await api.request('GET', `${PODS}/unknown.service`, { headers, as: bob }),
     await evict('web.service', '', { as: bob }),
   ]) {
-    assert.is(answer.code, 403)
-    assert.match(answer.body.message, /User "bob" cannot (list|get|patch) resource "units"/)
+    assert.is(response.code, 403)
+    assert.match(response.body.message, /User "bob" cannot (list|get|patch) resource "units"/)
   }
 })
 

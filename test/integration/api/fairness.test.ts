@@ -40,13 +40,15 @@ async function fill(): Promise<void> {
 /** Simulates a joining machine: its Machine records the key, and it creates its own Lease. */
 async function join(name: string): Promise<Caller> {
   const pair = await api.pki.issueClient({ commonName: `machine:${name}`, organizations: ['flotilla:machines'] })
-  const made = await api.ask('POST', '/apis/flotilla.dev/v1/machines', { body: { metadata: { name }, spec: {} } })
-  assert.is(made.code, 201)
+  const created = await api.request('POST', '/apis/flotilla.dev/v1/machines', {
+    body: { metadata: { name }, spec: {} },
+  })
+  assert.is(created.code, 201)
   const status = { status: { keyHashes: [pair.keyHash] } }
-  await api.ask('PATCH', `/apis/flotilla.dev/v1/machines/${name}/status`, { body: status, type: MERGE })
+  await api.request('PATCH', `/apis/flotilla.dev/v1/machines/${name}/status`, { body: status, type: MERGE })
   const machine = api.caller(pair)
   const lease = { metadata: { name }, spec: { holderIdentity: name, leaseDurationSeconds: 8 } }
-  const { code } = await api.ask('POST', LEASES.replace('default', MACHINE_LEASES), { body: lease, as: machine })
+  const { code } = await api.request('POST', LEASES.replace('default', MACHINE_LEASES), { body: lease, as: machine })
   assert.is(code, 201)
   return machine
 }
@@ -62,9 +64,9 @@ function flood(as: Caller): Flood {
   const state = { lists: 0, refused: 0, stop: async () => {} }
   const loop = async (): Promise<void> => {
     while (going) {
-      const answer = await api.open(CONFIG_MAPS, { as })
-      for await (const _ of answer) if (!going) answer.destroy()
-      if (answer.statusCode === 200) state.lists++
+      const response = await api.open(CONFIG_MAPS, { as })
+      for await (const _ of response) if (!going) response.destroy()
+      if (response.statusCode === 200) state.lists++
       else state.refused++
     }
   }
@@ -80,12 +82,12 @@ function flood(as: Caller): Flood {
 async function renewals(machine: Caller, name: string, isGoing: () => boolean): Promise<number[]> {
   const took: number[] = []
   while (isGoing()) {
-    const begun = performance.now()
+    const startMs = performance.now()
     const body = { spec: { renewTime: new Date().toISOString().replace('Z', '000Z') } }
     const path = `${LEASES.replace('default', MACHINE_LEASES)}/${name}`
-    const { code } = await api.ask('PATCH', path, { body, type: MERGE, as: machine })
+    const { code } = await api.request('PATCH', path, { body, type: MERGE, as: machine })
     assert.is(code, 200)
-    took.push(performance.now() - begun)
+    took.push(performance.now() - startMs)
   }
   return took.sort((a, b) => a - b)
 }
@@ -105,14 +107,14 @@ test('Leases are renewed in time and other users are served while 200 clients li
   const isGoing = () => performance.now() < until || storm.lists === 0
   const other = (async () => {
     while (isGoing()) {
-      const begun = performance.now()
-      assert.is((await api.ask('GET', '/api/v1/namespaces/default')).code, 200)
-      quiet.push(performance.now() - begun)
+      const startMs = performance.now()
+      assert.is((await api.request('GET', '/api/v1/namespaces/default')).code, 200)
+      quiet.push(performance.now() - startMs)
     }
   })()
   const took = await renewals(machine, 'm1', isGoing)
   await other
-  const metrics = (await api.ask('GET', '/metrics')).text
+  const metrics = (await api.request('GET', '/metrics')).text
   await storm.stop()
   const p99 = (sorted: readonly number[]) => Math.round(sorted[Math.floor(sorted.length * 0.99)] ?? 0)
   quiet.sort((a, b) => a - b)
@@ -127,26 +129,26 @@ test('Leases are renewed in time and other users are served while 200 clients li
 /** Returns the responses to pipelined requests on one connection. */
 async function allAtOnce(): Promise<string> {
   const socket = await api.connect()
-  let heard = ''
+  let received = ''
   socket.setEncoding('latin1').on('data', (text: string) => {
-    heard += text
+    received += text
   })
-  const ask = `GET ${CONFIG_MAPS}?labelSelector=none%3Dx HTTP/1.1\r\nhost: x\r\n`
-  socket.write(`${`${ask}\r\n`.repeat(AT_ONCE - 1)}${ask}connection: close\r\n\r\n`)
+  const request = `GET ${CONFIG_MAPS}?labelSelector=none%3Dx HTTP/1.1\r\nhost: x\r\n`
+  socket.write(`${`${request}\r\n`.repeat(AT_ONCE - 1)}${request}connection: close\r\n\r\n`)
   await within(20_000, new Promise((resolve) => socket.on('close', resolve)), 'all answers')
-  return heard
+  return received
 }
 
 test('a user with a full queue gets 429 with Retry-After, and other users are served', async () => {
-  const heard = await Promise.all(Array.from({ length: CONNECTIONS }, allAtOnce))
-  const codes = heard.map((text) => [...text.matchAll(/HTTP\/1\.1 (\d{3}) /g)].map(([, code]) => Number(code)))
+  const received = await Promise.all(Array.from({ length: CONNECTIONS }, allAtOnce))
+  const codes = received.map((text) => [...text.matchAll(/HTTP\/1\.1 (\d{3}) /g)].map(([, code]) => Number(code)))
   assert.equal(
     codes.map(({ length }) => length),
     Array.from({ length: CONNECTIONS }, () => AT_ONCE),
   )
   assert.equal([...new Set(codes.flat())].sort(), [200, 429])
-  assert.is(heard.join('').match(/retry-after: 1\r\n/gi)?.length, codes.flat().filter((code) => code === 429).length)
-  assert.is((await api.ask('GET', '/api/v1/namespaces/default')).code, 200)
+  assert.is(received.join('').match(/retry-after: 1\r\n/gi)?.length, codes.flat().filter((code) => code === 429).length)
+  assert.is((await api.request('GET', '/api/v1/namespaces/default')).code, 200)
 })
 
 test.run()

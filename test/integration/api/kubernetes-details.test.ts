@@ -20,9 +20,9 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-const get = async (path: string) => (await api.ask('GET', path)).body
-const post = (path: string, body: Json) => api.ask('POST', path, { body })
-const patch = (path: string, body: Json, type = MERGE) => api.ask('PATCH', path, { body, type })
+const get = async (path: string) => (await api.request('GET', path)).body
+const post = (path: string, body: Json) => api.request('POST', path, { body })
+const patch = (path: string, body: Json, type = MERGE) => api.request('PATCH', path, { body, type })
 
 /** A length-delimited protobuf field. */
 function field(number: number, ...parts: (string | Uint8Array)[]): Uint8Array {
@@ -35,7 +35,7 @@ function field(number: number, ...parts: (string | Uint8Array)[]): Uint8Array {
 
 function sendProtobuf(method: string, path: string, [apiVersion, kind]: [string, string], ...fields: Uint8Array[]) {
   const envelope = [field(1, field(1, apiVersion), field(2, kind)), field(2, ...fields)]
-  return api.ask(method, path, { type: PROTOBUF, body: Buffer.concat([Buffer.from('k8s\0'), ...envelope]) })
+  return api.request(method, path, { type: PROTOBUF, body: Buffer.concat([Buffer.from('k8s\0'), ...envelope]) })
 }
 
 test('a Lease, a status and DeleteOptions are read from protobuf', async () => {
@@ -84,8 +84,8 @@ test("a status write changes annotations, but not a pod's labels", async () => {
   const { body } = await patch(`${CORE}/pods/noted/status`, { metadata })
   assert.equal([body.metadata.annotations, body.metadata.labels?.role], [{ a: 'b' }, undefined])
   const applied = { apiVersion: 'v1', kind: 'Pod', metadata: { name: 'noted', annotations: { c: 'd' } } }
-  const answer = await patch(`${CORE}/pods/noted/status?fieldManager=me`, applied, 'application/apply-patch+yaml')
-  assert.equal(answer.body.metadata.annotations, { a: 'b', c: 'd' })
+  const response = await patch(`${CORE}/pods/noted/status?fieldManager=me`, applied, 'application/apply-patch+yaml')
+  assert.equal(response.body.metadata.annotations, { a: 'b', c: 'd' })
 })
 
 test('a binding checks the UID and sets PodScheduled', async () => {
@@ -114,16 +114,19 @@ test('the zero values that a Go client adds change neither a pod nor a template'
   ]
   const { body: pod } = await post(`${CORE}/pods`, podBody('zeros', {}, { env: env({}) }))
   pod.spec.containers[0].env = env({ divisor: '0' })
-  const { code, body } = await api.ask('PUT', `${CORE}/pods/zeros`, { body: pod })
+  const { code, body } = await api.request('PUT', `${CORE}/pods/zeros`, { body: pod })
   assert.equal([code, body.metadata.resourceVersion], [200, pod.metadata.resourceVersion])
 })
 
 test('unsupported pod fields in a template are stored with a warning', async () => {
   const volumes = [{ name: 'v', rbd: { image: 'a' } }]
   const body = workloadBody('cloud', { volumes, resources: { limits: { cpu: '1' } } })
-  const answer = await post(`${APPS}/deployments?fieldValidation=Strict`, body)
-  assert.equal(answer.body.spec.template.spec.volumes, volumes)
-  assert.match(warningsOf(answer), /spec.template.spec.volumes\[0\].rbd: not supported.*spec.resources: not supported/)
+  const response = await post(`${APPS}/deployments?fieldValidation=Strict`, body)
+  assert.equal(response.body.spec.template.spec.volumes, volumes)
+  assert.match(
+    warningsOf(response),
+    /spec.template.spec.volumes\[0\].rbd: not supported.*spec.resources: not supported/,
+  )
 })
 
 test('a ControllerRevision keeps the nulls and the key order of its data', async () => {
@@ -152,7 +155,7 @@ test('a review cannot be requested as a Table', async () => {
   const body = { spec: { nonResourceAttributes: { path: '/', verb: 'get' } } }
   const table = 'application/json;as=Table;v=v1;g=meta.k8s.io'
   const review = async (accept: string) =>
-    (await api.ask('POST', '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews', { body, headers: { accept } }))
+    (await api.request('POST', '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews', { body, headers: { accept } }))
       .code
   assert.equal([await review(table), await review(`${table},application/json`)], [406, 201])
 })

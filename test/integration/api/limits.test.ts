@@ -4,7 +4,7 @@ import { type ConnectionOptions, connect as connectTls } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
+import { openWatch, UNITS, unitBody } from '../../support/raw-api.ts'
 import { within } from '../../support/within.ts'
 
 const test = suite<{ api: TestServer }>('slow clients')
@@ -31,49 +31,49 @@ function end(socket: Socket): Promise<void> {
 }
 
 /** Returns everything that a connection receives until it closes. */
-async function heardBy(socket: Socket): Promise<string> {
-  let heard = ''
+async function receivedBy(socket: Socket): Promise<string> {
+  let received = ''
   socket.setEncoding('latin1').on('data', (text: string) => {
-    heard += text
+    received += text
   })
   await within(5_000, end(socket), 'the connection’s end')
-  return heard
+  return received
 }
 
 test('a connection without a TLS handshake is closed', async ({ api }) => {
-  assert.is(await heardBy(connectTcp(api.port, '127.0.0.1')), '')
+  assert.is(await receivedBy(connectTcp(api.port, '127.0.0.1')), '')
 })
 
 test('a connection without a request is closed', async ({ api }) => {
-  await heardBy(await api.connect())
+  await receivedBy(await api.connect())
 })
 
 test('slow headers time out', async ({ api }) => {
   const socket = await api.connect()
   socket.write('GET / HTTP/1.1\r\nhost: x\r\n')
   const trickle = setInterval(() => socket.writable && socket.write('x: y\r\n'), 50)
-  const heard = await heardBy(socket)
+  const received = await receivedBy(socket)
   clearInterval(trickle)
-  assert.match(heard, /^HTTP\/1\.1 408 [\s\S]*"reason":"Timeout"/)
+  assert.match(received, /^HTTP\/1\.1 408 [\s\S]*"reason":"Timeout"/)
 })
 
 test('a slow body times out and is not stored', async ({ api }) => {
   const socket = await api.connect()
   const body = JSON.stringify(unitBody('slow.service'))
   socket.write(`POST ${UNITS} HTTP/1.1\r\nhost: x\r\ncontent-length: ${body.length}\r\n\r\n${body.slice(0, -1)}`)
-  assert.match(await heardBy(socket), /^HTTP\/1\.1 408 /)
-  assert.is((await api.ask('GET', `${UNITS}/slow.service`)).code, 404)
+  assert.match(await receivedBy(socket), /^HTTP\/1\.1 408 /)
+  assert.is((await api.request('GET', `${UNITS}/slow.service`)).code, 404)
 })
 
 test('an idle keep-alive connection is closed', async ({ api }) => {
   const socket = await api.connect()
   socket.write('GET /version HTTP/1.1\r\nhost: x\r\n\r\n')
-  assert.match(await heardBy(socket), /^HTTP\/1\.1 200 /)
+  assert.match(await receivedBy(socket), /^HTTP\/1\.1 200 /)
 })
 
 test('an idle watch is not closed by the connection timeouts', async ({ api }) => {
   const start = performance.now()
-  const watch = await watchOf(api, `${UNITS}?watch=1&timeoutSeconds=2`)
+  const watch = await openWatch(api, `${UNITS}?watch=1&timeoutSeconds=2`)
   assert.is(await within(5_000, watch.ended, 'the watch'), 'clean')
   assert.ok(performance.now() - start > 1_500)
 })
@@ -94,7 +94,7 @@ test('200 idle connections do not block other clients', async () => {
   await using api = await startTestServer()
   const idle = openIdleConnections(api)
   try {
-    for (let n = 0; n < 20; n++) assert.is((await api.ask('GET', '/version')).code, 200)
+    for (let n = 0; n < 20; n++) assert.is((await api.request('GET', '/version')).code, 200)
   } finally {
     for (const socket of idle) socket.destroy()
   }
@@ -102,11 +102,11 @@ test('200 idle connections do not block other clients', async () => {
 
 test('an in-flight request completes during shutdown', async () => {
   const api = await startTestServer()
-  await api.ask('GET', '/version')
-  const asked = Array.from({ length: 20 }, (_, n) => api.ask('POST', UNITS, { body: unitBody(`u${n}.service`) }))
-  await api.ask('GET', '/version')
+  await api.request('GET', '/version')
+  const requests = Array.from({ length: 20 }, (_, n) => api.request('POST', UNITS, { body: unitBody(`u${n}.service`) }))
+  await api.request('GET', '/version')
   const closed = api.close()
-  const codes = (await Promise.allSettled(asked)).map((one) => (one.status === 'fulfilled' ? one.value.code : 0))
+  const codes = (await Promise.allSettled(requests)).map((one) => (one.status === 'fulfilled' ? one.value.code : 0))
   assert.ok(
     codes.every((code) => code === 201 || code === 0),
     String(codes),
@@ -120,7 +120,7 @@ test('a client that stays connected does not block shutdown', async () => {
   const socket = await api.connect()
   socket.on('error', () => undefined)
   socket.write(`POST ${UNITS} HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n{`)
-  await api.ask('GET', '/version')
+  await api.request('GET', '/version')
   await within(3_000, api.close(), 'the stop')
 })
 

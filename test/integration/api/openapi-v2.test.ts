@@ -97,7 +97,7 @@ const ANSWERS: Readonly<Record<string, unknown>> = {
 const created: string[] = []
 const openApi = encodeOpenApiV2(DOCUMENT)
 
-async function answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+async function respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
   const { pathname, search } = new URL(request.url ?? '/', 'https://flotilla')
   const chunks: Buffer[] = []
   for await (const chunk of request) chunks.push(chunk)
@@ -122,12 +122,12 @@ let kubeconfig = ''
 const test = suite('openapi v2')
 
 test.before(async () => {
-  const folder = tempDir()
-  const pki = await openPki(folder)
+  const directory = tempDir()
+  const pki = await openPki(directory)
   const { certificate: cert, key } = await pki.serverCredentials(['127.0.0.1'])
-  server = createServer({ cert, key }, (request, response) => void answer(request, response)).listen(0, '127.0.0.1')
+  server = createServer({ cert, key }, (request, response) => void respond(request, response)).listen(0, '127.0.0.1')
   await once(server, 'listening')
-  kubeconfig = join(folder, 'kubeconfig')
+  kubeconfig = join(directory, 'kubeconfig')
   const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`
   const admin = await pki.adminCredentials()
   await writeKubeconfig(kubeconfig, { server: url, caCertificate: pki.caCertificate, ...admin, user: 'admin' })

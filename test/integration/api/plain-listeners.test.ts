@@ -53,12 +53,16 @@ const LISTENERS: readonly (readonly [name: string, url: () => string, write: Sen
   ['fleet', () => server.fleetV1Url ?? '', UNIT, 201],
 ]
 
-interface Told {
+interface PlainResponse {
   readonly status: number | undefined
   readonly body: string
 }
 
-function send(url: string, { method, path, body }: Sent, headers: Readonly<Record<string, string>>): Promise<Told> {
+function send(
+  url: string,
+  { method, path, body }: Sent,
+  headers: Readonly<Record<string, string>>,
+): Promise<PlainResponse> {
   const { hostname, port, protocol } = new URL(url)
   const type = path.startsWith('/fleet') ? { 'Content-Type': 'application/json' } : FORM
   const open = protocol === 'https:' ? requestOverTls : request
@@ -66,8 +70,8 @@ function send(url: string, { method, path, body }: Sent, headers: Readonly<Recor
     const where = { host: hostname, port, ...admin, servername: 'flotilla' }
     const outgoing = open({ ...where, method, path, headers: { ...type, ...headers } })
     outgoing.on('error', reject)
-    outgoing.on('response', (answer) => {
-      text(answer).then((told) => resolve({ status: answer.statusCode, body: told }), reject)
+    outgoing.on('response', (response) => {
+      text(response).then((text) => resolve({ status: response.statusCode, body: text }), reject)
     })
     outgoing.end(body)
   })
@@ -85,8 +89,8 @@ for (const [name, url, write, done] of LISTENERS) {
     for (const [what, headers] of Object.entries(PAGES)) {
       const { status, body } = await send(url(), write, headers)
       assert.is(status, 403, what)
-      const told = JSON.parse(body) as { cause?: string; error?: { message: string } }
-      assert.match(told.cause ?? told.error?.message ?? '', '--allowed-hosts', what)
+      const text = JSON.parse(body) as { cause?: string; error?: { message: string } }
+      assert.match(text.cause ?? text.error?.message ?? '', '--allowed-hosts', what)
     }
     const read = await send(url(), { method: 'GET', path: write.path, body: '' }, {})
     assert.is(read.status, 404)

@@ -62,9 +62,9 @@ const refusalOf = (method: 'GET' | 'DELETE', path: string) =>
 
 test('an unresponsive machine is omitted and not queried again immediately', async () => {
   assert.equal(await namesIn('nodes'), ['m1'])
-  const asked = callers
+  const requested = callers
   assert.equal(await namesIn('nodes'), ['m1'])
-  assert.is(callers, asked)
+  assert.is(callers, requested)
   assert.is(await refusalOf('GET', `${METRICS}/nodes/mute`), 404)
 })
 

@@ -7,34 +7,34 @@ import { openPki } from '../../../api-server/pki/files.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
 import { BUNDLE } from '../../support/product.ts'
-import { createRawClient, type Json, MERGE, UNITS, unitBody, watchOf } from '../../support/raw-api.ts'
+import { createRawClient, type Json, MERGE, openWatch, UNITS, unitBody } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('restarts')
 
-const made = async (api: Pick<TestServer, 'ask'>, name: string): Promise<Json> =>
-  (await api.ask('POST', UNITS, { body: unitBody(name) })).body
+const create = async (api: Pick<TestServer, 'request'>, name: string): Promise<Json> =>
+  (await api.request('POST', UNITS, { body: unitBody(name) })).body
 
 test('resource versions continue after a restart, and a watch resumes across it', async () => {
   const dataDir = tempDir()
   const before = await startTestServer({ store: 'embedded', dataDir })
-  const first = await made(before, 'a.service')
+  const first = await create(before, 'a.service')
   const second = (
-    await before.ask('PATCH', `${UNITS}/a.service`, { type: MERGE, body: { spec: { desiredState: 'loaded' } } })
+    await before.request('PATCH', `${UNITS}/a.service`, { type: MERGE, body: { spec: { desiredState: 'loaded' } } })
   ).body
-  await made(before, 'b.service')
-  await before.ask('DELETE', `${UNITS}/b.service`)
-  const list = (await before.ask('GET', UNITS)).body
+  await create(before, 'b.service')
+  await before.request('DELETE', `${UNITS}/b.service`)
+  const list = (await before.request('GET', UNITS)).body
   await before[Symbol.asyncDispose]()
 
   const after = await startTestServer({ store: 'embedded', dataDir })
-  assert.equal((await after.ask('GET', `${UNITS}/a.service`)).body, second)
-  assert.equal((await after.ask('GET', UNITS)).body.items, list.items)
-  const watch = await watchOf(after, `${UNITS}?watch=1&resourceVersion=${first.metadata.resourceVersion}`)
-  const third = await made(after, 'c.service')
+  assert.equal((await after.request('GET', `${UNITS}/a.service`)).body, second)
+  assert.equal((await after.request('GET', UNITS)).body.items, list.items)
+  const watch = await openWatch(after, `${UNITS}?watch=1&resourceVersion=${first.metadata.resourceVersion}`)
+  const third = await create(after, 'c.service')
   await until(() => watch.events.length >= 4, { what: 'four events' })
-  assert.equal(watch.told, ['MODIFIED a.service', 'ADDED b.service', 'DELETED b.service', 'ADDED c.service'])
+  assert.equal(watch.summaries, ['MODIFIED a.service', 'ADDED b.service', 'DELETED b.service', 'ADDED c.service'])
   const versions = watch.events.map(({ object }) => Number(object.metadata.resourceVersion))
   assert.equal(
     versions,
@@ -48,13 +48,13 @@ test('resource versions continue after a restart, and a watch resumes across it'
 test('a paginated list continues across a restart at the version of its first page', async () => {
   const dataDir = tempDir()
   const before = await startTestServer({ store: 'embedded', dataDir })
-  for (const name of ['a', 'b', 'c', 'd', 'e']) await made(before, `${name}.service`)
-  const first = (await before.ask('GET', `${UNITS}?limit=2`)).body
-  await before.ask('DELETE', `${UNITS}/d.service`)
+  for (const name of ['a', 'b', 'c', 'd', 'e']) await create(before, `${name}.service`)
+  const first = (await before.request('GET', `${UNITS}?limit=2`)).body
+  await before.request('DELETE', `${UNITS}/d.service`)
   await before[Symbol.asyncDispose]()
 
   const after = await startTestServer({ store: 'embedded', dataDir })
-  const rest = (await after.ask('GET', `${UNITS}?limit=9&continue=${first.metadata.continue}`)).body
+  const rest = (await after.request('GET', `${UNITS}?limit=9&continue=${first.metadata.continue}`)).body
   assert.equal(
     [...first.items, ...rest.items].map(({ metadata }: Json) => metadata.name),
     ['a', 'b', 'c', 'd', 'e'].map((name) => `${name}.service`),
@@ -66,10 +66,10 @@ test('a paginated list continues across a restart at the version of its first pa
 test('UpdatePolicies from an earlier release are paused on the first start only', async () => {
   const dataDir = tempDir()
   const policies = '/apis/flotilla.dev/v1/updatepolicies'
-  const isPaused = async (api: TestServer) => (await api.ask('GET', `${policies}/nightly`)).body.spec.paused
+  const isPaused = async (api: TestServer) => (await api.request('GET', `${policies}/nightly`)).body.spec.paused
   {
     await using earlier = await startTestServer({ store: 'embedded', dataDir })
-    await earlier.ask('POST', policies, { body: { metadata: { name: 'nightly' }, spec: { strategy: 'reboot' } } })
+    await earlier.request('POST', policies, { body: { metadata: { name: 'nightly' }, spec: { strategy: 'reboot' } } })
     // Such a release did not write this data.
     const operations = [{ do: 'delete', key: '/once/update-policies-paused' } as const]
     await earlier.registry.store.txn({ compare: [], operations })
@@ -77,7 +77,7 @@ test('UpdatePolicies from an earlier release are paused on the first start only'
   {
     await using first = await startTestServer({ store: 'embedded', dataDir })
     assert.is(await isPaused(first), true)
-    await first.ask('PATCH', `${policies}/nightly`, { type: MERGE, body: { spec: { paused: false } } })
+    await first.request('PATCH', `${policies}/nightly`, { type: MERGE, body: { spec: { paused: false } } })
   }
   await using next = await startTestServer({ store: 'embedded', dataDir })
   assert.is(await isPaused(next), false)
@@ -86,15 +86,15 @@ test('UpdatePolicies from an earlier release are paused on the first start only'
 test('watches and pages older than the retained history get 410', async () => {
   const dataDir = tempDir()
   const before = await startTestServer({ store: 'embedded', dataDir })
-  for (const name of ['a', 'b', 'c']) await made(before, `${name}.service`)
-  const { metadata } = (await before.ask('GET', `${UNITS}?limit=1`)).body
-  await before.ask('DELETE', `${UNITS}/c.service`)
+  for (const name of ['a', 'b', 'c']) await create(before, `${name}.service`)
+  const { metadata } = (await before.request('GET', `${UNITS}?limit=1`)).body
+  await before.request('DELETE', `${UNITS}/c.service`)
   const { store } = before.registry
   await store.compact(store.revision)
   await before[Symbol.asyncDispose]()
 
   const after = await startTestServer({ store: 'embedded', dataDir })
-  const watch = await watchOf(after, `${UNITS}?watch=1&resourceVersion=${metadata.resourceVersion}`)
+  const watch = await openWatch(after, `${UNITS}?watch=1&resourceVersion=${metadata.resourceVersion}`)
   assert.is(await watch.ended, 'clean')
   assert.equal(
     watch.events.map(({ type, object }) => [type, object.code, object.reason]),
@@ -104,7 +104,7 @@ test('watches and pages older than the retained history get 410', async () => {
     `limit=1&continue=${metadata.continue}`,
     `resourceVersion=${metadata.resourceVersion}&resourceVersionMatch=Exact`,
   ]) {
-    const { code, body } = await after.ask('GET', `${UNITS}?${query}`)
+    const { code, body } = await after.request('GET', `${UNITS}?${query}`)
     assert.equal([code, body.reason], [410, 'Expired'])
   }
   await after[Symbol.asyncDispose]()
@@ -112,7 +112,7 @@ test('watches and pages older than the retained history get 410', async () => {
 
 async function startProcessServer(
   dataDir: string,
-): Promise<{ process: RunningProcess; api: Pick<TestServer, 'ask'> & { close(): void } }> {
+): Promise<{ process: RunningProcess; api: Pick<TestServer, 'request'> & { close(): void } }> {
   const flags = ['server', '--data-dir', dataDir, '--listen', '127.0.0.1:0']
   const process_ = await startProcess([process.execPath, BUNDLE, ...flags])
   await process_.waitForLine(/^ready: kubeconfig /, { timeoutMs: 20_000 })
@@ -133,13 +133,13 @@ test('every acknowledged write survives kill -9', async () => {
     for (let n = 0; !dead; n++) {
       const name = `w${writerNo}-${n % 20}.service`
       const path = `${UNITS}/${name}`
-      const answer = await (n < 20
-        ? first.api.ask('POST', UNITS, { body: unitBody(name) })
-        : first.api.ask('PATCH', path, { type: MERGE, body: { metadata: { labels: { n: String(n) } } } })
+      const response = await (n < 20
+        ? first.api.request('POST', UNITS, { body: unitBody(name) })
+        : first.api.request('PATCH', path, { type: MERGE, body: { metadata: { labels: { n: String(n) } } } })
       ).catch(() => undefined)
-      if (answer === undefined) return
-      assert.ok(answer.code < 300, answer.text)
-      acknowledged.set(name, answer.body)
+      if (response === undefined) return
+      assert.ok(response.code < 300, response.text)
+      acknowledged.set(name, response.body)
     }
   }
   const writing = Promise.all(Array.from({ length: 8 }, (_, n) => writer(n)))
@@ -150,7 +150,7 @@ test('every acknowledged write survives kill -9', async () => {
   first.api.close()
 
   const second = await startProcessServer(dataDir)
-  const { items } = (await second.api.ask('GET', UNITS)).body
+  const { items } = (await second.api.request('GET', UNITS)).body
   const found = new Map<string, Json>(items.map((item: Json) => [item.metadata.name, item]))
   for (const [name, object] of acknowledged) {
     const now = found.get(name)

@@ -7,7 +7,7 @@ import { setTimeout as rest } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Ask, JSON_PATCH, MERGE, STRATEGIC, UNITS, unitBody } from '../../support/raw-api.ts'
+import { JSON_PATCH, MERGE, type RawRequestOptions, STRATEGIC, UNITS, unitBody } from '../../support/raw-api.ts'
 import { APPLY, CONFIG_MAPS, POD, PODS, PROTOBUF, podBody, THERE } from '../bad-requests/fixtures.ts'
 
 const test = suite<{ api: TestServer }>('expensive requests')
@@ -20,10 +20,10 @@ const RESOLUTION_MS = 2
 
 test.before(async (context) => {
   context.api = await startTestServer()
-  const { ask } = context.api
-  assert.is((await ask('POST', UNITS, { body: unitBody('there.service') })).code, 201)
-  assert.is((await ask('POST', CONFIG_MAPS, { body: { metadata: { name: 'map' } } })).code, 201)
-  assert.is((await ask('POST', PODS, { body: podBody('pod') })).code, 201)
+  const { request } = context.api
+  assert.is((await request('POST', UNITS, { body: unitBody('there.service') })).code, 201)
+  assert.is((await request('POST', CONFIG_MAPS, { body: { metadata: { name: 'map' } } })).code, 201)
+  assert.is((await request('POST', PODS, { body: podBody('pod') })).code, 201)
 })
 
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
@@ -42,13 +42,13 @@ const nested = (levels: number) =>
 const protobufOfDepth = (levels: number) => Buffer.from(`k8s\0${times('\n\x7f', levels)}`)
 
 interface Busy {
-  readonly ask: string
-  readonly with: Ask
+  readonly request: string
+  readonly with: RawRequestOptions
   readonly codes: readonly number[]
 }
 
-const busy = (ask: string, body: unknown, codes: readonly number[], type = 'application/json'): Busy => ({
-  ask,
+const busy = (request: string, body: unknown, codes: readonly number[], type = 'application/json'): Busy => ({
+  request,
   codes,
   with: { type, body: Buffer.isBuffer(body) || typeof body === 'string' ? body : JSON.stringify(body) },
 })
@@ -149,38 +149,42 @@ const REQUESTS: Readonly<Record<string, Busy>> = {
     APPLY,
   ),
   'a selector of 16 000 characters': {
-    ask: `GET ${UNITS}?labelSelector=${times('a,', 8_000)}a`,
+    request: `GET ${UNITS}?labelSelector=${times('a,', 8_000)}a`,
     with: {},
     codes: [200],
   },
   'a selector that causes backtracking': {
-    ask: `GET ${UNITS}?labelSelector=${encodeURIComponent(`a${times(' ', 8_000)}in${times(' ', 8_000)}x`)}`,
+    request: `GET ${UNITS}?labelSelector=${encodeURIComponent(`a${times(' ', 8_000)}in${times(' ', 8_000)}x`)}`,
     with: {},
     codes: [400],
   },
-  'a selector of 16 000 brackets': { ask: `GET ${UNITS}?labelSelector=${times('(', 16_000)}`, with: {}, codes: [400] },
+  'a selector of 16 000 brackets': {
+    request: `GET ${UNITS}?labelSelector=${times('(', 16_000)}`,
+    with: {},
+    codes: [400],
+  },
   'a field selector of backslashes': {
-    ask: `GET ${UNITS}?fieldSelector=${times('%5C', 16_000)}`,
+    request: `GET ${UNITS}?fieldSelector=${times('%5C', 16_000)}`,
     with: {},
     codes: [400],
   },
   'a continue token of 50 000 characters': {
-    ask: `GET ${UNITS}?continue=${times('a', 50_000)}`,
+    request: `GET ${UNITS}?continue=${times('a', 50_000)}`,
     with: {},
     codes: [400],
   },
-  'a path of 8 000 slashes': { ask: `GET ${UNITS}${times('/a', 8_000)}`, with: {}, codes: [400, 404] },
-  '5 000 parameters': { ask: `GET ${UNITS}?${times('limit=1&', 5_000)}`, with: {}, codes: [200] },
+  'a path of 8 000 slashes': { request: `GET ${UNITS}${times('/a', 8_000)}`, with: {}, codes: [400, 404] },
+  '5 000 parameters': { request: `GET ${UNITS}?${times('limit=1&', 5_000)}`, with: {}, codes: [200] },
 }
 
 /** The longest event loop iteration while the request was served. */
-async function stallOf(api: TestServer, { ask, with: sent, codes }: Busy): Promise<number> {
-  const [method = '', path = ''] = ask.split(/ (.*)/s)
+async function stallOf(api: TestServer, { request, with: sent, codes }: Busy): Promise<number> {
+  const [method = '', path = ''] = request.split(/ (.*)/s)
   const delay = monitorEventLoopDelay({ resolution: RESOLUTION_MS })
   delay.enable()
   // The first iteration only starts the measurement.
   await rest(5 * RESOLUTION_MS)
-  const { code, text } = await api.ask(method, path, sent)
+  const { code, text } = await api.request(method, path, sent)
   await rest(5 * RESOLUTION_MS)
   delay.disable()
   assert.ok(codes.includes(code), `${code} ${text.slice(0, 300)}`)

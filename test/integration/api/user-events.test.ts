@@ -36,7 +36,7 @@ spec: { content: "[Service]\\nExecStart=/bin/sleep 1\\n" }`
 const FORM = 'custom-columns=N:.metadata.namespace,R:.reason,M:.message,C:.count'
 
 /** Waits for the given number of Events and returns `namespace reason message count` of each. */
-async function told(count: number): Promise<string[]> {
+async function waitForEvents(count: number): Promise<string[]> {
   const list = ['get', 'events', '-A', '--field-selector', 'source=user-actions', '--no-headers', '-o', FORM]
   const lines = await until(
     async () => {
@@ -62,7 +62,7 @@ test('Events record user actions, except dry runs, tokens and no-op writes', asy
   await kubectl('create', 'configmap', 'prices', '-n', 'shop')
   await kubectl('scale', 'unit', 'web.service', '--replicas=2')
   await kubectl('delete', 'unit', 'web.service')
-  assert.equal(await told(8), [
+  assert.equal(await waitForEvents(8), [
     'default Created admin created it 1',
     'default Created admin created it 1',
     'default Deleted admin deleted it 1',

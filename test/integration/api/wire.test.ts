@@ -20,19 +20,19 @@ test.before(async (context) => {
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
 
 /** Returns all responses until the server closes the connection. */
-async function spoken(api: TestServer, ...texts: readonly string[]): Promise<string> {
+async function exchange(api: TestServer, ...texts: readonly string[]): Promise<string> {
   const socket = await api.connect()
-  let heard = ''
+  let received = ''
   socket.setEncoding('latin1').on('data', (piece: string) => {
-    heard += piece
+    received += piece
   })
   socket.on('error', () => undefined)
   for (const text of texts) socket.write(text, 'latin1')
   await within(10_000, new Promise((resolve) => socket.on('close', resolve)), 'the connection’s end')
-  return heard
+  return received
 }
 
-const codesIn = (heard: string) => [...heard.matchAll(/HTTP\/1\.1 (\d{3}) /g)].map(([, code]) => Number(code))
+const codesIn = (received: string) => [...received.matchAll(/HTTP\/1\.1 (\d{3}) /g)].map(([, code]) => Number(code))
 
 const post = (head: string, body: string) => `POST ${PATH}?dryRun=All HTTP/1.1\r\nhost: x\r\n${head}\r\n\r\n${body}`
 const chunked = (body: string, head = 'transfer-encoding: chunked') => post(head, body)
@@ -84,10 +84,10 @@ const REFUSED: Readonly<Record<string, readonly [text: string, code: number]>> =
 
 for (const [title, [text, code]] of Object.entries(REFUSED))
   test(`${title} → ${code}, and nothing after it is read`, async ({ api }) => {
-    const heard = await spoken(api, text + LAST)
-    assert.equal(codesIn(heard), [code], heard.slice(0, 500))
-    assert.is(JSON.parse(heard.split('\r\n\r\n')[1] ?? '').kind, 'Status')
-    assert.is((await api.ask('GET', `${PATH}/smuggled`)).code, 404)
+    const received = await exchange(api, text + LAST)
+    assert.equal(codesIn(received), [code], received.slice(0, 500))
+    assert.is(JSON.parse(received.split('\r\n\r\n')[1] ?? '').kind, 'Status')
+    assert.is((await api.request('GET', `${PATH}/smuggled`)).code, 404)
   })
 
 /** Unambiguous framing: the data that follows is a separate request. */
@@ -102,40 +102,40 @@ const READ: Readonly<Record<string, readonly [text: string, code: number]>> = {
 
 for (const [title, [text, code]] of Object.entries(READ))
   test(`${title} → ${code}, and the next request is answered`, async ({ api }) => {
-    const heard = await spoken(api, text + LAST)
-    assert.equal(codesIn(heard), [code, 200], heard.slice(0, 500))
+    const received = await exchange(api, text + LAST)
+    assert.equal(codesIn(received), [code, 200], received.slice(0, 500))
   })
 
 test('a request without a Host header gets 400', async ({ api }) => {
-  assert.equal(codesIn(await spoken(api, 'GET /livez HTTP/1.1\r\n\r\n')), [400])
+  assert.equal(codesIn(await exchange(api, 'GET /livez HTTP/1.1\r\n\r\n')), [400])
 })
 
 test('unbounded chunk extensions are rejected', async ({ api }) => {
-  const codes = codesIn(await spoken(api, chunked(`4;${'x'.repeat(100_000)}\r\nnull\r\n0\r\n\r\n`)))
+  const codes = codesIn(await exchange(api, chunked(`4;${'x'.repeat(100_000)}\r\nnull\r\n0\r\n\r\n`)))
   assert.equal(codes, [400])
 })
 
 test('the last of 3,000 headers is honored', async ({ api }) => {
   const many = Array.from({ length: 3_000 }, (_, at) => `x${at}: y`).join('\r\n')
-  const heard = await spoken(
+  const received = await exchange(
     api,
     `GET ${PATH} HTTP/1.1\r\nhost: x\r\n${many}\r\nimpersonate-user: nobody\r\nconnection: close\r\n\r\n`,
   )
-  assert.equal(codesIn(heard), [403])
+  assert.equal(codesIn(received), [403])
 })
 
 test('pipelined requests are answered in order', async ({ api }) => {
   const names = Array.from({ length: 50 }, (_, at) => `p${at}`)
-  const ask = (name: string): string[] => {
+  const request = (name: string): string[] => {
     const body = JSON.stringify({ metadata: { name } })
     return [
       `POST ${PATH} HTTP/1.1\r\nhost: x\r\ncontent-length: ${body.length}\r\n\r\n${body}`,
       `GET ${PATH}/none-${name} HTTP/1.1\r\nhost: x\r\n\r\n`,
     ]
   }
-  const heard = await spoken(api, names.flatMap(ask).join('') + LAST)
-  assert.equal(codesIn(heard), [...names.flatMap(() => [201, 404]), 200])
-  const named = [...heard.matchAll(/"name":"((none-)?p\d+)"/g)].map(([, name]) => name)
+  const received = await exchange(api, names.flatMap(request).join('') + LAST)
+  assert.equal(codesIn(received), [...names.flatMap(() => [201, 404]), 200])
+  const named = [...received.matchAll(/"name":"((none-)?p\d+)"/g)].map(([, name]) => name)
   assert.equal(
     named,
     names.flatMap((name) => [name, `none-${name}`]),
@@ -144,11 +144,11 @@ test('pipelined requests are answered in order', async ({ api }) => {
 
 test('requests sent one byte at a time are parsed correctly', async ({ api }) => {
   const text = `${post(`content-length: ${BODY.length}`, BODY)}${LAST}`
-  assert.equal(codesIn(await spoken(api, ...text)), [201, 200])
+  assert.equal(codesIn(await exchange(api, ...text)), [201, 200])
 })
 
 test('the server is still healthy after the malformed requests', async ({ api }) => {
-  assert.is((await api.ask('GET', '/livez')).code, 200)
+  assert.is((await api.request('GET', '/livez')).code, 200)
 })
 
 test.run()

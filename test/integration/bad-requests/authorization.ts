@@ -13,8 +13,8 @@ const one = (verb: string, resource: string, name: string, where: string, who = 
   return `${resource} "${name}" is forbidden: User "${who}" cannot ${verb} resource "${plural}" in API group "${group.join('.')}" ${where}`
 }
 const IN_DEFAULT = 'in the namespace "default"'
-const alice = (ask: string, refused: ExpectedStatus, body?: unknown): Row =>
-  row(`alice: ${ask}`, ask, { as: 'alice', ...(body !== undefined && { body }) }, refused)
+const alice = (request: string, refused: ExpectedStatus, body?: unknown): Row =>
+  row(`alice: ${request}`, request, { as: 'alice', ...(body !== undefined && { body }) }, refused)
 
 export const AUTH: readonly Row[] = [
   ...rows(
@@ -141,7 +141,7 @@ export const IMPERSONATION: readonly Row[] = [
   ),
 ]
 
-export const NAMESPACE_RIGHTS: readonly Row[] = [
+export const NAMESPACE_PERMISSIONS: readonly Row[] = [
   alice(
     `GET ${NAMESPACES}/default`,
     forbiddenStatus('namespaces', 'default', one('get', 'namespaces', 'default', IN_DEFAULT)),

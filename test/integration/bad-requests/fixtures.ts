@@ -3,13 +3,13 @@
 import * as assert from 'uvu/assert'
 import type { TestServer } from '../../support/api-server.ts'
 import {
-  type Ask,
   bindRole,
   type Caller,
   LEASES,
   MACHINES,
   MERGE,
   NAMESPACES,
+  type RawRequestOptions,
   RBAC,
   UNITS,
   unitBody,
@@ -53,7 +53,7 @@ const editor = {
   rules: [{ verbs: ['create', 'update', 'patch'], apiGroups: ['rbac.authorization.k8s.io'], resources: ['*'] }],
 }
 
-const MADE: readonly (readonly [path: string, body: object])[] = [
+const CREATED: readonly (readonly [path: string, body: object])[] = [
   [UNITS, unitBody('there.service')],
   [UNITS, unitBody('web@.service', { replicas: 2 })],
   [UNITS, unitBody('going.service', {}, { finalizers: ['x/y'] })],
@@ -79,20 +79,20 @@ const APPLIED = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'owned'
 
 /** Creates the fixtures and returns the callers. */
 export async function prepare(api: TestServer): Promise<Readonly<Record<Who, Caller>>> {
-  const must = async (method: string, path: string, ask: Ask, code: number) => {
-    const answer = await api.ask(method, path, ask)
-    assert.is(answer.code, code, `${method} ${path}: ${answer.text}`)
+  const must = async (method: string, path: string, options: RawRequestOptions, code: number) => {
+    const response = await api.request(method, path, options)
+    assert.is(response.code, code, `${method} ${path}: ${response.text}`)
   }
-  for (const [path, body] of MADE) await must('POST', path, { body }, 201)
+  for (const [path, body] of CREATED) await must('POST', path, { body }, 201)
   const running = { status: { phase: 'Running', conditions: [{ type: 'Ready', status: 'True' }] } }
   await must('PATCH', `${PODS}/guarded/status`, { type: MERGE, body: running }, 200)
   const apply = { type: APPLY, body: APPLIED }
   await must('PATCH', `${CONFIG_MAPS}/owned?fieldManager=first`, apply, 201)
   await must('DELETE', GOING, {}, 200)
   await must('DELETE', `${NAMESPACES}/ending`, {}, 200)
-  const held = () => api.ask('GET', '/api/v1/namespaces/ending/configmaps/held')
-  const isTold = async () => (await held()).body.metadata.deletionTimestamp !== undefined
-  await until(isTold, { what: 'the last write that the server does by itself' })
+  const held = () => api.request('GET', '/api/v1/namespaces/ending/configmaps/held')
+  const isReported = async () => (await held()).body.metadata.deletionTimestamp !== undefined
+  await until(isReported, { what: 'the last write that the server does by itself' })
   for (const [name, role] of [
     ['editor', 'rbac-editor'],
     ['viewer', 'view'],

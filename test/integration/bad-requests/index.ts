@@ -1,6 +1,6 @@
 /** Every bad request, by concern. */
 import { APPLIES } from './applies.ts'
-import { AUTH, IMPERSONATION, NAMESPACE_RIGHTS } from './authorization.ts'
+import { AUTH, IMPERSONATION, NAMESPACE_PERMISSIONS } from './authorization.ts'
 import { BODIES, FIELDS, TYPES } from './bodies.ts'
 import { DATA, EVENT_RULES, SERVICE_RULES } from './core-kinds.ts'
 import { DEFINITIONS_ROWS } from './definitions.ts'
@@ -43,7 +43,7 @@ export const BAD_REQUESTS: Readonly<Record<string, readonly Row[]>> = {
   'status and scale': STATUS_AND_SCALE,
   evictions: [...EVICTIONS, ...GUARDED],
   'agent proxy paths': AGENT_PATHS,
-  authorization: [...AUTH, ...NAMESPACE_RIGHTS],
+  authorization: [...AUTH, ...NAMESPACE_PERMISSIONS],
   impersonation: IMPERSONATION,
   reviews: ACCESS_REVIEWS,
   roles: ROLES,

@@ -2,7 +2,7 @@
  * A bad request and its exact expected Status. Expectations are built from the Kubernetes documentation and not from
  * the server's code, so that mistakes in the server are detected.
  */
-import type { Ask } from '../../support/raw-api.ts'
+import type { RawRequestOptions } from '../../support/raw-api.ts'
 
 export type Who = 'admin' | 'anonymous' | 'alice' | 'editor' | 'viewer'
 
@@ -20,24 +20,24 @@ export interface ExpectedStatus {
   readonly details?: object
 }
 
-export interface Row extends Omit<Ask, 'as'> {
+export interface Row extends Omit<RawRequestOptions, 'as'> {
   readonly title: string
   /** `POST /api/v1/namespaces`. */
-  readonly ask: string
+  readonly request: string
   readonly as?: Who
   readonly refused: ExpectedStatus
 }
 
-type Rest = Omit<Row, 'title' | 'ask' | 'refused'>
+type Rest = Omit<Row, 'title' | 'request' | 'refused'>
 
-export function row(title: string, ask: string, rest: Rest, refused: ExpectedStatus): Row {
-  return { title, ask, ...rest, refused }
+export function row(title: string, request: string, rest: Rest, refused: ExpectedStatus): Row {
+  return { title, request, ...rest, refused }
 }
 
 /** Builds rows for several requests with the same expected response. */
-export function rows(asks: readonly string[], refused: ExpectedStatus, rest: Rest = {}): Row[] {
-  return asks.map((ask) =>
-    row(ask.slice(0, 90), ask, { ...(/^(POST|PUT|PATCH)/.test(ask) && { body: {} }), ...rest }, refused),
+export function rows(requests: readonly string[], refused: ExpectedStatus, rest: Rest = {}): Row[] {
+  return requests.map((request) =>
+    row(request.slice(0, 90), request, { ...(/^(POST|PUT|PATCH)/.test(request) && { body: {} }), ...rest }, refused),
   )
 }
 

@@ -192,9 +192,14 @@ export const AGENT_PATHS: readonly Row[] = [
   ...Object.entries(HANDSHAKES).map(([how, headers]) =>
     row(`exec by ${how}, on a machine whose agent is silent`, `GET ${UNITS}/placed.service/exec`, { headers }, SILENT),
   ),
-  ...['exec', 'attach', 'portforward', 'log'].flatMap((way) =>
+  ...['exec', 'attach', 'portforward', 'log'].flatMap((subresource) =>
     Object.entries(HANDSHAKES).map(([how, headers]) =>
-      row(`${way} of a pod that runs nowhere, by ${how}`, `GET ${PODS}/pod/${way}`, { headers }, NO_HOST),
+      row(
+        `${subresource} of a pod that runs nowhere, by ${how}`,
+        `GET ${PODS}/pod/${subresource}`,
+        { headers },
+        NO_HOST,
+      ),
     ),
   ),
   ...Object.entries(HANDSHAKES).map(([how, headers]) =>

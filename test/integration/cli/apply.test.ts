@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Run, type RunOptions, runCommand } from '../../support/cli.ts'
+import { type CommandOptions, type CommandResult, runCommand } from '../../support/cli.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -15,7 +15,7 @@ import { manifest } from './manifest.ts'
 const test = suite('flotilla apply')
 let fleet: TestServer
 
-const flotilla = (args: string, options: RunOptions = {}): Promise<Run> =>
+const flotilla = (args: string, options: CommandOptions = {}): Promise<CommandResult> =>
   runCommand(args.split(' '), { kubeconfig: fleet.kubeconfig, ...options })
 
 test.before(async () => {
@@ -70,14 +70,14 @@ test('one bad object does not keep the others from being applied', async () => {
 })
 
 test('apply reads JSON and YAML from directories, recurses with -R, and reports empty ones', async () => {
-  const folder = tempDir()
-  mkdirSync(join(folder, 'inner'))
-  writeFileSync(join(folder, 'a.yaml'), manifest('a.service'))
-  writeFileSync(join(folder, 'notes.txt'), 'not: [a manifest')
-  writeFileSync(join(folder, 'inner/b.json'), JSON.stringify(parse(manifest('b.service'))))
-  assert.is((await flotilla(`apply -f ${folder}`)).stdout, 'unit.flotilla.dev/a.service created\n')
+  const directory = tempDir()
+  mkdirSync(join(directory, 'inner'))
+  writeFileSync(join(directory, 'a.yaml'), manifest('a.service'))
+  writeFileSync(join(directory, 'notes.txt'), 'not: [a manifest')
+  writeFileSync(join(directory, 'inner/b.json'), JSON.stringify(parse(manifest('b.service'))))
+  assert.is((await flotilla(`apply -f ${directory}`)).stdout, 'unit.flotilla.dev/a.service created\n')
   assert.match(
-    (await flotilla(`apply -R -f ${folder}`)).stdout,
+    (await flotilla(`apply -R -f ${directory}`)).stdout,
     /a\.service unchanged\nunit\.flotilla\.dev\/b\.service created\n/,
   )
 })
@@ -132,10 +132,10 @@ test('the output of get can be applied again', async () => {
 })
 
 /** Applies each text as a file with the given name, in a new directory. */
-async function applyFile(name: string, content: string | Buffer, more = ''): Promise<Run> {
-  const folder = tempDir()
-  writeFileSync(join(folder, name), content)
-  return await flotilla(`apply -f ${join(folder, name)}${more}`)
+async function applyFile(name: string, content: string | Buffer, more = ''): Promise<CommandResult> {
+  const directory = tempDir()
+  writeFileSync(join(directory, name), content)
+  return await flotilla(`apply -f ${join(directory, name)}${more}`)
 }
 
 async function dataOf(name: string): Promise<unknown> {
@@ -147,7 +147,7 @@ const CONFIG =
 const utf16 = (text: string): Buffer => Buffer.from(text, 'utf16le')
 
 test('encoding and line endings do not change a manifest', async () => {
-  const ways: Readonly<Record<string, string | Buffer>> = {
+  const variants: Readonly<Record<string, string | Buffer>> = {
     'as it is': CONFIG,
     'with a byte-order mark': `\ufeff${CONFIG}`,
     'UTF-16, as PowerShell writes it': utf16(`\ufeff${CONFIG.replaceAll('\n', '\r\n')}`),
@@ -157,10 +157,10 @@ test('encoding and line endings do not change a manifest', async () => {
     'with CR line endings': CONFIG.replaceAll('\n', '\r'),
     'without a final newline': CONFIG.trimEnd(),
   }
-  for (const [way, content] of Object.entries(ways)) {
+  for (const [mode, content] of Object.entries(variants)) {
     const { code, stderr } = await applyFile('saved.yaml', content)
-    assert.is(code, 0, `${way}: ${stderr}`)
-    assert.equal(await dataOf('saved'), { city: 'Zürich', rows: 'a\tb\nc\n' }, way)
+    assert.is(code, 0, `${mode}: ${stderr}`)
+    assert.equal(await dataOf('saved'), { city: 'Zürich', rows: 'a\tb\nc\n' }, mode)
   }
 })
 
@@ -202,11 +202,11 @@ test('a plain unit file becomes the Unit of its name', async () => {
   const { spec } = await fleet.admin.get(Unit, 'plain.service')
   assert.is(spec.content, '# a comment\n\n[Unit]\nDescription=Plain\n[Service]\nExecStart=/bin/sleep 1000\n')
   assert.is((await applyFile('plain@.service', SERVICE)).code, 0)
-  const folder = tempDir()
-  mkdirSync(join(folder, 'inner'))
-  writeFileSync(join(folder, 'inner/tick.timer'), '[Timer]\nOnUnitActiveSec=1h\nUnit=plain.service\n')
-  assert.is((await flotilla(`apply -R -f ${folder}`)).stdout, 'unit.flotilla.dev/tick.timer created\n')
-  assert.is((await flotilla(`delete -R -f ${folder}`)).stdout, 'unit.flotilla.dev "tick.timer" deleted\n')
+  const directory = tempDir()
+  mkdirSync(join(directory, 'inner'))
+  writeFileSync(join(directory, 'inner/tick.timer'), '[Timer]\nOnUnitActiveSec=1h\nUnit=plain.service\n')
+  assert.is((await flotilla(`apply -R -f ${directory}`)).stdout, 'unit.flotilla.dev/tick.timer created\n')
+  assert.is((await flotilla(`delete -R -f ${directory}`)).stdout, 'unit.flotilla.dev "tick.timer" deleted\n')
 })
 
 test('a file that is neither a manifest nor a unit file gets a specific error', async () => {
@@ -224,8 +224,8 @@ test('a file that is neither a manifest nor a unit file gets a specific error', 
 })
 
 test('server-side apply takes over fields of other managers only when forced', async () => {
-  const made = await applyFile('s.yaml', CONFIG.replace('saved', 'shared'), ' --server-side --field-manager me')
-  assert.is(made.stdout, 'configmap/shared serverside-applied\n')
+  const created = await applyFile('s.yaml', CONFIG.replace('saved', 'shared'), ' --server-side --field-manager me')
+  assert.is(created.stdout, 'configmap/shared serverside-applied\n')
   const other = CONFIG.replace('saved', 'shared').replace('Zürich', 'Bern')
   const refused = await applyFile('s.yaml', other, ' --server-side')
   assert.is(refused.code, 1)

@@ -79,12 +79,12 @@ test("Ctrl-C reverts across a lost connection, and keeps other clients' changes"
   const endpoint = await openBreakableEndpoint(fleet.kubeconfig)
   const objects = [config('same', { a: '2' }), config('other', { a: '2' }), config('new', {}), pending('blocks')]
   const command = startApply('--atomic', objects, endpoint.kubeconfig)
-  await command.see(/ {2}unit\/blocks.service /)
+  await command.waitForOutput(/ {2}unit\/blocks.service /)
   for (const [name, data] of Object.entries({ same: { a: '3' }, other: { b: '3' }, new: { b: '3' } }))
     await fleet.admin.patch(ConfigMap, name, { ...IN_DEFAULT, type: 'merge', body: { data } })
   const ended = command.interrupt()
   endpoint.refuse(true)
-  await command.see(/retrying/)
+  await command.waitForOutput(/retrying/)
   endpoint.refuse(false)
   const { code, stderr } = await ended
   await endpoint.close()
@@ -105,9 +105,9 @@ test('after an API outage, a unit that restarted with the new value is restarted
     })
   const endpoint = await openBreakableEndpoint(fleet.kubeconfig)
   const command = startApply('--atomic', [config('word', { a: 'new' }), pending('holds')], endpoint.kubeconfig)
-  await command.see(/ {2}unit\/holds.service /)
+  await command.waitForOutput(/ {2}unit\/holds.service /)
   endpoint.refuse(true)
-  await command.see(/retrying/)
+  await command.waitForOutput(/retrying/)
   endpoint.refuse(false)
   await flotilla('restart reader')
   await prints('new')
@@ -148,7 +148,7 @@ test("an autoscaler's replicas survive the revert, and a new admission policy do
     }),
     admission('ValidatingAdmissionPolicyBinding', { policyName: 'new', validationActions: ['Deny'] }),
   ])
-  await command.see(/ {2}deployment\/default\/scaled /)
+  await command.waitForOutput(/ {2}deployment\/default\/scaled /)
   const read = async () => (await fleet.admin.get(Deployment, 'scaled', IN_DEFAULT)).spec
   await until(async () => (await read()).replicas === 3, { what: 'the autoscaler to act', timeoutMs: 30_000 })
   await fleet.admin.patch(Deployment, 'scaled', { ...IN_DEFAULT, type: 'merge', body: { spec: { replicas: 4 } } })

@@ -1,7 +1,7 @@
 /** Manifests and commands that the tests of `apply --atomic` share. */
 import * as assert from 'uvu/assert'
 import type { TestServer } from '../../support/api-server.ts'
-import { type Run, type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
+import { type CommandResult, type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
 import type { Json } from '../../support/raw-api.ts'
 
 export const SLEEP = 'exec sleep 1000'
@@ -72,11 +72,12 @@ export function commandsFor(fleet: () => TestServer) {
     const stdin = objects.map((each) => JSON.stringify(each)).join('\n')
     return startCommand(['apply', '-f', '-', ...flags.split(' ').filter(Boolean)], { kubeconfig, stdin })
   }
-  const flotilla = (line: string): Promise<Run> => runCommand(line.split(' '), { kubeconfig: fleet().kubeconfig })
+  const flotilla = (line: string): Promise<CommandResult> =>
+    runCommand(line.split(' '), { kubeconfig: fleet().kubeconfig })
   return {
     startApply,
     flotilla,
-    apply: async (code: number, flags: string, ...objects: readonly object[]): Promise<Run> => {
+    apply: async (code: number, flags: string, ...objects: readonly object[]): Promise<CommandResult> => {
       const run = await startApply(flags, objects).ended
       assert.is(run.code, code, run.stdout + run.stderr)
       return run

@@ -116,7 +116,7 @@ for (let seed = 0; seed < SEEDS; seed++) {
       await until(() => command.lines().length >= count, { what: `${count} writes` })
       await command.interrupt()
     } else if (failure === 'concurrent edit') {
-      await command.see(new RegExp(` {2}unit/${name}.service `))
+      await command.waitForOutput(new RegExp(` {2}unit/${name}.service `))
       await apply(0, '', config(name, { a: '2' }))
       await command.interrupt()
     }

@@ -34,7 +34,7 @@ test.after(() => fleet[Symbol.asyncDispose]())
 /** Runs `meanwhile` while the apply waits for a Job, and then fails that Job. Returns the apply's messages. */
 async function failAfter(name: string, objects: readonly object[], meanwhile: () => Promise<unknown>, user?: string) {
   const command = startApply('--atomic', [...objects, job(name, {})], user)
-  await command.see(new RegExp(` {2}job/default/${name} `))
+  await command.waitForOutput(new RegExp(` {2}job/default/${name} `))
   await meanwhile()
   await flotilla(`delete job ${name}`)
   const { code, stderr } = await command.ended

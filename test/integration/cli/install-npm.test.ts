@@ -40,18 +40,18 @@ async function runsAUnit(command: string): Promise<void> {
 }
 
 test('the packed archive works as a command and a dependency, without install scripts or a network', async () => {
-  const folder = tempDir() // Packs a copy of the existing build: rebuilding would remove it while concurrent tests use it.
+  const directory = tempDir() // Packs a copy of the existing build: rebuilding would remove it while concurrent tests use it.
   const source = tempDir()
   for (const path of ['package.json', 'bin/scripts', 'dist', 'prebuilds', 'manifests'])
     cpSync(join(ROOT, path), join(source, path), { recursive: true })
   writeFileSync(join(source, 'bin/scripts/prepare.mjs'), '')
-  await npm(source, 'pack', '--pack-destination', folder)
+  await npm(source, 'pack', '--pack-destination', directory)
   assert.is(readFileSync(join(source, 'package.json'), 'utf8'), readFileSync(join(ROOT, 'package.json'), 'utf8'))
-  const [archive = ''] = readdirSync(folder)
-  const alone = ['--offline', '--ignore-scripts', join(folder, archive)]
-  await npm(folder, 'install', '--global', '--prefix', folder, ...alone)
-  assert.equal(readdirSync(join(folder, 'lib/node_modules')), ['flotilla'])
-  await runsAUnit(join(folder, 'bin/flotilla'))
+  const [archive = ''] = readdirSync(directory)
+  const alone = ['--offline', '--ignore-scripts', join(directory, archive)]
+  await npm(directory, 'install', '--global', '--prefix', directory, ...alone)
+  assert.equal(readdirSync(join(directory, 'lib/node_modules')), ['flotilla'])
+  await runsAUnit(join(directory, 'bin/flotilla'))
   const project = tempDir()
   await npm(project, 'install', '--prefix', project, ...alone)
   const { stdout } = await runProcess([join(project, 'node_modules/.bin/flotilla'), '--version'])
@@ -59,9 +59,9 @@ test('the packed archive works as a command and a dependency, without install sc
 })
 
 test('the package installs and runs from a git URL', async () => {
-  const folder = tempDir()
-  await npm(folder, 'install', '--global', '--prefix', folder, `git+file://${ROOT}`)
-  await runsAUnit(join(folder, 'bin/flotilla'))
+  const directory = tempDir()
+  await npm(directory, 'install', '--global', '--prefix', directory, `git+file://${ROOT}`)
+  await runsAUnit(join(directory, 'bin/flotilla'))
 })
 
 // Deleting the installations takes seconds, which the runner would report as a leak if it happened at exit.

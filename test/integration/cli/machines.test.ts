@@ -3,7 +3,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { type Run, type RunOptions, runCommand, startCommand } from '../../support/cli.ts'
+import { type CommandOptions, type CommandResult, runCommand, startCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { until } from '../../support/until.ts'
 import { openBreakableEndpoint } from './breakable-endpoint.ts'
@@ -11,7 +11,7 @@ import { openBreakableEndpoint } from './breakable-endpoint.ts'
 const test = suite('the command, with a machine')
 let fleet: ControlPlane
 
-const flotilla = (args: string, options: RunOptions = {}): Promise<Run> =>
+const flotilla = (args: string, options: CommandOptions = {}): Promise<CommandResult> =>
   runCommand(args.split(' '), { kubeconfig: fleet.kubeconfig, ...options })
 
 async function apply(name: string, script: string, extra = {}): Promise<void> {
@@ -104,7 +104,7 @@ test('why prints the reason, the Events and the next step', async () => {
 
 test('why names each machine that cannot take a unit', async () => {
   await apply('nowhere.service', 'true', { placement: { machineID: 'f'.repeat(32) } })
-  const answer = await until(
+  const response = await until(
     async () => {
       const { stdout } = await flotilla('why nowhere')
       return stdout.includes('machines are available') ? stdout : undefined
@@ -112,7 +112,7 @@ test('why names each machine that cannot take a unit', async () => {
     { what: 'the scheduler to explain' },
   )
   assert.match(
-    answer,
+    response,
     /^unit\/nowhere\.service does not run: it is not scheduled\n {2}0 of 1 machines are available\n {4}m1: /,
   )
   assert.is((await flotilla('delete unit nowhere.service')).code, 0)
@@ -169,11 +169,11 @@ test('journal -f follows a unit that moves and exits when it is deleted', async 
   const { spec } = await becomes('mover.service', 'Running')
   const [from, to] = spec.machineName === 'm1' ? ['m1', 'm2'] : ['m2', 'm1']
   const journal = startCommand(['journal', '-f', 'mover'], { kubeconfig: fleet.kubeconfig })
-  await journal.see(new RegExp(` ${from} sh.*: here`))
+  await journal.waitForOutput(new RegExp(` ${from} sh.*: here`))
   await fleet.admin.patch(Unit, 'mover.service', { type: 'merge', body: { spec: { machineName: to } } })
   // If reading starts before the log file exists, the process driver labels lines with the unit's name.
-  await journal.see(new RegExp(` ${to} (sh|mover).*: here`), { timeoutMs: 15_000 })
-  await journal.see(new RegExp(`-- mover.service moved from ${from} to ${to} --`))
+  await journal.waitForOutput(new RegExp(` ${to} (sh|mover).*: here`), { timeoutMs: 15_000 })
+  await journal.waitForOutput(new RegExp(`-- mover.service moved from ${from} to ${to} --`))
   await fleet.admin.delete(Unit, 'mover.service')
   const { code, stderr } = await journal.ended
   assert.is(code, 0)
@@ -203,8 +203,10 @@ test('restart, kill, stop and start act on the unit, and cat prints its file', a
   assert.is((await flotilla('status hands')).code, 3)
   assert.match((await flotilla('restart hands')).stderr, /is not launched .*: flotilla start hands\.service/)
   assert.is((await flotilla('start hands')).stdout, `hands.service runs on ${status?.machineName}\n`)
-  const told = async () => (await flotilla('why hands')).stdout
-  await until(async () => /RestartedByHand: restarted manually by "admin"/.test(await told()), { what: 'why to tell' })
+  const explain = async () => (await flotilla('why hands')).stdout
+  await until(async () => /RestartedByHand: restarted manually by "admin"/.test(await explain()), {
+    what: 'why to tell',
+  })
   assert.is((await flotilla('delete unit hands.service')).code, 0)
 })
 
@@ -250,7 +252,7 @@ test('Ctrl-C terminates exec and the remote command', async () => {
   const running = startCommand(['exec', 'm1', '--', 'sh', '-c', 'echo begun $$; exec sleep 300'], {
     kubeconfig: fleet.kubeconfig,
   })
-  const [, pid] = await running.see(/begun (\d+)/)
+  const [, pid] = await running.waitForOutput(/begun (\d+)/)
   assert.is((await running.interrupt()).code, 130)
   await until(() => !isAlive(Number(pid)), { what: 'the command to end' })
 })

@@ -9,14 +9,14 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { REBOOT_REQUEST } from '../../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Run, type RunOptions, runCommand, startCommand } from '../../support/cli.ts'
+import { type CommandOptions, type CommandResult, runCommand, startCommand } from '../../support/cli.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { manifest } from './manifest.ts'
 
 const test = suite('the command, with a server')
 let fleet: TestServer
 
-const flotilla = (args: string, options: RunOptions = {}): Promise<Run> =>
+const flotilla = (args: string, options: CommandOptions = {}): Promise<CommandResult> =>
   runCommand(args.split(' '), { kubeconfig: fleet.kubeconfig, ...options })
 
 test.before(async () => {
@@ -64,15 +64,15 @@ test('why explains where traffic to a Service fails and suggests a fix', async (
     spec: { selector: { app: 'database' }, ports: [{ port: 5432 }] },
   })
   await flotilla('apply -f -', { stdin: `${manifest('a.service', { app: 'db' })}---\n${service}` })
-  const [said, ...others] = await Promise.all(
+  const [output, ...others] = await Promise.all(
     ['service/db', 'svc/default/db'].map(async (word) => (await flotilla(`why ${word}`)).stdout),
   )
   assert.match(
-    said ?? '',
+    output ?? '',
     /^service\/db has no working endpoints\n.*app=database\n.*unit\/a\.service: it has app=db, not /,
   )
-  assert.match(said ?? '', /\nNext\n {2}kubectl patch service db -n default /)
-  assert.equal(others, [said])
+  assert.match(output ?? '', /\nNext\n {2}kubectl patch service db -n default /)
+  assert.equal(others, [output])
   assert.match((await flotilla('why service/none')).stderr, /services "none" not found/)
 })
 
@@ -113,11 +113,13 @@ test('watch prints a line per change, with the event type on request', async () 
     kubeconfig: fleet.kubeconfig,
   })
   await flotilla('apply -f -', { stdin: manifest('web.service') })
-  await Promise.all([rows, events].map((each) => each.see(/web\.service/)))
+  await Promise.all([rows, events].map((each) => each.waitForOutput(/web\.service/)))
   await fleet.admin.patch(Unit, 'web.service', { type: 'merge', body: { spec: { desiredState: 'inactive' } } })
-  await rows.see(/web\.service +inactive/)
+  await rows.waitForOutput(/web\.service +inactive/)
   await flotilla('delete unit web.service')
-  await events.see(/ADDED +web\.service +launched.*\nMODIFIED +web\.service +inactive.*\nDELETED +web\.service/)
+  await events.waitForOutput(
+    /ADDED +web\.service +launched.*\nMODIFIED +web\.service +inactive.*\nDELETED +web\.service/,
+  )
   for (const each of [rows, events]) {
     const { code, stderr } = await each.interrupt()
     assert.equal([code, stderr], [0, ''])
@@ -127,10 +129,10 @@ test('watch prints a line per change, with the event type on request', async () 
 test('a watch of one object shows only that object and rejects a missing one', async () => {
   await flotilla('apply -f -', { stdin: `${manifest('a.service')}---\n${manifest('b.service')}` })
   const watch = startCommand(['watch', 'unit', 'a.service', '-o', 'name'], { kubeconfig: fleet.kubeconfig })
-  await watch.see(/a\.service/)
+  await watch.waitForOutput(/a\.service/)
   await fleet.admin.patch(Unit, 'b.service', { type: 'merge', body: { metadata: { labels: { x: 'y' } } } })
   await fleet.admin.patch(Unit, 'a.service', { type: 'merge', body: { metadata: { labels: { x: 'y' } } } })
-  await watch.see(/a\.service\n.*a\.service/)
+  await watch.waitForOutput(/a\.service\n.*a\.service/)
   assert.not.match((await watch.interrupt()).stdout, /b\.service/)
   assert.is((await flotilla('watch unit z.service')).code, 1)
 })
@@ -240,12 +242,12 @@ test('a watch continues across a server restart without losing changes', async (
   const options = { kubeconfig: before.kubeconfigPath }
   const watch = startCommand(['watch', 'units'], options)
   await runCommand(['apply', '-f', '-'], { ...options, stdin: manifest('first.service') })
-  await watch.see(/first\.service/)
+  await watch.waitForOutput(/first\.service/)
   await before.close()
-  await watch.see(/lost the connection to the server/)
+  await watch.waitForOutput(/lost the connection to the server/)
   const after = await startTestServer({ dataDir, listen: new URL(before.url).host, store: 'embedded' })
   await runCommand(['apply', '-f', '-'], { ...options, stdin: manifest('second.service') })
-  await watch.see(/second\.service/, { timeoutMs: 10_000 })
+  await watch.waitForOutput(/second\.service/, { timeoutMs: 10_000 })
   const { code, stdout } = await watch.interrupt()
   assert.is(code, 0)
   assert.is(stdout.match(/first\.service/g)?.length, 1)

@@ -84,7 +84,7 @@ test('the server does not start if an explicit etcd v2 address is in use', async
 
 test('an invalid flag value gives an error with the flag and its valid values', async () => {
   const ends = (...args: readonly string[]) => flotilla(args, { kubeconfig: '/dev/null' })
-  const wrong: readonly (readonly [args: readonly string[], told: RegExp])[] = [
+  const wrong: readonly (readonly [args: readonly string[], expected: RegExp])[] = [
     [['up', '--machines', 'three'], /--machines.*whole number from 0 to 50/],
     [['up', '--log-level', 'loud'], /--log-level.*debug, info, warn, error, silent/],
     [['server', '--store', 'paper'], /--store.*embedded, etcd, memory/],
@@ -92,10 +92,10 @@ test('an invalid flag value gives an error with the flag and its valid values', 
     [['up', '--listen', 'nowhere', '--machines', '0', '--data-dir', tempDir()], /nowhere/],
     [['upp'], /unknown command 'upp'/],
   ]
-  for (const [args, told] of wrong) {
+  for (const [args, expected] of wrong) {
     const { code, stderr } = await ends(...args)
     assert.is(code, 1, args.join(' '))
-    assert.match(stderr, told)
+    assert.match(stderr, expected)
     assert.not.match(stderr, /^ +at /m)
   }
 })

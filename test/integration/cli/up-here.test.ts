@@ -77,14 +77,14 @@ async function setStage(uid: number, costume: HostSandbox, args: readonly string
 }
 
 async function units({ admin }: Product, names: readonly string[], reason: string): Promise<Unit[]> {
-  const look = async () => {
+  const check = async () => {
     const { items } = await admin.list(Unit)
     const found = names.flatMap((name) => items.find(({ metadata }) => metadata.name === name) ?? [])
     const reasons = found.map((unit) => active(unit)?.reason)
     if (found.length === names.length && reasons.every((one) => one === reason)) return found
     throw new Error(`${names} are ${reasons}`)
   }
-  return until(look, { what: `${names} to be ${reason}`, timeoutMs: 10_000 })
+  return until(check, { what: `${names} to be ${reason}`, timeoutMs: 10_000 })
 }
 
 async function pids(product: Product): Promise<number[]> {
@@ -96,9 +96,9 @@ const scenarios: (readonly [title: string, run: Promised])[] = []
 const scenario = (title: string, run: Promised) => void scenarios.push([title, run])
 
 scenario('up reports why it uses this host as the machine, and which driver it chose', async ({ product, args }) => {
-  const said = product.process.lines.join('\n')
-  if (args.length === 0) assert.match(said, /^.+ Using this host as the only machine \(--here\)\.$/m)
-  assert.match(said, /systemd is not running on this machine: services run as child processes/)
+  const output = product.process.lines.join('\n')
+  if (args.length === 0) assert.match(output, /^.+ Using this host as the only machine \(--here\)\.$/m)
+  assert.match(output, /systemd is not running on this machine: services run as child processes/)
   const [machine, ...others] = (await product.admin.list(Machine)).items
   assert.is(others.length, 0)
   assert.is(machine?.status?.unitDriver, 'process')
@@ -109,8 +109,8 @@ scenario("the quickstart's services run", async ({ product, port, uid }) => {
   assert.is(code, 0, stderr)
   for (const pid of await pids(product)) assert.is(uidOf(pid), uid)
   await units(product, ['once.service'], 'Completed')
-  const answer = await until(() => fetch(`http://127.0.0.1:${port}/`), { what: 'web.service to listen' })
-  assert.match(await answer.text(), /hello from the fleet/)
+  const response = await until(() => fetch(`http://127.0.0.1:${port}/`), { what: 'web.service to listen' })
+  assert.match(await response.text(), /hello from the fleet/)
 })
 
 scenario(
@@ -134,8 +134,8 @@ scenario("journal shows a service's output, and exec runs as the agent's user", 
 scenario("kill -9 of a service's process shows the restart within 2 s", async ({ product }) => {
   const [pid = 0] = await pids(product)
   process.kill(pid, 'SIGKILL')
-  const look = async () => (await product.admin.get(Unit, 'web.service')).status?.systemd?.restarts === 1
-  await until(look, { what: 'the restart to show', timeoutMs: 2_000 })
+  const check = async () => (await product.admin.get(Unit, 'web.service')).status?.systemd?.restarts === 1
+  await until(check, { what: 'the restart to show', timeoutMs: 2_000 })
 })
 
 scenario('services survive kill -9 of up, and the next up adopts them', async (stage) => {

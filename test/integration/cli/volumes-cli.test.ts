@@ -83,8 +83,8 @@ test('a purge names the volumes that it deletes', async () => {
     mkdirSync(join(agent, directory), { recursive: true })
   writeFileSync(join(agent, 'volume-claims/pvc-1'), 'shop/data')
   const script = readFileSync(join(import.meta.dirname, '../../../manifests/install/deb/postrm'), 'utf8')
-  const said = await runOrThrow('sh', ['-c', script.replace(/\/(var|etc|run)\//g, `${root}$&`), 'postrm', 'purge'])
-  assert.match(said, /only copy.*\n.*\/pvc-1 \(claim shop\/data\)\n.*\/pvc-2\n$/)
+  const output = await runOrThrow('sh', ['-c', script.replace(/\/(var|etc|run)\//g, `${root}$&`), 'postrm', 'purge'])
+  assert.match(output, /only copy.*\n.*\/pvc-1 \(claim shop\/data\)\n.*\/pvc-2\n$/)
 })
 
 test.run()

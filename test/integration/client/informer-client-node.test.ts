@@ -15,7 +15,7 @@ import { Relay } from '../../support/moving-relay.ts'
 import { type Product, startProduct } from '../../support/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { apart, followWithClientNode, PATH, type Told, throughRelay } from './informers-beside.ts'
+import { type EventsByKey, followWithClientNode, PATH, throughRelay, withInformerPair } from './informers-beside.ts'
 
 const [CAUGHT_UP_MS, MANY] = [15_000, 20]
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
@@ -23,11 +23,11 @@ const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 interface World {
   readonly writer: ApiClient
   readonly theirs: ReturnType<typeof makeInformer<V1ConfigMap>>
-  readonly told: Told
+  readonly received: EventsByKey
   readonly ours: ReturnType<typeof createInformer<typeof ConfigMap>>
   readonly relay: Relay
   /** Versions that writes were answered with, by name. */
-  readonly written: Told
+  readonly written: EventsByKey
   server: Product
   restart(how: 'SIGTERM' | 'SIGKILL'): Promise<void>
 }
@@ -40,7 +40,7 @@ test.before(async (context) => {
   let server = await startProduct(['server'], { dataDir })
   relay.target = Number(new URL(server.endpoints.api ?? '').port)
   const kubeconfig = throughRelay(server.kubeconfig, await relay.listen())
-  const { theirs, told, end: endTheirs } = await followWithClientNode(kubeconfig)
+  const { theirs, received, end: endTheirs } = await followWithClientNode(kubeconfig)
   const client = connect({ kubeconfig })
   const ours = createInformer({ client, kind: ConfigMap, namespace: 'default', log })
   const stop = new AbortController()
@@ -50,7 +50,7 @@ test.before(async (context) => {
   context.world = {
     writer,
     theirs,
-    told,
+    received,
     ours,
     relay,
     written: new Map(),
@@ -102,7 +102,7 @@ const written = (world: World, name: string, value: number) =>
 
 /** Both hold the last written state, without duplicates or reordering. */
 async function caughtUp(world: World): Promise<void> {
-  const { theirs, ours, told, written } = world
+  const { theirs, ours, received, written } = world
   const lastOf = (name: string) => written.get(name)?.at(-1)
   const names = [...written.keys()]
   const theirVersion = (name: string) => theirs.get(name, 'default')?.metadata?.resourceVersion ?? 'gone'
@@ -115,7 +115,7 @@ async function caughtUp(world: World): Promise<void> {
       what: `${whose} to hold what was written`,
       timeoutMs: CAUGHT_UP_MS,
     })
-  for (const [name, versions] of told) {
+  for (const [name, versions] of received) {
     const known = written.get(name)
     if (known === undefined) continue
     assert.is(new Set(versions).size, versions.length, `${name} told twice: ${versions}`)
@@ -131,7 +131,7 @@ test('both informers observe every write when there are no faults', async ({ wor
   for (let at = 0; at < 20; at++) await write(world, `steady-${at % 5}`, at)
   await erase(world, 'steady-0')
   await caughtUp(world)
-  for (const [name, versions] of world.written) assert.equal(world.told.get(name), versions)
+  for (const [name, versions] of world.written) assert.equal(world.received.get(name), versions)
 })
 
 for (const how of ['SIGTERM', 'SIGKILL'] as const)
@@ -152,24 +152,27 @@ test('both informers see each write once when connections are reset during write
 })
 
 test('both informers relist when their resource version has expired', () =>
-  apart(async ({ api, relay, told, sees }) => {
+  withInformerPair(async ({ api, relay, received, sees }) => {
     const { store, feed } = api.registry
-    const put = (name: string) => api.ask('POST', PATH, { body: { metadata: { name } } })
+    const put = (name: string) => api.request('POST', PATH, { body: { metadata: { name } } })
     for (const name of ['goes', 'stays']) assert.is((await put(name)).code, 201)
     await until(() => sees('goes') && sees('stays'), { what: 'both to see both', timeoutMs: CAUGHT_UP_MS })
     const seen = feed.revision
     relay.target = 0
     relay.cut()
-    await api.ask('DELETE', `${PATH}/goes`)
+    await api.request('DELETE', `${PATH}/goes`)
     for (let at = 0; at < MANY; at++) await put(`new-${at}`)
     await store.compact(store.revision)
     feed.cache(ConfigMap).reset(feed.revision)
-    const missed = await api.ask('GET', `${PATH}?watch=1&timeoutSeconds=1&resourceVersion=${seen}`)
+    const missed = await api.request('GET', `${PATH}?watch=1&timeoutSeconds=1&resourceVersion=${seen}`)
     assert.match(missed.text, /"code":410/, 'what they missed is forgotten')
     relay.target = api.port
     await until(() => sees(`new-${MANY - 1}`) && !sees('goes'), { what: 'both to start over', timeoutMs: CAUGHT_UP_MS })
-    assert.equal([told.get('goes')?.at(-1), told.get('goes')?.length, told.get('stays')?.length], ['gone', 2, 1])
-    for (let at = 0; at < MANY; at++) assert.is(told.get(`new-${at}`)?.length, 1)
+    assert.equal(
+      [received.get('goes')?.at(-1), received.get('goes')?.length, received.get('stays')?.length],
+      ['gone', 2, 1],
+    )
+    for (let at = 0; at < MANY; at++) assert.is(received.get(`new-${at}`)?.length, 1)
   }))
 
 test.run()

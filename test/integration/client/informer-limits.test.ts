@@ -10,7 +10,7 @@ import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { startListWatchServer } from '../../support/fakes/list-watch-server.ts'
 import { until } from '../../support/until.ts'
-import { apart, followWithClientNode } from './informers-beside.ts'
+import { followWithClientNode, withInformerPair } from './informers-beside.ts'
 
 const test = suite('informers at the limits')
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
@@ -28,7 +28,7 @@ const object = (name: string, resourceVersion: string) => ({
 test('both informers relist after a 410 response to a watch', async () => {
   const server = await startListWatchServer()
   server.items = [object('goes', '1'), object('stays', '1')] as never
-  const { theirs, told, end } = await followWithClientNode(server.kubeconfig)
+  const { theirs, received, end } = await followWithClientNode(server.kubeconfig)
   const client = connect({ kubeconfig: server.kubeconfig })
   const ours = createInformer({ client, kind: ConfigMap, namespace: 'default', log })
   const stop = new AbortController()
@@ -51,7 +51,7 @@ test('both informers relist after a 410 response to a watch', async () => {
       what: 'both to hold what is there',
       timeoutMs: CAUGHT_UP_MS,
     })
-    assert.equal([told.get('goes'), told.get('stays'), told.get('new')], [['1', 'gone'], ['1'], ['7']])
+    assert.equal([received.get('goes'), received.get('stays'), received.get('new')], [['1', 'gone'], ['1'], ['7']])
   } finally {
     await end()
     stop.abort()
@@ -62,7 +62,7 @@ test('both informers relist after a 410 response to a watch', async () => {
 })
 
 test('a slow reader is disconnected and neither misses nor repeats changes', () =>
-  apart(async ({ api, relay, told, versions, sees }) => {
+  withInformerPair(async ({ api, relay, received, versions, sees }) => {
     const { registry } = api
     const kind = ConfigMap as Kind
     const place = { kind, namespace: 'default', name: 'slow' }
@@ -84,7 +84,7 @@ test('a slow reader is disconnected and neither misses nor repeats changes', () 
       what: 'both to hold the last version',
       timeoutMs: CAUGHT_UP_MS,
     })
-    const seen = told.get('slow') ?? []
+    const seen = received.get('slow') ?? []
     assert.is(new Set(seen).size, seen.length, 'nothing twice')
     assert.equal(
       seen,
@@ -96,7 +96,7 @@ test('a slow reader is disconnected and neither misses nor repeats changes', () 
 const OWN = ['kube-root-ca.crt'].length
 
 test('a relist of 10,000 objects reports each deletion once and no unchanged object', () =>
-  apart(async ({ api, relay, told, sizes, sees }) => {
+  withInformerPair(async ({ api, relay, received, sizes, sees }) => {
     const { registry } = api
     const { store, feed } = registry
     const kind = ConfigMap as Kind
@@ -121,7 +121,7 @@ test('a relist of 10,000 objects reports each deletion once and no unchanged obj
       timeoutMs: CAUGHT_UP_MS,
     })
     for (let at = 0; at < OBJECTS; at++) {
-      const list = told.get(`c-${at}`) ?? []
+      const list = received.get(`c-${at}`) ?? []
       assert.is(list.length, at < 100 ? 2 : 1, `c-${at}: ${list}`)
       assert.is(list.at(-1) === 'gone', at < 100)
     }

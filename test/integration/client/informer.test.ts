@@ -41,13 +41,16 @@ async function withServer(use: (setup: Setup) => Promise<void>): Promise<void> {
   }
 }
 
-async function withInformer(client: ApiClient, use: (informer: Informer<Machine>, told: string[]) => Promise<void>) {
-  const told: string[] = []
-  const informer = createInformer({ client, kind: Machine, log, onChange: (key) => told.push(key) })
+async function withInformer(
+  client: ApiClient,
+  use: (informer: Informer<Machine>, received: string[]) => Promise<void>,
+) {
+  const reported: string[] = []
+  const informer = createInformer({ client, kind: Machine, log, onChange: (key) => reported.push(key) })
   const stop = new AbortController()
   const running = informer.start(stop.signal)
   try {
-    await use(informer, told)
+    await use(informer, reported)
   } finally {
     stop.abort()
     await running
@@ -57,7 +60,7 @@ async function withInformer(client: ApiClient, use: (informer: Informer<Machine>
 test('every change is observed once across server restarts', () =>
   withServer(async ({ client, stopServer }) => {
     await client.create(Machine, { metadata: { name: 'm0' } })
-    await withInformer(client, async (informer, told) => {
+    await withInformer(client, async (informer, received) => {
       await informer.ready
       for (let round = 1; round <= 3; round++) {
         await client.create(Machine, { metadata: { name: `m${round}` } })
@@ -69,7 +72,7 @@ test('every change is observed once across server restarts', () =>
         const isSeen = () => informer.get('m0')?.metadata.labels?.round === `${round}`
         await until(isSeen, { what: 'the change after the restart', timeoutMs: 8_000 })
       }
-      assert.equal(told, ['m0', 'm1', 'm0', 'm2', 'm0', 'm3', 'm0'])
+      assert.equal(received, ['m0', 'm1', 'm0', 'm2', 'm0', 'm3', 'm0'])
     })
   }))
 

@@ -12,13 +12,13 @@ export const PATH = '/api/v1/namespaces/default/configmaps'
 const AGAIN_MS = 50
 
 /** The versions that an informer reported for each object, and whether it was deleted. */
-export type Told = Map<string, string[]>
+export type EventsByKey = Map<string, string[]>
 
-function note(told: Told, object: KubernetesObject | undefined, type: string): void {
+function note(received: EventsByKey, object: KubernetesObject | undefined, type: string): void {
   const name = object?.metadata?.name ?? ''
-  const list = told.get(name) ?? []
+  const list = received.get(name) ?? []
   list.push(type === 'delete' ? 'gone' : `${object?.metadata?.resourceVersion}`)
-  told.set(name, list)
+  received.set(name, list)
 }
 
 export function throughRelay(kubeconfigPath: string, port: number): KubeConfig {
@@ -36,8 +36,8 @@ export async function followWithClientNode(kubeconfig: KubeConfig) {
   const theirs = makeInformer<V1ConfigMap>(kubeconfig, PATH, () =>
     core.listNamespacedConfigMap({ namespace: 'default' }),
   )
-  const told: Told = new Map()
-  for (const type of ['add', 'update', 'delete'] as const) theirs.on(type, (object) => note(told, object, type))
+  const received: EventsByKey = new Map()
+  for (const type of ['add', 'update', 'delete'] as const) theirs.on(type, (object) => note(received, object, type))
   let isStopped = false
   const again = (): void => {
     setTimeout(() => !isStopped && void theirs.start().catch(again), AGAIN_MS)
@@ -48,13 +48,13 @@ export async function followWithClientNode(kubeconfig: KubeConfig) {
     isStopped = true
     await theirs.stop()
   }
-  return { theirs, told, end }
+  return { theirs, received, end }
 }
 
-export interface Apart {
+export interface InformerPair {
   readonly api: TestServer
   readonly relay: Relay
-  readonly told: Told
+  readonly received: EventsByKey
   /** Versions of the object that client-node's and ours hold. */
   versions(name: string): (string | undefined)[]
   readonly sizes: () => number[]
@@ -63,12 +63,12 @@ export interface Apart {
 }
 
 /** Both informers behind their own relay, and a server whose history the test can compact. */
-export async function apart(use: (both: Apart) => Promise<void>): Promise<void> {
+export async function withInformerPair(use: (both: InformerPair) => Promise<void>): Promise<void> {
   const api = await startTestServer()
   const relay = new Relay()
   relay.target = api.port
   const kubeconfig = throughRelay(api.kubeconfigPath, await relay.listen())
-  const { theirs, told, end } = await followWithClientNode(kubeconfig)
+  const { theirs, received, end } = await followWithClientNode(kubeconfig)
   const client = connect({ kubeconfig })
   const ours = createInformer({ client, kind: ConfigMap, namespace: 'default', log })
   const stop = new AbortController()
@@ -82,7 +82,7 @@ export async function apart(use: (both: Apart) => Promise<void>): Promise<void> 
       ours.get(`default/${name}`)?.metadata.resourceVersion,
     ]
     const sizes = () => [theirs.list('default').length, ours.list().length]
-    await use({ api, relay, told, sees, versions, sizes })
+    await use({ api, relay, received, sees, versions, sizes })
   } finally {
     await end()
     stop.abort()

@@ -57,16 +57,16 @@ async function sendRequest(
   origin = site.url,
 ) {
   const own = method === 'GET' ? {} : { origin, 'content-type': 'application/json' }
-  const asked = httpsRequest(`${site.url}${path}`, {
+  const request = httpsRequest(`${site.url}${path}`, {
     ca: server.pki.caCertificate,
     servername: 'localhost',
     method,
     headers: { host: new URL(origin).host, ...own, ...headers },
   })
-  asked.end(body === undefined ? undefined : JSON.stringify(body))
-  const [answer] = (await once(asked, 'response')) as [IncomingMessage]
-  const cookies = answer.headers['set-cookie'] ?? []
-  return { code: answer.statusCode, headers: answer.headers, cookies, body: await text(answer) }
+  request.end(body === undefined ? undefined : JSON.stringify(body))
+  const [response] = (await once(request, 'response')) as [IncomingMessage]
+  const cookies = response.headers['set-cookie'] ?? []
+  return { code: response.statusCode, headers: response.headers, cookies, body: await text(response) }
 }
 
 const cookieIn = (cookies: readonly string[]) => cookies.map((cookie) => cookie.split(';')[0]).join('; ')
@@ -77,8 +77,8 @@ test('a user signs in with a token, which is then used for API requests', async 
   await admin.create(ServiceAccount, { metadata: { name: 'viewer', namespace: 'default' } })
   const { metadata } = await admin.create(Secret, { metadata: { name: 'bound', namespace: 'default' } })
   const boundObjectRef = { apiVersion: 'v1', kind: 'Secret', name: 'bound', uid: metadata.uid ?? '' }
-  const asked = { namespace: 'default', audiences: [], expirationSeconds: 3_600, boundObjectRef }
-  const { token } = await admin.createToken('viewer', asked)
+  const request = { namespace: 'default', audiences: [], expirationSeconds: 3_600, boundObjectRef }
+  const { token } = await admin.createToken('viewer', request)
   await admin.close()
   assert.is((await sendRequest(plain, '/session', { method: 'POST', body: { token: 'no' } })).code, 401)
   const pasted = `users:- name: viewer  user:    token: "${token}"contexts:`
@@ -97,12 +97,12 @@ test('an OIDC session outlives its first ID token', async () => {
   const about = async (cookie: string) =>
     JSON.parse((await sendRequest(proxied, '/session', { headers: { cookie } }, SITE.origin)).body)
   assert.equal(await about(''), { mode: 'served', user: null, server: server.url, oidc: true })
-  const begun = await sendRequest(proxied, '/session/oidc?to=/machines/m7', {}, SITE.origin)
-  const back = await openId.visit(begun.headers.location ?? '', 'anna', { seconds: 1 })
+  const started = await sendRequest(proxied, '/session/oidc?to=/machines/m7', {}, SITE.origin)
+  const back = await openId.visit(started.headers.location ?? '', 'anna', { seconds: 1 })
   const path = back.slice(SITE.origin.length)
   const stolen = await sendRequest(proxied, path, {}, SITE.origin)
   assert.is(stolen.code, 400)
-  const ended = await sendRequest(proxied, path, { headers: { cookie: cookieIn(begun.cookies) } }, SITE.origin)
+  const ended = await sendRequest(proxied, path, { headers: { cookie: cookieIn(started.cookies) } }, SITE.origin)
   assert.equal([ended.code, ended.headers.location], [302, `${SITE.origin}/machines/m7`])
   for (const set of ended.cookies) assert.match(set, /; Path=\/;.* HttpOnly; Secure;/)
   const cookie = cookieIn(ended.cookies)
@@ -116,15 +116,15 @@ test('an OIDC session outlives its first ID token', async () => {
 })
 
 test('an OIDC login checks the state, reports provider errors and never redirects to another site', async () => {
-  const begun = await sendRequest(proxied, '/session/oidc?to=//other.example.org/', {}, SITE.origin)
-  assert.match(begun.cookies[0] ?? '', /; Max-Age=600; Path=\/; HttpOnly; Secure; SameSite=Lax$/)
-  const back = new URL(await openId.visit(begun.headers.location ?? '', 'anna'))
+  const started = await sendRequest(proxied, '/session/oidc?to=//other.example.org/', {}, SITE.origin)
+  assert.match(started.cookies[0] ?? '', /; Max-Age=600; Path=\/; HttpOnly; Secure; SameSite=Lax$/)
+  const back = new URL(await openId.visit(started.headers.location ?? '', 'anna'))
   const finish = (changes: Record<string, string>) => {
     const query = new URLSearchParams({ ...Object.fromEntries(back.searchParams), ...changes })
     return sendRequest(
       proxied,
       `${back.pathname}?${query}`,
-      { headers: { cookie: cookieIn(begun.cookies) } },
+      { headers: { cookie: cookieIn(started.cookies) } },
       SITE.origin,
     )
   }

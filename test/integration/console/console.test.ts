@@ -60,10 +60,10 @@ async function sendRequest(
   { method = 'GET', headers, body }: RequestOptions = {},
 ): Promise<TestResponse> {
   const own = method === 'GET' ? {} : { origin: running.url, 'content-type': 'application/json' }
-  const asked = httpRequest(`${running.url}${path}`, { method, headers: { ...own, ...headers } })
-  asked.end(body === undefined ? undefined : JSON.stringify(body))
-  const [answer] = (await once(asked, 'response')) as [IncomingMessage]
-  return { code: answer.statusCode, headers: answer.headers, body: await text(answer) }
+  const request = httpRequest(`${running.url}${path}`, { method, headers: { ...own, ...headers } })
+  request.end(body === undefined ? undefined : JSON.stringify(body))
+  const [response] = (await once(request, 'response')) as [IncomingMessage]
+  return { code: response.statusCode, headers: response.headers, body: await text(response) }
 }
 
 const signedIn = () => ({ authorization: `Bearer ${token}` })
@@ -122,8 +122,8 @@ test('WebSocket connections to the API are proxied', async () => {
   assert.is(socket.protocol, 'spoken')
   socket.terminate()
   const refused = new WebSocket(`${url}/none/exec`, ['spoken', bearer()], { origin: running.url })
-  const [, answer] = (await once(refused, 'unexpected-response')) as [unknown, IncomingMessage]
-  assert.is(JSON.parse(await text(answer)).reason, 'NotFound')
+  const [, response] = (await once(refused, 'unexpected-response')) as [unknown, IncomingMessage]
+  assert.is(JSON.parse(await text(response)).reason, 'NotFound')
 })
 
 /** Opens the watch socket. `frames` collects the JSON values of each received frame. */
@@ -142,9 +142,9 @@ async function openWatches() {
   )
   await once(socket, 'open')
   assert.is(socket.protocol, 'watches.flotilla.dev')
-  const say = (wish: object) => socket.send(JSON.stringify(wish))
+  const send = (wish: object) => socket.send(JSON.stringify(wish))
   const frame = (what: string, isIt: (frame: Frame[]) => boolean) => until(() => frames.find(isIt), { what })
-  return { socket, frames, say, frame }
+  return { socket, frames, say: send, frame }
 }
 
 interface Frame {
@@ -215,9 +215,9 @@ test('unknown hosts and cross-origin requests are rejected with advice', async (
   assert.is((await sendRequest('/session', { headers: other })).code, 403)
   for (const origin of ['http://fleet.example.com', undefined]) {
     const socket = new WebSocket(`${running.url.replace('http', 'ws')}/watches`, ['watches.flotilla.dev'], { origin })
-    const [, answer] = (await once(socket, 'unexpected-response')) as [unknown, IncomingMessage]
-    assert.is(answer.statusCode, 403)
-    answer.destroy()
+    const [, response] = (await once(socket, 'unexpected-response')) as [unknown, IncomingMessage]
+    assert.is(response.statusCode, 403)
+    response.destroy()
   }
 })
 

@@ -115,9 +115,9 @@ test('an unschedulable unit reports a reason per machine, and is scheduled when 
     )
     assert.is(condition.status, 'False')
     assert.is(condition.message, '0 of 1 machines are available: m1: cordoned')
-    const isTold = async () =>
+    const isReported = async () =>
       (await admin.list(Event, { namespace: EVENT_NAMESPACE })).items.some((e) => e.message === condition.message)
-    await until(isTold, { what: 'the Event' })
+    await until(isReported, { what: 'the Event' })
     await admin.patch(Machine, 'm1', { type: 'merge', body: { spec: { unschedulable: null } } })
     await placed('a.service')
   }))

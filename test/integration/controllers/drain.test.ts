@@ -39,7 +39,7 @@ const flotilla = (...args: readonly string[]) => runCommand(args, fleet)
 async function units(): Promise<Unit[]> {
   return [...(await fleet.admin.list(Unit)).items]
 }
-const isWell = ({ spec, status }: Unit) =>
+const isHealthy = ({ spec, status }: Unit) =>
   Boolean(spec.machineName) &&
   status?.machineName === spec.machineName &&
   status?.conditions?.find(({ type }) => type === 'Active')?.status === 'True'
@@ -52,7 +52,8 @@ async function startOnM1(names: Readonly<Record<string, Partial<Unit['spec']>>>)
   for (const name of ['m2', 'm3']) await observed(await fleet.admin.get(Machine, name))
   for (const [name, spec] of Object.entries(names))
     await fleet.admin.create(Unit, { metadata: { name }, spec: { content: content(), ...spec } })
-  const isUp = (unit: Unit) => (unit.spec.replicas ? unit.status?.readyReplicas === unit.spec.replicas : isWell(unit))
+  const isUp = (unit: Unit) =>
+    unit.spec.replicas ? unit.status?.readyReplicas === unit.spec.replicas : isHealthy(unit)
   await until(async () => (await units()).every(isUp), {
     what: 'all active',
     timeoutMs: 10_000,
@@ -74,14 +75,16 @@ test('flotilla drain moves all units, peers together, and reports those that sta
   assert.is(code, 0, stdout)
   for (const line of [/^unit\/web\.service left m1/m, /drained: .*staying: db\.service \(its failover is none\)/])
     assert.match(stdout, line)
-  await until(async () => (await units()).every(isWell), { what: 'all active elsewhere', timeoutMs: 5_000 })
+  await until(async () => (await units()).every(isHealthy), { what: 'all active elsewhere', timeoutMs: 5_000 })
   const [web, log, db, api] = await Promise.all(['web', 'log', 'db', 'api'].map((name) => placeOf(`${name}.service`)))
   assert.is(web, log)
   assert.equal([web === 'm1', db, api === 'm1'], [false, 'm1', false])
   await until(async () => (await units()).every(({ metadata }) => !metadata.annotations), { what: 'no mark is left' })
   const events = await fleet.admin.list(Event)
-  const told = events.items.filter(({ reason, involvedObject: { kind } }) => reason === 'Drained' && kind === 'Unit')
-  assert.match(told[0]?.message ?? '', /^evicted from m1: m1 is being drained$/)
+  const recorded = events.items.filter(
+    ({ reason, involvedObject: { kind } }) => reason === 'Drained' && kind === 'Unit',
+  )
+  assert.match(recorded[0]?.message ?? '', /^evicted from m1: m1 is being drained$/)
   assert.match((await flotilla('why', 'machine/m1')).stdout, /is ready, and drained$/m)
 
   assert.match((await flotilla('uncordon', 'm1')).stdout, /machine\/m1 uncordoned/)
@@ -103,14 +106,14 @@ test('two instances of a set are never down at once', async () => {
       onEvent: ({ object }: { readonly object: unknown }) => {
         const unit = object as Unit
         if (unit.metadata?.name) now.set(unit.metadata.name, unit)
-        fewest = Math.min(fewest, [...now.values()].filter(isWell).length)
+        fewest = Math.min(fewest, [...now.values()].filter(isHealthy).length)
       },
     })
     .catch((error: unknown) => {
       if (!stop.signal.aborted) throw error
     })
   const { code, stdout } = await flotilla('drain', 'm1', '--timeout', '20s', '--parallel', '10', '-o', 'json')
-  await until(async () => (await units()).filter(isWell).length === 3, { what: 'all three active' })
+  await until(async () => (await units()).filter(isHealthy).length === 3, { what: 'all three active' })
   stop.abort()
   await watching
   assert.is(code, 0, stdout)
@@ -122,7 +125,7 @@ test('two instances of a set are never down at once', async () => {
 test('a timeout reports what blocks the drain, and Ctrl-C explains how to cancel it', async () => {
   await startOnM1({ 'held@.service': { replicas: 1, maxUnavailable: 0 } })
   const running = startCommand(['drain', 'm1'], fleet)
-  await running.see(/^waiting: /m)
+  await running.waitForOutput(/^waiting: /m)
   const { code, stderr } = await running.interrupt()
   assert.is(code, 130)
   assert.match(stderr, /the drain of m1 continues; to cancel it: flotilla uncordon m1/)
@@ -141,7 +144,7 @@ test('a unit that fits no other machine moves last and reports why it is pending
   const { code, stdout } = await flotilla('drain', 'm1', '--timeout', '15s')
   assert.is(code, 0, stdout)
   assert.match(stdout, /^unit\/a\.service left m1 and is not scheduled yet$/m)
-  const told = await until(
+  const recorded = await until(
     async () => {
       const { items } = await fleet.admin.list(Event)
       const ours = items.filter(
@@ -151,7 +154,7 @@ test('a unit that fits no other machine moves last and reports why it is pending
     },
     { what: 'two events' },
   )
-  const inTime = told.toSorted((a, b) => Number(a.metadata.resourceVersion) - Number(b.metadata.resourceVersion))
+  const inTime = recorded.toSorted((a, b) => Number(a.metadata.resourceVersion) - Number(b.metadata.resourceVersion))
   assert.equal(
     inTime.map(({ involvedObject }) => involvedObject.name),
     ['b.service', 'a.service'],
@@ -166,7 +169,7 @@ test('a unit that fits no other machine moves last and reports why it is pending
   assert.match(scheduled.message, /^0 of 3 machines are available: m1: cordoned/)
   await until(async () => /on no machine: a\.service/.test((await drainedOf('m1'))?.message ?? ''), { what: 'told' })
   await flotilla('uncordon', 'm1')
-  await until(async () => isWell(await fleet.admin.get(Unit, 'a.service')), { what: 'a.service back' })
+  await until(async () => isHealthy(await fleet.admin.get(Unit, 'a.service')), { what: 'a.service back' })
 })
 
 if (newest.version !== '1.20') {
@@ -187,7 +190,7 @@ if (newest.version !== '1.20') {
       held.map(({ metadata }) => metadata.name),
       ['db.service'],
     )
-    await until(async () => (await units()).every(isWell), { what: 'all active elsewhere' })
+    await until(async () => (await units()).every(isHealthy), { what: 'all active elsewhere' })
     assert.is(await placeOf('web.service'), await placeOf('log.service'))
     await kubectl('uncordon', 'm1')
     assert.is((await fleet.admin.get(Machine, 'm1')).spec?.unschedulable ?? false, false)

@@ -21,7 +21,7 @@ import { until } from '../../support/until.ts'
 const test = suiteOf('agents and controllers with three servers', { needs: ['etcd'] })
 const NAME = 'box'
 const LEASE_MS = 8_000
-const PATIENCE = { timeoutMs: 30_000 }
+const WAIT_OPTIONS = { timeoutMs: 30_000 }
 const content = '[Service]\nExecStart=/bin/sleep infinity\n'
 const [agentDir, controllersDir] = [tempDir(), tempDir()]
 let servers: Product[] = []
@@ -46,7 +46,7 @@ test.before(async () => {
 test.after(async () => {
   const { items } = await admin.list(Unit)
   for (const { metadata } of items) await admin.delete(Unit, metadata.name)
-  await until(async () => (await admin.list(Unit)).items.length === 0, { what: 'the units gone', ...PATIENCE })
+  await until(async () => (await admin.list(Unit)).items.length === 0, { what: 'the units gone', ...WAIT_OPTIONS })
   for (const helper of [agent, controllers]) await helper?.stop()
   for (const server of servers) {
     await server.admin.close()
@@ -81,16 +81,16 @@ async function createUnit(name: string): Promise<void> {
     await admin.create(Unit, { metadata: { name }, spec: { content } }).catch(ignoreApiError(409))
     return true
   }
-  await until(create, { what: `the creation of ${name}`, ...PATIENCE })
+  await until(create, { what: `the creation of ${name}`, ...WAIT_OPTIONS })
 }
 
 /** The process of a unit, once it runs. */
 function run(name: string): Promise<number> {
-  const look = async () => {
+  const check = async () => {
     const { status } = await admin.get(Unit, name)
     return status?.currentState === 'launched' && status.systemd?.activeState === 'active' && status.systemd.mainPID
   }
-  return until(look, { what: `${name} active`, ...PATIENCE })
+  return until(check, { what: `${name} active`, ...WAIT_OPTIONS })
 }
 
 async function readySince(): Promise<string | undefined> {
@@ -119,12 +119,12 @@ test("when the kubeconfig's server is killed, the machine stays Ready, no unit m
   await createUnit('first.service')
   const pid = await run('first.service')
   await waitForServerList()
-  const since = await until(readySince, { what: 'a Ready machine', ...PATIENCE })
+  const since = await until(readySince, { what: 'a Ready machine', ...WAIT_OPTIONS })
   const killedMs = Date.now()
   await killFirstServer()
   await createUnit('second.service')
   await run('second.service')
-  await until(async () => (await renewedMs()) > killedMs + LEASE_MS, { what: 'a lease time later', ...PATIENCE })
+  await until(async () => (await renewedMs()) > killedMs + LEASE_MS, { what: 'a lease time later', ...WAIT_OPTIONS })
   assert.is(await readySince(), since, 'Ready all the time')
   assert.is(await run('first.service'), pid, 'the same process')
 })

@@ -68,12 +68,12 @@ async function renewAll(): Promise<void> {
 
 /** Waits for a leader that satisfies `fits`. */
 function holder(fits: (name: string) => boolean): Promise<string> {
-  const look = async () => {
+  const check = async () => {
     const lease = await world.servers[0].admin.get(Lease, LEADER_LEASE, { namespace: EVENT_NAMESPACE })
     const name = lease.spec?.holderIdentity ?? ''
     return fits(name) && name
   }
-  return until(look, { what: 'a leader', timeoutMs: 15_000 })
+  return until(check, { what: 'a leader', timeoutMs: 15_000 })
 }
 
 /** The index of the leading controllers. Identities end in the process ID. */
@@ -133,13 +133,13 @@ function working() {
 async function handOver(end: (leader: RunningProcess) => Promise<unknown>, bindings: ReadonlyMap<string, unknown>) {
   const at = await leading()
   const other = world.controllers[1 - at] as RunningProcess
-  const begunMs = performance.now()
+  const startMs = performance.now()
   const ended = end(world.controllers[at] as RunningProcess)
   await holder((name) => name.endsWith(`-${other.pid}`))
-  const tookMs = performance.now() - begunMs
+  const tookMs = performance.now() - startMs
   const bound = bindings.size
   await until(() => bindings.size > bound, { what: 'a binding by the next leader', timeoutMs: 10_000 })
-  const boundMs = performance.now() - begunMs
+  const boundMs = performance.now() - startMs
   await ended
   world.controllers[at] = await startControllers(world.servers[at] as Product)
   return { tookMs, text: `${tookMs.toFixed(0)} ms, next binding after ${boundMs.toFixed(0)} ms` }

@@ -46,12 +46,12 @@ test.after.each(async () => {
   await kubectl('delete', 'units', '--all')
 })
 
-interface Asked {
+interface PlacementOptions {
   readonly xFleet?: string
   readonly placement?: Unit['spec']['placement']
 }
 
-function apply(units: Readonly<Record<string, Asked>>): Promise<string> {
+function apply(units: Readonly<Record<string, PlacementOptions>>): Promise<string> {
   const items = Object.entries(units).map(([name, { xFleet = '', placement }]) => ({
     apiVersion: 'flotilla.dev/v1',
     kind: 'Unit',

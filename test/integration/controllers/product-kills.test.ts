@@ -52,12 +52,12 @@ function isAlive(pid: number): boolean {
 
 /** The process of a unit, once it runs. */
 function pidOf(name: string): Promise<number> {
-  const look = async () => {
+  const check = async () => {
     const { status } = await server.admin.get(Unit, name)
     const isActive = status?.conditions?.some(({ type, status: value }) => type === 'Active' && value === 'True')
     return isActive && status?.systemd?.mainPID
   }
-  return until(look, { what: `${name} active`, timeoutMs: 15_000 })
+  return until(check, { what: `${name} active`, timeoutMs: 15_000 })
 }
 
 async function create(name: string): Promise<number> {

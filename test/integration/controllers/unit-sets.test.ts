@@ -72,12 +72,12 @@ async function playMachines(signal: AbortSignal): Promise<void> {
 async function report({ metadata, spec, status }: Unit): Promise<void> {
   const { name, resourceVersion, generation = 0 } = metadata
   if (!spec.machineName || findCondition(status?.conditions, 'Active')?.observedGeneration === generation) return
-  const isWell = !spec.content.includes('fail')
+  const isHealthy = !spec.content.includes('fail')
   const active = {
     type: 'Active',
-    status: isWell ? 'True' : 'False',
-    reason: isWell ? 'Running' : 'Failed',
-    message: isWell ? 'running' : 'failed: exit-code',
+    status: isHealthy ? 'True' : 'False',
+    reason: isHealthy ? 'Running' : 'Failed',
+    message: isHealthy ? 'running' : 'failed: exit-code',
     observedGeneration: generation,
     lastTransitionTime: new Date().toISOString(),
   }
@@ -109,8 +109,8 @@ function progressing(name: string, reason: string): Promise<Unit> {
   return until(
     async () => {
       const unit = await admin.get(Unit, name)
-      const said = findCondition(unit.status?.conditions, 'Progressing')
-      return said?.reason === reason && said.observedGeneration === unit.metadata.generation && unit
+      const condition = findCondition(unit.status?.conditions, 'Progressing')
+      return condition?.reason === reason && condition.observedGeneration === unit.metadata.generation && unit
     },
     { what: `${name} ${reason}` },
   )

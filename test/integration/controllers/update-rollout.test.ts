@@ -80,9 +80,9 @@ function statusOf(machine: Readonly<Machine>, bad: readonly string[]): Machine['
   const { conditions = [], ...status } = played ?? machine.status ?? {}
   const others = conditions.filter(({ type }) => type !== 'Drained')
   const observedGeneration = machine.metadata.generation ?? 0
-  const said = conditions.find(({ type }) => type === 'Drained')
+  const reported = conditions.find(({ type }) => type === 'Drained')
   if (!isDraining(machine)) return played && { ...status, conditions: others }
-  if (!played && said?.observedGeneration === observedGeneration) return undefined
+  if (!played && reported?.observedGeneration === observedGeneration) return undefined
   const drained = { type: 'Drained', status: 'True', reason: 'Drained', message: '', observedGeneration } as const
   return { ...status, conditions: setCondition(conditions, drained, now) }
 }
@@ -142,8 +142,8 @@ function storyOf(id: string, seen: readonly Seen[]): string {
     const { spec, status, metadata } = one.object
     if (status?.machineID !== id) return []
     const { phase, bootID } = status.update ?? {}
-    const said = { phase, bootID, ...spec?.desiredUpdate, annotations: metadata.annotations }
-    return `${revision} ${JSON.stringify(said)}`
+    const reported = { phase, bootID, ...spec?.desiredUpdate, annotations: metadata.annotations }
+    return `${revision} ${JSON.stringify(reported)}`
   })
   return lines
     .filter((line, at) => line.includes('{') || line.split(' ')[1] !== lines[at - 1]?.split(' ')[1])

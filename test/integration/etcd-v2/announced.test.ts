@@ -45,10 +45,10 @@ const command = (line: string) => [
   ...line.split(' '),
 ]
 const etcdctl = async (line: string) => (await runProcess(command(line), { env: ENVIRONMENT })).stdout.trim()
-const says = (key: string, value: string | undefined) =>
+const waitForValue = (key: string, value: string | undefined) =>
   until(async () => (await keys().get(key)).node?.value === value, { what: `${key} is ${value}` })
 
-async function makePod(name: string, podIP: string, ports: object[] = [{ containerPort: 80 }]): Promise<void> {
+async function createPod(name: string, podIP: string, ports: object[] = [{ containerPort: 80 }]): Promise<void> {
   const spec = { containers: [{ name: 'main', image: 'web:1', ports }] } as unknown as Pod['spec']
   await admin.create(Pod, { metadata: { name, annotations: ANNOTATIONS }, spec }, NAMESPACE)
   await setReady(name, 'True', podIP)
@@ -64,15 +64,15 @@ test('a Pod has a key only while it is ready', async () => {
   // etcdctl may start to watch only after the key was written.
   const line = `watch -f -r --after-index ${await keys().index()} /services`
   await using watch = await startProcess(command(line), { env: ENVIRONMENT })
-  await makePod('one', '10.244.1.2')
+  await createPod('one', '10.244.1.2')
   await watch.waitForLine(/10\.244\.1\.2:80/)
   assert.is(await etcdctl('ls -r /services'), '/services/web\n/services/web/one')
   await setReady('one', 'False', '10.244.1.2')
-  await says('/services/web/one', undefined)
+  await waitForValue('/services/web/one', undefined)
   await setReady('one', 'True', '10.244.1.3')
-  await says('/services/web/one', '10.244.1.3:80')
+  await waitForValue('/services/web/one', '10.244.1.3:80')
   await admin.delete(Pod, 'one', { ...NAMESPACE, graceSeconds: 0 })
-  await says('/services/web/one', undefined)
+  await waitForValue('/services/web/one', undefined)
 })
 
 test('the key of a running Unit has the address of its machine', async () => {
@@ -85,22 +85,22 @@ test('the key of a running Unit has the address of its machine', async () => {
   const conditions = [{ ...active, lastTransitionTime: '2026-01-01T00:00:00Z' }]
   const body = { status: { machineName: 'm1', currentState: 'launched', conditions } }
   await admin.patch(Unit, 'db@1.service', { type: 'merge', subresource: 'status', body })
-  await says('/services/web/db@1.service', '192.0.2.7:8080')
+  await waitForValue('/services/web/db@1.service', '192.0.2.7:8080')
   const moved = { status: { addresses: [{ type: 'InternalIP', address: '192.0.2.8' }] } }
   await admin.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body: moved })
-  await says('/services/web/db@1.service', '192.0.2.8:8080')
+  await waitForValue('/services/web/db@1.service', '192.0.2.8:8080')
 })
 
 test('client keys are preserved, and taken over once they are deleted', async () => {
   await etcdctl('set /services/web/two 10.0.0.1:1')
-  await makePod('two', '10.244.1.4')
-  await makePod('three', '10.244.1.5')
-  await says('/services/web/three', '10.244.1.5:80')
+  await createPod('two', '10.244.1.4')
+  await createPod('three', '10.244.1.5')
+  await waitForValue('/services/web/three', '10.244.1.5:80')
   assert.is(await etcdctl('get /services/web/two'), '10.0.0.1:1')
   await etcdctl('set /services/web/three 10.0.0.2:1')
   await admin.delete(Pod, 'three', { ...NAMESPACE, graceSeconds: 0 })
   await etcdctl('rm /services/web/two')
-  await says('/services/web/two', '10.244.1.4:80')
+  await waitForValue('/services/web/two', '10.244.1.4:80')
   assert.is(await etcdctl('get /services/web/three'), '10.0.0.2:1')
 })
 
@@ -110,17 +110,17 @@ test('a restarted server rewrites no keys and removes stale ones', async () => {
   await start()
   assert.is(await keys().index(), before)
   await admin.delete(Pod, 'two', { ...NAMESPACE, graceSeconds: 0 })
-  await says('/services/web/two', undefined)
+  await waitForValue('/services/web/two', undefined)
 })
 
 test('an object that cannot be announced gets an Event', async () => {
-  await makePod('portless', '10.244.1.6', [])
-  const told = async () => {
+  await createPod('portless', '10.244.1.6', [])
+  const findEvent = async () => {
     const { items } = await admin.list(Event, NAMESPACE)
     const isWarning = ({ type }: (typeof items)[number]) => type === 'Warning'
     return items.find((event) => isWarning(event) && event.involvedObject.name === 'portless')?.message
   }
-  const message = await until(told, { what: 'an Event' })
+  const message = await until(findEvent, { what: 'an Event' })
   assert.match(message ?? '', /the object must declare a port/)
 })
 
@@ -154,12 +154,12 @@ test('a namespace announces only the names that an administrator lists for it', 
   assert.match(await refusalOf('guests', 'guest'), 'the namespace "guests" may not announce "shop"')
   assert.is((await keys().get('/services/shop/guest')).node, undefined)
   await allow('blog, shop')
-  await says('/services/shop/guest', '10.244.2.2:80')
+  await waitForValue('/services/shop/guest', '10.244.2.2:80')
   await announceFrom('default', 'intruder', 'shop')
   assert.match(await refusalOf('default', 'intruder'), 'the namespace "default" may not announce "shop"')
   assert.is((await keys().get('/services/shop/intruder')).node, undefined)
   await allow(null)
-  await says('/services/shop/guest', undefined)
+  await waitForValue('/services/shop/guest', undefined)
 })
 
 test('the example runs a proxy from the keys', async () => {
@@ -170,7 +170,7 @@ test('the example runs a proxy from the keys', async () => {
   const annotations = { 'flotilla.dev/announce': 'hello' }
   await admin.create(Pod, { metadata: { name: 'hello', annotations }, spec }, NAMESPACE)
   await setReady('hello', 'True', '127.0.0.1')
-  await says('/services/hello/hello', `127.0.0.1:${port}`)
+  await waitForValue('/services/hello/hello', `127.0.0.1:${port}`)
   const text = readFileSync(join(import.meta.dirname, '../../../manifests/examples/announced.yaml'), 'utf8')
   const units = parseAllDocuments(text).map((document) => document.toJS() as Unit)
   const proxy = units.find(({ metadata }) => metadata.name === 'proxy.service')
@@ -180,8 +180,8 @@ test('the example runs a proxy from the keys', async () => {
   const environment = { PORT: String(free), ETCD: new URL(server.etcdV2Url ?? '').host }
   const args = expandVariables(command?.args ?? [], new Map(Object.entries(environment)))
   await using _running = await startProcess([command?.path ?? '', ...args], { env: environment })
-  const ask = () => fetch(`http://127.0.0.1:${free}/`).then((answer) => answer.text())
-  assert.is(await until(() => ask().catch(() => undefined), { what: 'an answer by way of the proxy' }), 'hello')
+  const request = () => fetch(`http://127.0.0.1:${free}/`).then((response) => response.text())
+  assert.is(await until(() => request().catch(() => undefined), { what: 'an answer by way of the proxy' }), 'hello')
   backend.closeAllConnections()
   backend.close()
 })

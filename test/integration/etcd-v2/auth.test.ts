@@ -33,7 +33,7 @@ function requestOf(line: string): RawRequest {
 for (const { promise, requests } of AUTH_CASES)
   test(promise, async () => {
     for (const line of requests)
-      assert.is(difference(await connection.ask(requestOf(line))), undefined, `${line}: as etcd answers`)
+      assert.is(difference(await connection.request(requestOf(line))), undefined, `${line}: as etcd answers`)
   })
 
 const SESSION: readonly string[] = [
@@ -74,13 +74,13 @@ const SESSION: readonly string[] = [
 
 test('the user and role commands of etcdctl print the same output for Flotilla and etcd', async () => {
   const etcdctl = commandPath('etcdctl') ?? 'etcdctl'
-  const say = async (url: string, line: string) => {
+  const runEtcdctl = async (url: string, line: string) => {
     const argv = [etcdctl, '--endpoints', url, ...line.split(' ')]
     const { code, stdout, stderr } = await runProcess(argv, { env: { ETCDCTL_API: '2' } })
     return `${code}\n${stdout}${stderr}`
   }
   for (const line of SESSION) {
-    const [ours, theirs] = await Promise.all([say(pair.ours, line), say(pair.theirs, line)])
+    const [ours, theirs] = await Promise.all([runEtcdctl(pair.ours, line), runEtcdctl(pair.theirs, line)])
     assert.is(ours, theirs, line)
   }
 })

@@ -24,8 +24,8 @@ test.after(async () => {
 async function differences({ requests, contentType }: Case): Promise<string[]> {
   const found: string[] = []
   for (const line of requests) {
-    const answers = await connection.ask(parseRequestNotation(line, contentType))
-    const differs = difference(answers, line.includes('sorted'))
+    const responses = await connection.request(parseRequestNotation(line, contentType))
+    const differs = difference(responses, line.includes('sorted'))
     if (differs !== undefined) found.push(`${line}: ${differs}`)
   }
   return found
@@ -68,7 +68,7 @@ for (const [name, text] of Object.entries(WIRE))
     const raw = await PairConnection.open(pair)
     for (const side of [raw.ours, raw.theirs]) side.write(Buffer.from(text + get(''), 'latin1'))
     for (let at = 0; at < 2; at += 1) {
-      const [ours, theirs] = await Promise.all([raw.ours.answer('GET'), raw.theirs.answer('GET')])
+      const [ours, theirs] = await Promise.all([raw.ours.readResponse('GET'), raw.theirs.readResponse('GET')])
       assert.is(difference({ ours, theirs }), undefined)
     }
     raw.close()
@@ -100,7 +100,7 @@ for (const written of CASES) test(written.promise, async () => assert.equal(awai
 
 /** Excludes getsFail, which etcd increments when it looks up the missing auth flag on each request. */
 async function counted(): Promise<{ ours: Counts; theirs: Counts }> {
-  const { ours, theirs } = await connection.ask({ method: 'GET', target: '/v2/stats/store' })
+  const { ours, theirs } = await connection.request({ method: 'GET', target: '/v2/stats/store' })
   const read = ({ body }: { readonly body: string }): Counts => ({ ...JSON.parse(body), getsFail: 0 })
   return { ours: read(ours), theirs: read(theirs) }
 }
@@ -128,7 +128,7 @@ test('Flotilla and etcd report the same request counters', async () => {
   const before = await counted()
   const headers = [['Content-Type', 'application/x-www-form-urlencoded']] as const
   for (const [method, key, body] of COUNTED)
-    await connection.ask({ method, target: `/v2/keys/counted/${key}`, headers, ...(body && { body }) })
+    await connection.request({ method, target: `/v2/keys/counted/${key}`, headers, ...(body && { body }) })
   const after = await counted()
   // Keys of earlier cases expire during this test, which closes their watchers.
   const since = (now: Counts, then: Counts) =>

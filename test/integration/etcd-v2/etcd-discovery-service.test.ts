@@ -18,9 +18,9 @@ test.after(async () => void (await server.stop()))
 const url = () => server.endpoints.etcdV2 ?? ''
 
 async function newToken(query: string): Promise<string> {
-  const answer = await fetch(`${url()}/new${query}`)
-  assert.is(answer.status, 200)
-  return answer.text()
+  const response = await fetch(`${url()}/new${query}`)
+  assert.is(response.status, 200)
+  return response.text()
 }
 
 async function registered(token: string): Promise<number> {

@@ -31,7 +31,7 @@ const create = (name: string, spec: object = {}) =>
   admin.create(UpdatePolicy, { metadata: { name }, spec: spec as never })
 const holdersOf = async (name: string) => (await admin.get(UpdatePolicy, name)).status?.holders
 
-const CONVERSATION: readonly (readonly [ask: (ctl: Locksmith) => Promise<string>, answer: string])[] = [
+const CONVERSATION: readonly (readonly [request: (ctl: Locksmith) => Promise<string>, response: string])[] = [
   [(ctl) => ctl.status(), '1 1'],
   [(ctl) => ctl.lock('b'), 'ok'],
   [(ctl) => ctl.lock('a'), 'semaphore is at 0'],
@@ -55,7 +55,8 @@ for (const [what, group] of [
   test(`locksmithctl works with ${what}`, async () => {
     if (group === 'policy') await create(group)
     const ctl = locksmith(keys, group)
-    for (const [at, [ask, answer]] of CONVERSATION.entries()) assert.is(await ask(ctl), answer, `line ${at + 1}`)
+    for (const [at, [request, response]] of CONVERSATION.entries())
+      assert.is(await request(ctl), response, `line ${at + 1}`)
     const { items } = await admin.list(UpdatePolicy)
     assert.equal(
       items.map(({ metadata }) => metadata.name),
@@ -101,14 +102,14 @@ test('a percentage maxUnavailable is a number in the semaphore and stays a perce
 test('an invalid semaphore is rejected, and the policy outlives its key', async () => {
   const key = '/coreos.com/updateengine/rebootlock/groups/share/semaphore'
   const before = await keys.get(key)
-  for (const [what, answer] of [
+  for (const [what, response] of [
     ['no JSON', await keys.put(key, { value: 'x' })],
     ['numbers that contradict each other', await keys.put(key, { value: '{"semaphore":9,"max":2,"holders":[]}' })],
     ['a number that no policy may have', await keys.put(key, { value: '{"semaphore":-1,"max":-1,"holders":[]}' })],
     ['an end', await keys.put(key, { ttl: 1, refresh: true }, 'prevExist=true')],
     ['no key', await keys.remove(key)],
   ] as const)
-    assert.is(answer.errorCode, 209, `${what}: ${JSON.stringify(answer)}`)
+    assert.is(response.errorCode, 209, `${what}: ${JSON.stringify(response)}`)
   assert.is((await keys.put(key, { value: before.node?.value ?? '' }, 'prevIndex=1')).errorCode, 101)
   assert.equal(await keys.get(key), before)
   await keys.remove('/coreos.com/updateengine', 'recursive=true')
@@ -118,7 +119,7 @@ test('an invalid semaphore is rejected, and the policy outlives its key', async 
 })
 
 interface Reboot {
-  readonly ask?: 'pre-reboot' | 'steady-state'
+  readonly request?: 'pre-reboot' | 'steady-state'
   readonly id?: string
   readonly group?: string
   readonly headers?: Readonly<Record<string, string>>
@@ -128,21 +129,21 @@ interface Reboot {
 
 const PROTOCOL = { 'fleet-lock-protocol': 'true', 'content-type': 'application/json' }
 
-async function reboot({ ask = 'pre-reboot', id = 'a', group = 'coreos', ...more }: Reboot): Promise<string> {
+async function reboot({ request = 'pre-reboot', id = 'a', group = 'coreos', ...more }: Reboot): Promise<string> {
   const { headers = PROTOCOL, body = JSON.stringify({ client_params: { id, group } }), method = 'POST' } = more
   const init = { method, headers, ...(method === 'POST' && { body }), signal: AbortSignal.timeout(8_000) }
-  const answer = await fetch(`${api.etcdV2Url}/fleetlock/v1/${ask}`, init)
-  const text = await answer.text()
-  return answer.ok || method !== 'POST' ? `${answer.status}` : `${answer.status} ${JSON.parse(text).kind}`
+  const response = await fetch(`${api.etcdV2Url}/fleetlock/v1/${request}`, init)
+  const text = await response.text()
+  return response.ok || method !== 'POST' ? `${response.status}` : `${response.status} ${JSON.parse(text).kind}`
 }
 
-const FLEET_LOCK: readonly (readonly [what: string, ask: Reboot, answer: string])[] = [
+const FLEET_LOCK: readonly (readonly [what: string, request: Reboot, response: string])[] = [
   ['a free lock', {}, '200'],
   ['the same one again', {}, '200'],
   ['none is free', { id: 'b' }, '500 failed_lock_semaphore_full'],
-  ['released by a client that holds no lock', { ask: 'steady-state', id: 'b' }, '200'],
+  ['released by a client that holds no lock', { request: 'steady-state', id: 'b' }, '200'],
   ['still none is free', { id: 'b' }, '500 failed_lock_semaphore_full'],
-  ['released', { ask: 'steady-state' }, '200'],
+  ['released', { request: 'steady-state' }, '200'],
   ['free for the next one', { id: 'b' }, '200'],
   ['a group without a policy', { group: 'nobody' }, '400 unknown_group'],
   ['an invalid group name', { group: 'a/b' }, '400 invalid_client_identity'],
@@ -155,7 +156,7 @@ const FLEET_LOCK: readonly (readonly [what: string, ask: Reboot, answer: string]
 
 test('FleetLock responses follow the protocol', async () => {
   await create('coreos')
-  for (const [what, ask, answer] of FLEET_LOCK) assert.is(await reboot(ask), answer, what)
+  for (const [what, request, response] of FLEET_LOCK) assert.is(await reboot(request), response, what)
   assert.equal(await holdersOf('coreos'), ['b'])
   await until(async () => (await locksmith(keys, 'coreos').status()) === '0 1 b', { what: 'locksmithctl to see it' })
   assert.equal(
@@ -172,7 +173,7 @@ test('a paused policy releases locks but grants none, through either API', async
   await admin.patch(UpdatePolicy, 'resting', { type: 'merge', body: { spec: { paused: false } } })
   await until(async () => (await ctl.lock('a')) === 'ok', { what: 'a reboot lock' })
   await admin.patch(UpdatePolicy, 'resting', { type: 'merge', body: { spec: { paused: true } } })
-  assert.is(await reboot({ group: 'resting', ask: 'steady-state' }), '200')
+  assert.is(await reboot({ group: 'resting', request: 'steady-state' }), '200')
   assert.equal(await holdersOf('resting'), [])
 })
 
@@ -187,10 +188,10 @@ test('machines that are not Ready and group limits restrict lock grants through 
   await create('racks', { ...limited, machineSelector: { matchExpressions: [{ key: 'rack', operator: 'Exists' }] } })
   const machines = { down: 'a', neighbor: 'a', other: 'b' }
   for (const [name, rack] of Object.entries(machines)) {
-    await api.ask('POST', MACHINES, { body: { metadata: { name, labels: { rack } } } })
+    await api.request('POST', MACHINES, { body: { metadata: { name, labels: { rack } } } })
     const { conditions, bootID } = firstStatus(name) ?? {}
     const status = { bootID, ...(name !== 'down' && { conditions }) }
-    await api.ask('PATCH', `${MACHINES}/${name}/status`, { type: MERGE, body: { status } })
+    await api.request('PATCH', `${MACHINES}/${name}/status`, { type: MERGE, body: { status } })
   }
   // The machines follow the oldest policy that selects them.
   for (const { metadata } of (await admin.list(UpdatePolicy)).items)
@@ -201,29 +202,29 @@ test('machines that are not Ready and group limits restrict lock grants through 
   assert.is((await admin.get(UpdatePolicy, 'racks')).status?.grants?.[0]?.bootID, firstStatus('other')?.bootID)
   assert.is(await reboot({ group: 'racks', id: 'no-agent' }), '500 failed_lock')
   assert.match(await ctl.lock('no-agent'), '2 may be down and 2 are')
-  for (const name of Object.keys(machines)) await api.ask('DELETE', `${MACHINES}/${name}`)
+  for (const name of Object.keys(machines)) await api.request('DELETE', `${MACHINES}/${name}`)
 })
 
 test('a cluster machine has one lock, whatever ID it sends', async () => {
   await create('fleet', { maxUnavailable: 5 })
   const pair = await api.pki.issueClient({ commonName: 'machine:m1', organizations: [MACHINES_GROUP] })
-  await api.ask('POST', MACHINES, { body: { metadata: { name: 'm1' } } })
+  await api.request('POST', MACHINES, { body: { metadata: { name: 'm1' } } })
   const status = { keyHashes: [pair.keyHash], machineID: '1'.repeat(32) }
-  await api.ask('PATCH', `${MACHINES}/m1/status`, { type: MERGE, body: { status } })
+  await api.request('PATCH', `${MACHINES}/m1/status`, { type: MERGE, body: { status } })
   const as = api.caller(pair)
-  const ask = async (what: string, id: string) => {
+  const request = async (what: string, id: string) => {
     const body = { client_params: { id, group: 'fleet' } }
-    return (await api.ask('POST', `/fleetlock/v1/${what}`, { as, headers: PROTOCOL, body })).code
+    return (await api.request('POST', `/fleetlock/v1/${what}`, { as, headers: PROTOCOL, body })).code
   }
-  assert.equal([await ask('pre-reboot', 'a'), await ask('pre-reboot', 'b')], [200, 200])
+  assert.equal([await request('pre-reboot', 'a'), await request('pre-reboot', 'b')], [200, 200])
   assert.equal(await holdersOf('fleet'), [status.machineID])
-  assert.is(await ask('steady-state', 'c'), 200)
+  assert.is(await request('steady-state', 'c'), 200)
   assert.equal(await holdersOf('fleet'), [])
   // Only the update controller releases a lock that it granted, because the machine may be up but unhealthy.
   const grants = [{ holder: status.machineID, machine: 'm1', grantedAt: '2026-01-01T00:00:00Z' }]
   const given = { status: { holders: [status.machineID], grants } }
   await admin.patch(UpdatePolicy, 'fleet', { type: 'merge', body: given, subresource: 'status' })
-  assert.is(await ask('steady-state', 'a'), 200)
+  assert.is(await request('steady-state', 'a'), 200)
   assert.equal(await holdersOf('fleet'), [status.machineID])
 })
 

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { type OwnApi, startApi } from '../../support/etcd-v2/pair.ts'
+import { type EtcdV2Server, startEtcdV2Api } from '../../support/etcd-v2/pair.ts'
 import { runProcess, startProcess } from '../../support/process.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -11,10 +11,10 @@ import { until } from '../../support/until.ts'
 const test = suiteOf('etcdctl (API 2) on the etcd v2 API', { needs: ['etcd'] })
 
 const ENVIRONMENT = { ETCDCTL_API: '2', ETCDCTL_ENDPOINTS: undefined, ETCD_WATCH_VALUE: undefined }
-let api: OwnApi
+let api: EtcdV2Server
 
 test.before(async () => {
-  api = await startApi()
+  api = await startEtcdV2Api()
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -70,8 +70,8 @@ test('a session with all commands produces the expected output', async () => {
 })
 
 async function set(key: string, value: string): Promise<void> {
-  const answer = await fetch(`${api.url}/v2/keys${key}`, { method: 'PUT', body: new URLSearchParams({ value }) })
-  assert.ok(answer.ok)
+  const response = await fetch(`${api.url}/v2/keys${key}`, { method: 'PUT', body: new URLSearchParams({ value }) })
+  assert.ok(response.ok)
 }
 
 test('watch prints one change, or all changes with -f', async () => {
@@ -94,10 +94,10 @@ test('exec-watch runs a command for each change and passes the change in its env
   // This etcdctl takes the key last, contrary to its help text.
   const line = [...command('exec-watch --after-index 1 sh -c'), script, '/run']
   await using _running = await startProcess(line, { env: ENVIRONMENT })
-  const told = (pattern: RegExp) => () => existsSync(file) && pattern.test(readFileSync(file, 'utf8'))
-  await until(told(/^set \/run "?first"? \d+\n/), { what: 'the command run for the first change' })
+  const reported = (pattern: RegExp) => () => existsSync(file) && pattern.test(readFileSync(file, 'utf8'))
+  await until(reported(/^set \/run "?first"? \d+\n/), { what: 'the command run for the first change' })
   await set('/run', 'second')
-  await until(told(/set \/run "?second"? \d+\n$/), { what: 'the command run for the second change' })
+  await until(reported(/set \/run "?second"? \d+\n$/), { what: 'the command run for the second change' })
 })
 
 test.run()

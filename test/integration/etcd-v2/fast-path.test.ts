@@ -61,7 +61,7 @@ async function exchange(url: string, parts: readonly string[]): Promise<string> 
   return connection.pending.replace(/Date: .*|X-Raft-Index: .*/g, '')
 }
 
-const ASKED: Readonly<Record<string, string>> = {
+const REQUESTS: Readonly<Record<string, string>> = {
   'a key': get('a'),
   'the root': get(''),
   'a missing key': get('no'),
@@ -97,7 +97,7 @@ test('responses are byte-identical to those of node:http', async () => {
     assert.is(ours, nodes, name)
     assert.ok(ours.startsWith('HTTP/1.1 '), name)
   }
-  for (const [name, text] of Object.entries(ASKED))
+  for (const [name, text] of Object.entries(REQUESTS))
     for (const parts of [[text + LAST], [get('a') + text + get('a') + LAST], [get('a'), text, LAST]])
       await same(name, parts)
   for (const [name, text] of Object.entries(BROKEN)) await same(name, [text + LAST])
@@ -107,8 +107,8 @@ test('responses are byte-identical to those of node:http', async () => {
 test('a malformed request closes the connection at any position in a pipeline', async () => {
   await using both = await startBoth()
   for (const [name, text] of Object.entries(BROKEN)) {
-    const answers = await exchange(both.fast, [get('no') + text + put('smuggled', 'value=1')])
-    assert.match(answers, /^HTTP\/1.1 404 .*HTTP\/1.1 400 /s, name)
+    const responses = await exchange(both.fast, [get('no') + text + put('smuggled', 'value=1')])
+    assert.match(responses, /^HTTP\/1.1 404 .*HTTP\/1.1 400 /s, name)
   }
   assert.match(await exchange(both.fast, [get('smuggled') + LAST]), /^HTTP\/1.1 404 /)
 })
@@ -130,8 +130,8 @@ test('pipelined requests are answered in order and see earlier writes', async ()
   for (let i = 0; i < count; i += 1) text += put('n', `value=${i}`) + get('n')
   connection.write(Buffer.from(text))
   for (let i = 0; i < count; i += 1) {
-    assert.match((await connection.answer('PUT')).body, `"value":"${i}"`)
-    assert.match((await connection.answer('GET')).body, `"value":"${i}"`)
+    assert.match((await connection.readResponse('PUT')).body, `"value":"${i}"`)
+    assert.match((await connection.readResponse('GET')).body, `"value":"${i}"`)
   }
   connection.close()
 })
@@ -152,10 +152,10 @@ interface Served extends AsyncDisposable {
   readonly close: () => void
 }
 
-async function served(ask: FastPathHandler, takeTimeoutMs = 60_000): Promise<Served> {
+async function served(handler: FastPathHandler, takeTimeoutMs = 60_000): Promise<Served> {
   let close: () => void = () => undefined
   const server = createServer({ allowHalfOpen: true }, (socket) => {
-    const connection = serveConnection(socket, ask, () => undefined, takeTimeoutMs)
+    const connection = serveConnection(socket, handler, () => undefined, takeTimeoutMs)
     close = () => connection.close()
   })
   const socket = connect(Number(new URL(await urlOf(server)).port), '127.0.0.1')
@@ -168,39 +168,39 @@ async function served(ask: FastPathHandler, takeTimeoutMs = 60_000): Promise<Ser
 }
 
 test('a client that does not read responses is throttled and disconnected', async () => {
-  let asked = 0
+  let requestCount = 0
   const large = 'x'.repeat(1024 * 1024)
-  const ask: FastPathHandler = (_request, answer) => {
-    asked += 1
-    answer(200, [], large)
+  const handler: FastPathHandler = (_request, respond) => {
+    requestCount += 1
+    respond(200, [], large)
     return true
   }
-  await using connection = await served(ask, 100)
+  await using connection = await served(handler, 100)
   connection.socket.on('error', () => undefined).pause()
   connection.socket.write(get('a').repeat(1_000))
   const gone = once(connection.socket, 'close')
-  await until(() => asked > 0, { what: 'asked' })
+  await until(() => requestCount > 0, { what: 'asked' })
   connection.socket.write(get('a').repeat(1_000))
   setTimeout(() => connection.socket.resume(), 300)
   await gone
-  assert.ok(asked < 50, `${asked} answers were made`)
+  assert.ok(requestCount < 50, `${requestCount} answers were made`)
 })
 
 test('shutdown waits for the response in flight and marks it as the last', async () => {
-  const answers: (() => void)[] = []
-  const ask: FastPathHandler = (_request, answer) => {
-    answers.push(() => answer(200, [], 'x'))
+  const responses: (() => void)[] = []
+  const handler: FastPathHandler = (_request, respond) => {
+    responses.push(() => respond(200, [], 'x'))
     return true
   }
-  await using connection = await served(ask)
+  await using connection = await served(handler)
   connection.socket.write(get('a') + get('b'))
-  await until(() => answers.length > 0, { what: 'asked' })
+  await until(() => responses.length > 0, { what: 'asked' })
   connection.close()
-  answers[0]?.()
+  responses[0]?.()
   let received = ''
   for await (const chunk of connection.socket) received += chunk
   assert.match(received, /\r\nConnection: close\r\n\r\nx$/)
-  assert.is(answers.length, 1)
+  assert.is(responses.length, 1)
 })
 
 test.run()

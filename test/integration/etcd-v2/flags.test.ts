@@ -9,7 +9,7 @@ import { runProcess } from '../../support/process.ts'
 import { type Product, startProduct } from '../../support/product.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { askWithCertificate } from './tls-client.ts'
+import { requestWithCertificate } from './tls-client.ts'
 
 const test = suiteOf("the etcd v2 API's flags", { needs: ['etcd'] })
 let files: EtcdFiles
@@ -18,7 +18,7 @@ let server: Product
 let etcd: EtcdMember
 
 /** An operator's CA, separate from the server's. */
-async function makeFiles(): Promise<void> {
+async function createFiles(): Promise<void> {
   const dir = tempDir()
   const pki = await openPki(dir)
   const write = async (commonName: string, names: { ipAddresses?: readonly string[] } = {}): Promise<EtcdFiles> => {
@@ -34,7 +34,7 @@ async function makeFiles(): Promise<void> {
 }
 
 test.before(async () => {
-  await makeFiles()
+  await createFiles()
   const tls = ['--legacy-tls-cert', files.certificate, '--legacy-tls-key', files.key, '--legacy-tls-ca', files.ca]
   const args = ['server', '--etcd-v2-strict', ...tls]
   ;[server, etcd] = await Promise.all([
@@ -67,26 +67,26 @@ test('a client certificate is required and its common name is the user, as in et
   const etcdctl = commandPath('etcdctl') ?? 'etcdctl'
   for (const [who, line] of SESSION) {
     const shown = who === 'carol' ? ['--cert-file', carol.certificate, '--key-file', carol.key] : []
-    const say = async (url: string) => {
+    const runEtcdctl = async (url: string) => {
       const argv = [etcdctl, '--no-sync', '--endpoints', url, '--ca-file', files.ca, ...shown, ...line.split(' ')]
       const { code, stdout, stderr } = await runProcess(argv, { env: { ETCDCTL_API: '2' } })
       return who === 'carol' ? `${code} ${stdout}${stderr}` : `${code}`
     }
-    const [ours, theirs] = await Promise.all([say(server.endpoints.etcdV2 ?? ''), say(etcd.url)])
+    const [ours, theirs] = await Promise.all([runEtcdctl(server.endpoints.etcdV2 ?? ''), runEtcdctl(etcd.url)])
     assert.is(ours, theirs, `${who}: ${line}`)
   }
 })
 
 test("Flotilla's administrator is not locked out by etcd's users and roles", async () => {
-  const { status } = await askWithCertificate(loadEndpoint(server.kubeconfig), 'GET', '/v2/auth/users')
+  const { status } = await requestWithCertificate(loadEndpoint(server.kubeconfig), 'GET', '/v2/auth/users')
   assert.is(status, 200)
 })
 
 test('--etcd-v2-strict limits history to 1000 events', async () => {
   const api = loadEndpoint(server.kubeconfig)
-  const put = () => askWithCertificate(api, 'PUT', '/v2/keys/many')
+  const put = () => requestWithCertificate(api, 'PUT', '/v2/keys/many')
   for (let i = 0; i < 21; i += 1) await Promise.all(Array.from({ length: 50 }, put))
-  const { status, body } = await askWithCertificate(api, 'GET', '/v2/keys/many?wait=true&waitIndex=1')
+  const { status, body } = await requestWithCertificate(api, 'GET', '/v2/keys/many?wait=true&waitIndex=1')
   assert.is(status, 400)
   assert.match(body, /"errorCode":401,.*the requested history has been cleared \[\d+\/1\]/)
 })

@@ -44,7 +44,9 @@ interface Scene extends AsyncDisposable {
 async function scene(serverCount = 1, limits: Partial<ForwardLimits> = {}): Promise<Scene> {
   const port = Number(new URL(etcd.url).port)
   const servers = await Promise.all(Array.from({ length: serverCount }, () => openFaultyNetwork(port)))
-  const list = createServerList(servers.map((way) => ({ host: '127.0.0.1', port: way.port, serverName: 'flotilla' })))
+  const list = createServerList(
+    servers.map((network) => ({ host: '127.0.0.1', port: network.port, serverName: 'flotilla' })),
+  )
   const forward = await forwardEtcdV2({ host: '127.0.0.1', port: 0, servers: list, tls, limits })
   return {
     url: `http://127.0.0.1:${forward.port}`,
@@ -52,7 +54,7 @@ async function scene(serverCount = 1, limits: Partial<ForwardLimits> = {}): Prom
     servers,
     [Symbol.asyncDispose]: async () => {
       await forward.close()
-      await Promise.all(servers.map((way) => way.shut()))
+      await Promise.all(servers.map((network) => network.shut()))
     },
   }
 }
@@ -71,10 +73,10 @@ test('etcdctl works through the forwarder, and responses have the etcd headers',
   assert.is((await etcdctl(it.url, 'set', '/a/b', 'one')).stdout.trim(), 'one')
   assert.is((await etcdctl(it.url, 'get', '/a/b')).stdout.trim(), 'one')
   assert.is((await etcdctl(it.url, 'get', '/nothing')).code, 4)
-  const answer = await fetch(`${it.url}/v2/keys/a/b`)
+  const response = await fetch(`${it.url}/v2/keys/a/b`)
   for (const name of ['x-etcd-cluster-id', 'x-etcd-index', 'x-raft-index', 'x-raft-term'])
-    assert.match(answer.headers.get(name) ?? '', /^\w+$/, name)
-  assert.is(answer.headers.get('content-type'), 'application/json')
+    assert.match(response.headers.get(name) ?? '', /^\w+$/, name)
+  assert.is(response.headers.get('content-type'), 'application/json')
   assert.match(await (await fetch(`${it.url}/version`)).text(), /"etcdserver":"3\.4/)
   assert.equal(await (await fetch(`${it.url}/health`)).json(), { health: 'true' })
 })
@@ -141,10 +143,10 @@ test('an unresponsive server is abandoned by the deadline, and a write that it m
 
 test('clients get an error message when no server responds', async () => {
   await using it = await scene(2)
-  await Promise.all(it.servers.map((way) => way.shut()))
-  const answer = await fetch(`${it.url}/v2/keys/a`)
-  assert.is(answer.status, 503)
-  assert.match(String((await jsonOf(answer)).cause), /ECONNREFUSED.*ECONNREFUSED/)
+  await Promise.all(it.servers.map((network) => network.shut()))
+  const response = await fetch(`${it.url}/v2/keys/a`)
+  assert.is(response.status, 503)
+  assert.match(String((await jsonOf(response)).cause), /ECONNREFUSED.*ECONNREFUSED/)
   assert.is((await put(it.url, '/a', 'x'.repeat(100_000))).status, 503)
   const health = await fetch(`${it.url}/health`)
   assert.equal([health.status, await health.json()], [503, { health: 'false' }])
@@ -182,7 +184,7 @@ test('requests with raw UTF-8, bare LF or long cookies are forwarded', async () 
   const cookie = `Cookie: ${'c'.repeat(100_000)}`
   const text = `PUT /v2/keys/é?value=ü HTTP/1.1\nHost: x\n${cookie}\nContent-Length: 0\nContent-Length: 0\n\n`
   connection.write(Buffer.from(text))
-  assert.is((await connection.answer('PUT')).status, 201)
+  assert.is((await connection.readResponse('PUT')).status, 201)
   assert.is(await textOf(await fetch(`${it.url}/v2/keys/%C3%A9`)), 'ü')
   connection.close()
 })
@@ -192,7 +194,7 @@ test('only etcd v2 paths are forwarded', async () => {
   for (const path of ['/api/v1/secrets', '/v2/../api/v1/secrets', '/v2/%2e%2e/metrics', '/v3/kv/range']) {
     const socket = connect(it.forward.port, '127.0.0.1')
     const text = `GET ${path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n`
-    assert.match(await exchange(socket, text, (answer) => answer.includes('not found')), /^HTTP\/1\.1 404 /)
+    assert.match(await exchange(socket, text, (response) => response.includes('not found')), /^HTTP\/1\.1 404 /)
     socket.destroy()
   }
   assert.is(it.servers[0]?.open, 0)

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert'
 import { CHECKPOINT_KEY, logKey } from '../../../api-server/legacy/etcd-v2/records.ts'
 import { openStore } from '../../../api-server/store/open.ts'
 import type { Store } from '../../../api-server/store/store.ts'
-import { apiOn } from '../../support/etcd-v2/pair.ts'
+import { serveEtcdV2Api } from '../../support/etcd-v2/pair.ts'
 import { RawConnection } from '../../support/etcd-v2/raw-client.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -18,27 +18,31 @@ const FORM = [['Content-Type', 'application/x-www-form-urlencoded']] as const
 const BOUNDS = { maxEvents: 100_000, maxBytes: 1_000_000_000, maxEventsBehind: 500, maxBytesBehind: 1_000_000_000 }
 
 /** By index. */
-type Told = Map<number, string>
+type AcknowledgedWrites = Map<number, string>
 
-/** Sends `METHOD key [form]` requests concurrently, and adds the responses of effective writes to `told`. */
-async function write(connection: RawConnection, lines: readonly string[], told: Told): Promise<void> {
+/** Sends `METHOD key [form]` requests concurrently, and adds the responses of effective writes to `acknowledged`. */
+async function write(
+  connection: RawConnection,
+  lines: readonly string[],
+  acknowledged: AcknowledgedWrites,
+): Promise<void> {
   for (const line of lines) {
     const [method = '', key = '', body] = line.split(' ')
     const request = { method, target: `/v2/keys${key}` }
     connection.send(body === undefined ? request : { ...request, headers: FORM, body })
   }
   for (const line of lines) {
-    const { status, headers, body } = await connection.answer('PUT')
+    const { status, headers, body } = await connection.readResponse('PUT')
     assert.ok(status < 300, line)
-    told.set(Number(headers.get('x-etcd-index')), body)
+    acknowledged.set(Number(headers.get('x-etcd-index')), body)
   }
 }
 
 /** Several of these share one transaction. */
-async function writeTogether(url: string, lines: readonly string[], told: Told): Promise<void> {
+async function writeTogether(url: string, lines: readonly string[], acknowledged: AcknowledgedWrites): Promise<void> {
   const writeAll = async () => {
     const connection = await RawConnection.open(url)
-    await write(connection, lines, told)
+    await write(connection, lines, acknowledged)
     connection.close()
   }
   await Promise.all(Array.from({ length: 40 }, writeAll))
@@ -46,13 +50,13 @@ async function writeTogether(url: string, lines: readonly string[], told: Told):
 
 async function pastOf(connection: RawConnection, index: number): Promise<string> {
   const target = `/v2/keys/?recursive=true&wait=true&waitIndex=${index}`
-  return (await connection.ask({ method: 'GET', target })).body
+  return (await connection.request({ method: 'GET', target })).body
 }
 
 /** Asserts that each event equals its write response. */
-async function assertPast(url: string, told: Told): Promise<void> {
+async function assertPast(url: string, acknowledged: AcknowledgedWrites): Promise<void> {
   const connection = await RawConnection.open(url)
-  for (const [index, answer] of told) assert.is(await pastOf(connection, index), answer)
+  for (const [index, response] of acknowledged) assert.is(await pastOf(connection, index), response)
   connection.close()
 }
 
@@ -76,39 +80,43 @@ const KINDS = [
 
 test('a restart preserves history with frequently written keys and old previous values', async () => {
   const dataDir = tempDir()
-  const told: Told = new Map()
+  const acknowledged: AcknowledgedWrites = new Map()
   {
     await using store = await openStore('embedded', { dataDir, log })
-    await using api = await apiOn(store, { logBounds: BOUNDS })
+    await using api = await serveEtcdV2Api(store, { logBounds: BOUNDS })
     const connection = await RawConnection.open(api.url)
-    await write(connection, ['PUT /old value=old'], told)
-    await writeTogether(api.url, FEW, told)
+    await write(connection, ['PUT /old value=old'], acknowledged)
+    await writeTogether(api.url, FEW, acknowledged)
     await until(async () => (await checkpointOf(store)) > 4, { what: 'the nodes to follow' })
-    await write(connection, [...KINDS, ...KINDS], told)
+    await write(connection, [...KINDS, ...KINDS], acknowledged)
     connection.close()
-    await assertPast(api.url, told)
+    await assertPast(api.url, acknowledged)
   }
   await using store = await openStore('embedded', { dataDir, log })
-  await using api = await apiOn(store, { logBounds: BOUNDS })
-  await assertPast(api.url, told)
-  assert.match([...told.values()].join(''), /"value":"new".*"prevNode":\{"key":"\/old","value":"old"/)
+  await using api = await serveEtcdV2Api(store, { logBounds: BOUNDS })
+  await assertPast(api.url, acknowledged)
+  assert.match([...acknowledged.values()].join(''), /"value":"new".*"prevNode":\{"key":"\/old","value":"old"/)
 })
 
 test('an event whose previous value was trimmed is reported as cleared', async () => {
   await using store = await openStore('memory', { dataDir: tempDir(), log })
-  const told: Told = new Map()
+  const acknowledged: AcknowledgedWrites = new Map()
   {
-    await using api = await apiOn(store, { logBounds: { ...BOUNDS, maxEvents: 10, maxEventsBehind: 30 } })
+    await using api = await serveEtcdV2Api(store, { logBounds: { ...BOUNDS, maxEvents: 10, maxEventsBehind: 30 } })
     const connection = await RawConnection.open(api.url)
     const others = FEW.map((_, i) => `PUT /others/${i} value=1`)
-    await write(connection, ['PUT /a value=1', ...FEW.slice(0, 21), 'PUT /a value=2', ...others.slice(0, 8)], told)
+    await write(
+      connection,
+      ['PUT /a value=1', ...FEW.slice(0, 21), 'PUT /a value=2', ...others.slice(0, 8)],
+      acknowledged,
+    )
     await until(async () => (await store.get(logKey(4))).kv === undefined, { what: 'the oldest events dropped' })
     connection.close()
   }
-  await using api = await apiOn(store)
+  await using api = await serveEtcdV2Api(store)
   const connection = await RawConnection.open(api.url)
   assert.match(await pastOf(connection, 26), /"cause":"the requested history has been cleared \[27\/26\]"/)
-  assert.is(await pastOf(connection, 27), told.get(27))
+  assert.is(await pastOf(connection, 27), acknowledged.get(27))
   connection.close()
 })
 
@@ -120,14 +128,14 @@ test('a log with rendered responses from earlier releases can be read and extend
     ([key, text]) => ({ do: 'put', key, value: Buffer.from(text, 'latin1') }) as const,
   )
   await store.txn({ compare: [], operations })
-  await using api = await apiOn(store)
+  await using api = await serveEtcdV2Api(store)
   const connection = await RawConnection.open(api.url)
   for (let index = 4; index <= 18; index += 1) {
-    const answer = await pastOf(connection, index)
-    assert.match(answer, /^\{"action":.*\}\n$/)
-    assert.ok(records[logKey(index === 14 ? 15 : index)]?.includes(answer), `${index}, where 14 was but a refresh`)
+    const response = await pastOf(connection, index)
+    assert.match(response, /^\{"action":.*\}\n$/)
+    assert.ok(records[logKey(index === 14 ? 15 : index)]?.includes(response), `${index}, where 14 was but a refresh`)
   }
-  const listing = await connection.ask({ method: 'GET', target: '/v2/keys/?recursive=true&sorted=true' })
+  const listing = await connection.request({ method: 'GET', target: '/v2/keys/?recursive=true&sorted=true' })
   const keys = [...listing.body.matchAll(/"key":"([^"]+)","value":"([^,]*)"/g)].map(([, key, value]) => [key, value])
   assert.equal(keys, [
     ['/app/bytes', '\\ufffd\\u0000\\"'],
@@ -136,12 +144,16 @@ test('a log with rendered responses from earlier releases can be read and extend
     ['/app/name', 'fourth'],
     ['/app/queue/00000000000000000008', 'job'],
   ])
-  const told: Told = new Map()
-  await write(connection, ['PUT /app/name value=fifth', 'PUT /app/bytes value=new', 'DELETE /app?recursive=true'], told)
-  assert.match(told.get(19) ?? '', /"prevNode":\{"key":"\/app\/name","value":"fourth","modifiedIndex":18/)
+  const acknowledged: AcknowledgedWrites = new Map()
+  await write(
+    connection,
+    ['PUT /app/name value=fifth', 'PUT /app/bytes value=new', 'DELETE /app?recursive=true'],
+    acknowledged,
+  )
+  assert.match(acknowledged.get(19) ?? '', /"prevNode":\{"key":"\/app\/name","value":"fourth","modifiedIndex":18/)
   connection.close()
-  await using again = await apiOn(store)
-  await assertPast(again.url, told)
+  await using again = await serveEtcdV2Api(store)
+  await assertPast(again.url, acknowledged)
 })
 
 test.run()

@@ -130,16 +130,16 @@ test('an address in use causes only a warning, and is bound once it is free', as
   const other = createServer().listen(0, '127.0.0.1')
   await once(other, 'listening')
   const { port } = other.address() as { port: number }
-  const said: string[] = []
-  const heard = pino({ level: 'warn' }, { write: (line) => void said.push(line) })
+  const logged: string[] = []
+  const recordingLog = pino({ level: 'warn' }, { write: (line) => void logged.push(line) })
   const options = { listen: [{ host: '127.0.0.1', port }], servers: createServerList([server()]), tls: certificate() }
-  const parts = legacyListeners({ ...options, log: heard, retryMs: 20 })
+  const parts = legacyListeners({ ...options, log: recordingLog, retryMs: 20 })
   const stop = new AbortController()
   const running = Promise.all(parts.map((part) => part.start(stop.signal)))
-  await until(() => said.length > 0, { what: 'the warning' })
+  await until(() => logged.length > 0, { what: 'the warning' })
   other.close()
   await until(async () => (await fetch(`http://127.0.0.1:${port}/v2/keys/`)).ok, { what: 'etcd v2 on the address' })
-  assert.is(said.length, 1, 'said once')
+  assert.is(logged.length, 1, 'said once')
   stop.abort()
   await within(2_000, running, 'the parts to end')
 })

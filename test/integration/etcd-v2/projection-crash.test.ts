@@ -1,7 +1,12 @@
 /** Subnets and their keys, through kubectl and etcdctl and across kill -9. */
 import * as assert from 'uvu/assert'
 import { etcdV2Client } from '../../support/etcd-v2/json-client.ts'
-import { type Clients, keysAsText, objectsAsText, runCompetingWriter } from '../../support/etcd-v2/subnet-writers.ts'
+import {
+  keysAsText,
+  objectsAsText,
+  runCompetingWriter,
+  type SubnetClients,
+} from '../../support/etcd-v2/subnet-writers.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { runProcess } from '../../support/process.ts'
 import { type Product, startProduct } from '../../support/product.ts'
@@ -30,7 +35,7 @@ test.before(async () => {
 })
 test.after(async () => void (await product.stop()))
 
-function api(): Clients {
+function api(): SubnetClients {
   return { admin: product.admin, keys: etcdV2Client(product.endpoints.etcdV2 ?? '') }
 }
 

@@ -10,7 +10,12 @@ import { connect } from '../../../lib/client/client.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
 import { etcdV2Client } from '../../support/etcd-v2/json-client.ts'
-import { type Clients, keysAsText, objectsAsText, runCompetingWriter } from '../../support/etcd-v2/subnet-writers.ts'
+import {
+  keysAsText,
+  objectsAsText,
+  runCompetingWriter,
+  type SubnetClients,
+} from '../../support/etcd-v2/subnet-writers.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -22,7 +27,7 @@ const CHANGES = 20
 interface Servers {
   etcd: EtcdMember
   servers: TestServer[]
-  apis: Clients[]
+  apis: SubnetClients[]
 }
 const held = {} as Servers
 
@@ -50,7 +55,7 @@ test.after(async () => {
   await held.etcd[Symbol.asyncDispose]()
 })
 
-function apis(): readonly [Clients, Clients] {
+function apis(): readonly [SubnetClients, SubnetClients] {
   const [one, other] = held.apis
   if (one === undefined || other === undefined) throw new Error('two servers were to be started')
   return [one, other]
@@ -73,8 +78,8 @@ test('keys and objects converge on both servers after concurrent writes through 
     { what: 'keys and objects that agree' },
   )
   // Rapid changes of an object may be coalesced; an echo would add an event.
-  const told = (await one.keys.index()) - before
-  assert.ok(told > 0 && told <= written, `${written} writes, ${told} events`)
+  const reported = (await one.keys.index()) - before
+  assert.ok(reported > 0 && reported <= written, `${written} writes, ${reported} events`)
 })
 
 const TYPE = { apiVersion: Subnet.apiVersion, kind: Subnet.kind }

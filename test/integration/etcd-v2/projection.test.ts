@@ -58,16 +58,16 @@ test("flanneld's request sequence creates, renews and deletes a Subnet", async (
   assert.is(none.errorCode, 100)
   const watching = keys.watch(SUBNETS, { recursive: true, after: none.index ?? 0 })
   const key = `${SUBNETS}/10.1.5.0-24`
-  const made = await keys.put(key, { value: LEASE, ttl: 86_400 }, 'prevExist=false')
-  assert.is(made.action, 'create')
+  const created = await keys.put(key, { value: LEASE, ttl: 86_400 }, 'prevExist=false')
+  assert.is(created.action, 'create')
   assert.is((await watching).node?.value, LEASE)
   assert.is((await keys.put(key, { value: LEASE, ttl: 86_400 }, 'prevExist=false')).errorCode, 105)
   const lease = await admin.get(Subnet, '10.1.5.0-24')
   assert.is(lease.spec.parent, 'flannel')
   assert.is(lease.spec.publicIP, '192.0.2.1')
-  assert.is(lease.status?.expiry, new Date(made.node?.expiration ?? '').toISOString())
+  assert.is(lease.status?.expiry, new Date(created.node?.expiration ?? '').toISOString())
 
-  const renewed = await keys.put(key, { value: LEASE, ttl: 90_000 }, `prevIndex=${made.node?.modifiedIndex}`)
+  const renewed = await keys.put(key, { value: LEASE, ttl: 90_000 }, `prevIndex=${created.node?.modifiedIndex}`)
   assert.is(renewed.action, 'compareAndSwap')
   assert.is((await keys.put(key, { value: LEASE, ttl: 1 }, 'prevIndex=1')).errorCode, 101)
   const later = (await admin.get(Subnet, '10.1.5.0-24')).status?.expiry ?? ''
@@ -84,10 +84,10 @@ test('creating, updating and deleting an object produce one event each', async (
   const spec = { cidr: '10.1.7.0/24', parent: 'flannel', publicIP: '192.0.2.7' }
   const key = `${SUBNETS}/10.1.7.0-24`
   const before = await keys.index()
-  const made = await admin.create(Subnet, { metadata: { name: 'by-hand' }, spec })
+  const added = await admin.create(Subnet, { metadata: { name: 'by-hand' }, spec })
   const created = await keys.watch(key, { after: before })
   assert.is(created.node?.value, '{"PublicIP":"192.0.2.7","BackendType":"host-gw"}')
-  const changed = { ...made, spec: { ...spec, publicIP: '192.0.2.8' } }
+  const changed = { ...added, spec: { ...spec, publicIP: '192.0.2.8' } }
   const next = await admin.update(Subnet, changed)
   const updated = await keys.watch(key, { after: created.node?.modifiedIndex ?? 0 })
   assert.is(updated.node?.createdIndex, created.node?.createdIndex)
@@ -108,10 +108,10 @@ test('each API sees the creations and deletions of the other', async () => {
 test('a key write updates its object once and causes no second event', async () => {
   const key = `${SUBNETS}/10.1.8.0-24`
   const stop = new AbortController()
-  const told: string[] = []
+  const received: string[] = []
   const { resourceVersion } = (await admin.list(Subnet)).metadata
   const onEvent = ({ type, object }: { type: string; object: { metadata: { name: string } } }) =>
-    void told.push(`${type} ${object.metadata.name}`)
+    void received.push(`${type} ${object.metadata.name}`)
   const watching = admin
     .watch(Subnet, { resourceVersion, onEvent: onEvent as never, signal: stop.signal } as never)
     .catch(() => undefined)
@@ -119,11 +119,11 @@ test('a key write updates its object once and causes no second event', async () 
   await keys.put(key, { value: LEASE, ttl: 100 })
   await keys.put(key, { value: LEASE, ttl: 200 }, 'prevExist=true')
   await keys.remove(key)
-  await until(() => told.length >= 3, { what: 'three changes of the object' })
+  await until(() => received.length >= 3, { what: 'three changes of the object' })
   await admin.create(Subnet, { metadata: { name: 'last' }, spec: { cidr: '10.1.99.0/24', parent: 'flannel' } })
-  await until(() => told.length >= 4, { what: 'the last object' })
+  await until(() => received.length >= 4, { what: 'the last object' })
   const name = '10.1.8.0-24'
-  assert.equal(told, [`ADDED ${name}`, `MODIFIED ${name}`, `DELETED ${name}`, 'ADDED last'])
+  assert.equal(received, [`ADDED ${name}`, `MODIFIED ${name}`, `DELETED ${name}`, 'ADDED last'])
   await keys.remove(`${SUBNETS}/10.1.99.0-24`)
   const other = `${SUBNETS}/10.1.99.0-24`
   const events = [`set ${key}`, `update ${key}`, `delete ${key}`, `create ${other}`, `delete ${other}`]
@@ -134,7 +134,7 @@ test('a key write updates its object once and causes no second event', async () 
 
 const REFUSALS: readonly (readonly [
   what: string,
-  ask: () => Promise<{ errorCode?: number; cause?: string }>,
+  request: () => Promise<{ errorCode?: number; cause?: string }>,
   code: number,
   cause: RegExp,
 ])[] = [
@@ -151,10 +151,10 @@ const REFUSALS: readonly (readonly [
 test('an invalid value is rejected with a helpful message and changes nothing', async () => {
   await keys.put(`${SUBNETS}/10.1.20.0-24`, { value: LEASE })
   const before = await keys.index()
-  for (const [what, ask, code, cause] of REFUSALS) {
-    const answer = await ask()
-    assert.is(answer.errorCode, code, what)
-    assert.match(answer.cause ?? '', cause, what)
+  for (const [what, request, code, cause] of REFUSALS) {
+    const response = await request()
+    assert.is(response.errorCode, code, what)
+    assert.match(response.cause ?? '', cause, what)
   }
   assert.is(await keys.index(), before)
 })
@@ -215,9 +215,9 @@ test('projected keys require the role, and ordinary keys do not', async () => {
     keys.put(`${SUBNETS}/10.1.50.0-24`, { value: LEASE }),
     keys.remove(CONFIG),
   ]
-  for (const answer of await Promise.all(refusals)) {
-    assert.is(answer.errorCode, 110)
-    assert.match(answer.cause ?? '', /User "flotilla:legacy-v2" cannot (get|list|create|delete) resource "subnets"/)
+  for (const response of await Promise.all(refusals)) {
+    assert.is(response.errorCode, 110)
+    assert.match(response.cause ?? '', /User "flotilla:legacy-v2" cannot (get|list|create|delete) resource "subnets"/)
   }
   assert.is((await keys.put('/plain', { value: '1' })).action, 'set')
   assert.is((await keys.get('/plain')).node?.value, '1')

@@ -6,7 +6,7 @@ import { listenEtcdV2 } from '../../../api-server/legacy/etcd-v2/listen.ts'
 import { openStore } from '../../../api-server/store/open.ts'
 import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
 import { difference } from '../../support/etcd-v2/difference.ts'
-import type { OwnApi } from '../../support/etcd-v2/pair.ts'
+import type { EtcdV2Server } from '../../support/etcd-v2/pair.ts'
 import { RawConnection } from '../../support/etcd-v2/raw-client.ts'
 import { parseRequestNotation } from '../../support/etcd-v2/request-notation.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -19,11 +19,11 @@ const test = suiteOf('two etcd v2 APIs over one etcd', { needs: ['etcd'] })
 const log = pino({ level: 'silent' })
 let store: EtcdMember
 let reference: EtcdMember
-let apis: readonly OwnApi[]
+let apis: readonly EtcdV2Server[]
 let ours: readonly RawConnection[]
 let theirs: RawConnection
 
-async function openApi(): Promise<OwnApi> {
+async function openApi(): Promise<EtcdV2Server> {
   const opened = await openStore('etcd', { dataDir: tempDir(), log, etcd: { endpoints: [store.url] } })
   const api = await createEtcdV2Api({ store: opened, log, clientUrls: () => [], strict: true })
   const listener = await listenEtcdV2(api, { host: '127.0.0.1', port: 0 })
@@ -57,8 +57,8 @@ async function differences(cases: readonly Pick<Case, 'requests' | 'contentType'
       const connection = ours[turn++ % 2]
       assert.ok(connection)
       const request = parseRequestNotation(line, contentType)
-      await connection.ask({ method: 'GET', target: '/v2/keys/_none?quorum=true' })
-      const [mine, other] = await Promise.all([connection.ask(request), theirs.ask(request)])
+      await connection.request({ method: 'GET', target: '/v2/keys/_none?quorum=true' })
+      const [mine, other] = await Promise.all([connection.request(request), theirs.request(request)])
       const differs = difference({ ours: mine, theirs: other }, line.includes('sorted'))
       if (differs !== undefined) found.push(`${line}: ${differs}`)
     }
@@ -73,17 +73,19 @@ test('watchers on one server see each write on the other once and in order', asy
   const [one, other] = apis
   assert.ok(one && other)
   const leave = new AbortController()
-  const watch = async ({ url }: OwnApi) => {
-    const answer = await fetch(`${url}/v2/keys/crossing?wait=true&stream=true&recursive=true`, { signal: leave.signal })
-    return (answer.body as ReadableStream<Uint8Array>).pipeThrough(new TextDecoderStream())
+  const watch = async ({ url }: EtcdV2Server) => {
+    const response = await fetch(`${url}/v2/keys/crossing?wait=true&stream=true&recursive=true`, {
+      signal: leave.signal,
+    })
+    return (response.body as ReadableStream<Uint8Array>).pipeThrough(new TextDecoderStream())
   }
   const streams = await Promise.all([watch(one), watch(other)])
   const put = async (url: string, i: number) => {
-    const answer = await fetch(`${url}/v2/keys/crossing/${i}`, {
+    const response = await fetch(`${url}/v2/keys/crossing/${i}`, {
       method: 'PUT',
       body: new URLSearchParams({ value: 'x' }),
     })
-    return ((await answer.json()) as { node: { modifiedIndex: number } }).node.modifiedIndex
+    return ((await response.json()) as { node: { modifiedIndex: number } }).node.modifiedIndex
   }
   const numbers = Array.from({ length: 80 }, (_, i) => i)
   const written = await Promise.all(numbers.map((i) => put(i % 2 === 0 ? one.url : other.url, i)))
@@ -103,27 +105,32 @@ async function indicesOf(stream: ReadableStream<string>, count: number): Promise
 test('users and roles apply on all servers, including later ones, and are not visible as keys', async () => {
   const [one, other] = apis
   assert.ok(one && other)
-  const ask = (url: string, method: string, path: string, body?: object, who?: string) => {
+  const request = (url: string, method: string, path: string, body?: object, who?: string) => {
     const headers = who ? { authorization: `Basic ${Buffer.from(who).toString('base64')}` } : {}
     return fetch(`${url}${path}`, { method, headers, ...(body && { body: JSON.stringify(body) }) })
   }
-  await ask(one.url, 'PUT', '/v2/auth/users/root', { user: 'root', password: 'p4ssw0rd' })
+  await request(one.url, 'PUT', '/v2/auth/users/root', { user: 'root', password: 'p4ssw0rd' })
   const both = ['one', 'other'].map((role, i) =>
-    ask(apis[i]?.url ?? '', 'PUT', '/v2/auth/users/root', { user: 'root', grant: [role] }),
+    request(apis[i]?.url ?? '', 'PUT', '/v2/auth/users/root', { user: 'root', grant: [role] }),
   )
-  for (const answer of await Promise.all(both)) assert.is(answer.status, 200, 'neither grant undoes the other')
-  await ask(one.url, 'PUT', '/v2/auth/enable')
-  await until(async () => (await ask(other.url, 'GET', '/v2/auth/users')).status === 401, { what: 'the other to know' })
+  for (const response of await Promise.all(both)) assert.is(response.status, 200, 'neither grant undoes the other')
+  await request(one.url, 'PUT', '/v2/auth/enable')
+  await until(async () => (await request(other.url, 'GET', '/v2/auth/users')).status === 401, {
+    what: 'the other to know',
+  })
   await using late = await openApi()
   for (const { url } of [other, late]) {
-    assert.is((await ask(url, 'GET', '/v2/auth/users', undefined, 'root:wrong')).status, 401)
-    const users = await (await ask(url, 'GET', '/v2/auth/users/root', undefined, 'root:p4ssw0rd')).text()
+    assert.is((await request(url, 'GET', '/v2/auth/users', undefined, 'root:wrong')).status, 401)
+    const users = await (await request(url, 'GET', '/v2/auth/users/root', undefined, 'root:p4ssw0rd')).text()
     assert.is(users, '{"message":"auth: Role one does not exist."}')
     for (const path of ['/v2/keys/?recursive=true', '/v2/keys/?recursive=true&wait=true&waitIndex=1', '/v2/keys/_auth'])
-      assert.not.match(await (await ask(url, 'GET', path, undefined, 'root:p4ssw0rd')).text(), /scrypt|p4ssw0rd|users/)
+      assert.not.match(
+        await (await request(url, 'GET', path, undefined, 'root:p4ssw0rd')).text(),
+        /scrypt|p4ssw0rd|users/,
+      )
   }
   assert.not.match(await store.ctl('get', '', '--prefix'), /p4ssw0rd/)
-  assert.is((await ask(late.url, 'DELETE', '/v2/auth/enable', undefined, 'root:p4ssw0rd')).status, 200)
+  assert.is((await request(late.url, 'DELETE', '/v2/auth/enable', undefined, 'root:p4ssw0rd')).status, 200)
 })
 
 test.run()

@@ -8,19 +8,19 @@ const TIMEOUT_MS = 10_000
 /** Reuses connections to avoid handshakes. Idle connections do not keep the test running. */
 const agent = new Agent({ keepAlive: true, maxSockets: 16 })
 
-export interface TlsAnswer {
+export interface TlsResponse {
   readonly status: number | undefined
   readonly body: string
 }
 
-export function askWithCertificate(api: Endpoint, method: string, path: string): Promise<TlsAnswer> {
-  const asked = new Promise<TlsAnswer>((resolve, reject) => {
+export function requestWithCertificate(api: Endpoint, method: string, path: string): Promise<TlsResponse> {
+  const pending = new Promise<TlsResponse>((resolve, reject) => {
     const outgoing = request({ ...api, agent, method, path })
     outgoing.on('error', reject)
-    outgoing.on('response', (answer) =>
-      text(answer).then((body) => resolve({ status: answer.statusCode, body }), reject),
+    outgoing.on('response', (response) =>
+      text(response).then((body) => resolve({ status: response.statusCode, body }), reject),
     )
     outgoing.end()
   })
-  return within(TIMEOUT_MS, asked, `an answer to ${method} ${path}`)
+  return within(TIMEOUT_MS, pending, `an answer to ${method} ${path}`)
 }

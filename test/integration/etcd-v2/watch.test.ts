@@ -23,14 +23,14 @@ test.after(async () => {
 const FORM = [['Content-Type', 'application/x-www-form-urlencoded']] as const
 
 /** Sends `METHOD key [form]` to both servers, asserts equal responses and returns the index. */
-async function ask(line: string): Promise<number> {
+async function request(line: string): Promise<number> {
   const [method = '', key = '', body] = line.split(' ')
   const target = `/v2/keys${key}`
-  const answers = await connection.ask(
+  const responses = await connection.request(
     body === undefined ? { method, target } : { method, target, headers: FORM, body },
   )
-  assert.is(difference(answers, false), undefined, line)
-  return Number(answers.theirs.headers.get('x-etcd-index'))
+  assert.is(difference(responses, false), undefined, line)
+  return Number(responses.theirs.headers.get('x-etcd-index'))
 }
 
 interface Watched {
@@ -182,10 +182,10 @@ const CASES: readonly Watched[] = [
 ]
 
 async function settled(line: string): Promise<void> {
-  if (!line.startsWith('EXPIRED ')) return void (await ask(line))
+  if (!line.startsWith('EXPIRED ')) return void (await request(line))
   const target = `/v2/keys${line.split(' ')[1]}`
   const isGone = async () => {
-    const { ours, theirs } = await connection.ask({ method: 'GET', target })
+    const { ours, theirs } = await connection.request({ method: 'GET', target })
     return ours.status === 404 && theirs.status === 404
   }
   await until(isGone, { what: `${target} ended on both sides` })
@@ -206,8 +206,8 @@ async function openAll(watched: Watched, index: number): Promise<WatchPair[]> {
 for (const watched of CASES)
   test(watched.title, async () => {
     let index = 0
-    for (const line of watched.before ?? []) index = await ask(line)
-    if (index === 0) index = await ask('GET /?recursive=false')
+    for (const line of watched.before ?? []) index = await request(line)
+    if (index === 0) index = await request('GET /?recursive=false')
     const watches = await openAll(watched, index)
     for (const line of watched.after) await settled(line)
     for (const [at, watch] of watches.entries()) {
@@ -223,16 +223,17 @@ for (const watched of CASES)
 test('history covers exactly the last 1000 changes', async () => {
   const put = { method: 'PUT', target: '/v2/keys/window', headers: FORM, body: 'value=1' }
   for (let i = 0; i < 1_005; i += 1) connection.send(put)
-  for (let i = 0; i < 1_005; i += 1) await Promise.all([connection.ours.answer('PUT'), connection.theirs.answer('PUT')])
-  const index = await ask('PUT /window value=last')
-  for (const [since, told] of [
+  for (let i = 0; i < 1_005; i += 1)
+    await Promise.all([connection.ours.readResponse('PUT'), connection.theirs.readResponse('PUT')])
+  const index = await request('PUT /window value=last')
+  for (const [since, received] of [
     [index - 999, 1],
     [index - 1_000, 0],
     [1, 0],
   ] as const) {
     const opened = await WatchPair.open(pair, `/v2/keys/window?wait=true&waitIndex=${since}`)
     assert.is(opened.difference, undefined)
-    assert.is(opened.watch === undefined ? 0 : 1, told, `waitIndex ${index - since} before the last`)
+    assert.is(opened.watch === undefined ? 0 : 1, received, `waitIndex ${index - since} before the last`)
     assert.is(await opened.watch?.difference(), undefined)
     opened.watch?.close()
   }
@@ -243,12 +244,12 @@ test('the connection of a watch that has ended serves the next request', async (
   own.send({ method: 'GET', target: '/v2/keys/again?wait=true' })
   const heads = await Promise.all([own.ours.head(), own.theirs.head()])
   assert.is(heads[0].headers.get('connection') === 'close', false)
-  await ask('PUT /again value=1')
+  await request('PUT /again value=1')
   for (const side of [own.ours, own.theirs]) {
     assert.match((await side.chunk()) ?? '', /"value":"1"/)
     assert.is(await side.chunk(), undefined)
   }
-  assert.is(difference(await own.ask({ method: 'GET', target: '/v2/keys/again' })), undefined)
+  assert.is(difference(await own.request({ method: 'GET', target: '/v2/keys/again' })), undefined)
   own.close()
 })
 

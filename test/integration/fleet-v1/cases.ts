@@ -4,9 +4,9 @@
  */
 
 /** An object is the whole body, a string is the error message, and undefined means no body. */
-type Told = object | string | undefined
+type ExpectedBody = object | string | undefined
 
-export type Case = readonly [call: string, sent: unknown, status: number, told: Told, type?: string | null]
+export type Case = readonly [call: string, sent: unknown, status: number, expected: ExpectedBody, type?: string | null]
 
 const option = (section: string, name: string, value: string) => ({ name, section, value })
 const RUN = [option('Service', 'ExecStart', '/bin/true')]
@@ -106,7 +106,7 @@ const NAMES: readonly Case[] = (
     ['a$.service', "invalid character '$' in unit name"],
     ['@a.service', 'unit name cannot start in "@"'],
   ] as const
-).map(([name, told]) => [`PUT ${U}/${encodeURIComponent(name)}`, put(name, { options: RUN }), 400, told])
+).map(([name, expected]) => [`PUT ${U}/${encodeURIComponent(name)}`, put(name, { options: RUN }), 400, expected])
 
 const RULES: readonly Case[] = (
   [
@@ -181,7 +181,7 @@ const RULES: readonly Case[] = (
       'MachineID cannot be used with Conflicts',
     ],
   ] as const
-).map(([options, told]) => [`PUT ${U}/r.service`, put('r.service', rules(...options)), 400, told])
+).map(([options, expected]) => [`PUT ${U}/r.service`, put('r.service', rules(...options)), 400, expected])
 
 const LIFE: readonly Case[] = [
   [`PUT ${U}/a.service?alt=json`, put('a.service', { options: RUN }), 201, undefined],

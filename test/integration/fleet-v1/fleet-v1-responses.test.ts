@@ -12,7 +12,7 @@ import { loadEndpoint } from '../../support/idle-clients.ts'
 import { runProcess } from '../../support/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { askWithCertificate } from '../etcd-v2/tls-client.ts'
+import { requestWithCertificate } from '../etcd-v2/tls-client.ts'
 import { CASES } from './cases.ts'
 
 const test = suite('the fleet v1 API')
@@ -32,18 +32,18 @@ test.after(async () => {
   await server[Symbol.asyncDispose]()
 })
 
-const ask = (method: string, path: string, given?: FleetV1RequestOptions) =>
+const request = (method: string, path: string, given?: FleetV1RequestOptions) =>
   requestFleetV1(server.fleetV1Url ?? '', method, path, given)
 
 for (const [group, cases] of CASES)
   test(`${group}: ${cases.length} calls are answered as fleet answers them`, async () => {
-    for (const [call, sent, status, told, type] of cases) {
+    for (const [call, sent, status, reported, type] of cases) {
       const [method = '', ...path] = call.split(' ')
-      const answer = await ask(method, path.join('%20'), { body: sent, ...(type !== undefined && { type }) })
-      const expected = typeof told === 'string' ? { error: { code: status, message: told } } : told
-      assert.equal(answer.body, expected, `${call} ${JSON.stringify(sent)}`)
-      assert.is(answer.status, status, call)
-      assert.is(answer.type, told === undefined ? undefined : 'application/json', call)
+      const response = await request(method, path.join('%20'), { body: sent, ...(type !== undefined && { type }) })
+      const expected = typeof reported === 'string' ? { error: { code: status, message: reported } } : reported
+      assert.equal(response.body, expected, `${call} ${JSON.stringify(sent)}`)
+      assert.is(response.status, status, call)
+      assert.is(response.type, reported === undefined ? undefined : 'application/json', call)
     }
   })
 
@@ -51,24 +51,24 @@ test('there are over 150 recorded fleet calls', () => assert.ok(CASES.flatMap(([
 
 test('a body that is not JSON or not a unit is rejected', async () => {
   for (const body of ['{', '[]', '{"name":1}', '{"options":{}}', '{"options":[{"value":1}]}']) {
-    const answer = await ask('PUT', '/fleet/v1/units/a.service', { body, type: 'application/json' })
-    assert.is(answer.status, 400, body)
-    assert.match(JSON.stringify(answer.body), /"message":"unable to decode body: /)
+    const response = await request('PUT', '/fleet/v1/units/a.service', { body, type: 'application/json' })
+    assert.is(response.status, 400, body)
+    assert.match(JSON.stringify(response.body), /"message":"unable to decode body: /)
   }
 })
 
 test('a list of 130 units is returned in two pages, in order', async () => {
   const names = Array.from({ length: 130 }, (_, at) => `p${String(at).padStart(3, '0')}.service`)
-  await Promise.all(names.map((name) => ask('PUT', `/fleet/v1/units/${name}`, { body: { name, options: RUN } })))
+  await Promise.all(names.map((name) => request('PUT', `/fleet/v1/units/${name}`, { body: { name, options: RUN } })))
   const seen: unknown[] = []
   for (let token: unknown = ''; token !== undefined; ) {
-    const { body } = await ask('GET', `/fleet/v1/units?nextPageToken=${token}`)
+    const { body } = await request('GET', `/fleet/v1/units?nextPageToken=${token}`)
     const page = body as { units: { name: string }[]; nextPageToken?: string }
     seen.push(...page.units.map(({ name }) => name))
     token = page.nextPageToken
   }
   assert.equal(seen, names)
-  await Promise.all(names.map((name) => ask('DELETE', `/fleet/v1/units/${name}`)))
+  await Promise.all(names.map((name) => request('DELETE', `/fleet/v1/units/${name}`)))
 })
 
 test('machine labels and fleet metadata map in both directions', async () => {
@@ -80,21 +80,21 @@ test('machine labels and fleet metadata map in both directions', async () => {
     subresource: 'status',
     body: { status: { machineID: ID, addresses } },
   })
-  const listed = async () => (await ask('GET', '/fleet/v1/machines')).body
+  const listed = async () => (await request('GET', '/fleet/v1/machines')).body
   const machine = { id: ID, metadata: { region: 'a' }, primaryIP: '192.0.2.7' }
   assert.equal(await listed(), { machines: [machine] })
   const body = [
     { op: 'add', path: `/${ID}/metadata/disk.x_y-1`, value: { value: 'ssd' } },
     { op: 'replace', path: `/${ID}/metadata/region`, value: { value: 'b' } },
   ]
-  assert.is((await ask('PATCH', '/fleet/v1/machines', { body })).status, 204)
+  assert.is((await request('PATCH', '/fleet/v1/machines', { body })).status, 204)
   assert.equal(await listed(), { machines: [{ ...machine, metadata: { 'disk.x_y-1': 'ssd', region: 'b' } }] })
   const remove = ['disk.x_y-1', 'region', 'never'].map((key) => ({ op: 'remove', path: `/${ID}/metadata/${key}` }))
-  assert.is((await ask('PATCH', '/fleet/v1/machines', { body: remove })).status, 204)
+  assert.is((await request('PATCH', '/fleet/v1/machines', { body: remove })).status, 204)
   assert.equal(await listed(), { machines: [{ id: ID, primaryIP: '192.0.2.7' }] })
   assert.equal((await admin.get(Machine, 'm1')).metadata.labels, { 'example.org/own': 'x' })
   const bad = [{ op: 'add', path: `/${ID}/metadata/a`, value: { value: 'no label' } }]
-  assert.is((await ask('PATCH', '/fleet/v1/machines', { body: bad })).status, 400)
+  assert.is((await request('PATCH', '/fleet/v1/machines', { body: bad })).status, 400)
 })
 
 test("a unit created with kubectl appears in fleet's format and keeps its other fields", async () => {
@@ -103,11 +103,11 @@ test("a unit created with kubectl appears in fleet's format and keeps its other 
     metadata: { name: 'k.service', labels: { mine: '1' } },
     spec: { content, failover: 'none' },
   })
-  const { body } = await ask('GET', '/fleet/v1/units/k.service')
+  const { body } = await request('GET', '/fleet/v1/units/k.service')
   const options = [{ name: 'ExecStart', section: 'Service', value: '/bin/sleep \\\n  9' }]
   assert.equal(body, { currentState: 'inactive', desiredState: 'launched', name: 'k.service', options })
   const same = { name: 'k.service', desiredState: 'loaded', options }
-  assert.is((await ask('PUT', '/fleet/v1/units/k.service', { body: same })).status, 204, 'the same text')
+  assert.is((await request('PUT', '/fleet/v1/units/k.service', { body: same })).status, 204, 'the same text')
   const { spec, metadata } = await admin.get(Unit, 'k.service')
   assert.equal([spec.content, spec.desiredState, spec.failover], [content, 'loaded', 'none'])
   assert.equal(metadata.labels, { mine: '1' })
@@ -119,7 +119,7 @@ test('a unit that reads a Secret can be started and stopped, but its content can
   const credentials = [{ name: 'key', secretKeyRef: { name: 'db', key: 'password' } }]
   const content = '[Service]\nExecStart=/bin/true\n'
   await admin.create(Unit, { metadata: { name: 's.service' }, spec: { content, credentials } })
-  const write = (body: object) => ask('PUT', '/fleet/v1/units/s.service', { body })
+  const write = (body: object) => request('PUT', '/fleet/v1/units/s.service', { body })
   assert.is((await write({ desiredState: 'loaded' })).status, 204)
   const options = [{ section: 'Service', name: 'ExecStart', value: '/bin/cat %d/key' }]
   const { status, body } = await write({ options, desiredState: 'launched' })
@@ -130,7 +130,7 @@ test('a unit that reads a Secret can be started and stopped, but its content can
 
 test('the discovery document is served, also on the group-restricted Unix socket', async () => {
   const [here, there] = await Promise.all([
-    ask('GET', '/fleet/v1/discovery'),
+    request('GET', '/fleet/v1/discovery'),
     requestFleetV1(`unix://${socket}`, 'GET', '/fleet/v1/discovery'),
   ])
   assert.equal(here, there)
@@ -141,17 +141,17 @@ test('the discovery document is served, also on the group-restricted Unix socket
 
 test('the TLS port serves the API with the permissions of the certificate', async () => {
   const api = loadEndpoint(server.kubeconfigPath)
-  const { status, body } = await askWithCertificate(api, 'GET', '/fleet/v1/units')
+  const { status, body } = await requestWithCertificate(api, 'GET', '/fleet/v1/units')
   assert.equal([status, body], [200, '{}'])
-  assert.is((await askWithCertificate(api, 'GET', '/fleet/v1/nothing')).status, 404)
+  assert.is((await requestWithCertificate(api, 'GET', '/fleet/v1/nothing')).status, 404)
 })
 
 test('an endless body is cut off', async () => {
   const body = { name: 'a.service', options: [{ section: 'S', name: 'A', value: 'x'.repeat(3_000_000) }] }
-  const answer = await ask('PUT', '/fleet/v1/units/a.service', { body }).catch(() => undefined)
-  assert.ok(answer === undefined || answer.status === 413)
+  const response = await request('PUT', '/fleet/v1/units/a.service', { body }).catch(() => undefined)
+  assert.ok(response === undefined || response.status === 413)
   const large = { name: 'a.service', options: [{ section: 'S', name: 'A', value: 'x'.repeat(300_000) }] }
-  assert.is((await ask('PUT', '/fleet/v1/units/a.service', { body: large })).status, 400)
+  assert.is((await request('PUT', '/fleet/v1/units/a.service', { body: large })).status, 400)
 })
 
 test('an address in use is reported, and is an error if it was set explicitly', async () => {
@@ -214,19 +214,19 @@ test('a global unit has a state on each machine, under its one name', async () =
     ((body as Record<string, { name: string; machineID?: string }[]>)[list] ?? []).map(
       ({ name, machineID }) => `${name} ${machineID}`,
     )
-  assert.equal(names((await ask('GET', '/fleet/v1/units')).body, 'units'), ['g.service undefined'])
+  assert.equal(names((await request('GET', '/fleet/v1/units')).body, 'units'), ['g.service undefined'])
   const each = ids.toReversed().map((id) => `g.service ${id}`)
-  assert.equal(names((await ask('GET', '/fleet/v1/state')).body, 'states'), each)
-  const one = await ask('GET', `/fleet/v1/state?machineID=${ids[0]}&unitName=g.service`)
+  assert.equal(names((await request('GET', '/fleet/v1/state')).body, 'states'), each)
+  const one = await request('GET', `/fleet/v1/state?machineID=${ids[0]}&unitName=g.service`)
   assert.equal(names(one.body, 'states'), [`g.service ${ids[0]}`])
-  assert.is(((await ask('GET', '/fleet/v1/state/g.service')).body as { machineID: string }).machineID, ids[1])
-  assert.is((await ask('GET', '/fleet/v1/units/g.n1.service')).status, 404)
-  assert.is((await ask('DELETE', '/fleet/v1/units/g.n1.service')).status, 404)
+  assert.is(((await request('GET', '/fleet/v1/state/g.service')).body as { machineID: string }).machineID, ids[1])
+  assert.is((await request('GET', '/fleet/v1/units/g.n1.service')).status, 404)
+  assert.is((await request('DELETE', '/fleet/v1/units/g.n1.service')).status, 404)
 })
 
 test('all requests are denied without the binding of flotilla:legacy-fleet', async () => {
   await admin.delete(ClusterRoleBinding, 'flotilla:legacy-fleet')
-  await until(async () => (await ask('GET', '/fleet/v1/units')).status === 403, { what: 'units to be refused' })
+  await until(async () => (await request('GET', '/fleet/v1/units')).status === 403, { what: 'units to be refused' })
   const body = { name: 'z.service', options: RUN }
   for (const [method, path, sent] of [
     ['GET', '/fleet/v1/machines', undefined],
@@ -236,9 +236,9 @@ test('all requests are denied without the binding of flotilla:legacy-fleet', asy
     ['PUT', '/fleet/v1/units/z.service', body],
     ['PATCH', '/fleet/v1/machines', [{ op: 'remove', path: `/${ID}/metadata/a` }]],
   ] as const) {
-    const answer = await ask(method, path, { body: sent })
-    assert.is(answer.status, 403, `${method} ${path}`)
-    assert.match(JSON.stringify(answer.body), /User \\"flotilla:legacy-fleet\\" cannot /)
+    const response = await request(method, path, { body: sent })
+    assert.is(response.status, 403, `${method} ${path}`)
+    assert.match(JSON.stringify(response.body), /User \\"flotilla:legacy-fleet\\" cannot /)
   }
 })
 

@@ -2,7 +2,7 @@
 import * as assert from 'uvu/assert'
 import type { History, UndoRequest, UndoResult } from '../../../lib/history/api.ts'
 import type { TestServer } from '../../support/api-server.ts'
-import { type Ask, type Json, MERGE } from '../../support/raw-api.ts'
+import { type Json, MERGE, type RawRequestOptions } from '../../support/raw-api.ts'
 
 export const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 export const SECRETS = '/api/v1/namespaces/default/secrets'
@@ -22,9 +22,9 @@ export const deployment = (name: string) => ({
 })
 
 /** `api` is evaluated on each call, because a test may restart its server. */
-export function historyClient(api: () => Pick<TestServer, 'ask'>, defaults: Ask = {}) {
-  const send = async (method: string, path: string, ask: Ask = {}): Promise<Json> => {
-    const { code, text, body } = await api().ask(method, path, { ...defaults, ...ask })
+export function historyClient(api: () => Pick<TestServer, 'request'>, defaults: RawRequestOptions = {}) {
+  const send = async (method: string, path: string, options: RawRequestOptions = {}): Promise<Json> => {
+    const { code, text, body } = await api().request(method, path, { ...defaults, ...options })
     assert.ok(code < 300, `${method} ${path}: ${text}`)
     return body
   }

@@ -44,7 +44,7 @@ test('a Secret deleted through one server can be restored through the other, unt
   assert.is((await one.get(path)).data.a, base64('stored-password'))
   await one.remove(path)
   await other.send('POST', '/flotilla.dev/secret-keys')
-  assert.is((await first.ask('GET', `${path}/revisions`)).code, 404)
+  assert.is((await first.request('GET', `${path}/revisions`)).code, 404)
 })
 
 test("an object and its revision may together exceed etcd's request limit", async () => {

@@ -91,12 +91,12 @@ test('creates, status writes, bindings, dry runs and generated objects write no 
   ]
   for (const path of untracked) {
     await admin.patch(path, { metadata: { labels: { a: 'b' } } })
-    assert.is((await api.ask('GET', `${path}/revisions`)).code, 405)
+    assert.is((await api.request('GET', `${path}/revisions`)).code, 405)
     await admin.remove(path)
   }
   assert.equal(await storedKeys('/r/history/'), before)
   assert.equal(await admin.rows(unit), ['1 Created admin'])
-  assert.not.match((await api.ask('GET', unit)).text, 'history')
+  assert.not.match((await api.request('GET', unit)).text, 'history')
   assert.match((await flotilla('undo', 'quiet')).stderr, 'no earlier change')
 })
 
@@ -110,7 +110,7 @@ test("an autoscaler's writes share one revision, which undo discards only for an
     '2 Edited admin: spec.replicas 1 → 2',
     '3 Edited flotilla:controllers: spec.replicas 2 → 5',
   ])
-  assert.is((await api.ask('POST', `${path}/undo`, { body: { from: 2 } })).code, 409)
+  assert.is((await api.request('POST', `${path}/undo`, { body: { from: 2 } })).code, 409)
   assert.is((await admin.undo(path, { from: 3 })).action, 'Unchanged')
   assert.match((await admin.undo(path, { to: 1 })).notes.join(), 'autoscaler')
   const { spec, metadata } = await admin.get(path)
@@ -122,7 +122,7 @@ test('an object that only controllers wrote is not attributed to a user', async 
   const client = historyClient(() => api, { headers: { ...asController, 'user-agent': 'flotilla-controllers' } })
   const path = await client.create(CONFIG_MAPS, { metadata: { name: 'generated' }, data: { a: 'a' } })
   await client.patch(path, { data: { a: 'b' } })
-  const [revision] = (await api.ask('GET', `${path}/revisions`)).body.revisions
+  const [revision] = (await api.request('GET', `${path}/revisions`)).body.revisions
   assert.equal([revision.automatic, revision.client], [true, 'flotilla-controllers'])
 })
 
@@ -185,8 +185,8 @@ test('reading history requires get on the object, and undo also requires the ver
     await bindRole(api, name, name, name)
   }
   const codes = async (user: string) => [
-    (await api.ask('GET', `${path}/revisions`, as(user))).code,
-    (await api.ask('POST', `${path}/undo`, as(user))).code,
+    (await api.request('GET', `${path}/revisions`, as(user))).code,
+    (await api.request('POST', `${path}/undo`, as(user))).code,
   ]
   assert.equal(await codes('update'), [403, 403])
   assert.equal(await codes('get'), [200, 403])
@@ -195,9 +195,9 @@ test('reading history requires get on the object, and undo also requires the ver
   await admin.remove(path)
   assert.equal(await codes('get-update'), [200, 403])
   for (const body of [{ to: 'x' }, { to: -1 }, { force: true }, []])
-    assert.is((await api.ask('POST', `${path}/undo`, { body })).code, 400)
-  assert.is((await api.ask('GET', `${path}/revisions?limit=x`)).code, 400)
-  assert.is((await api.ask('GET', `${path}/undo`)).code, 405)
+    assert.is((await api.request('POST', `${path}/undo`, { body })).code, 400)
+  assert.is((await api.request('GET', `${path}/revisions?limit=x`)).code, 400)
+  assert.is((await api.request('GET', `${path}/undo`)).code, 405)
 })
 
 test('undo cannot escalate permissions or pass admission where a write could not', async () => {
@@ -210,12 +210,12 @@ test('undo cannot escalate permissions or pass admission where a write could not
   const rules = [rule('clusterroles', 'get', 'update')]
   await admin.create(`${RBAC}/clusterroles`, { metadata: { name: 'role-editor' }, rules })
   await bindRole(api, 'role-editor', 'role-editor', 'eve')
-  assert.match((await api.ask('POST', `${role}/undo`, as('eve'))).text, 'not currently held')
+  assert.match((await api.request('POST', `${role}/undo`, as('eve'))).text, 'not currently held')
   const namespace = await admin.create(NAMESPACES, { metadata: { name: 'strict' } })
   const pod = await admin.create(`${namespace}/pods`, { metadata: { name: 'root' }, spec: podTemplate('a').spec })
   await admin.remove(pod)
   await admin.patch(namespace, { metadata: { labels: { 'pod-security.kubernetes.io/enforce': 'restricted' } } })
-  assert.match((await api.ask('POST', `${pod}/undo`)).text, 'violates PodSecurity')
+  assert.match((await api.request('POST', `${pod}/undo`)).text, 'violates PodSecurity')
 })
 
 test('no response or output contains a value of a Secret, even from its annotations', async () => {
@@ -245,11 +245,11 @@ test('a recreated namespace inherits no history, neither of its objects nor its 
   const path = await admin.create(`${namespace}/configmaps`, map('old 1'))
   await admin.patch(path, map('old 2'))
   await admin.remove(namespace)
-  await until(async () => (await api.ask('GET', namespace)).code === 404, { what: 'the namespace is gone' })
+  await until(async () => (await api.request('GET', namespace)).code === 404, { what: 'the namespace is gone' })
   assert.match((await admin.undo(namespace)).notes.join(), 'only a backup')
   assert.equal(await admin.rows(namespace), ['1 Created admin'])
-  assert.is((await api.ask('GET', `${path}/revisions`)).code, 404)
-  assert.is((await api.ask('POST', `${path}/undo`, { body: { to: 1 } })).code, 404)
+  assert.is((await api.request('GET', `${path}/revisions`)).code, 404)
+  assert.is((await api.request('POST', `${path}/undo`, { body: { to: 1 } })).code, 404)
   await admin.create(`${namespace}/configmaps`, map('new 1'))
   await admin.patch(path, map('new 2'))
   assert.equal(await admin.rows(path), ['1 Created admin', '2 Edited admin: data.a new 1 → new 2'])
@@ -259,7 +259,7 @@ test('an object with a finalizer can be restored once its deletion has completed
   const path = await admin.create(CONFIG_MAPS, { metadata: { name: 'held', finalizers: ['example.com/hold'] } })
   await admin.remove(path)
   assert.is((await admin.history(path)).state, 'Terminating')
-  assert.match((await api.ask('POST', `${path}/undo`)).text, 'is being deleted')
+  assert.match((await api.request('POST', `${path}/undo`)).text, 'is being deleted')
   await controllers.patch(path, { metadata: { finalizers: null } })
   assert.equal(await admin.rows(path), ['1 Created admin', '2 Deleted admin'])
   assert.is((await admin.undo(path)).action, 'Recreated')
@@ -309,7 +309,7 @@ test('undo does not erase a released volume by restoring its reclaim policy', as
   const path = await admin.create('/api/v1/persistentvolumes', volume)
   await admin.patch(path, { spec: { persistentVolumeReclaimPolicy: 'Retain' } })
   await controllers.patch(`${path}/status`, { status: { phase: 'Released' } })
-  assert.match((await api.ask('POST', `${path}/undo`)).text, 'would erase its data')
+  assert.match((await api.request('POST', `${path}/undo`)).text, 'would erase its data')
 })
 
 test('undo does not delete claims by scaling down a StatefulSet', async () => {
@@ -317,7 +317,7 @@ test('undo does not delete claims by scaling down a StatefulSet', async () => {
   const set = { metadata, spec: { ...spec, persistentVolumeClaimRetentionPolicy: { whenScaled: 'Delete' } } }
   const path = await admin.create('/apis/apps/v1/namespaces/default/statefulsets', set)
   await admin.patch(path, { spec: { replicas: 3 } })
-  assert.match((await api.ask('POST', `${path}/undo`)).text, 'deletes claims')
+  assert.match((await api.request('POST', `${path}/undo`)).text, 'deletes claims')
 })
 
 test('undo leaves the OS update of a Machine and its drain as they are', async () => {

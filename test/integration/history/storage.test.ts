@@ -69,7 +69,7 @@ test('rotating the keys purges the history of Secrets, also of deleted ones, and
   await api.remove(await api.create(SECRETS, body('deleted')))
   await api.send('POST', KEYS)
   assert.equal(await api.rows(edited), ['2 Edited admin'])
-  assert.is((await api.ask('POST', `${SECRETS}/deleted/undo`)).code, 404)
+  assert.is((await api.request('POST', `${SECRETS}/deleted/undo`)).code, 404)
   assert.equal(
     (await contents(api)).map(({ key }) => key),
     ['/history/core/configmaps/default/map/1'],
@@ -94,7 +94,7 @@ test('deleted objects expire, and the logs of a deleted namespace are removed', 
     await api.patch(await api.create(collection, { metadata: { name: 'edited' } }), { data: { a: '1' } })
   await api.remove(await api.create(CONFIG_MAPS, { metadata: { name: 'deleted' } }))
   await api.remove(namespace)
-  await until(async () => (await api.ask('GET', namespace)).code === 404, { what: 'the namespace is gone' })
+  await until(async () => (await api.request('GET', namespace)).code === 404, { what: 'the namespace is gone' })
   const keptAt = async (nowMs: number) => {
     await sweepHistory(api.registry, nowMs)
     return (await contents(api)).map(({ key }) => key.split('/').slice(-3, -1).join('/'))
@@ -115,7 +115,7 @@ test('the total stays within its limit, at the expense of the namespace that use
     assert.ok(feed.logs.totalBytes <= 200_000)
   }
   await until(() => feed.logs.totalBytes <= 175_000, { what: 'the eviction' })
-  assert.is((await api.ask('GET', `${noisy}/n0/revisions`)).code, 404)
+  assert.is((await api.request('GET', `${noisy}/n0/revisions`)).code, 404)
   assert.is((await api.undo(quiet)).action, 'Recreated')
 })
 

@@ -64,9 +64,9 @@ const at = (host: string, expected: Record<string, string | number>) =>
 const redirectOf = async (url: string) =>
   send(ADDRESS, url).then(({ status, headers }) => `${status} ${headers.location}`)
 const endpointsOf = async (url: string, count: number, headers = {}) => {
-  const answers: string[] = []
-  while (answers.length < count) answers.push(String(await outcome(url, { headers })).split(' ')[0] ?? '')
-  return answers
+  const responses: string[] = []
+  while (responses.length < count) responses.push(String(await outcome(url, { headers })).split(' ')[0] ?? '')
+  return responses
 }
 const distinct = async (...call: Parameters<typeof endpointsOf>) => [...new Set(await endpointsOf(...call))].sort()
 
@@ -241,17 +241,17 @@ test('a canary never serves alone, and is selected by header, then cookie, then 
   assert.equal(await distinct('http://canary/', 20, { 'x-canary': 'always', cookie: 'beta=never' }), [B])
   assert.equal(await distinct('http://canary/', 20, { 'x-canary': 'never', cookie: 'beta=always' }), [A])
   assert.equal(await distinct('http://canary/', 20, { 'x-canary': 'other', cookie: 'a=b; beta=always' }), [B])
-  const ask = (url: string, value: string, auth = 'alice:secret') =>
+  const request = (url: string, value: string, auth = 'alice:secret') =>
     outcome(url, { auth, headers: { 'x-canary': value } })
   assert.equal(
     await Promise.all([
-      ask('http://value/v/x', 'a "b"'),
-      ask('http://value/v/x', 'always'),
-      ask('http://value/v/x', 'a "b"', 'a:b'),
+      request('http://value/v/x', 'a "b"'),
+      request('http://value/v/x', 'always'),
+      request('http://value/v/x', 'a "b"', 'a:b'),
     ]),
     [`${B} /x`, `${A} /x`, 401],
   )
-  assert.equal(await Promise.all(['eu-1', 'my-beta', 'us-eu-'].map((value) => ask('http://pattern/', value))), [
+  assert.equal(await Promise.all(['eu-1', 'my-beta', 'us-eu-'].map((value) => request('http://pattern/', value))), [
     `${B} /`,
     `${B} /`,
     `${A} /`,
@@ -295,7 +295,7 @@ test('CORS answers preflights before authentication, and only for the listed ori
     'cors-expose-headers': 'X-Id',
   })
   await at('cors', { '/': 401 })
-  const ask = async (origin: string, method = 'OPTIONS') => {
+  const request = async (origin: string, method = 'OPTIONS') => {
     const { status, headers } = await send(ADDRESS, 'http://cors/', { method, headers: { origin } })
     return [
       status,
@@ -304,10 +304,10 @@ test('CORS answers preflights before authentication, and only for the listed ori
       ),
     ]
   }
-  assert.equal(await ask('https://x.b.example:8443'), [204, 'https://x.b.example:8443', 'GET, PUT', 'true', 'X-Id'])
-  assert.equal(await ask('https://a.example', 'GET'), [401, 'https://a.example', 'GET, PUT', 'true', 'X-Id'])
+  assert.equal(await request('https://x.b.example:8443'), [204, 'https://x.b.example:8443', 'GET, PUT', 'true', 'X-Id'])
+  assert.equal(await request('https://a.example', 'GET'), [401, 'https://a.example', 'GET, PUT', 'true', 'X-Id'])
   for (const origin of ['https://a.example.evil', 'https://aXexample', 'https://x.y.b.example:8443'])
-    assert.equal(await ask(origin), [401])
+    assert.equal(await request(origin), [401])
 })
 
 test('a rate limit admits a burst for each client, and then its rate', async () => {

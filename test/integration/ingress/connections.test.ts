@@ -146,7 +146,7 @@ test('only trusted proxies can name the client and its scheme', async () => {
     socket.write(
       `PROXY TCP4 ${client} ${ADDRESS} 1000 443\r\nGET / HTTP/1.0\r\nHost: office.test\r\nX-Forwarded-For: 192.0.2.1\r\n\r\n`,
     )
-    return text(socket).then((answer) => answer.split(' ')[1])
+    return text(socket).then((response) => response.split(' ')[1])
   }
   assert.equal(
     await Promise.all([

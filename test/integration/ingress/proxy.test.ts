@@ -31,12 +31,12 @@ const NGINX = 'nginx.ingress.kubernetes.io'
 const [A, B, C] = ['10.77.0.11', '10.77.0.12', '10.77.0.13']
 let stage: Stage
 
-function answer(request: IncomingMessage, response: ServerResponse): void {
+function respond(request: IncomingMessage, response: ServerResponse): void {
   if (request.url === '/silent') return
   response.setHeader('x-received', JSON.stringify(request.headers))
   request.resume().on('end', () => response.end(request.socket.localAddress))
 }
-const backend = createServer(answer)
+const backend = createServer(respond)
 new WebSocketServer({ server: backend }).on('connection', (socket) => socket.on('message', (data) => socket.send(data)))
 const portOf = (server: { address(): unknown }) => (server.address() as AddressInfo).port
 

@@ -14,7 +14,7 @@ import { collection, cronTab, cronTabs } from '../api/custom-kinds.ts'
 
 const test = suite('kubectl with custom resources')
 const { step, declare } = createKubectlScenario(test, await kubectls())
-const folder = tempDir()
+const directory = tempDir()
 let api: TestServer
 
 test.before(async () => {
@@ -31,7 +31,7 @@ const field = (kubectl: BoundKubectl, path: string, ...which: string[]) =>
   kubectl('get', type(kubectl), ...which, '-o', `jsonpath={${path}}`)
 
 async function refused(kubectl: BoundKubectl, object: Json, ...more: string[]): Promise<string> {
-  const path = join(folder, 'refused.json')
+  const path = join(directory, 'refused.json')
   writeFileSync(path, JSON.stringify(object))
   const { code, stderr } = await kubectl.ends('create', '-f', path, ...more)
   assert.is(code, 1, stderr)
@@ -59,8 +59,8 @@ step('get shows the printer columns of the CRD, and more with -o wide', async (k
 })
 
 step('explain shows the schema', async (kubectl) => {
-  const told = await kubectl('explain', 'crontabs.spec', `--api-version=${groupOf(kubectl)}/v1`)
-  assert.match(told, /cronSpec\s+<string> -required-\s+When it runs\./)
+  const explanation = await kubectl('explain', 'crontabs.spec', `--api-version=${groupOf(kubectl)}/v1`)
+  assert.match(explanation, /cronSpec\s+<string> -required-\s+When it runs\./)
 })
 
 step('schema and rule violations are rejected, and unknown fields are named', async (kubectl) => {
@@ -142,7 +142,7 @@ step('a changed CRD changes the columns of the next get, and an open watch conti
       version.additionalPrinterColumns = [{ name: 'Color', type: 'string', jsonPath: '.spec.color' }]
     await applied(kubectl, definition)
     const table = { headers: { accept: 'application/json;as=Table;v=v1;g=meta.k8s.io' } }
-    const columns = async () => (await api.ask('GET', collection(group), table)).body.columnDefinitions
+    const columns = async () => (await api.request('GET', collection(group), table)).body.columnDefinitions
     await until(async () => (await columns()).length === 2, { what: 'the new column' })
     assert.equal(Object.keys((await kubectl.rows('get', type(kubectl), 'my'))[0] ?? {}), ['name', 'color'])
     await kubectl('annotate', type(kubectl), 'my', 'seen=yes')
@@ -155,7 +155,7 @@ step('a changed CRD changes the columns of the next get, and an open watch conti
 step('deleting a CRD deletes its objects', async (kubectl) => {
   const group = groupOf(kubectl)
   assert.match(await kubectl('delete', 'crd', `crontabs.${group}`), /deleted/)
-  assert.is((await api.ask('GET', collection(group))).code, 404)
+  assert.is((await api.request('GET', collection(group))).code, 404)
   const { stderr } = await kubectl.ends('get', type(kubectl))
   assert.match(stderr, /doesn't have a resource type|could not find the requested resource/)
 })

@@ -21,7 +21,7 @@ import { until } from '../../support/until.ts'
 /** Guards against accidentally shrinking the script. */
 const MIN_COMMANDS = 150
 const SCENES = join(import.meta.dirname, 'scenes')
-interface House {
+interface Environment {
   readonly product: Product
   /** A directory with the certificate and key of `dora`, a member of the group `devs`. */
   readonly people: string
@@ -33,8 +33,8 @@ function scenesFor(version: string): Scene[] {
   const only = process.env.SCENES ?? '' // selects scenes by title substring
   return files
     .flatMap((file) => {
-      const told = parseTranscript(readFileSync(join(SCENES, file), 'utf8'), version)
-      return told.map((scene) => ({ ...scene, title: `${file.replace(/\.\w+$/, '')}: ${scene.title}` }))
+      const scenes = parseTranscript(readFileSync(join(SCENES, file), 'utf8'), version)
+      return scenes.map((scene) => ({ ...scene, title: `${file.replace(/\.\w+$/, '')}: ${scene.title}` }))
     })
     .filter(({ title }) => title.includes(only))
 }
@@ -48,19 +48,19 @@ export async function runKubectlScript(
   const name = `kubectl transcripts with ${version}`
   const test = client === undefined ? suiteOf(name, { needs: [`kubectl ${version}`] }) : suite(name)
   const shell = client && shellOf(client)
-  let house: House
+  let environment: Environment
   let count = 0
   test.before(async () => {
-    house = await openHouse()
+    environment = await openEnvironment()
   })
   test.after(async () => {
-    await house?.agent.stop()
-    await house?.product.stop()
+    await environment?.agent.stop()
+    await environment?.product.stop()
   })
   const played = scenesFor(version).filter(({ differs }) => differs || scenes === 'all')
   played.forEach((scene, index) => {
     test(scene.title, async () => {
-      const stage = await stageOf(house, `scene-${index + 1}`)
+      const stage = await stageOf(environment, `scene-${index + 1}`)
       count += await runScene(scene, { ...stage, env: { ...stage.env, ...shell } })
     })
   })
@@ -71,30 +71,30 @@ export async function runKubectlScript(
   test.run()
 }
 
-async function openHouse(): Promise<House> {
+async function openEnvironment(): Promise<Environment> {
   const product = await startProduct(['up', '--machines', '0'])
   const options = ['--driver', 'process', '--listen', '127.0.0.1:0', '--data-dir', tempDir()]
   const agent = ['agent', '--name', 'box', ...options, '--kubeconfig', product.kubeconfig]
   const people = await issueDora(product.dataDir)
-  const house = { product, people, agent: await startFlotilla(agent, product.kubeconfig) }
+  const environment = { product, people, agent: await startFlotilla(agent, product.kubeconfig) }
   const isReady = async () => {
     const { status } = await product.admin.get(Machine, 'box')
     return status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True')
   }
   await until(isReady, { what: 'the machine to be Ready', timeoutMs: 10_000 })
-  return house
+  return environment
 }
 
 async function issueDora(dataDir: string): Promise<string> {
-  const folder = tempDir()
+  const directory = tempDir()
   const pki = await openPki(dataDir)
   const { certificate, key } = await pki.issueClient({ commonName: 'dora', organizations: ['devs'] })
-  writeFileSync(join(folder, 'dora.crt'), certificate)
-  writeFileSync(join(folder, 'dora.key'), key, { mode: 0o600 })
-  return folder
+  writeFileSync(join(directory, 'dora.crt'), certificate)
+  writeFileSync(join(directory, 'dora.key'), key, { mode: 0o600 })
+  return directory
 }
 
-async function stageOf({ product, people }: House, namespace: string): Promise<Stage> {
+async function stageOf({ product, people }: Environment, namespace: string): Promise<Stage> {
   const { countFile, env } = await namespaceStage(product, namespace)
   return { countFile, env: { ...env, PEOPLE: people } }
 }

@@ -65,12 +65,12 @@ async function owners(type: string, name: string): Promise<string[]> {
 
 test('apply creates an object, updates it and is idempotent', async () => {
   assert.is(await kubectl.given(unit('one.service'), ...SSA), 'unit.flotilla.dev/one.service serverside-applied')
-  const made = await get('unit', 'one.service')
+  const created = await get('unit', 'one.service')
   await kubectl.given(unit('one.service'), ...SSA)
-  assert.equal(await get('unit', 'one.service'), made)
+  assert.equal(await get('unit', 'one.service'), created)
   await kubectl.given(unit('one.service', { unitName: 'one.service' }), ...SSA)
   assert.equal(await owners('unit', 'one.service'), ['Apply kubectl: .spec.unitName'])
-  assert.is.not((await get('unit', 'one.service')).metadata.resourceVersion, made.metadata.resourceVersion)
+  assert.is.not((await get('unit', 'one.service')).metadata.resourceVersion, created.metadata.resourceVersion)
 })
 
 test('YAML is accepted like JSON, and omitted fields are removed', async () => {
@@ -156,8 +156,8 @@ for (const [type, manifest] of [
     const name = type === 'unit' ? 'migrated.service' : 'migrated'
     const text = (value: string) => manifest(value).replace('"name":"migrated"', `"name":"${name}"`)
     await kubectl.given(text('one'), 'apply', '-f', '-')
-    const [made] = await owners(type, name)
-    assert.match(made ?? '', /^Update kubectl-client-side-apply: /)
+    const [created] = await owners(type, name)
+    assert.match(created ?? '', /^Update kubectl-client-side-apply: /)
     await kubectl.given(text('two'), ...SSA)
     const entries = (await get(type, name)).metadata.managedFields ?? []
     assert.equal(entries.map(({ manager, operation }) => `${operation} ${manager}`).toSorted(), [

@@ -73,8 +73,8 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     process.kill(holder.pid, 'SIGTSTP')
     const versions = new Set<string>()
     const renewed = async () => {
-      const answer = await fetch(`${server.url}/v2/keys/stopped`)
-      versions.add(/"modifiedIndex":\d+/.exec(await answer.text())?.[0] ?? 'gone')
+      const response = await fetch(`${server.url}/v2/keys/stopped`)
+      versions.add(/"modifiedIndex":\d+/.exec(await response.text())?.[0] ?? 'gone')
       return versions.size === 3
     }
     await until(renewed, { what: 'two renewals' })
@@ -95,9 +95,9 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     assert.is((await missing.exited).code, 127)
     assert.not(await exists('/m'))
     await etcdctl(server.url, 'mkdir', '/folder')
-    const folder = await lock('folder', '--', 'true')
-    assert.is((await folder.exited).code, 1)
-    assert.match(folder.lines.join('\n'), /\/folder is a directory/)
+    const directory = await lock('folder', '--', 'true')
+    assert.is((await directory.exited).code, 1)
+    assert.match(directory.lines.join('\n'), /\/folder is a directory/)
   },
 
   'a deposed leader stops its command and becomes a candidate again': async () => {
@@ -108,8 +108,8 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     await leader.waitForLine(/taken by another/)
     await leader.waitForLine(/held by "usurper"/)
     await etcdctl(server.url, 'rm', '/leader')
-    const begun = () => leader.lines.filter((line) => line === 'begun').length === 2
-    await until(begun, { what: 'a second term' })
+    const hasStarted = () => leader.lines.filter((line) => line === 'begun').length === 2
+    await until(hasStarted, { what: 'a second term' })
     await leader.stop('SIGTERM')
   },
 

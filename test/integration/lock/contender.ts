@@ -24,20 +24,20 @@ export function etcdctl(url: string, ...args: string[]) {
  * A command that appends a line `<token> <nanoseconds>` to `file` every few milliseconds, `$1` times. It ignores
  * SIGTERM, so it runs to completion unless killed.
  */
-export function diary(file: string, entries: number): string[] {
+export function recorderCommand(file: string, entries: number): string[] {
   const script = `trap : TERM; n=0; while [ $n -lt ${entries} ]; do echo "$FLOTILLA_LOCK_INDEX $(date +%s%N)" >> '${file}'; sleep 0.02; n=$((n + 1)); done`
   return ['sh', '-c', script]
 }
 
-export interface Run {
+export interface LockTenure {
   readonly token: number
   readonly from: bigint
   readonly to: bigint
 }
 
 /** Returns the recorded runs, one per fencing token, sorted by start time. */
-export function runsOf(file: string): Run[] {
-  const runs = new Map<number, Run>()
+export function readTenures(file: string): LockTenure[] {
+  const runs = new Map<number, LockTenure>()
   const text = existsSync(file) ? readFileSync(file, 'utf8') : ''
   for (const [, word = '', time = ''] of text.matchAll(/^(\d+) (\d+)$/gm)) {
     const [token, at] = [Number(word), BigInt(time)]
@@ -47,7 +47,7 @@ export function runsOf(file: string): Run[] {
 }
 
 /** Throws, naming the runs, if two runs overlap or the fencing tokens do not increase. */
-export function mustNotOverlap(runs: readonly Run[]): void {
+export function mustNotOverlap(runs: readonly LockTenure[]): void {
   for (const [at, run] of runs.entries()) {
     const before = runs[at - 1]
     if (before && (before.to >= run.from || before.token >= run.token))

@@ -5,7 +5,7 @@ import { openFaultyNetwork } from '../../support/faulty-network.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { diary, mustNotOverlap, runsOf, startLock, TTL } from './contender.ts'
+import { mustNotOverlap, readTenures, recorderCommand, startLock, TTL } from './contender.ts'
 
 const test = suiteOf('exclusion by lock', { needs: ['etcd'] })
 const LONG = 2_000
@@ -20,12 +20,12 @@ test.after(async () => {
 })
 
 const contend = (key: string, file: string, entries: number, url = etcd.url) =>
-  startLock(['lock', key, ...TTL, '--endpoints', url, '--', ...diary(file, entries)])
+  startLock(['lock', key, ...TTL, '--endpoints', url, '--', ...recorderCommand(file, entries)])
 
 test('six contenders never overlap, even if etcd freezes for longer than the TTL', async () => {
   const file = join(tempDir(), 'diary')
   const holder = await contend('six', file, LONG)
-  await until(() => runsOf(file).length === 1, { what: 'the first run' })
+  await until(() => readTenures(file).length === 1, { what: 'the first run' })
   const others = await Promise.all(Array.from({ length: 5 }, () => contend('six', file, 5)))
   await Promise.all(others.map((other) => other.waitForLine(/waiting for \/six: held by/)))
   await etcd.freeze()
@@ -36,7 +36,7 @@ test('six contenders never overlap, even if etcd freezes for longer than the TTL
     exits.map(({ code }) => code),
     [0, 0, 0, 0, 0],
   )
-  const runs = runsOf(file)
+  const runs = readTenures(file)
   assert.is(runs.length, 6)
   mustNotOverlap(runs)
 })
@@ -44,12 +44,12 @@ test('six contenders never overlap, even if etcd freezes for longer than the TTL
 test('the command of a killed lock holder has exited before the next holder starts', async () => {
   const file = join(tempDir(), 'diary')
   const holder = await contend('killed', file, LONG)
-  await until(() => runsOf(file).length === 1, { what: 'the first run' })
+  await until(() => readTenures(file).length === 1, { what: 'the first run' })
   const next = await contend('killed', file, 5)
   await next.waitForLine(/waiting/)
   await holder.crash()
   assert.is((await next.exited).code, 0)
-  const runs = runsOf(file)
+  const runs = readTenures(file)
   assert.is(runs.length, 2)
   mustNotOverlap(runs)
 })
@@ -58,14 +58,14 @@ test('a partitioned holder stops its command before the next one starts', async 
   const file = join(tempDir(), 'diary')
   await using network = await openFaultyNetwork(Number(new URL(etcd.url).port))
   const holder = await contend('cut-off', file, LONG, `http://127.0.0.1:${network.port}`)
-  await until(() => runsOf(file).length === 1, { what: 'the first run' })
+  await until(() => readTenures(file).length === 1, { what: 'the first run' })
   const next = await contend('cut-off', file, 5)
   await next.waitForLine(/waiting/)
   network.swallow()
   assert.is((await holder.exited).code, 74)
   assert.match(holder.lines.join('\n'), /could not be renewed before its TTL runs out/)
   assert.is((await next.exited).code, 0)
-  const runs = runsOf(file)
+  const runs = readTenures(file)
   assert.is(runs.length, 2)
   mustNotOverlap(runs)
 })

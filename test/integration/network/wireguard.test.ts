@@ -22,7 +22,7 @@ const test = suiteOf('the wireguard backend', {
   needs: [...NAMESPACE_REQUIREMENTS, 'nftables', 'iptables', 'wireguard'],
 })
 const step = scenario(test)
-const PATIENCE = { timeoutMs: 12_000 }
+const WAIT_OPTIONS = { timeoutMs: 12_000 }
 const PORT = 8080
 let fleet: SimulatedFleet
 let [m1, m2, m3] = [] as unknown as [SimulatedMachine, SimulatedMachine, SimulatedMachine]
@@ -34,7 +34,7 @@ const podOn = (machine: SimulatedMachine) => pods[fleet.machines.indexOf(machine
 const inPod = (machine: SimulatedMachine, script: string) =>
   machine.run(`nsenter -t ${podOn(machine).pid} -n ${script}`)
 
-const matches = (read: () => Promise<string>, expected: RegExp) => untilMatches(read, expected, PATIENCE)
+const matches = (read: () => Promise<string>, expected: RegExp) => untilMatches(read, expected, WAIT_OPTIONS)
 
 const peersOf = async (name: string) => describePeers(name, (await fleet.admin.list(Subnet)).items).join(', ')
 const stateOf = (machine: SimulatedMachine) => async () => Object.values(await machine.networkState()).join(' ')
@@ -80,7 +80,7 @@ step('the switch keeps connections, and takes their data off the wire', async ()
   await matches(() => peersOf('m2'), /^peer m1: direct, peer m3: direct$/)
   assert.not.match(await captureReplies(), '10.244.')
   const count = connection.lines.length
-  await until(() => connection.lines.length > count, { what: 'more replies', ...PATIENCE })
+  await until(() => connection.lines.length > count, { what: 'more replies', ...WAIT_OPTIONS })
   assert.not(connection.lines.includes('cut'))
   await connection.stop()
   assert.is(await m2.run('ip -o link show type vxlan'), '')
@@ -125,7 +125,7 @@ step('a rotation replaces the key everywhere', async () => {
   await patch('m2', { metadata: { annotations: { 'flotilla.dev/rotate-key': '1' } } })
   await until(async () => !(await m1.run('wg show flannel.wg peers')).includes(before), {
     what: 'a new key',
-    ...PATIENCE,
+    ...WAIT_OPTIONS,
   })
   await allReachEachOther()
   const secret = (await m2.run('wg show flannel.wg private-key')).trim()
@@ -148,7 +148,7 @@ step('a machine without the tools reports it, and sends nothing in plain text', 
   const packets = await capture([], 'm2', async (read) => {
     await send(podOn(m1).address, 'for-a-pod')
     await send('10.77.0.1', 'for-outside')
-    await until(() => read().includes('for-outside'), { what: 'the packet for the outside', ...PATIENCE })
+    await until(() => read().includes('for-outside'), { what: 'the packet for the outside', ...WAIT_OPTIONS })
   })
   assert.not.match(packets, 'for-a-pod')
   await m2.run('umount -l /usr/bin')

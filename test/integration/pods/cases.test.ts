@@ -13,7 +13,7 @@ import { until } from '../../support/until.ts'
 import { type Case, COMPANION, type Container, ENTRY_IMAGE, HOST_DIR } from './cases/case.ts'
 import { CONFINEMENT, SURROUNDINGS } from './cases/confinement.ts'
 import { COMMANDS, ENVIRONMENT } from './cases/environment.ts'
-import { ENDS, said } from './cases/termination.ts'
+import { ENDS, summarizeStatus } from './cases/termination.ts'
 import { VOLUMES } from './cases/volumes.ts'
 
 moveToOwnNetwork()
@@ -37,7 +37,7 @@ test.before(async () => {
   symlinkSync('folder', join(HOST_DIR, 'link'))
   socket.listen(join(HOST_DIR, 'socket'))
   machine = await startPodMachine({ network: 'shared' })
-  await makeEntryImage()
+  await createEntryImage()
   const { admin } = machine
   const binaryData = { bytes: Buffer.from([0, 255]).toString('base64') }
   const data = { both: 'first', only: 'first', 'dotted.key': 'yes' }
@@ -45,7 +45,7 @@ test.before(async () => {
   await admin.create(Secret, { metadata: { name: 'second' }, stringData: { both: 'second' } }, NAMESPACE)
   const all = pods()
   while (all.length > 0) {
-    await Promise.all(all.splice(0, AT_ONCE).map(([name, spec]) => make(name, spec)))
+    await Promise.all(all.splice(0, AT_ONCE).map(([name, spec]) => createPod(name, spec)))
     await untilAllHaveSpoken()
   }
   await Promise.all(Object.values(ENDS).map(({ spec }, at) => machine.createPod(`ends-${at}`, spec)))
@@ -56,7 +56,7 @@ test.after(async () => {
   rmSync(HOST_DIR, { recursive: true, force: true })
 })
 
-async function makeEntryImage(): Promise<void> {
+async function createEntryImage(): Promise<void> {
   const { docker } = machine.dockerd.engine
   const container = await docker.createContainer({ Image: BUSYBOX, HostConfig: { NetworkMode: 'none' } })
   const changes = ['ENTRYPOINT ["echo", "entry"]', 'CMD ["word"]', 'WORKDIR /www', 'USER 1234', 'ENV COLOR=green']
@@ -84,7 +84,7 @@ function pods(): [string, Pod['spec']][] {
   return [...specs]
 }
 
-async function make(name: string, spec: Pod['spec']): Promise<void> {
+async function createPod(name: string, spec: Pod['spec']): Promise<void> {
   const labels = { 'app.kubernetes.io/name': 'environment' }
   await machine.admin.create(Pod, { metadata: { name, labels }, spec }, NAMESPACE)
 }
@@ -118,17 +118,17 @@ for (const [table, cases] of Object.entries(TABLES))
       const words = id
         ? await machine.dockerd.engine.output(id, 100)
         : `${state?.waiting?.reason}: ${state?.waiting?.message}`
-      if (typeof one.says === 'string') assert.is(words, one.says)
-      else assert.match(words, one.says)
+      if (typeof one.output === 'string') assert.is(words, one.output)
+      else assert.match(words, one.output)
     })
 
 async function comesTo(pod: string, is: string): Promise<void> {
-  const look = async () => {
-    const now = said(await machine.admin.get(Pod, pod, NAMESPACE))
+  const check = async () => {
+    const now = summarizeStatus(await machine.admin.get(Pod, pod, NAMESPACE))
     if (now !== is) throw new Error(now)
     return true
   }
-  await until(look, { what: is, timeoutMs: 20_000 })
+  await until(check, { what: is, timeoutMs: 20_000 })
 }
 
 for (const [at, [promise, { is, change }]] of Object.entries(ENDS).entries())
@@ -147,7 +147,7 @@ test('all pods can be deleted and leave nothing behind', async () => {
   for (const { metadata } of items) await admin.delete(Pod, metadata.name, { ...NAMESPACE, graceSeconds: 1 })
   const left = async () => {
     const { items } = await admin.list(Pod, NAMESPACE)
-    if (items.length > 0) throw new Error(items.map(said).join('\n'))
+    if (items.length > 0) throw new Error(items.map(summarizeStatus).join('\n'))
     return true
   }
   await until(left, { what: 'they go', timeoutMs: 25_000 })

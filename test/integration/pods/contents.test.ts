@@ -63,12 +63,12 @@ test('environment variables come from literal values, referenced objects and the
   ]
   const envFrom = [{ prefix: 'S_', configMapRef: { name: 'settings' } }]
   await run('env', { containers: [container({ env, envFrom, resources: { limits: { cpu: '500m' } } })] })
-  const said = await inside(
+  const output = await inside(
     'env',
     'echo "$FIRST|$SECOND|$COLOR|$PASSWORD|$ABSENT|$MILLIS|$S_color|$KUBERNETES_SERVICE_HOST"; echo $IP',
   )
   const { status } = await machine.admin.get(Pod, 'env', IN_DEFAULT)
-  assert.equal(said.split('\n'), ['one|one and $(FIRST) and $(NOBODY)|red|hunter2||500|red|10.96.0.1', status?.podIP])
+  assert.equal(output.split('\n'), ['one|one and $(FIRST) and $(NOBODY)|red|hunter2||500|red|10.96.0.1', status?.podIP])
 })
 
 test('a container reports a missing object and starts once it exists', async () => {
@@ -95,8 +95,8 @@ test('volume files are built from objects and updated with them', async () => {
   const volumeMounts = ['config', 'secret', 'self'].map((name) => ({ name, mountPath: `/${name}` }))
   const part = { name: 'config', mountPath: '/etc/color', subPath: 'a/color' }
   await run('files', { volumes, containers: [container({ volumeMounts: [...volumeMounts, part] })] })
-  const look = 'cat /config/a/color /secret/password /etc/color; stat -L -c " %a" /config/a/color /secret/password'
-  assert.is(await inside('files', look), 'redhunter2red 600\n 400')
+  const script = 'cat /config/a/color /secret/password /etc/color; stat -L -c " %a" /config/a/color /secret/password'
+  assert.is(await inside('files', script), 'redhunter2red 600\n 400')
   const { admin } = machine
   await admin.patch(ConfigMap, 'settings', { ...IN_DEFAULT, type: 'merge', body: { data: { color: 'blue' } } })
   await admin.patch(Secret, 'login', { ...IN_DEFAULT, type: 'merge', body: { stringData: { password: 'changed' } } })
@@ -107,10 +107,10 @@ test('volume files are built from objects and updated with them', async () => {
 
 test('each container gets a ServiceAccount token and the CA certificate', async () => {
   await run('token', { containers: [container()] })
-  const folder = '/var/run/secrets/kubernetes.io/serviceaccount'
-  const token = await inside('token', `cat ${folder}/token`)
-  assert.is(await inside('token', `cat ${folder}/namespace`), 'default')
-  assert.is(await inside('token', `cat ${folder}/ca.crt`), machine.server.pki.caCertificate.trim())
+  const directory = '/var/run/secrets/kubernetes.io/serviceaccount'
+  const token = await inside('token', `cat ${directory}/token`)
+  assert.is(await inside('token', `cat ${directory}/namespace`), 'default')
+  assert.is(await inside('token', `cat ${directory}/ca.crt`), machine.server.pki.caCertificate.trim())
   const kubeconfig = new KubeConfig()
   const cluster = {
     name: 'c',
@@ -171,11 +171,11 @@ test('a volume that cannot be mounted is reported in the status and as an Event'
     reason: 'FailedMount',
     message,
   })
-  const told = async () =>
+  const isReported = async () =>
     (await machine.admin.list(Event, IN_DEFAULT)).items.some(
       (event) => event.message === message && event.reason === 'FailedMount',
     )
-  await until(told, { what: 'the Event' })
+  await until(isReported, { what: 'the Event' })
 })
 
 /** An empty registry in the engine's network that reports the credentials it receives. */

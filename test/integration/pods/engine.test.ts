@@ -82,15 +82,15 @@ test('a command in a container gives its output and its exit code', async () => 
 test('state changes raise events, but execs do not', async () => {
   const { engine } = dockerd
   const stop = new AbortController()
-  const told: number[] = []
+  const reported: number[] = []
   const listening = (async () => {
-    for await (const _ of engine.changes(stop.signal)) told.push(1)
+    for await (const _ of engine.changes(stop.signal)) reported.push(1)
   })().catch(() => undefined)
   await until(
     async () => {
       const id = await engine.create(shell('short', 'exit 0'))
       await engine.remove(id)
-      return told.length > 0
+      return reported.length > 0
     },
     { what: 'news of a container' },
   )

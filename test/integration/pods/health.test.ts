@@ -25,7 +25,7 @@ test.after(async () => machine?.[Symbol.asyncDispose]())
 
 const containerOf = ({ status }: Pod) => status?.containerStatuses?.[0]
 
-const untilTold = (name: string, event: string) =>
+const untilReported = (name: string, event: string) =>
   until(async () => (await machine.events(name)).includes(event), { what: event, timeoutMs: 10_000 })
 
 async function inContainer(name: string, ...command: string[]) {
@@ -45,7 +45,7 @@ test('a pod is ready while its readiness probe succeeds, and is not restarted wh
   await inContainer('web', 'rm', '/tmp/ready')
   const after = await machine.waitForPod('web', (pod) => !isReady(pod))
   assert.is(containerOf(after)?.restartCount, 0)
-  await untilTold('web', 'Unhealthy: Readiness probe failed: HTTP probe failed with statuscode: 404')
+  await untilReported('web', 'Unhealthy: Readiness probe failed: HTTP probe failed with statuscode: 404')
 })
 
 test('the startup probe runs first, and a failed liveness probe restarts the container', async () => {
@@ -63,7 +63,7 @@ test('the startup probe runs first, and a failed liveness probe restarts the con
   await machine.waitForPod('slow', isReady)
   await inContainer('slow', 'rm', '/tmp/alive')
   await machine.waitForPod('slow', (pod) => containerOf(pod)?.restartCount === 1)
-  await untilTold('slow', 'Killing: Container c failed liveness probe, will be restarted')
+  await untilReported('slow', 'Killing: Container c failed liveness probe, will be restarted')
 })
 
 test('a failed startup probe stops the container with the grace period of the probe', async () => {
@@ -81,7 +81,7 @@ test('a gRPC probe checks the health service', async () => {
   await machine.createPod('serves', { hostNetwork: true, containers: [shell(STAYS, probe(''))] })
   await machine.createPod('tired', { hostNetwork: true, containers: [shell(STAYS, probe('tired'))] })
   await machine.waitForPod('serves', isReady)
-  await untilTold('tired', 'Unhealthy: Readiness probe failed: service unhealthy (responded with "NOT_SERVING")')
+  await untilReported('tired', 'Unhealthy: Readiness probe failed: service unhealthy (responded with "NOT_SERVING")')
   assert.is(isReady(await machine.admin.get(Pod, 'tired', NAMESPACE)), false)
 })
 
@@ -97,23 +97,23 @@ test('readiness gates affect readiness', async () => {
 })
 
 test('a sidecar starts before the app containers and stops after them', async () => {
-  const ask = (path: string) => `wget -q -O - http://127.0.0.1:8080/${path}`
+  const request = (path: string) => `wget -q -O - http://127.0.0.1:8080/${path}`
   const startupProbe = { tcpSocket: { port: 8080 }, ...OFTEN, failureThreshold: 100 }
   const side = { name: 'side', restartPolicy: 'Always', startupProbe }
   const server =
     'mkdir /s; echo here > /s/first; echo still > /s/last; trap "exit 0" TERM; httpd -f -p 8080 -h /s & wait'
-  const main = `trap "${ask('last')} > /v/last; exit 0" TERM; ${ask('first')} > /v/first; sleep 1000 & wait`
-  const folder = join(machine.dataDir, 'sidecar')
+  const main = `trap "${request('last')} > /v/last; exit 0" TERM; ${request('first')} > /v/first; sleep 1000 & wait`
+  const directory = join(machine.dataDir, 'sidecar')
   await machine.createPod('beside', {
-    volumes: [{ name: 'v', hostPath: { path: folder, type: '' } }],
+    volumes: [{ name: 'v', hostPath: { path: directory, type: '' } }],
     initContainers: [shell(server, side)],
     containers: [shell(main, { volumeMounts: [{ name: 'v', mountPath: '/v' }] })],
   })
   await machine.waitForPod('beside', isReady)
-  await until(() => readFileSync(join(folder, 'first'), 'utf8') === 'here\n', { what: 'it is heard' })
+  await until(() => readFileSync(join(directory, 'first'), 'utf8') === 'here\n', { what: 'it is heard' })
   await machine.admin.delete(Pod, 'beside', NAMESPACE)
   await machine.waitForDeletion('beside')
-  assert.is(readFileSync(join(folder, 'last'), 'utf8'), 'still\n')
+  assert.is(readFileSync(join(directory, 'last'), 'utf8'), 'still\n')
 })
 
 test('a host port reaches the pod', async () => {
@@ -121,8 +121,8 @@ test('a host port reaches the pod', async () => {
   await machine.createPod('port', {
     containers: [shell('echo hello > /www/x; exec httpd -f -p 8080 -h /www', { ports })],
   })
-  const answer = () => fetch('http://127.0.0.1:18080/x').then((it) => it.text())
-  assert.is(await until(answer, { what: 'an answer', timeoutMs: 20_000 }), 'hello\n')
+  const getResponse = () => fetch('http://127.0.0.1:18080/x').then((it) => it.text())
+  assert.is(await until(getResponse, { what: 'an answer', timeoutMs: 20_000 }), 'hello\n')
 })
 
 test('postStart runs after the start, and preStop within the grace period', async () => {
@@ -134,8 +134,8 @@ test('postStart runs after the start, and preStop within the grace period', asyn
     terminationGracePeriodSeconds: 2,
     containers: [shell('sleep 1000', { lifecycle })],
   })
-  const begun = await machine.waitForPod('hooked', (pod) => containerOf(pod)?.state?.running)
-  assert.is(isReady(begun), false)
+  const started = await machine.waitForPod('hooked', (pod) => containerOf(pod)?.state?.running)
+  assert.is(isReady(started), false)
   await inContainer('hooked', 'touch', '/tmp/go')
   await machine.waitForPod('hooked', isReady)
   await machine.admin.delete(Pod, 'hooked', NAMESPACE)

@@ -25,7 +25,7 @@ test.after(async () => {
   await registry?.[Symbol.asyncDispose]()
 })
 
-const told = (name: string, event: string) =>
+const waitForEvent = (name: string, event: string) =>
   until(async () => (await machine.events(name)).some((one) => one.startsWith(event)), { what: `${name}: ${event}` })
 const waits = (image: string) => ({ containers: [{ name: 'c', image: `${registry.host}/${image}` }] as never })
 
@@ -35,7 +35,7 @@ test('a full disk removes only unused images that were pulled for pods', async (
   await engine.pull(theirs, undefined, new AbortController().signal)
   await machine.createPod('pulls', waits('ours:1'))
   await machine.waitForPod('pulls', isReady)
-  await told('pulls', 'Pulled: Successfully pulled image')
+  await waitForEvent('pulls', 'Pulled: Successfully pulled image')
   const cleaner = () => createImageCleaner(engine, machine.dataDir, pino({ level: 'silent' }))
   assert.equal(await cleaner().clean(0, 0), [])
   await machine.admin.delete(Pod, 'pulls', { ...NAMESPACE, graceSeconds: 1 })
@@ -53,7 +53,7 @@ test('an image missing from its registry is reported and retried with backoff', 
   const waitingFor = (reason: string) =>
     machine.waitForPod('missing', ({ status }) => status?.containerStatuses?.[0]?.state?.waiting?.reason === reason)
   await waitingFor('ImagePullBackOff')
-  await told('missing', 'BackOff: Back-off pulling image')
+  await waitForEvent('missing', 'BackOff: Back-off pulling image')
 })
 
 test('every matching pull secret is tried, and a missing one is reported', async () => {
@@ -72,12 +72,12 @@ test('every matching pull secret is tried, and a missing one is reported', async
     containers: [{ name: 'c', image: `${guarded.host}/app:1` }] as never,
   })
   await machine.waitForPod('private', isReady)
-  await told('private', 'FailedToRetrieveImagePullSecret: Unable to retrieve some image pull secrets (typo)')
+  await waitForEvent('private', 'FailedToRetrieveImagePullSecret: Unable to retrieve some image pull secrets (typo)')
 })
 
 test('an unresponsive registry blocks only its own pod, which can still be deleted', async () => {
   await machine.createPod('waits', waits('silent:1'))
-  await told('waits', 'Pulling')
+  await waitForEvent('waits', 'Pulling')
   await machine.createPod('other', { containers: [shell('exec sleep 1000')] })
   await machine.waitForPod('other', isReady)
   await machine.admin.delete(Pod, 'waits', NAMESPACE)

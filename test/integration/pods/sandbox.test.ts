@@ -36,7 +36,7 @@ test.after(async () => {
   await machine?.[Symbol.asyncDispose]()
 })
 
-const make = (name: string, spec: Partial<Pod['spec']>) =>
+const createPod = (name: string, spec: Partial<Pod['spec']>) =>
   machine.createPod(name, { automountServiceAccountToken: false, containers: [shell(IDLE)], ...spec })
 
 const idOf = ({ status }: Pod, name = 'c') =>
@@ -56,9 +56,9 @@ async function eventOf(name: string, pattern: RegExp): Promise<void> {
 }
 
 /** Creates a pod whose sandbox comes from an agent before 0.2.0. Call it while the agent is stopped. */
-async function makeLegacySandbox(name: string, spec: Partial<Pod['spec']>) {
+async function createLegacySandbox(name: string, spec: Partial<Pod['spec']>) {
   const { engine } = machine.dockerd
-  await make(name, spec)
+  await createPod(name, spec)
   const pod = await machine.admin.get(Pod, name, NAMESPACE)
   const host = { memory: { capacityBytes: 1, minOomScoreAdj: 0 }, runtime: undefined, hasIpv6: false }
   const options = sandboxOptions(pod, 0, undefined, host)
@@ -72,7 +72,7 @@ async function makeLegacySandbox(name: string, spec: Partial<Pod['spec']>) {
 test("every container gets the pod's DNS files, unless it mounts its own", async () => {
   writeFileSync(join(dir, 'hosts'), 'own hosts\n')
   const securityContext = { runAsUser: 1000, readOnlyRootFilesystem: true }
-  await make('files', {
+  await createPod('files', {
     initContainers: [shell('echo 192.0.2.1 added >> /etc/hosts', { name: 'init' })],
     containers: [
       shell(IDLE, { securityContext }),
@@ -95,7 +95,7 @@ test("every container gets the pod's DNS files, unless it mounts its own", async
 test("a pod on the host network gets a copy of the machine's hosts file", async () => {
   const before = readFileSync('/etc/hosts', 'utf8')
   const hostAliases = [{ ip: '192.0.2.5', hostnames: ['alias'] }]
-  await make('on-host', { hostNetwork: true, dnsPolicy: 'ClusterFirstWithHostNet', hostAliases })
+  await createPod('on-host', { hostNetwork: true, dnsPolicy: 'ClusterFirstWithHostNet', hostAliases })
   const id = idOf(await machine.waitForPod('on-host', isReady))
   assert.match(await exec(id, 'cat /etc/resolv.conf'), CLUSTER_DNS)
   const hosts = await exec(id, 'cat /etc/hosts')
@@ -120,7 +120,7 @@ test("an image's HEALTHCHECK is disabled, and a Strict pod has none of the image
     supplementalGroups: [60],
     supplementalGroupsPolicy: 'Strict',
   }
-  await make('checked', { securityContext, containers: [shell(`id -G; ${IDLE}`, { image: 'checked:1' })] })
+  await createPod('checked', { securityContext, containers: [shell(`id -G; ${IDLE}`, { image: 'checked:1' })] })
   const id = idOf(await machine.waitForPod('checked', isReady))
   assert.is((await docker.getContainer(id).inspect()).State.Health, undefined)
   assert.is(await until(() => machine.dockerd.engine.output(id, 1), { what: 'its groups' }), '1000 60\n')
@@ -129,7 +129,7 @@ test("an image's HEALTHCHECK is disabled, and a Strict pod has none of the image
 test("the sandbox and containers run under the RuntimeClass's handler, and an unknown handler is refused", async () => {
   for (const handler of ['logged', 'absent']) {
     await machine.admin.create(RuntimeClass, { metadata: { name: `class-${handler}` }, handler })
-    await make(handler, { runtimeClassName: `class-${handler}` })
+    await createPod(handler, { runtimeClassName: `class-${handler}` })
   }
   await machine.waitForPod('logged', isReady)
   const calls = readFileSync(runtimeLog, 'utf8')
@@ -144,7 +144,7 @@ test("the sandbox and containers run under the RuntimeClass's handler, and an un
 const waitsFor = (reason: string) => (pod: Pod) => pod.status?.containerStatuses?.[0]?.state?.waiting?.reason === reason
 
 test('a pod that requests a user namespace stays Pending with a reason', async () => {
-  await make('users', { hostUsers: false })
+  await createPod('users', { hostUsers: false })
   assert.is((await machine.waitForPod('users', waitsFor('UserNamespacesNotSupported'))).status?.phase, 'Pending')
   await eventOf('users', /^FailedCreatePodSandBox: hostUsers: false is not supported/)
   assert.equal(await containersOf('users'), [])
@@ -153,7 +153,7 @@ test('a pod that requests a user namespace stays Pending with a reason', async (
 const UNSAFE = { securityContext: { sysctls: [{ name: 'kernel.msgmax', value: '65000' }] } }
 
 test('an unsafe sysctl fails a pod, unless its controller would only replace it', async () => {
-  await make('unsafe', UNSAFE)
+  await createPod('unsafe', UNSAFE)
   const { status } = await machine.waitForPod('unsafe', (pod) => pod.status?.phase === 'Failed')
   assert.is(status?.reason, 'SysctlForbidden')
   await eventOf('unsafe', /^SysctlForbidden: .*"kernel.msgmax" not allowlisted/)
@@ -166,7 +166,7 @@ test('an unsafe sysctl fails a pod, unless its controller would only replace it'
 
 test("an older agent's pod keeps running and restarting, and leaves Docker's resolver", async () => {
   const { engine } = machine.dockerd
-  await make('network', {})
+  await createPod('network', {})
   const prefix = (await machine.waitForPod('network', isReady)).status?.podIP?.replace(/\.\d+$/, '')
   await machine.stopAgent()
   await engine.docker.createNetwork({
@@ -175,8 +175,8 @@ test("an older agent's pod keeps running and restarting, and leaves Docker's res
     Options: { 'com.docker.network.bridge.name': 'flotilla-pods' },
   })
   const containers = [shell(IDLE, { securityContext: { procMount: 'Unmasked' } })]
-  const sandbox = await makeLegacySandbox('legacy', { ...UNSAFE, hostUsers: false, containers })
-  await makeLegacySandbox('unstarted', { hostUsers: false })
+  const sandbox = await createLegacySandbox('legacy', { ...UNSAFE, hostUsers: false, containers })
+  await createLegacySandbox('unstarted', { hostUsers: false })
   const id = await engine.create({
     Image: BUSYBOX,
     Cmd: ['sleep', '600'],
@@ -197,7 +197,7 @@ test("an older agent's pod keeps running and restarting, and leaves Docker's res
 })
 
 test('the DNS files outlast a restart of Docker', async () => {
-  await make('lasting', {})
+  await createPod('lasting', {})
   const id = idOf(await machine.waitForPod('lasting', isReady))
   const before = await exec(id, 'cat /etc/resolv.conf /etc/hosts')
   await machine.dockerd.stop()

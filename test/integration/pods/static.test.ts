@@ -35,13 +35,13 @@ let dockerd: Dockerd
 let agent: { stop(): Promise<void> }
 
 test.before(async () => {
-  const begun = startDockerd()
+  const startingDocker = startDockerd()
   // Another test's listener could take an ephemeral port while the server is down.
   const [port] = await freePorts(1)
   server = await startTestServer({ ...options, listen: `127.0.0.1:${port}` })
   identity = await machineIdentity(server, 'm1', server.url, '127.0.0.1')
   await server.close()
-  dockerd = await begun
+  dockerd = await startingDocker
   agent = await startAgent()
 })
 test.after(async () => {
@@ -91,16 +91,16 @@ function save(script: string): void {
 
 function container(holds: (one: EngineContainer) => boolean = () => true): Promise<EngineContainer> {
   const isIt = (one: EngineContainer) => one.labels[LABEL.container] === 'c' && one.state === 'running' && holds(one)
-  const look = async () => (await dockerd.engine.containers()).find(isIt)
-  return until(look, { what: `a container: ${holds}`, timeoutMs: 20_000 }) as Promise<EngineContainer>
+  const check = async () => (await dockerd.engine.containers()).find(isIt)
+  return until(check, { what: `a container: ${holds}`, timeoutMs: 20_000 }) as Promise<EngineContainer>
 }
 
 function mirror(holds: (pod: Pod) => unknown): Promise<Pod> {
-  const look = async () => {
+  const check = async () => {
     const pod = await admin.get(Pod, 'web-m1', IN_DEFAULT)
     return holds(pod) ? pod : undefined
   }
-  return until(look, { what: `web-m1: ${holds}`, timeoutMs: 20_000 }) as Promise<Pod>
+  return until(check, { what: `web-m1: ${holds}`, timeoutMs: 20_000 }) as Promise<Pod>
 }
 
 const isReady = ({ status }: Pod) => status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True')
@@ -118,13 +118,13 @@ step('a mirror pod appears once a server is available, and kubectl can access it
   const { metadata, spec } = await mirror(isReady)
   assert.is(spec.nodeName, 'm1')
   assert.equal([metadata.annotations?.['kubernetes.io/config.source'], spec.serviceAccountName], ['file', undefined])
-  const ask = async (...words: string[]) => {
+  const runKubectl = async (...words: string[]) => {
     const ended = await kubectl?.run(words, { kubeconfig: server.kubeconfigPath })
     return `${ended?.stdout}${ended?.stderr}`.trim()
   }
-  assert.is(await ask('logs', 'web-m1'), 'hello')
-  assert.is(await ask('exec', 'web-m1', '--', 'echo', 'inside'), 'inside')
-  assert.match(await ask('drain', 'm1'), /node\/m1 (?:drained|evicted)/)
+  assert.is(await runKubectl('logs', 'web-m1'), 'hello')
+  assert.is(await runKubectl('exec', 'web-m1', '--', 'echo', 'inside'), 'inside')
+  assert.match(await runKubectl('drain', 'm1'), /node\/m1 (?:drained|evicted)/)
 })
 
 step('neither deleting the mirror pod nor restarting the agent affects the pod', async () => {

@@ -35,7 +35,7 @@ type Container = Pod['spec']['containers'][number]
 const shell = (name: string, script: string, more = {}) =>
   ({ name, image: BUSYBOX, command: ['sh', '-c', script], ...more }) as Container
 
-async function makePod(name: string, containers: readonly Container[], spec = {}): Promise<void> {
+async function createPod(name: string, containers: readonly Container[], spec = {}): Promise<void> {
   const pod = { nodeName: 'm1', terminationGracePeriodSeconds: 0, containers, ...spec } as unknown as Pod['spec']
   await machine.admin.create(Pod, { metadata: { name, labels: { app: name } }, spec: pod }, NAMESPACE)
 }
@@ -45,12 +45,12 @@ const firstOf = ({ status }: Pod) => status?.containerStatuses?.[0]
 test.before(async () => {
   machine = await startPodMachine()
   const page = 'head -c 300000 /dev/zero > /www/page; exec httpd -f -p 127.0.0.1:8080 -h /www'
-  await makePod('web', [shell('web', `echo serving; ${page}`), shell('side', 'seq 20; exec sleep 10000')])
-  await makePod('falls', [shell('c', 'echo again; [ -e /on ] || exit 1')])
-  await makePod('waits', [shell('c', 'true', { image: 'nobody/nothing:1', imagePullPolicy: 'Never' })])
-  await makePod('talks', [shell('c', 'read line; echo "got $line"', { stdin: true })], { restartPolicy: 'Never' })
+  await createPod('web', [shell('web', `echo serving; ${page}`), shell('side', 'seq 20; exec sleep 10000')])
+  await createPod('falls', [shell('c', 'echo again; [ -e /on ] || exit 1')])
+  await createPod('waits', [shell('c', 'true', { image: 'nobody/nothing:1', imagePullPolicy: 'Never' })])
+  await createPod('talks', [shell('c', 'read line; echo "got $line"', { stdin: true })], { restartPolicy: 'Never' })
   const share = { resources: { limits: { cpu: '100m' } } }
-  await makePod('burns', [shell('fire', 'while :; do :; done', share), shell('smoke', 'exec sleep 10000')])
+  await createPod('burns', [shell('fire', 'while :; do :; done', share), shell('smoke', 'exec sleep 10000')])
   const template = { metadata: { labels: { app: 'web' } }, spec: { containers: [{ name: 'web', image: BUSYBOX }] } }
   const spec = { selector: { matchLabels: { app: 'web' } }, template } as unknown as Deployment['spec']
   await machine.admin.create(Deployment, { metadata: { name: 'web' }, spec }, NAMESPACE)
@@ -205,11 +205,11 @@ for (const { path, version, run, start } of clients) {
 }
 
 /** The processes of the pod's other container, and the listeners on its localhost. */
-const LOOK = 'ps; wget -qO- http://127.0.0.1:8080/page | wc -c'
+const INSPECT = 'ps; wget -qO- http://127.0.0.1:8080/page | wc -c'
 const SEEN = /sleep 10000[\s\S]*^300000$/m
 
 test('an ephemeral container is added to a running pod', async () => {
-  const body = { spec: { ephemeralContainers: [shell('joins', LOOK, { targetContainerName: 'side' })] } }
+  const body = { spec: { ephemeralContainers: [shell('joins', INSPECT, { targetContainerName: 'side' })] } }
   const options = { ...NAMESPACE, type: 'merge', subresource: 'ephemeralcontainers', body } as const
   await machine.admin.patch(Pod, 'web', options)
   const its = ({ status }: Pod) => status?.ephemeralContainerStatuses?.[0]?.state?.terminated
@@ -232,7 +232,7 @@ for (const { run } of clients.filter(({ version }) => version === '1.32')) {
   }
 
   test('kubectl debug adds a container to a running pod', async () => {
-    assert.match(await debug(LOOK, 'web', '-c', 'looks', '--target=side'), SEEN)
+    assert.match(await debug(INSPECT, 'web', '-c', 'looks', '--target=side'), SEEN)
   })
 
   test('debug runs in a copy of a pod', async () => {
@@ -243,7 +243,7 @@ for (const { run } of clients.filter(({ version }) => version === '1.32')) {
 test('a log is followed until its container ends', async () => {
   const [client] = clients
   assert.ok(client)
-  await makePod('counts', [shell('c', 'echo first; until [ -e /go ]; do sleep 0.05; done; echo last')], {
+  await createPod('counts', [shell('c', 'echo first; until [ -e /go ]; do sleep 0.05; done; echo last')], {
     restartPolicy: 'Never',
   })
   await machine.waitForPod('counts', (pod) => firstOf(pod)?.state?.running)

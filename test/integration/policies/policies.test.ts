@@ -80,8 +80,8 @@ const IN = { namespace: 'default' }
 /** Whether a call such as `far>web` or `web>m1:53/udp` gets a response. */
 async function passes(text: string): Promise<boolean> {
   const [, from = '', to = '', port = PORT, protocol = 'tcp'] = /^(\w+)>(\w+)(?::(\d+))?(?:\/(\w+))?$/.exec(text) ?? []
-  const said = await call(spots[from], protocol as 'tcp' | 'udp', ADDRESSES[to] ?? '', Number(port))
-  return said !== 'refused' && !said.startsWith('silence')
+  const reply = await call(spots[from], protocol as 'tcp' | 'udp', ADDRESSES[to] ?? '', Number(port))
+  return reply !== 'refused' && !reply.startsWith('silence')
 }
 
 /** Waits until the machines enforce the policies. Each call is retried, because the kernel rate-limits rejections. */

@@ -59,8 +59,9 @@ async function register(name: string, reason: string, spec = {}, annotations = {
 }
 
 const discovered = async (group: string): Promise<Json> =>
-  (await api.ask('GET', '/apis', { headers: AGGREGATED })).body.items.find((one: Json) => one.metadata.name === group)
-    ?.versions[0]
+  (await api.request('GET', '/apis', { headers: AGGREGATED })).body.items.find(
+    (one: Json) => one.metadata.name === group,
+  )?.versions[0]
 
 test("the extension server gets the caller's identity from the front proxy, and no credentials", async () => {
   const headers = {
@@ -71,7 +72,7 @@ test("the extension server gets the caller's identity from the front proxy, and 
     'x-remote-extra-scopes': 'all',
     authorization: 'Bearer secret',
   }
-  const { body } = await api.ask('GET', '/apis/boats.example.com/v1/boats?a=1', { headers })
+  const { body } = await api.request('GET', '/apis/boats.example.com/v1/boats?a=1', { headers })
   assert.equal([body.url, body.client], ['/apis/boats.example.com/v1/boats?a=1', 'front-proxy-client'])
   const identity = Object.entries(body.headers).filter(([name]) => /^(?:x-remote|imp|auth)/.test(name))
   assert.equal(Object.fromEntries(identity), {
@@ -83,17 +84,17 @@ test("the extension server gets the caller's identity from the front proxy, and 
 
 test('a request is authorized as a resource request before it is relayed', async () => {
   const path = '/apis/boats.example.com/v1/namespaces/default/boats?watch=true'
-  const { code, body } = await api.ask('GET', path, { headers: { 'impersonate-user': 'ann' } })
+  const { code, body } = await api.request('GET', path, { headers: { 'impersonate-user': 'ann' } })
   assert.is(code, 403)
   assert.match(
     body.message,
     'cannot watch resource "boats" in API group "boats.example.com" in the namespace "default"',
   )
-  assert.is((await api.ask('GET', '/apis/boats.example.com/v1/boats/../../../../api')).code, 400)
+  assert.is((await api.request('GET', '/apis/boats.example.com/v1/boats/../../../../api')).code, 400)
 })
 
 test('a redirect is not passed on', async () => {
-  assert.is((await api.ask('GET', '/apis/boats.example.com/v1/boats/moved')).code, 502)
+  assert.is((await api.request('GET', '/apis/boats.example.com/v1/boats/moved')).code, 502)
 })
 
 test('both forms of discovery list the group', async () => {
@@ -102,8 +103,8 @@ test('both forms of discovery list the group', async () => {
     [freshness, resources[0].responseKind.kind, resources[1].subresources[0].subresource],
     ['Current', 'Boat', 'speed'],
   )
-  assert.is((await api.ask('GET', '/apis/boats.example.com')).body.preferredVersion.version, 'v1')
-  assert.equal((await api.ask('GET', '/apis/boats.example.com/v1')).body.resources, RESOURCES)
+  assert.is((await api.request('GET', '/apis/boats.example.com')).body.preferredVersion.version, 'v1')
+  assert.equal((await api.request('GET', '/apis/boats.example.com/v1')).body.resources, RESOURCES)
 })
 
 test('a broken APIService reports why, returns 503, and leaves the other groups discoverable', async () => {
@@ -116,7 +117,7 @@ test('a broken APIService reports why, returns 503, and leaves the other groups 
   ])
   for (const name of ['absent', 'port', 'untrusted', 'garbage']) {
     assert.equal(await discovered(`${name}.example.com`), { version: 'v1', freshness: 'Stale', resources: [] })
-    assert.is((await api.ask('GET', `/apis/${name}.example.com/v1/boats`)).code, 503)
+    assert.is((await api.request('GET', `/apis/${name}.example.com/v1/boats`)).code, 503)
   }
   assert.ok((await fleet.admin.metadata.resources()).some(({ plural }) => plural === 'deployments'))
 })
@@ -124,25 +125,25 @@ test('a broken APIService reports why, returns 503, and leaves the other groups 
 test('an inactive APIService is ignored until its annotation is removed, and a deleted one is gone', async () => {
   await register('old', 'Inactive', {}, { [INACTIVE]: 'true' })
   assert.is(await discovered('old.example.com'), undefined)
-  assert.is((await api.ask('GET', '/apis/old.example.com/v1')).code, 404)
+  assert.is((await api.request('GET', '/apis/old.example.com/v1')).code, 404)
   const body = { metadata: { annotations: { [INACTIVE]: null } } }
   await fleet.admin.patch(APIService, 'v1.old.example.com', { type: 'merge', body })
   await waitForReason(fleet.admin, 'v1.old.example.com', 'Passed')
-  assert.is((await api.ask('GET', '/apis/old.example.com/v1')).code, 200)
+  assert.is((await api.request('GET', '/apis/old.example.com/v1')).code, 200)
   await fleet.admin.delete(APIService, 'v1.old.example.com')
-  assert.is((await api.ask('GET', '/apis/old.example.com/v1')).code, 404)
+  assert.is((await api.request('GET', '/apis/old.example.com/v1')).code, 404)
 })
 
 test('a built-in group cannot be taken over', async () => {
   await registerApi(fleet.admin, 'apps', 'boats', { insecureSkipTLSVerify: true })
   await waitForReason(fleet.admin, 'v1.apps', 'Local')
-  assert.is((await api.ask('GET', '/apis/apps/v1/deployments')).body.kind, 'DeploymentList')
+  assert.is((await api.request('GET', '/apis/apps/v1/deployments')).body.kind, 'DeploymentList')
 })
 
 test('deleting a namespace deletes its objects in the extension server', async () => {
   await fleet.admin.create(Namespace, { metadata: { name: 'harbor' } })
   await fleet.admin.delete(Namespace, 'harbor')
-  const isGone = async () => (await api.ask('GET', '/api/v1/namespaces/harbor')).code === 404
+  const isGone = async () => (await api.request('GET', '/api/v1/namespaces/harbor')).code === 404
   await until(isGone, { what: 'the namespace to be removed', timeoutMs: 20_000 })
   assert.is(boats.size, 0)
 })

@@ -22,8 +22,8 @@ test.before(async () => {
   port = (await fleet.admin.get(Machine, 'm1')).status?.agent?.port
   for (const [name, role] of Object.entries({ scraper: 'system:monitoring', viewer: 'view', root: 'cluster-admin' })) {
     const accounts = '/api/v1/namespaces/default/serviceaccounts'
-    await api.ask('POST', accounts, { body: { metadata: { name } } })
-    tokens[name] = (await api.ask('POST', `${accounts}/${name}/token`, { body: {} })).body.status.token
+    await api.request('POST', accounts, { body: { metadata: { name } } })
+    tokens[name] = (await api.request('POST', `${accounts}/${name}/token`, { body: {} })).body.status.token
     const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: role }
     const subjects = [{ kind: 'ServiceAccount', name, namespace: 'default' }]
     await fleet.admin.create(ClusterRoleBinding, { metadata: { name }, roleRef, subjects })
@@ -50,7 +50,7 @@ const SERIES = {
 test('a token with get on nodes/metrics reads the metrics, as does the proxy', async () => {
   for (const [path, series] of Object.entries(SERIES)) {
     assert.match((await scrape(path, 'scraper')).body, series)
-    assert.match((await api.ask('GET', `/api/v1/nodes/m1/proxy${path}`)).text, series)
+    assert.match((await api.request('GET', `/api/v1/nodes/m1/proxy${path}`)).text, series)
   }
 })
 

@@ -16,7 +16,7 @@ import { listenOnLoopback } from './support.ts'
 
 const test = suite('the streams of a reverse tunnel')
 const MIB = 1024 * 1024
-const PATIENCE = { timeoutMs: 30_000 }
+const WAIT_OPTIONS = { timeoutMs: 30_000 }
 
 async function openTunnel(accept: (connection: Duplex) => void) {
   const tunnels = new ReverseTunnels()
@@ -35,7 +35,7 @@ async function openTunnel(accept: (connection: Duplex) => void) {
   return {
     socket,
     connect: () => tunnels.connect('m1') as Duplex,
-    allClosed: () => until(() => streams === 0, { what: 'all streams are closed', ...PATIENCE }),
+    allClosed: () => until(() => streams === 0, { what: 'all streams are closed', ...WAIT_OPTIONS }),
     [Symbol.dispose]: () => tunnels.close(),
   }
 }

@@ -15,44 +15,44 @@ import { tempDir } from '../../support/temp-dir.ts'
 
 const silent = () => undefined
 const { signal } = new AbortController()
-const made = releases()
+const created = releases()
 
 type Refused = readonly { readonly file: ReleaseFile; readonly reason: RefusalReason }[]
 
 async function refusedOn(host: RaucHost): Promise<Refused> {
-  const good = readFileSync(await made.file('4.0'))
-  const folder = tempDir()
+  const good = readFileSync(await created.file('4.0'))
+  const directory = tempDir()
   const given = async (name: string, content: Uint8Array, reason: RefusalReason) => {
-    writeFileSync(join(folder, name), content)
-    const file = await host.give(join(folder, name), name)
+    writeFileSync(join(directory, name), content)
+    const file = await host.give(join(directory, name), name)
     return { file: { ...file, version: '4.0' }, reason }
   }
   const flipped = Buffer.from(good)
   flipped[1000] = (flipped[1000] ?? 0) ^ 0xff
-  const other = join(folder, 'other.raucb')
-  await buildBundle(other, exampleContent('4.0'), await openSigner(join(folder, 'pki')))
-  const foreign = join(folder, 'foreign.raucb')
-  await buildBundle(foreign, { ...exampleContent('4.0'), compatible: 'toaster' }, await made.signer)
+  const other = join(directory, 'other.raucb')
+  await buildBundle(other, exampleContent('4.0'), await openSigner(join(directory, 'pki')))
+  const foreign = join(directory, 'foreign.raucb')
+  await buildBundle(foreign, { ...exampleContent('4.0'), compatible: 'toaster' }, await created.signer)
   return [
     await given('flipped', flipped, 'BadSignature'),
     await given('truncated', good.subarray(0, good.length - 700), 'Damaged'),
     await given('text', Buffer.from('no release at all, only words'.repeat(100)), 'Damaged'),
     await given('stranger', readFileSync(other), 'UnknownSigner'),
     await given('foreign', readFileSync(foreign), 'Incompatible'),
-    { file: await host.give(await made.file('0.9'), '0.9'), reason: 'TooOld' },
-    { file: { ...(await host.give(await made.file('4.0'), '4.0')), version: '4.1' }, reason: 'Incompatible' },
+    { file: await host.give(await created.file('0.9'), '0.9'), reason: 'TooOld' },
+    { file: { ...(await host.give(await created.file('4.0'), '4.0')), version: '4.1' }, reason: 'Incompatible' },
   ]
 }
 
 updateEngineSuite('RAUC', {
   needs: RAUC_HOST_REQUIREMENTS,
   open: async () => {
-    const host = await startRaucHost(await made.signer)
+    const host = await startRaucHost(await created.signer)
     return {
       get engine() {
         return host.engine()
       },
-      release: async (version) => host.give(await made.file(version), version),
+      release: async (version) => host.give(await created.file(version), version),
       refused: () => refusedOn(host),
       reboot: host.cut,
       close: host.close,
@@ -62,7 +62,7 @@ updateEngineSuite('RAUC', {
 
 const test = suiteOf<{ host: RaucHost }>('RAUC', { needs: RAUC_HOST_REQUIREMENTS, context: {} as { host: RaucHost } })
 test.before.each(async (context) => {
-  context.host = await startRaucHost(await made.signer)
+  context.host = await startRaucHost(await created.signer)
 })
 test.after.each(({ host }) => host.close())
 
@@ -72,7 +72,7 @@ test('a rejected release leaves slots and variables unchanged', async ({ host })
   truncateSync(host.at('/dev/slot-B'), 4096)
   const big = join(tempDir(), 'big.raucb')
   const noise = randomBytes(150_000).toString('base64')
-  await buildBundle(big, exampleContent('5.0', { 'usr/share/noise': noise }), await made.signer)
+  await buildBundle(big, exampleContent('5.0', { 'usr/share/noise': noise }), await created.signer)
   const before = traces(host)
   const tooBig = { file: await host.give(big, '5.0'), reason: 'TooBig' as const }
   for (const { file, reason } of [...(await refusedOn(host)), tooBig]) {
@@ -84,7 +84,7 @@ test('a rejected release leaves slots and variables unchanged', async ({ host })
 })
 
 test('an older release is accepted if downgrades are allowed', async ({ host }) => {
-  const file = await host.give(await made.file('0.9'), '0.9')
+  const file = await host.give(await created.file('0.9'), '0.9')
   await host.engine().stage({ ...file, allowDowngrade: true }, silent, signal)
   await host.engine().activate(3, signal)
   await host.cut()
@@ -92,7 +92,7 @@ test('an older release is accepted if downgrades are allowed', async ({ host }) 
 })
 
 test('a power loss during staging keeps the old release, and the next attempt succeeds', async ({ host }) => {
-  const file = await host.give(await made.file('2.0'), '2.0')
+  const file = await host.give(await created.file('2.0'), '2.0')
   let cut: Promise<void> | undefined
   const onPercent = (percent: number): void => {
     if (percent >= 80) cut ??= host.cut()
@@ -130,7 +130,7 @@ test('if RAUC activates a release on install, this is reported and the activatio
   editConfiguration(host, (text) => text.replace('activate-installed=false', ''))
   await host.cut()
   assert.match((await host.engine().inspect(signal)).setupFault ?? '', 'set activate-installed=false')
-  await host.engine().stage(await host.give(await made.file('2.0'), '2.0'), silent, signal)
+  await host.engine().stage(await host.give(await created.file('2.0'), '2.0'), silent, signal)
   await host.cut()
   assert.is((await host.engine().inspect(signal)).version, '1.0')
 })
@@ -149,7 +149,7 @@ test('a rescue slot is never written or activated', async ({ host }) => {
   const rescue = '[slot.rescue.0]\ndevice=/dev/null\ntype=raw\nbootname=R\n\n[slot.rootfs.0]'
   editConfiguration(host, (text) => text.replace('[slot.rootfs.0]', rescue))
   await host.cut()
-  await host.engine().stage(await host.give(await made.file('2.0'), '2.0'), silent, signal)
+  await host.engine().stage(await host.give(await created.file('2.0'), '2.0'), silent, signal)
   await host.engine().activate(3, signal)
   await host.cut()
   assert.is((await host.engine().inspect(signal)).version, '2.0')
@@ -175,7 +175,7 @@ for (const [name, { type, image }] of Object.entries(MODIFIED_IMAGES))
     await runOrThrow('tar', ['-cf', 'rootfs.tar', 'rootfs.img'], { cwd })
     const update = `[update]\ncompatible=${EXAMPLE_COMPATIBLE}\nversion=7.0\n[bundle]\nformat=plain`
     writeFileSync(join(cwd, 'manifest.raucm'), `${update}\n[image.rootfs]\n${image}\n`)
-    const { certificateFile, keyFile } = await made.signer
+    const { certificateFile, keyFile } = await created.signer
     await runOrThrow('rauc', ['bundle', '--cert', certificateFile, '--key', keyFile, cwd, bundle])
     await host.engine().stage(await host.give(bundle, '7.0'), silent, signal)
     assert.is((await host.engine().inspect(signal)).slots[1]?.version, '7.0')

@@ -3,7 +3,7 @@
 import * as assert from 'uvu/assert'
 import { environmentBlock, KERNEL_ARGS_FILE, kernelArgsFile } from '../../../bin/os/host/grub-menu.ts'
 import { BOOT_TABLE, bootResult, grubenvOf } from '../../support/boot/boot-table.ts'
-import { BOOTABLE, bootGrub, type GrubDisk } from '../../support/boot/grub-vm.ts'
+import { BOOTABLE_SLOT_FILES, bootGrub, type GrubDisk } from '../../support/boot/grub-vm.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
 const test = suiteOf('real GRUB', { needs: ['grub in qemu'] })
@@ -33,15 +33,15 @@ test('GRUB does not start a trial boot if it cannot count the attempts', async (
 })
 
 test('GRUB passes the kernel arguments of the release', async () => {
-  const b = { ...BOOTABLE, [KERNEL_ARGS_FILE]: kernelArgsFile(['console=ttyS0,115200', 'quiet']) }
+  const b = { ...BOOTABLE_SLOT_FILES, [KERNEL_ARGS_FILE]: kernelArgsFile(['console=ttyS0,115200', 'quiet']) }
   const cmdline = await assertBoots({ b }, 'rauc.slot=B flotilla.trial', '0 1')
   assert.match(cmdline, ' console=ttyS0,115200 quiet root=PARTLABEL=system-b ro panic=10 ')
 })
 
 const UNBOOTABLE = {
   'no kernel': { [KERNEL_ARGS_FILE]: kernelArgsFile(['quiet']) },
-  'a corrupt kernel': { ...BOOTABLE, vmlinuz: 'corrupt' },
-  'no initrd': { vmlinuz: BOOTABLE.vmlinuz ?? '' },
+  'a corrupt kernel': { ...BOOTABLE_SLOT_FILES, vmlinuz: 'corrupt' },
+  'no initrd': { vmlinuz: BOOTABLE_SLOT_FILES.vmlinuz ?? '' },
 }
 for (const [fault, b] of Object.entries(UNBOOTABLE))
   test(`boots the old slot, with its own arguments, if the new one has ${fault}`, async () => {

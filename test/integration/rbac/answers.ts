@@ -4,37 +4,37 @@ import { type KubeconfigContent, writeKubeconfig } from '../../../lib/client/kub
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import type { TestServer } from '../../support/api-server.ts'
 import type { Kubectl } from '../../support/kubectl.ts'
-import type { Answer } from '../../support/raw-api.ts'
+import type { ApiResponse } from '../../support/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { OBJECTS } from './objects.ts'
-import { ASKING_THEMSELVES, KUBECTL, QUESTIONS, RULES_OF } from './questions.ts'
+import { KUBECTL, QUESTIONS, RULES_OF, SELF_REVIEWS } from './questions.ts'
 import { ATTEMPTS, IMPERSONATIONS } from './writes.ts'
 
-type Ask = TestServer['ask']
+type SendRequest = TestServer['request']
 type Line = readonly [question: string, answer: string]
 
-export interface Asked {
+export interface ServerUnderTest {
   readonly port: number
   readonly ca: string
   readonly admin: KeyPair
   /** As the administrator. */
-  readonly ask: Ask
+  readonly request: SendRequest
   readonly kubectls: readonly Kubectl[]
   /** With a certificate of that user's own. */
-  readonly askAs: (user: string) => Promise<Ask>
+  readonly requestAs: (user: string) => Promise<SendRequest>
 }
 
 const REVIEWS = '/apis/authorization.k8s.io/v1'
 const AT_ONCE = 8
 
-export async function createObjects({ ask }: Asked): Promise<void> {
+export async function createObjects({ request }: ServerUnderTest): Promise<void> {
   for (const { path, body } of OBJECTS) {
-    const { code, text } = await ask('POST', path, { body })
+    const { code, text } = await request('POST', path, { body })
     if (code !== 201) throw new Error(`${path} ${JSON.stringify(body)}: ${text}`)
   }
   const gathers = async (name: string, resource: string) => {
-    const { text } = await ask('GET', `/apis/rbac.authorization.k8s.io/v1/clusterroles/${name}`)
+    const { text } = await request('GET', `/apis/rbac.authorization.k8s.io/v1/clusterroles/${name}`)
     return text.includes(`"${resource}"`)
   }
   await until(async () => (await gathers('gathered', 'bs')) && (await gathers('admin', 'ships')), {
@@ -63,44 +63,47 @@ function headersOf(who: string): Record<string, string> {
 }
 
 /** Formats a result as `yes: why`, `no` or `no: why`. Any other response is returned unchanged. */
-function verdict({ code, body, text }: Answer): string {
+function verdict({ code, body, text }: ApiResponse): string {
   if (code !== 201) return `${code}: ${body?.message ?? text}`
   const { allowed, reason, evaluationError } = body.status
   return [allowed ? 'yes' : 'no', ...new Set([reason, evaluationError].filter(Boolean))].join(': ')
 }
 
 /** Returns the results in order, although several queries run concurrently. */
-async function each<T>(all: readonly T[], ask: (one: T) => Promise<Line>): Promise<Record<string, string>> {
+async function each<T>(all: readonly T[], request: (one: T) => Promise<Line>): Promise<Record<string, string>> {
   const lines: Line[] = []
   for (let at = 0; at < all.length; at += AT_ONCE)
-    lines.push(...(await Promise.all(all.slice(at, at + AT_ONCE).map(ask))))
+    lines.push(...(await Promise.all(all.slice(at, at + AT_ONCE).map(request))))
   return Object.fromEntries(lines)
 }
 
-const flat = (asked: typeof QUESTIONS) =>
-  asked.flatMap(([who, ...all]) => all.map((question) => [who, question] as const))
+const flat = (request: typeof QUESTIONS) =>
+  request.flatMap(([who, ...all]) => all.map((question) => [who, question] as const))
 
-function subjectReviews({ ask }: Asked): Promise<Record<string, string>> {
+function subjectReviews({ request }: ServerUnderTest): Promise<Record<string, string>> {
   return each(flat(QUESTIONS), async ([who, question]) => {
     const spec = { ...subjectOf(who), ...attributesOf(question) }
-    return [`${who}: ${question}`, verdict(await ask('POST', `${REVIEWS}/subjectaccessreviews`, { body: { spec } }))]
+    return [
+      `${who}: ${question}`,
+      verdict(await request('POST', `${REVIEWS}/subjectaccessreviews`, { body: { spec } })),
+    ]
   })
 }
 
-function localReviews({ ask }: Asked): Promise<Record<string, string>> {
+function localReviews({ request }: ServerUnderTest): Promise<Record<string, string>> {
   const all = flat(QUESTIONS).filter(([, question]) => question.endsWith(' -n team') || question === 'get /logs')
   return each(all, async ([who, question]) => {
     const spec = { ...subjectOf(who), ...attributesOf(question) }
     const path = `${REVIEWS}/namespaces/team/localsubjectaccessreviews`
-    return [`${who}: ${question}`, verdict(await ask('POST', path, { body: { spec } }))]
+    return [`${who}: ${question}`, verdict(await request('POST', path, { body: { spec } }))]
   })
 }
 
-function selfReviews({ ask }: Asked): Promise<Record<string, string>> {
-  return each(flat(ASKING_THEMSELVES), async ([who, question]) => {
+function selfReviews({ request }: ServerUnderTest): Promise<Record<string, string>> {
+  return each(flat(SELF_REVIEWS), async ([who, question]) => {
     const [path, headers] = [`${REVIEWS}/selfsubjectaccessreviews`, headersOf(who)]
     const body = { spec: attributesOf(question) }
-    return [`${who}: ${question}`, verdict(await ask('POST', path, { body, headers }))]
+    return [`${who}: ${question}`, verdict(await request('POST', path, { body, headers }))]
   })
 }
 
@@ -116,11 +119,11 @@ function pieces({ verbs = [], apiGroups = [], resources = [], resourceNames = []
 }
 
 /** The verbs that a subject has on each resource in a namespace, and whether the list is complete. */
-async function ruleReviews({ ask }: Asked): Promise<Record<string, string>> {
+async function ruleReviews({ request }: ServerUnderTest): Promise<Record<string, string>> {
   const found = new Map<string, Set<string>>()
   for (const [who, namespace] of RULES_OF) {
     const [path, headers] = [`${REVIEWS}/selfsubjectrulesreviews`, headersOf(who)]
-    const { status } = (await ask('POST', path, { body: { spec: { namespace } }, headers })).body
+    const { status } = (await request('POST', path, { body: { spec: { namespace } }, headers })).body
     const { resourceRules, nonResourceRules, incomplete, evaluationError = '' } = status
     const asker = `${who} in ${namespace}`
     found.set(asker, new Set([`incomplete: ${incomplete}`, evaluationError]))
@@ -131,28 +134,28 @@ async function ruleReviews({ ask }: Asked): Promise<Record<string, string>> {
 }
 
 /** Runs sequentially, because each write must find the objects unchanged. */
-async function attempts({ ask }: Asked): Promise<Record<string, string>> {
+async function attempts({ request }: ServerUnderTest): Promise<Record<string, string>> {
   const lines: Line[] = []
   for (const [what, { who, method, path, body }] of Object.entries(ATTEMPTS)) {
     const type = method === 'PATCH' ? 'application/merge-patch+json' : 'application/json'
-    const answer = await ask(method, path, { body, type, headers: headersOf(who) })
-    if (answer.code === 201) await ask('DELETE', `${path}/made`)
+    const answer = await request(method, path, { body, type, headers: headersOf(who) })
+    if (answer.code === 201) await request('DELETE', `${path}/made`)
     lines.push([`${who}: ${what}`, `${answer.code}${answer.code < 300 ? '' : `: ${answer.body.message}`}`])
   }
   return Object.fromEntries(lines)
 }
 
-async function impersonations({ askAs }: Asked): Promise<Record<string, string>> {
+async function impersonations({ requestAs }: ServerUnderTest): Promise<Record<string, string>> {
   const lines: Line[] = []
   for (const [who, headers] of IMPERSONATIONS) {
-    const ask = await askAs(who)
+    const request = await requestAs(who)
     const path = '/apis/authentication.k8s.io/v1/selfsubjectreviews'
-    const { code, body, text } = await ask('POST', path, { body: {}, headers })
+    const { code, body, text } = await request('POST', path, { body: {}, headers })
     const { username, uid = '', groups, extra = {} } = body?.status?.userInfo ?? {}
     const refusal = `${code}: ${body?.message ?? text.trim()}`
     const answer = code === 201 ? JSON.stringify({ username, uid, groups, extra }) : refusal
-    const asked = Object.entries(headers).map(([name, value]) => `${name.replace('Impersonate-', '')}=${value}`)
-    lines.push([`${who} as ${asked.join(' ')}`, answer])
+    const requested = Object.entries(headers).map(([name, value]) => `${name.replace('Impersonate-', '')}=${value}`)
+    lines.push([`${who} as ${requested.join(' ')}`, answer])
   }
   return Object.fromEntries(lines)
 }
@@ -167,7 +170,7 @@ function plainLine(line: string): string {
 }
 
 /** The standard output and exit code of each kubectl. */
-async function kubectlAnswers({ port, ca, admin, kubectls }: Asked): Promise<Record<string, string>> {
+async function kubectlAnswers({ port, ca, admin, kubectls }: ServerUnderTest): Promise<Record<string, string>> {
   const kubeconfig = join(tempDir(), 'kubeconfig')
   const content: KubeconfigContent = {
     server: `https://127.0.0.1:${port}`,

@@ -22,7 +22,7 @@ export interface KubeApiServer extends AsyncDisposable {
   readonly ca: string
   readonly admin: KeyPair
   /** As the administrator. */
-  readonly ask: TestServer['ask']
+  readonly request: TestServer['request']
   readonly issueClient: Pki['issueClient']
 }
 
@@ -76,7 +76,7 @@ export async function startKubeApiServer(flags: readonly string[] = []): Promise
   await running.waitForLine(/Serving securely/, { timeoutMs: START_TIMEOUT_MS })
   const admin = await pki.adminCredentials()
   const client = createRawClient(port, pki.caCertificate, admin)
-  const isReady = async () => (await client.ask('GET', '/readyz')).code === 200
+  const isReady = async () => (await client.request('GET', '/readyz')).code === 200
   await until(isReady, { timeoutMs: START_TIMEOUT_MS, what: 'Kubernetes ready' })
   const controller = await startController(port, pki.caCertificate, admin, dir)
   const { stdout } = await runProcess([program, '--version'])
@@ -85,7 +85,7 @@ export async function startKubeApiServer(flags: readonly string[] = []): Promise
     port,
     ca: pki.caCertificate,
     admin,
-    ask: client.ask,
+    request: client.request,
     issueClient: pki.issueClient,
     async [Symbol.asyncDispose]() {
       client.close()

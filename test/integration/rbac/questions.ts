@@ -3,13 +3,13 @@
  * `get /path`. The subject is a user and its groups, joined by `+`.
  */
 
-type Asked = readonly [who: string, ...questions: string[]]
+type UserQueries = readonly [who: string, ...questions: string[]]
 
 const EVERYBODY = 'system:authenticated'
 const ROBOT = 'system:serviceaccount:team:robot+system:serviceaccounts+system:serviceaccounts:team'
 const OTHER_ROBOT = 'system:serviceaccount:other:robot+system:serviceaccounts+system:serviceaccounts:other'
 
-const BOUND_ROLES: readonly Asked[] = [
+const BOUND_ROLES: readonly UserQueries[] = [
   ['anna', 'get pods', 'get pods web', 'get pods web -n team', 'list pods -n nowhere', 'watch pods/log -n team'],
   [
     'anna',
@@ -39,7 +39,7 @@ const BOUND_ROLES: readonly Asked[] = [
   ['nobody', 'get pods', 'get pods -n team', 'get /healthz', 'get /version'],
 ]
 
-const STARS: readonly Asked[] = [
+const STARS: readonly UserQueries[] = [
   ['star', 'get deployments.apps', 'fly deployments.apps', '* deployments.apps', 'get deployments/scale.apps'],
   ['star', 'update deployments/scale.apps', 'update pods/scale', 'update things/scale.apps', 'update scale.apps'],
   [
@@ -69,7 +69,7 @@ const STARS: readonly Asked[] = [
   ['someone+*', 'get secrets', 'delete nodes'],
 ]
 
-const NAMES_AND_PATHS: readonly Asked[] = [
+const NAMES_AND_PATHS: readonly UserQueries[] = [
   [
     'nora',
     'get secrets one',
@@ -145,7 +145,7 @@ const NAMES_AND_PATHS: readonly Asked[] = [
   ['esra', 'bind clusterroles.rbac.authorization.k8s.io', 'create rolebindings.rbac.authorization.k8s.io -n team'],
 ]
 
-const ROBOTS_AND_THE_LOST: readonly Asked[] = [
+const ROBOTS_AND_THE_LOST: readonly UserQueries[] = [
   [
     ROBOT,
     'get pods -n team',
@@ -200,7 +200,7 @@ const ABOUT_ONESELF = ['selfsubjectaccessreviews', 'selfsubjectrulesreviews', 's
   (plural) => `create ${plural}.authorization.k8s.io`,
 )
 
-const BUILT_IN: readonly Asked[] = [
+const BUILT_IN: readonly UserQueries[] = [
   [`nobody+${EVERYBODY}`, ...BASICS, ...ABOUT_ONESELF, 'create selfsubjectreviews.authentication.k8s.io'],
   [
     `nobody+${EVERYBODY}`,
@@ -274,7 +274,7 @@ const IN_TEAM = [
 ].map((question) => `${question} -n team`)
 
 /** Each is sent to the server as a separate review. */
-export const QUESTIONS: readonly Asked[] = [
+export const QUESTIONS: readonly UserQueries[] = [
   ...BOUND_ROLES,
   ...STARS,
   ...NAMES_AND_PATHS,
@@ -284,7 +284,7 @@ export const QUESTIONS: readonly Asked[] = [
 ]
 
 /** Subjects of self reviews. The effect of `--as` and `--as-group` is part of the query. */
-export const ASKING_THEMSELVES: readonly Asked[] = [
+export const SELF_REVIEWS: readonly UserQueries[] = [
   ['anna', 'get pods', 'get pods -n other', 'get secrets', 'get /api', 'create pods -n team'],
   ['ben', 'delete pods -n team', 'delete pods', 'patch deployments.apps web -n team', 'get pods -n other'],
   ['carl+devs', 'get pods -n team', 'get configmaps'],

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { kubectls } from '../../support/kubectl.ts'
-import { type Asked, createObjects, PARTS, type Part } from './answers.ts'
+import { createObjects, PARTS, type Part, type ServerUnderTest } from './answers.ts'
 import { type Answers, RECORDED } from './recorded.ts'
 
 type Recording = { readonly version: string } & Readonly<Record<Part, Answers>>
@@ -28,18 +28,18 @@ const MEANT: readonly (readonly [part: Part, question: RegExp, why: string])[] =
 const test = suite(`authorization matches Kubernetes ${kubernetes.version}`)
 
 let api: TestServer
-let asked: Asked
+let target: ServerUnderTest
 
 test.before(async () => {
   api = await startTestServer()
-  const { port, ask, pki } = api
-  const askAs = async (user: string): Promise<TestServer['ask']> => {
+  const { port, request, pki } = api
+  const requestAs = async (user: string): Promise<TestServer['request']> => {
     const as = api.caller(await pki.issueClient({ commonName: user }))
-    return (method, path, rest) => ask(method, path, { ...rest, as })
+    return (method, path, rest) => request(method, path, { ...rest, as })
   }
   const [ca, admin, newest] = [pki.caCertificate, await pki.adminCredentials(), (await kubectls()).slice(-1)]
-  asked = { port, ca, admin, ask, askAs, kubectls: newest }
-  await createObjects(asked)
+  target = { port, ca, admin, request, requestAs, kubectls: newest }
+  await createObjects(target)
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
@@ -49,9 +49,9 @@ function questionsOf(part: Part, ours: Readonly<Record<string, string>>): string
   return [...new Set([...Object.keys(ours), ...(part === 'kubectlAnswers' ? [] : recorded)])]
 }
 
-for (const [part, ask] of Object.entries(PARTS) as [Part, (typeof PARTS)[Part]][])
+for (const [part, request] of Object.entries(PARTS) as [Part, (typeof PARTS)[Part]][])
   test(part, async () => {
-    const ours = await ask(asked)
+    const ours = await request(target)
     const differing = questionsOf(part, ours).filter((question) => {
       const theirs = [kubernetes[part][question]].flat()
       return !theirs.includes(ours[question])

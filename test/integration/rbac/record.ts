@@ -13,12 +13,12 @@ import { type Answers, RECORDED } from './recorded.ts'
 
 /** How often each query is repeated: if several bindings allow a request, Kubernetes names any one of them. */
 const TIMES = 12
-const ASKED_SEVERALLY: readonly string[] = ['subjectReviews', 'localReviews', 'selfReviews']
+const REPEATED_PARTS: readonly string[] = ['subjectReviews', 'localReviews', 'selfReviews']
 
-async function severally(ask: () => Promise<Record<string, string>>, times: number): Promise<Answers> {
+async function severally(request: () => Promise<Record<string, string>>, times: number): Promise<Answers> {
   const found = new Map<string, Set<string>>()
   for (let time = 0; time < times; time++)
-    for (const [question, answer] of Object.entries(await ask()))
+    for (const [question, answer] of Object.entries(await request()))
       found.set(question, (found.get(question) ?? new Set()).add(answer))
   return Object.fromEntries(
     [...found].map(([question, all]) => [question, all.size === 1 ? [...all].join() : [...all].sort()]),
@@ -29,16 +29,16 @@ async function record(): Promise<void> {
   const kube = await startKubeApiServer()
   const clients: { close(): void }[] = []
   try {
-    const askAs = async (user: string) => {
+    const requestAs = async (user: string) => {
       const client = createRawClient(kube.port, kube.ca, await kube.issueClient({ commonName: user }))
       clients.push(client)
-      return client.ask
+      return client.request
     }
-    const asked = { ...kube, askAs, kubectls: await kubectls() }
-    await createObjects(asked)
+    const target = { ...kube, requestAs, kubectls: await kubectls() }
+    await createObjects(target)
     const recording: Record<string, Answers> = {}
-    for (const [part, ask] of Object.entries(PARTS))
-      recording[part] = await severally(() => ask(asked), ASKED_SEVERALLY.includes(part) ? TIMES : 1)
+    for (const [part, request] of Object.entries(PARTS))
+      recording[part] = await severally(() => request(target), REPEATED_PARTS.includes(part) ? TIMES : 1)
     writeFileSync(RECORDED, `${JSON.stringify({ version: kube.version, ...recording }, undefined, 2)}\n`)
   } finally {
     for (const client of clients) client.close()

@@ -1,6 +1,6 @@
 /** Privilege escalation and impersonation attempts. A denial names the missing permissions. */
 
-interface Attempt {
+interface WriteRequest {
   readonly who: string
   readonly method: 'POST' | 'PUT' | 'PATCH'
   readonly path: string
@@ -20,14 +20,14 @@ const ALL: readonly Rule[] = [
   { verbs: ['*'], nonResourceURLs: ['*'] },
 ]
 
-const make = (who: string, kind: string, rules: readonly Rule[], rest: object = {}): Attempt => ({
+const create = (who: string, kind: string, rules: readonly Rule[], rest: object = {}): WriteRequest => ({
   who,
   method: 'POST',
   path: `${kind === 'roles' ? IN_TEAM : RBAC}/${kind}`,
   body: { metadata: { name: 'made' }, rules, ...rest },
 })
 
-const bind = (who: string, kind: string, to: string, ...users: readonly string[]): Attempt => ({
+const bind = (who: string, kind: string, to: string, ...users: readonly string[]): WriteRequest => ({
   who,
   method: 'POST',
   path: `${kind === 'rolebindings' ? IN_TEAM : RBAC}/${kind}`,
@@ -38,34 +38,34 @@ const bind = (who: string, kind: string, to: string, ...users: readonly string[]
   },
 })
 
-const change = (who: string, path: string, body: unknown): Attempt => ({ who, method: 'PATCH', path, body })
+const change = (who: string, path: string, body: unknown): WriteRequest => ({ who, method: 'PATCH', path, body })
 
 /** Created objects are deleted again, so that each attempt starts from the same state. */
-export const ATTEMPTS: Readonly<Record<string, Attempt>> = {
-  'a role with what one holds': make('mona', 'clusterroles', [READ_PODS]),
-  'a role with more': make('mona', 'clusterroles', [WRITE_PODS]),
-  'a role with more in a namespace': make('mona', 'roles', [WRITE_PODS]),
-  'a role with everything': make('mona', 'clusterroles', ALL),
-  'a role with names': make('mona', 'clusterroles', [{ ...WRITE_PODS, resourceNames: ['web', 'db'] }]),
-  'a role with paths': make('mona', 'clusterroles', [{ verbs: ['get', 'post'], nonResourceURLs: ['/x', '/y/*'] }]),
-  'a role with several groups': make('mona', 'clusterroles', [
+export const ATTEMPTS: Readonly<Record<string, WriteRequest>> = {
+  'a role with what one holds': create('mona', 'clusterroles', [READ_PODS]),
+  'a role with more': create('mona', 'clusterroles', [WRITE_PODS]),
+  'a role with more in a namespace': create('mona', 'roles', [WRITE_PODS]),
+  'a role with everything': create('mona', 'clusterroles', ALL),
+  'a role with names': create('mona', 'clusterroles', [{ ...WRITE_PODS, resourceNames: ['web', 'db'] }]),
+  'a role with paths': create('mona', 'clusterroles', [{ verbs: ['get', 'post'], nonResourceURLs: ['/x', '/y/*'] }]),
+  'a role with several groups': create('mona', 'clusterroles', [
     { verbs: ['get', 'list'], apiGroups: ['apps', 'batch'], resources: ['jobs', 'deployments'] },
     { verbs: ['get'], apiGroups: [''], resources: ['secrets'] },
   ]),
-  'a role with no rules': make('mona', 'clusterroles', []),
-  'a role that gathers others': make('mona', 'clusterroles', [], {
+  'a role with no rules': create('mona', 'clusterroles', []),
+  'a role that gathers others': create('mona', 'clusterroles', [], {
     aggregationRule: { clusterRoleSelectors: [{ matchLabels: { a: 'b' } }] },
   }),
-  'a role by who may not make any': make('anna', 'clusterroles', [READ_PODS]),
-  'a role by who may make them in a namespace': make('tom', 'roles', [
+  'a role by who may not make any': create('anna', 'clusterroles', [READ_PODS]),
+  'a role by who may make them in a namespace': create('tom', 'roles', [
     { verbs: ['get'], apiGroups: ['apps'], resources: ['deployments'] },
   ]),
-  'a role with more by who may make them in a namespace': make('tom', 'roles', [
+  'a role with more by who may make them in a namespace': create('tom', 'roles', [
     { verbs: ['get', 'delete'], apiGroups: ['apps'], resources: ['deployments'] },
   ]),
-  'a role by who may escalate': make('esra', 'clusterroles', ALL),
-  'a role by the administrator of a namespace': make('admin', 'roles', [READ_PODS]),
-  'a role for volumes by the administrator of a namespace': make('admin', 'roles', [
+  'a role by who may escalate': create('esra', 'clusterroles', ALL),
+  'a role by the administrator of a namespace': create('admin', 'roles', [READ_PODS]),
+  'a role for volumes by the administrator of a namespace': create('admin', 'roles', [
     { verbs: ['get'], apiGroups: [''], resources: ['persistentvolumes'] },
   ]),
   'a binding to what one holds': bind('mona', 'clusterrolebindings', 'reader', 'x'),

@@ -116,8 +116,8 @@ test('one', async () => { await runFile('${inner}', file, new AbortController().
 test.run()`
   const verdict = await verdictOn(source, { deadlineMs: 1_500 })
   assertRefused(verdict, /not finished/)
-  const [, mark = '', folder = ''] = /mark (\S+) folder (\S+)/.exec(verdict.output) ?? []
-  assert.equal([mark !== '', findSurvivors(mark), existsSync(folder)], [true, [], false])
+  const [, mark = '', directory = ''] = /mark (\S+) folder (\S+)/.exec(verdict.output) ?? []
+  assert.equal([mark !== '', findSurvivors(mark), existsSync(directory)], [true, [], false])
 })
 
 test('a skip without a printed reason is a failure', async () => {

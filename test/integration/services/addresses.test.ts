@@ -40,9 +40,12 @@ one('a Service from an earlier release gets an address at the next start, or kee
     await put('elsewhere', { clusterIP: '192.0.2.1', clusterIPs: ['192.0.2.1'] })
     // As earlier releases stored it.
     await put('kubernetes', { clusterIP: 'None', clusterIPs: ['None'] })
-    const door = (nodePort: number) => ({ type: 'NodePort', ports: [{ port: 80, protocol: 'TCP', nodePort }] })
-    await put('door', { ...door(30_100), clusterIP: '10.96.6.6' })
-    await put('no-door', { ...door(80), clusterIP: '10.96.6.7' })
+    const nodePortService = (nodePort: number) => ({
+      type: 'NodePort',
+      ports: [{ port: 80, protocol: 'TCP', nodePort }],
+    })
+    await put('door', { ...nodePortService(30_100), clusterIP: '10.96.6.6' })
+    await put('no-door', { ...nodePortService(80), clusterIP: '10.96.6.7' })
     await put('headless', { clusterIP: 'None', clusterIPs: ['None'] })
   }
   await using running = await startTestServer({ dataDir, store: 'embedded' })
@@ -54,8 +57,8 @@ one('a Service from an earlier release gets an address at the next start, or kee
   for (const name of ['bare', 'first', 'second', 'elsewhere'])
     assert.match(addresses.get(name) ?? '', /^10\.96\./, name)
   assert.equal([addresses.get('door'), addresses.get('no-door')], ['10.96.6.6', '10.96.6.7'])
-  const doors = items.flatMap(({ spec }) => (spec.type === 'NodePort' ? (spec.ports?.[0]?.nodePort ?? 0) : []))
-  assert.ok(doors.includes(30_100) && doors.every((port) => port >= 30_000), doors.join())
+  const nodePorts = items.flatMap(({ spec }) => (spec.type === 'NodePort' ? (spec.ports?.[0]?.nodePort ?? 0) : []))
+  assert.ok(nodePorts.includes(30_100) && nodePorts.every((port) => port >= 30_000), nodePorts.join())
   const third = create(running.admin, 'third', { ports, clusterIP: wanted })
   assert.match(await third.then(() => 'created', why), 'already allocated')
 })
@@ -67,11 +70,13 @@ one('a host port of a pod or unit is not allocated as a node port', async () => 
   await admin.create(Pod, { metadata: { name: 'a' }, spec: { containers: [container] } }, IN)
   const content = '[Service]\nExecStart=/bin/true'
   await admin.create(Unit, { metadata: { name: 'a.service' }, spec: { content, ports: [{ port: 30_081 }] } })
-  const door = (nodePort: number) =>
+  const nodePortService = (nodePort: number) =>
     create(admin, `s${nodePort}`, { type: 'NodePort', ports: [{ port: 80, nodePort }] })
-  const answers = await Promise.all([30_080, 30_081, 30_082].map((port) => door(port).then(() => 'created', why)))
+  const responses = await Promise.all(
+    [30_080, 30_081, 30_082].map((port) => nodePortService(port).then(() => 'created', why)),
+  )
   assert.equal(
-    answers.map((answer) => /already allocated|created/.exec(answer)?.[0]),
+    responses.map((response) => /already allocated|created/.exec(response)?.[0]),
     [...['already allocated', 'already allocated'], 'created'],
   )
 })
@@ -113,21 +118,21 @@ two.after(async () => {
 two('of concurrent requests for one address or port, one succeeds and the others get an error', async () => {
   const spec = { type: 'NodePort', clusterIP: '10.96.5.5', ports: [{ port: 80, nodePort: 30_500 }] }
   const wishes = Array.from({ length: 8 }, (_, at) => at)
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     wishes.map((at) => create((servers[at % 2] as TestServer).admin, `same-${at}`, spec).then(() => 'created', why)),
   )
-  assert.is(answers.filter((answer) => answer === 'created').length, 1, answers.join('\n'))
-  for (const answer of answers) assert.match(answer, /^created$|provided IP is already allocated/)
+  assert.is(responses.filter((response) => response === 'created').length, 1, responses.join('\n'))
+  for (const response of responses) assert.match(response, /^created$|provided IP is already allocated/)
 })
 
 two('concurrent allocations are distinct, and deletion frees them', async () => {
   const spec = { type: 'NodePort', ports }
-  const made = await Promise.all(
+  const created = await Promise.all(
     Array.from({ length: 60 }, (_, at) => create((servers[at % 2] as TestServer).admin, `many-${at}`, spec)),
   )
-  assert.is(new Set(made.map(({ spec }) => spec.clusterIP)).size, made.length)
-  assert.is(new Set(made.map(({ spec }) => spec.ports?.[0]?.nodePort)).size, made.length)
-  const [first] = made
+  assert.is(new Set(created.map(({ spec }) => spec.clusterIP)).size, created.length)
+  assert.is(new Set(created.map(({ spec }) => spec.ports?.[0]?.nodePort)).size, created.length)
+  const [first] = created
   const [here, there] = servers as [TestServer, TestServer]
   await here.admin.delete(Service, 'many-0', IN)
   const again = { type: 'NodePort', clusterIP: first?.spec.clusterIP, ports: first?.spec.ports }

@@ -33,7 +33,7 @@ const resolvConf = join(dataDir, 'resolv.conf')
 const stopping = new AbortController()
 const resolver = new Resolver({ timeout: 4_000, tries: 1 })
 /** The queries that the working server received, as `PROTOCOL NAME`. */
-const heard: string[] = []
+const received: string[] = []
 /** The number of queries that the looping server received. */
 let rounds = 0
 let agent: { readonly names: DnsManager; readonly stopping: AbortController }
@@ -44,7 +44,7 @@ let state: DnsState | undefined
 function answerOf(packet: Buffer, protocol: string): Buffer {
   const { id = 0, questions = [] } = dnsPacket.decode(packet)
   const [{ name, type } = { name: '', type: 'A' as const }] = questions
-  heard.push(`${protocol} ${name}`)
+  received.push(`${protocol} ${name}`)
   const flags = dnsPacket.RECURSION_DESIRED | dnsPacket.RECURSION_AVAILABLE
   const known = name.endsWith('example.com') && type === 'A'
   const answers = known ? [{ name, type: 'A' as const, ttl: 60, data: '192.0.2.7' }] : []
@@ -77,8 +77,8 @@ function framed(packet: Buffer): Buffer {
 function startAgent(): typeof agent {
   const stopping = new AbortController()
   const network = { machines: () => new Map([['m1', '192.0.2.1']]) }
-  const onState = (said: DnsState | undefined) => {
-    state = said
+  const onState = (reported: DnsState | undefined) => {
+    state = reported
   }
   const options = {
     dataDir,
@@ -167,7 +167,9 @@ async function found(argv: readonly string[], options: string): Promise<string> 
 }
 
 /** Resolver programs, and the query modes that each supports. */
-const ASKERS: Readonly<Record<string, readonly [argvFor: (name: string) => readonly string[], options: string[]]>> = {
+const DNS_CLIENTS: Readonly<
+  Record<string, readonly [argvFor: (name: string) => readonly string[], options: string[]]>
+> = {
   glibc: [
     (name) => ['getent', 'ahosts', name],
     ['', 'single-request', 'single-request-reopen', 'use-vc', 'edns0 trust-ad'],
@@ -177,9 +179,9 @@ const ASKERS: Readonly<Record<string, readonly [argvFor: (name: string) => reado
 }
 const NAMES = { web: '10.96.1.1', 'web.default.svc': '10.96.1.1', 'mirror.example.com': '192.0.2.7', nobody: '' }
 
-for (const [asker, [argvFor, ways]] of Object.entries(ASKERS))
+for (const [asker, [argvFor, paths]] of Object.entries(DNS_CLIENTS))
   test(`${asker} resolves names through its search list, in every query mode`, async () => {
-    for (const options of ways) {
+    for (const options of paths) {
       const seen = Object.keys(NAMES).map(async (name) => [name, await found(argvFor(name), options)])
       assert.equal(Object.fromEntries(await Promise.all(seen)), NAMES, options)
     }
@@ -200,7 +202,7 @@ test('one connection carries several queries', async () => {
 })
 
 test('unknown names are forwarded upstream once, and single-label names are never forwarded', async () => {
-  heard.length = 0
+  received.length = 0
   assert.equal(await resolver.resolve4('www.example.com'), ['192.0.2.7'])
   assert.equal(await resolver.resolve4('www.example.com'), ['192.0.2.7'])
   const lacks = await Promise.allSettled([resolver.resolve4('nowhere.test'), resolver.resolve4('db')])
@@ -209,7 +211,7 @@ test('unknown names are forwarded upstream once, and single-label names are neve
     ['ENOTFOUND', 'ENOTFOUND'],
   )
   assert.equal(
-    heard.filter((line) => !line.endsWith('loop.flotilla')),
+    received.filter((line) => !line.endsWith('loop.flotilla')),
     ['udp www.example.com', 'udp nowhere.test'],
   )
 })
@@ -225,13 +227,13 @@ test('the DNS server keeps running without the agent, and the next agent updates
 })
 
 /** Waits until the agent's next check reports this for the machine. */
-async function told(isReady: boolean | undefined, message: RegExp): Promise<void> {
-  const look = async () => {
+async function waitForState(isReady: boolean | undefined, message: RegExp): Promise<void> {
+  const check = async () => {
     await resolver.resolve4(`n${count++}.example.com`).catch(() => undefined)
     await agent.names.sync(services('web'))
     return state?.isReady === isReady && message.test(state?.message ?? '')
   }
-  await until(look, { what: `the agent says ${message}`, timeoutMs: 10_000 })
+  await until(check, { what: `the agent says ${message}`, timeoutMs: 10_000 })
 }
 let count = 0
 
@@ -242,11 +244,11 @@ test('an upstream server that forwards back to this machine is skipped and repor
   await until(isProbed, { what: 'it has read the file anew', timeoutMs: 10_000 })
   assert.equal(await resolver.resolve4('last.example.com'), ['192.0.2.7'])
   assert.is(rounds, 1)
-  await told(true, /^127\.0\.0\.4 in \S+ forwards back to this machine, and is skipped$/)
+  await waitForState(true, /^127\.0\.0\.4 in \S+ forwards back to this machine, and is skipped$/)
   await writeFile(resolvConf, `nameserver ${LOOPING}\n`)
-  await told(false, /^external names cannot be resolved: 127\.0\.0\.4 in /)
+  await waitForState(false, /^external names cannot be resolved: 127\.0\.0\.4 in /)
   await writeFile(resolvConf, `nameserver ${ADDRESS}\nnameserver ${GOOD}\n`)
-  await told(undefined, /^$/)
+  await waitForState(undefined, /^$/)
 })
 
 test.run()

@@ -121,7 +121,7 @@ test('a selected unit is an endpoint at the address of its machine, and stays on
   const spec = { content: '[Service]\nExecStart=/bin/true', ports: [{ name: 'http', port: 7001 }] }
   await admin.create(Unit, { metadata: { name: 'old.service', labels: { app: 'old' } }, spec })
   await serve('old', { ports: [{ port: 80, targetPort: 'http' }] })
-  const say = (isActive: boolean) => {
+  const report = (isActive: boolean) => {
     const status = isActive ? ('True' as const) : ('False' as const)
     const active = {
       type: 'Active',
@@ -133,7 +133,7 @@ test('a selected unit is an endpoint at the address of its machine, and stays on
     const body = { status: { machineName: 'm1', currentState: 'launched', conditions: [active] } }
     return admin.patch(Unit, 'old.service', { type: 'merge', subresource: 'status', body })
   }
-  await say(true)
+  await report(true)
   await readyAre('old', 1)
   const [slice] = await slicesOf('old')
   assert.equal(slice?.ports, [{ name: '', port: 7001, protocol: 'TCP' }])
@@ -141,7 +141,7 @@ test('a selected unit is an endpoint at the address of its machine, and stays on
   assert.equal(endpoint?.addresses, ['10.244.7.1'])
   assert.equal([endpoint?.nodeName, endpoint?.targetRef?.kind], ['m1', 'Unit'])
   assert.equal(await sliceWritesOfNewLeader('old'), [])
-  await say(false)
+  await report(false)
   await readyAre('old', 0)
 })
 

@@ -59,9 +59,9 @@ async function isTaken(): Promise<void> {
   marks += 1
   const clusterIP = `10.96.200.${marks}`
   await serve(`mark-${marks}`, { clusterIP, ports: [{ port: 1 }] }, at(ONE))
-  const look = `nft get element ip flotilla vip '{ ${clusterIP} . tcp . 1 }'`
+  const script = `nft get element ip flotilla vip '{ ${clusterIP} . tcp . 1 }'`
   for (const machine of fleet.machines)
-    await until(() => machine.run(look), { what: `${machine.name} knows mark ${marks}`, timeoutMs: 10_000 })
+    await until(() => machine.run(script), { what: `${machine.name} knows mark ${marks}`, timeoutMs: 10_000 })
 }
 
 const SERVICES: readonly (readonly [name: string, spec: Spec, endpoints: Endpoints, ports?: typeof TCP])[] = [
@@ -170,7 +170,7 @@ test.before(async () => {
   await fleet.admin.create(Unit, { metadata: { name: 'listeners.service' }, spec: unit })
   for (const service of SERVICES) await serve(...service)
   await isTaken()
-  await until(() => call(far, 'udp', ONE, 8080).then((said) => said.startsWith(ONE)), {
+  await until(() => call(far, 'udp', ONE, 8080).then((reply) => reply.startsWith(ONE)), {
     what: 'the way between machines',
   })
 })
@@ -261,8 +261,8 @@ for (const [promise, calls] of Object.entries(CALLS))
   test(promise, async () => {
     const wrong = await Promise.all(
       calls.map(async ([caller, address, port, expected, protocol]) => {
-        const said = await call(spots[caller], protocol ?? 'tcp', address, port)
-        return expected.test(said) ? [] : [`${caller} → ${address}:${port} ${protocol ?? ''}: ${said}`]
+        const reply = await call(spots[caller], protocol ?? 'tcp', address, port)
+        return expected.test(reply) ? [] : [`${caller} → ${address}:${port} ${protocol ?? ''}: ${reply}`]
       }),
     )
     assert.equal(wrong.flat(), [])
@@ -282,10 +282,10 @@ test('session affinity keeps a client on its endpoint while that exists', async 
     [spots.one, '10.96.1.12', 80],
     [undefined, M1, 30_012],
   ] as const) {
-    const said = new Set<string>()
-    for (let calls = 0; calls < 8; calls++) said.add(await call(caller, 'tcp', address, port))
-    const [endpoint = ''] = [...said][0]?.split(' ') ?? []
-    assert.is(said.size, 1, [...said].join())
+    const reply = new Set<string>()
+    for (let calls = 0; calls < 8; calls++) reply.add(await call(caller, 'tcp', address, port))
+    const [endpoint = ''] = [...reply][0]?.split(' ') ?? []
+    assert.is(reply.size, 1, [...reply].join())
     await change('sticky', at(...[ONE, TWO, FAR].filter((each) => each !== endpoint)))
     await isTaken()
     assert.match(await call(caller, 'tcp', address, port), /^10\.244\./)

@@ -88,20 +88,20 @@ async function move(from: Product, { client, load, informer }: Moved, carry: () 
 /** An informer, and each version at which it reported a change. */
 async function following(
   client: ApiClient,
-  use: (informer: Maps, told: ReadonlyMap<string, bigint[]>) => Promise<void>,
+  use: (informer: Maps, received: ReadonlyMap<string, bigint[]>) => Promise<void>,
 ) {
-  const told = new Map<string, bigint[]>()
+  const reported = new Map<string, bigint[]>()
   const log = pino({ level: 'silent' })
   const informer: Maps = createInformer({ client, kind: ConfigMap, log, namespace: 'default' })
   informer.subscribe((key) => {
     const version = informer.get(key)?.metadata.resourceVersion
-    if (version !== undefined) told.set(key, [...(told.get(key) ?? []), BigInt(version)])
+    if (version !== undefined) reported.set(key, [...(reported.get(key) ?? []), BigInt(version)])
   })
   const stop = new AbortController()
   const running = informer.start(stop.signal)
   try {
     await informer.ready
-    await use(informer, told)
+    await use(informer, reported)
   } finally {
     stop.abort()
     await running
@@ -113,7 +113,7 @@ async function growAndReturn(stage: Stage, first: Product, client: ApiClient): P
   const [grown, home] = [join(tempDir(), 'grown'), join(tempDir(), 'home')]
   let product = first
   const load = await startLoad(client, () => product.endpoints.etcdV2 ?? '')
-  await following(client, async (informer, told) => {
+  await following(client, async (informer, received) => {
     await load.progress()
     product = await move(product, { client, load, informer }, async () => {
       await run('backup', grown, '--data-dir', dataDir)
@@ -130,7 +130,7 @@ async function growAndReturn(stage: Stage, first: Product, client: ApiClient): P
     await until(() => informer.list().length === all, { what: 'the informer has all' })
     for (const [name, value] of load.acknowledged())
       assert.is(informer.get(`default/${name}`)?.data?.value, value, name)
-    for (const [key, versions] of told)
+    for (const [key, versions] of received)
       assert.ok(
         versions.every((version, at) => at === 0 || version > (versions[at - 1] ?? 0n)),
         `each change of ${key} was told once, upwards`,

@@ -13,9 +13,9 @@ import { until } from '../../support/until.ts'
 const test = suite('backup with keys')
 
 async function backup(...args: string[]) {
-  const folder = tempDir()
-  const result = await flotilla(['backup', join(folder, 'b'), '--with-pki', ...args], { kubeconfig: '/nowhere' })
-  assert.equal(readdirSync(folder), result.code === 0 ? ['b'] : [])
+  const directory = tempDir()
+  const result = await flotilla(['backup', join(directory, 'b'), '--with-pki', ...args], { kubeconfig: '/nowhere' })
+  assert.equal(readdirSync(directory), result.code === 0 ? ['b'] : [])
   return result
 }
 
@@ -25,7 +25,7 @@ test("a backup refuses another fleet's keys, both from a running server and from
   {
     await using api = await startTestServer({ store: 'embedded', dataDir })
     const published = '/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt'
-    await until(async () => (await api.ask('GET', published)).code === 200, { what: 'the CA is published' })
+    await until(async () => (await api.request('GET', published)).code === 200, { what: 'the CA is published' })
     const server = ['--kubeconfig', api.kubeconfigPath]
     assert.match((await backup(...server, '--data-dir', foreign)).stderr, `${foreign}/pki belong to another fleet`)
     cpSync(join(dataDir, 'pki'), join(copy, 'pki'), { recursive: true })

@@ -23,8 +23,8 @@ const SOME = 10
 export async function v2Tree(
   url: string | undefined,
 ): Promise<{ readonly index: string | null; readonly tree: unknown }> {
-  const answer = await fetch(`${url}/v2/keys/?recursive=true&sorted=true`)
-  return { index: answer.headers.get('x-etcd-index'), tree: await answer.json() }
+  const response = await fetch(`${url}/v2/keys/?recursive=true&sorted=true`)
+  return { index: response.headers.get('x-etcd-index'), tree: await response.json() }
 }
 
 /** Lets writers proceed, or pauses them between two writes. */

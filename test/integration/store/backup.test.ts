@@ -83,7 +83,7 @@ test('a backup of a busy server is consistent, contains all acknowledged writes 
 })
 
 /** The server's response to a client with this certificate. */
-function ask(
+function query(
   { dataDir, endpoints }: Product,
   certificate: string | undefined,
   headers = {},
@@ -104,10 +104,10 @@ function ask(
 test('only system:masters may download a backup', async () => {
   await using product = await startProduct(['server'])
   const bob = { 'impersonate-user': 'bob' }
-  assert.is(await ask(product, 'admin'), 200)
-  assert.is(await ask(product, 'api-server'), 403)
-  assert.is(await ask(product, 'admin', bob), 403)
-  assert.is(await ask(product, undefined), 401)
+  assert.is(await query(product, 'admin'), 200)
+  assert.is(await query(product, 'api-server'), 403)
+  assert.is(await query(product, 'admin', bob), 403)
+  assert.is(await query(product, undefined), 401)
 })
 
 /** Large enough that a process can be killed while it is restored. */

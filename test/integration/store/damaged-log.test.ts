@@ -25,13 +25,13 @@ async function crashAfter(keys: readonly string[]): Promise<{ dataDir: string; l
   await using api = await start(tempDir())
   const { store } = api.registry
   // Restarts the 5 s checkpoint timer, so that the writes below are only in the log.
-  const begun = performance.now()
+  const startMs = performance.now()
   await store.compact(store.revision)
   for (const key of keys) await set(api, key)
   const lost = await set(api, 'lost', 'acknowledged')
   cpSync(api.dataDir, dataDir, { recursive: true, filter: (path) => !/\/(owner|lock\.mdb)$/.test(path) })
   // A stalled host may have let the checkpoint run.
-  if (performance.now() - begun > 4_500) return await crashAfter(keys)
+  if (performance.now() - startMs > 4_500) return await crashAfter(keys)
   const path = join(dataDir, 'store/log')
   const log = readFileSync(path)
   log[log.indexOf('acknowledged')] = 0

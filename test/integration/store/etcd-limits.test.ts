@@ -31,13 +31,13 @@ let prefixes = 0
 
 /** A separate CA, with server certificate files and a client. */
 async function credentials() {
-  const folder = tempDir()
-  const pki = await openPki(folder)
+  const directory = tempDir()
+  const pki = await openPki(directory)
   const server = await pki.serverCredentials(['127.0.0.1'])
   const client = await pki.storedClient('api-server', { commonName: 'flotilla:api-server' })
   const write = (name: string, content: string) => {
-    writeFileSync(join(folder, name), content)
-    return join(folder, name)
+    writeFileSync(join(directory, name), content)
+    return join(directory, name)
   }
   const ca = write('ca.pem', pki.caCertificate)
   return {
@@ -219,17 +219,17 @@ test('two stores on one etcd agree on revisions and see the writes of each other
   assert.is(one.clusterName, other.clusterName)
   const after = await one.readRevision()
   const watch = watching(other, after)
-  const told: string[] = []
+  const received: string[] = []
   for (let i = 0; i < 30; i++) {
     const revision = await write(i % 2 ? one : other, put(`/${i % 4}`, String(i)))
-    told.push(`put /${i % 4}=${i} @${revision}`)
+    received.push(`put /${i % 4}=${i} @${revision}`)
     assert.is(await one.readRevision(), revision)
     assert.is(await other.readRevision(), revision)
     await nextTurn()
     assert.is(watch.seen.at(-1)?.kv.modified, revision)
   }
   await watch.stop()
-  assert.equal(watch.seen.map(formatEvent), told)
+  assert.equal(watch.seen.map(formatEvent), received)
 })
 
 test('writes and compactions by other users of the etcd are invisible', async () => {

@@ -69,10 +69,10 @@ function writing(store: Store): Load {
 }
 
 /** Every acknowledged write was delivered exactly once, at its revision, and revisions only increase. */
-function checkTold(seen: readonly Event[], { acknowledged }: Load): void {
-  const told = new Map(seen.map(({ kv }) => [`${kv.key}=${text(kv)}`, kv.modified]))
-  assert.is(told.size, seen.length, 'something was told twice')
-  for (const [what, revision] of acknowledged) assert.is(told.get(what), revision, what)
+function checkReported(seen: readonly Event[], { acknowledged }: Load): void {
+  const received = new Map(seen.map(({ kv }) => [`${kv.key}=${text(kv)}`, kv.modified]))
+  assert.is(received.size, seen.length, 'something was told twice')
+  for (const [what, revision] of acknowledged) assert.is(received.get(what), revision, what)
   for (const [i, { kv }] of seen.entries()) assert.ok(i === 0 || kv.modified > (seen[i - 1]?.kv.modified ?? 0n))
 }
 
@@ -102,7 +102,7 @@ test(`when etcd is killed under ${WRITERS} writers no acknowledged write is lost
     const newest = await store.readRevision()
     await until(() => (watch.seen.at(-1)?.kv.modified ?? 0n) >= newest, { what: 'all events' })
     await watch.stop()
-    checkTold(watch.seen, load)
+    checkReported(watch.seen, load)
     await checkKept(store, load)
     assert.equal(load.refused, [], 'guarded writes are asked again, not refused')
     console.log(`${load.acknowledged.size} acknowledged writes, 2 kills, none lost`)
@@ -131,7 +131,7 @@ test('calls and watches fail over when one of three members is killed and anothe
       const newest = await store.readRevision()
       await until(() => (watch.seen.at(-1)?.kv.modified ?? 0n) >= newest, { what: 'all events' })
       await watch.stop()
-      checkTold(watch.seen, load)
+      checkReported(watch.seen, load)
       await checkKept(store, load)
     },
     { timeouts },

@@ -45,19 +45,19 @@ test('four replays connect at a time, and one whose client has left gives up its
   const connection = (url: string) => ({ endpoints: [url], timeouts: NEVER })
   const start = (url: string) => startTestServer({ store: 'etcd', etcd: connection(url) })
   await using first = await start(etcd.url)
-  const create = async (name: string) => (await first.ask('POST', MAPS, { body: { metadata: { name } } })).body
+  const create = async (name: string) => (await first.request('POST', MAPS, { body: { metadata: { name } } })).body
   const { resourceVersion } = (await create('seen')).metadata
   await create('missed')
   const relay = await openRelay(etcd.url)
   await using restarted = await start(relay.url)
   // A write is answered only once the live watch is connected.
-  await restarted.ask('POST', NAMESPACES, { body: { metadata: { name: 'ready' } } })
+  await restarted.request('POST', NAMESPACES, { body: { metadata: { name: 'ready' } } })
   relay.hold()
   const path = `${MAPS}?watch=true&resourceVersion=${resourceVersion}&fieldSelector=metadata.name%3Dmissed`
   const readers: WatchReader[] = []
   for (let n = 0; n < 12; n++) readers.push(new WatchReader(await restarted.open(path)))
   await until(() => relay.held.length >= 4, { what: 'the first replays connect' })
-  await restarted.ask('GET', MAPS)
+  await restarted.request('GET', MAPS)
   assert.is(relay.held.length, 4)
   readers.shift()?.response.destroy()
   await until(() => relay.held.length === 5, { what: 'the next replay connects' })

@@ -74,24 +74,24 @@ test('a watch on the other server delivers every event once and in order', async
   const [one, other] = [servers.one.admin, servers.other.admin]
   const { resourceVersion } = (await other.list(ConfigMap, IN)).metadata
   const stop = new AbortController()
-  const told: string[] = []
+  const received: string[] = []
   const onEvent = ({
     type,
     object,
   }: {
     type: string
     object: { metadata: { name: string; resourceVersion?: string } }
-  }) => void told.push(`${type} ${object.metadata.name} ${object.metadata.resourceVersion}`)
+  }) => void received.push(`${type} ${object.metadata.name} ${object.metadata.resourceVersion}`)
   const watching = other.watch(ConfigMap, { ...IN, resourceVersion, signal: stop.signal, onEvent })
   const written: string[] = []
   for (let i = 0; i < ROUNDS; i++) {
     const { metadata } = await create(i % 2 ? one : other, `told-${i}`)
     written.push(`ADDED ${metadata.name} ${metadata.resourceVersion}`)
   }
-  await until(() => told.length >= ROUNDS, { what: 'all events' })
+  await until(() => received.length >= ROUNDS, { what: 'all events' })
   stop.abort()
   await watching.catch(() => undefined)
-  assert.equal(told, written)
+  assert.equal(received, written)
 })
 
 test('the server exits with an error if no endpoint is reachable', async () => {

@@ -125,14 +125,14 @@ test('a server whose store is replaced stops writing and reports it', async () =
 })
 
 test('a server detects a recreated etcd at the same address although its watch is silent', async () => {
-  const folder = tempDir()
-  await using etcd = await startEtcd({ args: ['--data-dir', folder] })
+  const directory = tempDir()
+  await using etcd = await startEtcd({ args: ['--data-dir', directory] })
   const store = await openEtcdStore({ endpoints: [etcd.url] })
   try {
     for (let i = 0; i < 5; i++) await write(store, put('/a', String(i)))
     const watch = watching(store, store.revision)
     await etcd.crash()
-    rmSync(folder, { recursive: true })
+    rmSync(directory, { recursive: true })
     await etcd.restart()
     assert.match(String(await failure(watch.ended)), 'deleted or restored meanwhile: restart this server')
   } finally {

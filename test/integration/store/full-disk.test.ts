@@ -11,14 +11,14 @@ import { smallTmpfs } from '../../support/small-disk.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-async function onSmallDisk(use: (folder: string) => Promise<void>): Promise<void> {
-  const folder = tempDir()
-  const mounted = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=12m', 'tmpfs', folder], { timeout: 10_000 })
+async function onSmallDisk(use: (directory: string) => Promise<void>): Promise<void> {
+  const dir = tempDir()
+  const mounted = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=12m', 'tmpfs', dir], { timeout: 10_000 })
   assert.is(mounted.status, 0, String(mounted.stderr))
   try {
-    await use(folder)
+    await use(dir)
   } finally {
-    spawnSync('umount', [folder], { timeout: 10_000 })
+    spawnSync('umount', [dir], { timeout: 10_000 })
   }
 }
 

@@ -40,7 +40,7 @@ test('etcd accepts only server certificates, not others from the same CA', async
     dnsNames: ['client.etcd.flotilla'],
   })
   const { clientUrl } = memberNotes(first.dataDir)
-  const askedAs = async ({ certificate, key }: { certificate: string; key: string }) => {
+  const requestedAs = async ({ certificate, key }: { certificate: string; key: string }) => {
     const pem = (text: string) => Buffer.from(text)
     const cluster = createClusterClient([clientUrl], {
       ca: pem(pki.caCertificate),
@@ -49,9 +49,9 @@ test('etcd accepts only server certificates, not others from the same CA', async
     })
     return cluster.state(clientUrl, 2_000)
   }
-  assert.ok((await askedAs(own)).leader)
+  assert.ok((await requestedAs(own)).leader)
   for (const stranger of [machine, served])
-    assert.instance(await askedAs(stranger).catch((error: unknown) => error), Error)
+    assert.instance(await requestedAs(stranger).catch((error: unknown) => error), Error)
 })
 
 test('only administrators get the CA key, and it is never logged', async () => {
@@ -60,25 +60,25 @@ test('only administrators get the CA key, and it is never logged', async () => {
   const url = `${first.endpoints.api}${CREDENTIALS}`
   const curl = (...args: string[]) =>
     runProcess(['curl', '-s', '--cacert', join(first.dataDir, 'pki/ca.crt'), ...args, url])
-  const folder = tempDir()
-  writeFileSync(join(folder, 'crt'), stranger.certificate)
-  writeFileSync(join(folder, 'key'), stranger.key)
+  const directory = tempDir()
+  writeFileSync(join(directory, 'crt'), stranger.certificate)
+  writeFileSync(join(directory, 'key'), stranger.key)
   const pair = (dir: string, crt: string, key: string) => ['--cert', join(dir, crt), '--key', join(dir, key)]
   const admin = pair(join(first.dataDir, 'pki'), 'admin.crt', 'admin.key')
   assert.is(JSON.parse((await curl()).stdout).code, 401)
-  assert.is(JSON.parse((await curl(...pair(folder, 'crt', 'key'))).stdout).code, 403)
+  assert.is(JSON.parse((await curl(...pair(directory, 'crt', 'key'))).stdout).code, 403)
   const impersonating = ['-H', 'Impersonate-User: x', '-H', 'Impersonate-Group: system:masters']
   assert.is(JSON.parse((await curl(...admin, ...impersonating)).stdout).code, 403)
   assert.is(JSON.parse((await curl(...admin, '-X', 'POST')).stdout).code, 405)
   const { caKey, endpoints } = JSON.parse((await curl(...admin)).stdout)
   assert.is(caKey, readFileSync(join(first.dataDir, 'pki/ca.key'), 'utf8'))
   assert.equal(endpoints, [memberNotes(first.dataDir).clientUrl])
-  const said = first.process.lines.join('\n') + readFileSync(join(first.dataDir, 'audit.log'), 'utf8')
-  assert.match(said, /sending the CA key to a client/)
-  assert.not.match(said, /PRIVATE KEY/)
+  const output = first.process.lines.join('\n') + readFileSync(join(first.dataDir, 'audit.log'), 'utf8')
+  assert.match(output, /sending the CA key to a client/)
+  assert.not.match(output, /PRIVATE KEY/)
 })
 
-const MISTAKES: Readonly<Record<string, readonly [args: readonly string[], says: RegExp]>> = {
+const MISTAKES: Readonly<Record<string, readonly [args: readonly string[], expected: RegExp]>> = {
   'no etcd is named': [[], /no etcd is configured: use --etcd-endpoints .*--cluster-init .*--join/],
   'both --cluster-init and --join': [
     ['--cluster-init', '--join', 'x'],
@@ -94,16 +94,16 @@ const MISTAKES: Readonly<Record<string, readonly [args: readonly string[], says:
 }
 
 test('invalid flags are rejected with a one-line error', async () => {
-  const asked = Object.entries(MISTAKES).map(async ([what, [args, says]]) => {
+  const requests = Object.entries(MISTAKES).map(async ([what, [args, expected]]) => {
     const common = ['server', '--store', 'etcd', '--data-dir', tempDir(), '--listen', '127.0.0.1:0']
     const { code, stderr } = await runProcess([process.execPath, BUNDLE, ...common, ...args], { timeoutMs: 20_000 })
     assert.is(code, 1, what)
-    assert.match(stderr, says, what)
+    assert.match(stderr, expected, what)
   })
-  await Promise.all(asked)
+  await Promise.all(requests)
 })
 
-const FAKES: Readonly<Record<string, readonly [script: string, says: RegExp]>> = {
+const FAKES: Readonly<Record<string, readonly [script: string, expected: RegExp]>> = {
   'an old one': ['echo "etcd Version: 3.3.25"', /is etcd 3\.3\.25, which is too old: install 3\.4 or newer/],
   'another program': ['echo "unknown option" >&2; exit 2', /is not etcd .*unknown option.*--etcd-binary/],
   'one that cannot run': [
@@ -113,7 +113,7 @@ const FAKES: Readonly<Record<string, readonly [script: string, says: RegExp]>> =
 }
 
 test('an etcd that cannot start is reported with its last output', async () => {
-  const asked = Object.entries(FAKES).map(async ([what, [script, says]]) => {
+  const requests = Object.entries(FAKES).map(async ([what, [script, expected]]) => {
     const binary = join(tempDir(), 'etcd')
     writeFileSync(binary, `#!/bin/sh\n${script}\n`)
     chmodSync(binary, 0o755)
@@ -121,9 +121,9 @@ test('an etcd that cannot start is reported with its last output', async () => {
     const argv = [process.execPath, BUNDLE, ...args, '--etcd-binary', binary]
     const { code, stderr } = await runProcess(argv, { timeoutMs: 60_000 })
     assert.is(code, 1, what)
-    assert.match(stderr, says, what)
+    assert.match(stderr, expected, what)
   })
-  await Promise.all(asked)
+  await Promise.all(requests)
 })
 
 test('a data directory of another installation or of a running server is rejected', async () => {

@@ -57,9 +57,9 @@ test('on a full disk, startup names the directory and an offline backup leaves t
   }
   disk.fill()
   const run = (...args: string[]) => flotilla([...args, '--data-dir', disk.folder], { kubeconfig: '/nowhere' })
-  const folder = join(disk.folder, 'store')
-  const names = () => readdirSync(folder).filter((name) => name !== 'lock.mdb')
-  const files = () => names().map((name) => [name, statSync(join(folder, name)).mtimeMs])
+  const directory = join(disk.folder, 'store')
+  const names = () => readdirSync(directory).filter((name) => name !== 'lock.mdb')
+  const files = () => names().map((name) => [name, statSync(join(directory, name)).mtimeMs])
   const before = files()
   const ports = ['--listen', '--legacy-listen', '--fleet-listen'].flatMap((flag) => [flag, '127.0.0.1:0'])
   assert.match((await run('server', ...ports)).stderr, `the disk that holds ${disk.folder} is full`)

@@ -16,31 +16,31 @@ test('a server neither rejects nor acknowledges a write based on its stale cache
   const start = (url: string) => startTestServer({ store: 'etcd', etcd: connection(url), dataDir: tempDir() })
   await using current = await start(etcd.url)
   for (const name of ['changed', 'tested'])
-    await current.ask('POST', MAPS, { body: { metadata: { name }, data: { value: 'old' } } })
-  await current.ask('POST', MAPS, { body: { metadata: { name: 'recreated', finalizers: ['example.com/hold'] } } })
-  await current.ask('DELETE', `${MAPS}/recreated`)
+    await current.request('POST', MAPS, { body: { metadata: { name }, data: { value: 'old' } } })
+  await current.request('POST', MAPS, { body: { metadata: { name: 'recreated', finalizers: ['example.com/hold'] } } })
+  await current.request('DELETE', `${MAPS}/recreated`)
   await using stale = await start(`http://127.0.0.1:${network.port}`)
   network.swallow()
   const set = (value: string) => ({ type: MERGE, body: { data: { value } } })
-  for (const name of ['changed', 'tested']) await current.ask('PATCH', `${MAPS}/${name}`, set('new'))
-  await current.ask('PATCH', `${MAPS}/recreated`, { type: MERGE, body: { metadata: { finalizers: null } } })
-  for (const name of ['recreated', 'added']) await current.ask('POST', MAPS, { body: { metadata: { name } } })
-  await current.ask('POST', NAMESPACES, { body: { metadata: { name: 'added' } } })
-  await current.ask('POST', '/apis/flotilla.dev/v1/machines', { body: { metadata: { name: 'added' } } })
-  const answers = await Promise.all([
-    stale.ask('DELETE', `${MAPS}/added`),
-    stale.ask('PATCH', '/api/v1/nodes/added', { type: MERGE, body: { spec: { unschedulable: true } } }),
-    stale.ask('POST', `${NAMESPACES}/added/configmaps`, { body: { metadata: { name: 'a' } } }),
-    stale.ask('PATCH', `${MAPS}/changed`, set('old')),
-    stale.ask('DELETE', `${MAPS}/recreated`),
-    stale.ask('PATCH', `${MAPS}/tested`, {
+  for (const name of ['changed', 'tested']) await current.request('PATCH', `${MAPS}/${name}`, set('new'))
+  await current.request('PATCH', `${MAPS}/recreated`, { type: MERGE, body: { metadata: { finalizers: null } } })
+  for (const name of ['recreated', 'added']) await current.request('POST', MAPS, { body: { metadata: { name } } })
+  await current.request('POST', NAMESPACES, { body: { metadata: { name: 'added' } } })
+  await current.request('POST', '/apis/flotilla.dev/v1/machines', { body: { metadata: { name: 'added' } } })
+  const responses = await Promise.all([
+    stale.request('DELETE', `${MAPS}/added`),
+    stale.request('PATCH', '/api/v1/nodes/added', { type: MERGE, body: { spec: { unschedulable: true } } }),
+    stale.request('POST', `${NAMESPACES}/added/configmaps`, { body: { metadata: { name: 'a' } } }),
+    stale.request('PATCH', `${MAPS}/changed`, set('old')),
+    stale.request('DELETE', `${MAPS}/recreated`),
+    stale.request('PATCH', `${MAPS}/tested`, {
       type: JSON_PATCH,
       body: [{ op: 'test', path: '/data/value', value: 'new' }],
     }),
   ])
   await network.shut()
   assert.equal(
-    answers.map(({ code }) => code),
+    responses.map(({ code }) => code),
     [503, 503, 503, 503, 503, 503],
   )
 })

@@ -8,7 +8,7 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { isUnitHealthy } from '../../../lib/workloads/unit-state.ts'
 import { until } from '../../support/until.ts'
-import { NAMESPACE, useFleet } from './fleet.ts'
+import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 const test = suite('budgets over pods and units')
 const labels = { app: 'web' }
@@ -22,7 +22,7 @@ test.after(async () => {
   stop.abort()
   await units
 })
-const fleet = useFleet(test, { machines: { m1: {}, m2: {}, m3: {} } })
+const fleet = useWorkloadFleet(test, { machines: { m1: {}, m2: {}, m3: {} } })
 test.before(() => {
   units = playUnits()
 })
@@ -34,13 +34,13 @@ async function playUnits(): Promise<void> {
       const { name, generation = 0 } = metadata
       const machineName = spec.machineName || null
       if ((status?.machineName ?? null) === machineName && status?.observedGeneration === generation) continue
-      const said = {
+      const condition = {
         type: 'Active',
         status: machineName ? 'True' : 'False',
         reason: machineName ? 'Running' : 'Stopped',
       }
       const conditions = [
-        { ...said, message: '', lastTransitionTime: new Date().toISOString(), observedGeneration: generation },
+        { ...condition, message: '', lastTransitionTime: new Date().toISOString(), observedGeneration: generation },
       ]
       const body = {
         metadata: { resourceVersion: metadata.resourceVersion },

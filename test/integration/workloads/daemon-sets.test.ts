@@ -5,11 +5,11 @@ import { DaemonSet, Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
-import { NAMESPACE, useFleet } from './fleet.ts'
+import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 const test = suite('daemon sets')
 
-const fleet = useFleet(test, { machines: { m1: {}, m2: {} } })
+const fleet = useWorkloadFleet(test, { machines: { m1: {}, m2: {} } })
 
 async function kubectl(...args: readonly string[]): Promise<string> {
   const newest = (await kubectls()).at(-1)

@@ -3,11 +3,11 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import { until } from '../../support/until.ts'
-import { NAMESPACE, useFleet } from './fleet.ts'
+import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 const test = suite('deployments')
 
-const fleet = useFleet(test)
+const fleet = useWorkloadFleet(test)
 
 type Spec = Partial<Deployment['spec']>
 
@@ -16,7 +16,7 @@ const template = (app: string, image: string) => ({
   spec: { containers: [{ name: 'web', image }] },
 })
 
-async function make(name: string, spec: Spec = {}): Promise<void> {
+async function createDeployment(name: string, spec: Spec = {}): Promise<void> {
   const selector = { matchLabels: { app: name } }
   const whole = { replicas: 4, selector, template: template(name, 'web:1'), ...spec } as Deployment['spec']
   await fleet.admin.create(Deployment, { metadata: { name }, spec: whole }, NAMESPACE)
@@ -27,7 +27,7 @@ const change = (name: string, spec: object) =>
 
 /** As `kubectl rollout status` sees it. */
 function rolledOut(name: string): Promise<Deployment> {
-  const look = async () => {
+  const check = async () => {
     const deployment = await fleet.admin.get(Deployment, name, NAMESPACE)
     const { spec, status = {}, metadata } = deployment
     const { observedGeneration = 0, updatedReplicas = 0, replicas = 0, availableReplicas = 0 } = status
@@ -35,7 +35,7 @@ function rolledOut(name: string): Promise<Deployment> {
       updatedReplicas >= (spec.replicas ?? 1) && replicas <= updatedReplicas && availableReplicas >= updatedReplicas
     return observedGeneration >= (metadata.generation ?? 0) && isDone ? deployment : undefined
   }
-  return until(look, { what: `${name} rolled out`, timeoutMs: 20_000 }) as Promise<Deployment>
+  return until(check, { what: `${name} rolled out`, timeoutMs: 20_000 }) as Promise<Deployment>
 }
 
 async function imagesOf(name: string): Promise<string[]> {
@@ -49,7 +49,7 @@ async function setsOf(name: string): Promise<ReplicaSet[]> {
 }
 
 test('a Deployment creates its pods and replaces lost ones', async () => {
-  await make('web')
+  await createDeployment('web')
   const { status } = await rolledOut('web')
   assert.equal(
     status?.conditions?.map(({ type, status }) => `${type} ${status}`),
@@ -61,7 +61,9 @@ test('a Deployment creates its pods and replaces lost ones', async () => {
 })
 
 test('a rolling update respects maxUnavailable and maxSurge', async () => {
-  await make('rolls', { strategy: { type: 'RollingUpdate', rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } } })
+  await createDeployment('rolls', {
+    strategy: { type: 'RollingUpdate', rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } },
+  })
   await rolledOut('rolls')
   const counts: number[] = []
   await change('rolls', { template: template('rolls', 'web:2') })
@@ -76,9 +78,9 @@ test('a rolling update respects maxUnavailable and maxSurge', async () => {
 })
 
 test('a stalled rollout keeps the old pods, and a rollback is a new revision', async () => {
-  await make('stuck')
+  await createDeployment('stuck')
   await rolledOut('stuck')
-  fleet.played.hold(({ spec }) => spec.containers[0]?.image === 'web:broken')
+  fleet.simulatedPods.hold(({ spec }) => spec.containers[0]?.image === 'web:broken')
   await change('stuck', { template: template('stuck', 'web:broken') })
   const old = async () => (await imagesOf('stuck')).filter((image) => image === 'web:1').length
   await until(async () => (await imagesOf('stuck')).includes('web:broken'), { what: 'new pods' })
@@ -90,11 +92,11 @@ test('a stalled rollout keeps the old pods, and a rollback is a new revision', a
     ({ metadata }) => metadata.annotations?.['deployment.kubernetes.io/revision'],
   )
   assert.equal(revisions.toSorted(), ['2', '3'])
-  fleet.played.hold(() => false)
+  fleet.simulatedPods.hold(() => false)
 })
 
 test('a paused Deployment scales but does not replace pods', async () => {
-  await make('paused')
+  await createDeployment('paused')
   await rolledOut('paused')
   await change('paused', { paused: true, template: template('paused', 'web:2') })
   await change('paused', { replicas: 6 })
@@ -106,7 +108,7 @@ test('a paused Deployment scales but does not replace pods', async () => {
 })
 
 test('Recreate never runs old and new pods at the same time', async () => {
-  await make('anew', { strategy: { type: 'Recreate' } })
+  await createDeployment('anew', { strategy: { type: 'Recreate' } })
   await rolledOut('anew')
   await change('anew', { template: template('anew', 'web:2') })
   const seen: string[] = []

@@ -10,7 +10,7 @@ import { type Observed, trackWatches } from '../../support/watch-progress.ts'
 
 export const NAMESPACE = { namespace: 'default' }
 
-interface FleetOptions {
+interface WorkloadFleetOptions {
   /** Machine labels by name. */
   readonly machines?: Readonly<Record<string, Readonly<Record<string, string>>>>
   /** Whether pods start running: once they are bound or, without machines, once they exist. Defaults to true. */
@@ -18,19 +18,22 @@ interface FleetOptions {
 }
 
 /** The members are available once the suite has started. */
-export interface Fleet {
+export interface WorkloadFleet {
   readonly admin: ApiClient
   readonly kubeconfig: string
   /** Requires `runsPods`. */
-  readonly played: SimulatedPods
+  readonly simulatedPods: SimulatedPods
   readonly observed: Observed
   /** Makes a machine's lease expire. Until then it is long, so that a stall cannot make it expire. Requires `runsPods`. */
   readonly lose: (machine: string) => Promise<void>
 }
 
 /** Starts the fleet before the suite's first test and stops it after the last. */
-export function useFleet(test: Test, { machines = {}, runsPods = true }: FleetOptions = {}): Fleet {
-  const fleet = {} as { -readonly [Member in keyof Fleet]: Fleet[Member] }
+export function useWorkloadFleet(
+  test: Test,
+  { machines = {}, runsPods = true }: WorkloadFleetOptions = {},
+): WorkloadFleet {
+  const fleet = {} as { -readonly [Member in keyof WorkloadFleet]: WorkloadFleet[Member] }
   const names = Object.keys(machines)
   let plane: ControlPlane | undefined
   test.before(async () => {
@@ -41,17 +44,17 @@ export function useFleet(test: Test, { machines = {}, runsPods = true }: FleetOp
     fleet.observed = trackWatches(admin)
     for (const [name, labels] of Object.entries(machines)) await registerSimulatedMachine(admin, name, labels)
     plane.startControllers()
-    if (runsPods) fleet.played = simulatePods(admin, { onlyBound: names.length > 0 })
+    if (runsPods) fleet.simulatedPods = simulatePods(admin, { onlyBound: names.length > 0 })
   })
   fleet.lose = async (machine) => {
-    fleet.played.silence(machine)
+    fleet.simulatedPods.silence(machine)
     // A machine counts as lost only while others renew.
     for (const name of names) await renewLease(fleet.admin, name)
     const body = { spec: { leaseDurationSeconds: 1 } }
     await fleet.admin.patch(Lease, machine, { namespace: MACHINE_LEASES, type: 'merge', body })
   }
   test.after(async () => {
-    for (const part of [fleet.played, plane]) await part?.[Symbol.asyncDispose]()
+    for (const part of [fleet.simulatedPods, plane]) await part?.[Symbol.asyncDispose]()
   })
   return fleet
 }

@@ -6,18 +6,18 @@ import { CronJob, Event, Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
-import { NAMESPACE, useFleet } from './fleet.ts'
+import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 const test = suite('jobs')
 
-const fleet = useFleet(test)
+const fleet = useWorkloadFleet(test)
 test.before(() => {
-  fleet.played.end(({ metadata: { labels = {} } }) =>
+  fleet.simulatedPods.end(({ metadata: { labels = {} } }) =>
     labels.ends === undefined ? undefined : labels.ends === 'badly' ? 'Failed' : 'Succeeded',
   )
 })
 
-async function make(name: string, ends: string | undefined, spec: Partial<Job['spec']> = {}): Promise<void> {
+async function createJob(name: string, ends: string | undefined, spec: Partial<Job['spec']> = {}): Promise<void> {
   const template = {
     metadata: { labels: { ...(ends && { ends }) } },
     spec: { restartPolicy: 'Never', containers: [{ name: 'main', image: 'work:1' }] },
@@ -25,12 +25,12 @@ async function make(name: string, ends: string | undefined, spec: Partial<Job['s
   await fleet.admin.create(Job, { metadata: { name }, spec: { template, ...spec } as Job['spec'] }, NAMESPACE)
 }
 
-function says(name: string, type: string): Promise<Job> {
-  const look = async () => {
+function waitForCondition(name: string, type: string): Promise<Job> {
+  const check = async () => {
     const job = await fleet.admin.get(Job, name, NAMESPACE)
     return job.status?.conditions?.some((one) => one.type === type && one.status === 'True') ? job : undefined
   }
-  return until(look, { what: `${name} is ${type}`, timeoutMs: 20_000 })
+  return until(check, { what: `${name} is ${type}`, timeoutMs: 20_000 })
 }
 
 const podsOf = async (name: string): Promise<Pod[]> => [
@@ -38,8 +38,8 @@ const podsOf = async (name: string): Promise<Pod[]> => [
 ]
 
 test('a Job is complete when all its pods have succeeded, each counted once', async () => {
-  await make('all', 'well', { completions: 12, parallelism: 5 })
-  const { status } = await says('all', 'Complete')
+  await createJob('all', 'well', { completions: 12, parallelism: 5 })
+  const { status } = await waitForCondition('all', 'Complete')
   assert.is(status?.succeeded, 12)
   assert.ok(status?.completionTime && status.startTime)
   assert.equal(
@@ -52,8 +52,8 @@ test('a Job is complete when all its pods have succeeded, each counted once', as
 })
 
 test('each pod of an indexed Job gets its index', async () => {
-  await make('indexed', 'well', { completions: 3, parallelism: 3, completionMode: 'Indexed' })
-  assert.is((await says('indexed', 'Complete')).status?.completedIndexes, '0-2')
+  await createJob('indexed', 'well', { completions: 3, parallelism: 3, completionMode: 'Indexed' })
+  assert.is((await waitForCondition('indexed', 'Complete')).status?.completedIndexes, '0-2')
   const pods = await podsOf('indexed')
   assert.equal(pods.map(({ spec }) => spec.hostname).toSorted(), ['indexed-0', 'indexed-1', 'indexed-2'])
   const [variable] = pods[0]?.spec.containers[0]?.env ?? []
@@ -61,15 +61,15 @@ test('each pod of an indexed Job gets its index', async () => {
 })
 
 test('a Job fails when its pods fail, and reports why', async () => {
-  await make('fails', 'badly', { backoffLimit: 0 })
-  const { status } = await says('fails', 'Failed')
+  await createJob('fails', 'badly', { backoffLimit: 0 })
+  const { status } = await waitForCondition('fails', 'Failed')
   assert.is(status?.failed, 1)
   assert.is(status?.conditions?.at(-1)?.reason, 'BackoffLimitExceeded')
 })
 
 test('a suspended Job has no pods and can be resumed', async () => {
-  await make('rests', undefined, { suspend: true })
-  await says('rests', 'Suspended')
+  await createJob('rests', undefined, { suspend: true })
+  await waitForCondition('rests', 'Suspended')
   assert.is((await podsOf('rests')).length, 0)
   await fleet.admin.patch(Job, 'rests', { ...NAMESPACE, type: 'merge', body: { spec: { suspend: false } } })
   await until(async () => (await podsOf('rests')).length === 1, { what: 'its pod' })
@@ -78,7 +78,7 @@ test('a suspended Job has no pods and can be resumed', async () => {
 test('a deleted or expired Job leaves no pods behind', async () => {
   await fleet.admin.delete(Job, 'rests', NAMESPACE)
   await until(async () => (await podsOf('rests')).length === 0, { what: 'no pods of it' })
-  await make('short', 'well', { ttlSecondsAfterFinished: 0 })
+  await createJob('short', 'well', { ttlSecondsAfterFinished: 0 })
   const isGone = async () => (await fleet.admin.get(Job, 'short', NAMESPACE).catch((error) => error)) as unknown
   await until(async () => isApiError(await isGone(), 404), { what: 'the Job is gone' })
   await until(async () => (await podsOf('short')).length === 0, { what: 'and its pods' })
@@ -90,16 +90,16 @@ test('a CronJob creates Jobs on schedule, and kubectl creates one manually', asy
     spec: { restartPolicy: 'Never', containers: [{ name: 'main', image: 'work:1' }] },
   }
   const spec = { schedule: '@every 1s', jobTemplate: { spec: { template } } } as CronJob['spec']
-  const made = await fleet.admin.create(CronJob, { metadata: { name: 'often' }, spec }, NAMESPACE)
+  const created = await fleet.admin.create(CronJob, { metadata: { name: 'often' }, spec }, NAMESPACE)
   const succeeded = async () => {
     const { status } = await fleet.admin.get(CronJob, 'often', NAMESPACE)
     return status?.lastSuccessfulTime === undefined ? undefined : status
   }
   const status = await until(succeeded, { what: 'a Job of it has ended well', timeoutMs: 20_000 })
-  assert.ok(Date.parse(status.lastScheduleTime ?? '') > Date.parse(made.metadata.creationTimestamp ?? ''))
+  assert.ok(Date.parse(status.lastScheduleTime ?? '') > Date.parse(created.metadata.creationTimestamp ?? ''))
   const jobs = async () =>
     (await fleet.admin.list(Job, NAMESPACE)).items.filter(({ metadata }) =>
-      metadata.ownerReferences?.some(({ uid }) => uid === made.metadata.uid),
+      metadata.ownerReferences?.some(({ uid }) => uid === created.metadata.uid),
     )
   assert.match((await jobs())[0]?.metadata.name ?? '', /^often-\d{8}$/)
   await fleet.admin.patch(CronJob, 'often', { ...NAMESPACE, type: 'merge', body: { spec: { suspend: true } } })
@@ -109,7 +109,7 @@ test('a CronJob creates Jobs on schedule, and kubectl creates one manually', asy
   const args = ['create', 'job', 'by-hand', `--from=${kind}/often`]
   const byHand = await kubectl?.run(args, { kubeconfig: fleet.kubeconfig })
   assert.is(byHand?.code, 0, byHand?.stderr)
-  await says('by-hand', 'Complete')
+  await waitForCondition('by-hand', 'Complete')
   const reasons = async () => {
     const { items } = await fleet.admin.list(Event, NAMESPACE)
     return items.filter(({ involvedObject }) => involvedObject.name === 'often').map(({ reason }) => reason)

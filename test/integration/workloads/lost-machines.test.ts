@@ -5,11 +5,11 @@ import { Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { until } from '../../support/until.ts'
-import { NAMESPACE, useFleet } from './fleet.ts'
+import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 const test = suite('pods of lost machines')
 
-const fleet = useFleet(test, { machines: { m1: {}, m2: {} } })
+const fleet = useWorkloadFleet(test, { machines: { m1: {}, m2: {} } })
 
 const containers = [{ name: 'web', image: 'web:1' }] as Pod['spec']['containers']
 
@@ -50,7 +50,7 @@ test('pods are replaced elsewhere, and removed when their machine returns', asyn
   )
   assert.not(bare.metadata.deletionTimestamp)
   assert.is(bare.status?.conditions?.find(({ type }) => type === 'Ready')?.status, 'False')
-  fleet.played.silence()
+  fleet.simulatedPods.silence()
   await until(async () => (await podsOf('web')).length === 2, { what: 'the replaced pod is gone' })
 })
 

@@ -10,16 +10,19 @@ import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { TIMEOUT_FACTOR } from '../../support/timeouts.ts'
 import { until } from '../../support/until.ts'
-import { NAMESPACE, useFleet } from './fleet.ts'
+import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 // The server, the scheduler and the test share one process, so bursts exceed the default timeouts on a loaded host.
 configureTimeouts(TIMEOUT_FACTOR * DEFAULT_LEASE_DURATION_MS)
 
 const test = suite('placing pods')
 
-const fleet = useFleet(test, { machines: { m1: { zone: 'a' }, m2: { zone: 'b' }, m3: { zone: 'b' } }, runsPods: false })
+const fleet = useWorkloadFleet(test, {
+  machines: { m1: { zone: 'a' }, m2: { zone: 'b' }, m3: { zone: 'b' } },
+  runsPods: false,
+})
 
-async function make(name: string, spec: Partial<Pod['spec']> = {}, annotations = {}): Promise<void> {
+async function createPod(name: string, spec: Partial<Pod['spec']> = {}, annotations = {}): Promise<void> {
   const containers = [{ name: 'web', image: 'web:1' }] as Pod['spec']['containers']
   await fleet.admin.create(
     Pod,
@@ -34,18 +37,18 @@ async function machineOf(name: string): Promise<string> {
 }
 
 test('a pod is scheduled to a machine that matches its nodeSelector', async () => {
-  await make('in-a', { nodeSelector: { zone: 'a' } })
+  await createPod('in-a', { nodeSelector: { zone: 'a' } })
   assert.is(await machineOf('in-a'), 'm1')
 })
 
 test('pods are spread over the machines', async () => {
-  await Promise.all(['one', 'two', 'three'].map((name) => make(name)))
+  await Promise.all(['one', 'two', 'three'].map((name) => createPod(name)))
   assert.is(new Set(await Promise.all(['one', 'two', 'three'].map(machineOf))).size, 3)
 })
 
 test('a unit can be co-located with a pod, and a pod with a unit', async () => {
   const placement = { machineOf: ['pod/default/anchor'] }
-  await make('anchor', { nodeSelector: { zone: 'a' } })
+  await createPod('anchor', { nodeSelector: { zone: 'a' } })
   await fleet.admin.create(Unit, {
     metadata: { name: 'helper.service' },
     spec: { content: '[Service]\nExecStart=/bin/true\n', placement },
@@ -53,17 +56,17 @@ test('a unit can be co-located with a pod, and a pod with a unit', async () => {
   await until(async () => (await fleet.admin.get(Unit, 'helper.service')).spec.machineName === 'm1', {
     what: 'beside the pod',
   })
-  await make('follower', {}, { 'flotilla.dev/machine-of': 'helper.service' })
+  await createPod('follower', {}, { 'flotilla.dev/machine-of': 'helper.service' })
   assert.is(await machineOf('follower'), 'm1')
 })
 
 test('an unschedulable pod gets a PodScheduled condition with the reasons', async () => {
-  await make('nowhere', { nodeSelector: { zone: 'c' } })
+  await createPod('nowhere', { nodeSelector: { zone: 'c' } })
   const condition = async () =>
     (await fleet.admin.get(Pod, 'nowhere', NAMESPACE)).status?.conditions?.find(({ type }) => type === 'PodScheduled')
-  const told = await until(condition, { what: 'a condition' })
-  assert.is(told.reason, 'Unschedulable')
-  assert.match(told.message ?? '', /^0 of 3 machines are available: m1: /)
+  const reported = await until(condition, { what: 'a condition' })
+  assert.is(reported.reason, 'Unschedulable')
+  assert.match(reported.message ?? '', /^0 of 3 machines are available: m1: /)
 })
 
 /** Adds a machine labeled `zone=NAME`. The label comes last, so pods that select it never find the machine unlimited. */
@@ -77,7 +80,7 @@ async function addMachine(name: string, podLimit: number): Promise<void> {
 test('of 300 pods, a machine gets no more than its pod limit, and the rest report why they are pending', async () => {
   await addMachine('m4', 110)
   const names = Array.from({ length: 300 }, (_, at) => `many-${at}`)
-  await forEachConcurrently(names, 8, (name) => make(name, { nodeSelector: { zone: 'm4' } }))
+  await forEachConcurrently(names, 8, (name) => createPod(name, { nodeSelector: { zone: 'm4' } }))
   const reason = /m4: has reached its pod limit/
   const counts = async () => {
     const { items } = await fleet.admin.list(Pod, NAMESPACE)
@@ -101,13 +104,13 @@ test('a binding that times out keeps its capacity reserved, because the server m
   admin.post = (async (...[kind, name, options]: Parameters<typeof post>) => {
     if (name !== 'slow' || storeLate) return post(kind, name, options)
     storeLate = () => post(kind, name, { ...NAMESPACE, subresource: 'binding', body: options.body })
-    await make('early', { nodeSelector: { zone: 'm5' } })
+    await createPod('early', { nodeSelector: { zone: 'm5' } })
     await until(async () => (await admin.get(Pod, 'early', NAMESPACE)).status?.conditions?.length, { what: 'it waits' })
     throw new Error('the request timed out')
   }) as typeof post
   try {
     await addMachine('m5', 1)
-    await make('slow', { nodeSelector: { zone: 'm5' } })
+    await createPod('slow', { nodeSelector: { zone: 'm5' } })
     const bound = async () => (await admin.list(Pod, { ...NAMESPACE, fieldSelector: 'spec.nodeName=m5' })).items
     await until(async () => (await bound()).length, { what: 'a pod is bound' })
     await storeLate?.().catch((error: unknown) => assert.ok(isApiError(error, 409), String(error)))
@@ -127,7 +130,7 @@ test('a pod that changes while its binding is in flight does not overcommit the 
   let staleBinding: Promise<unknown> | undefined
   // The change makes the scheduler decide again, and `ahead` sorts first.
   async function bindLate(...args: Parameters<typeof post>) {
-    await make('ahead', { nodeSelector: { zone: 'm6' } })
+    await createPod('ahead', { nodeSelector: { zone: 'm6' } })
     await until(async () => (await admin.get(Pod, 'ahead', NAMESPACE)).status?.conditions?.length, { what: 'it waits' })
     await admin.patch(Pod, 'changed', { ...NAMESPACE, type: 'merge', body: { metadata: { labels: { a: 'b' } } } })
     await until(async () => (await bound()).length, { what: 'the capacity to be given to the other pod' })
@@ -140,7 +143,7 @@ test('a pod that changes while its binding is in flight does not overcommit the 
   }) as typeof post
   try {
     await addMachine('m6', 1)
-    await make('changed', { nodeSelector: { zone: 'm6' } })
+    await createPod('changed', { nodeSelector: { zone: 'm6' } })
     await until(() => staleBinding !== undefined, { what: 'the binding' })
     assert.ok(isApiError(await staleBinding?.catch((error: unknown) => error), 409))
     assert.is((await bound()).length, 1)
@@ -150,7 +153,7 @@ test('a pod that changes while its binding is in flight does not overcommit the 
 })
 
 test('a pod can be bound only once', async () => {
-  await make('bound', { nodeName: 'm1' })
+  await createPod('bound', { nodeName: 'm1' })
   const body = { target: { kind: 'Node', name: 'm2' } }
   const again = await fleet.admin
     .post(Pod, 'bound', { ...NAMESPACE, subresource: 'binding', body })

@@ -5,12 +5,12 @@ import { Pod, PodDisruptionBudget, ReplicaSet } from '../../../crds/kubernetes/i
 import { PriorityClass } from '../../../crds/kubernetes/quota.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { until } from '../../support/until.ts'
-import { NAMESPACE, useFleet } from './fleet.ts'
+import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 const test = suite('preemption')
 const WIDGET = 'example.com/widget'
 const MACHINES = ['lowest', 'reserved', 'budget', 'polite']
-const fleet = useFleet(test, { machines: Object.fromEntries(MACHINES.map((name) => [name, { place: name }])) })
+const fleet = useWorkloadFleet(test, { machines: Object.fromEntries(MACHINES.map((name) => [name, { place: name }])) })
 
 test.before(async () => {
   for (const [name, value] of Object.entries({ low: 1, middle: 10, high: 100 }))
@@ -69,7 +69,7 @@ test('the freed capacity is reserved until the victims have terminated', async (
     NAMESPACE,
   )
   await until(async () => (await placed('reserved')).length === 3, { what: 'the replicas' })
-  fleet.played.silence('reserved')
+  fleet.simulatedPods.silence('reserved')
   await fleet.admin.create(
     Pod,
     { metadata: { name: 'big' }, spec: podSpec('reserved', 3, { priorityClassName: 'high' }) },
@@ -81,7 +81,7 @@ test('the freed capacity is reserved until the victims have terminated', async (
   })
   const { spec, status } = await fleet.admin.get(Pod, 'big', NAMESPACE)
   assert.equal([spec.nodeName, status?.nominatedNodeName], [undefined, 'reserved'])
-  fleet.played.silence()
+  fleet.simulatedPods.silence()
   await bound('big')
   assert.equal(await placed('reserved'), [])
 })

@@ -6,11 +6,11 @@ import { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/kubernete
 import { Machine } from '../../../crds/machine/machine.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
-import { NAMESPACE, useFleet } from './fleet.ts'
+import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 const test = suite('stateful sets')
 
-const fleet = useFleet(test, { machines: { m1: {}, m2: {} } })
+const fleet = useWorkloadFleet(test, { machines: { m1: {}, m2: {} } })
 
 async function kubectl(...args: readonly string[]): Promise<string> {
   const newest = (await kubectls()).at(-1)
@@ -36,7 +36,7 @@ async function running(): Promise<string> {
 }
 
 test('pods are created in order, each with its own claims', async () => {
-  fleet.played.hold(({ metadata }) => metadata.name === 'db-1')
+  fleet.simulatedPods.hold(({ metadata }) => metadata.name === 'db-1')
   const spec = {
     replicas: 3,
     serviceName: 'dbs',
@@ -60,7 +60,7 @@ test('pods are created in order, each with its own claims', async () => {
     what: 'the third waits for it',
   })
   assert.is((await members()).length, 2)
-  fleet.played.hold(() => false)
+  fleet.simulatedPods.hold(() => false)
   await kubectl('rollout', 'status', 'sts/db', '--timeout=20s')
   assert.is(await running(), 'db-0 one,db-1 one,db-2 one')
   assert.match(await kubectl('get', 'sts'), /db +3\/3/)

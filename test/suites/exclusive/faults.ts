@@ -99,10 +99,10 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     await moved(stage)
     await stage.faults.heal(stage.holder)
   },
-  'deleted and made anew': (stage) => makeAnew(stage),
+  'deleted and made anew': (stage) => recreate(stage),
   'deleted and made anew while cut off': async (stage) => {
     await stage.faults.cut(stage.holder, 'both')
-    await makeAnew(stage)
+    await recreate(stage)
     await stage.faults.heal(stage.holder)
   },
   'inactive and launched again': async (stage) => {
@@ -172,8 +172,8 @@ export function nowS(): number {
   return Date.now() / 1_000
 }
 
-async function cutOff(stage: Stage, way: Cut): Promise<void> {
-  await stage.faults.cut(stage.holder, way)
+async function cutOff(stage: Stage, direction: Cut): Promise<void> {
+  await stage.faults.cut(stage.holder, direction)
   stage.lost(nowS())
   await moved(stage)
   await stage.faults.heal(stage.holder)
@@ -197,7 +197,7 @@ async function patch({ product }: Stage, spec: Partial<Unit['spec']>): Promise<v
   await product.admin.patch(Unit, UNIT, { type: 'merge', body: { spec } })
 }
 
-async function makeAnew({ product }: Stage): Promise<void> {
+async function recreate({ product }: Stage): Promise<void> {
   await product.admin.delete(Unit, UNIT)
   await createTicker(product)
 }
@@ -228,21 +228,21 @@ export async function settled(
   { inside }: Pick<LabFaults, 'inside'>,
   machines: readonly string[],
 ): Promise<string> {
-  const look = async () => {
+  const check = async () => {
     const { items } = await admin.list(Machine)
     const { spec, status } = await admin.get(Unit, UNIT)
     const isWhole =
-      says(status, 'Active') && status?.fencingToken !== undefined && status.machineName === spec.machineName
-    if (!items.every((machine) => says(machine.status, 'Ready')) || !isWhole)
+      hasCondition(status, 'Active') && status?.fencingToken !== undefined && status.machineName === spec.machineName
+    if (!items.every((machine) => hasCondition(machine.status, 'Ready')) || !isWhole)
       throw new Error(JSON.stringify({ bound: spec.machineName, status }))
     await Promise.all(machines.map((machine) => inside(machine, 'systemctl is-active --quiet flotilla-agent.service')))
     return status.machineName
   }
-  return until(look, { what: `${UNIT} active and every machine Ready`, timeoutMs: SETTLE_TIMEOUT_MS })
+  return until(check, { what: `${UNIT} active and every machine Ready`, timeoutMs: SETTLE_TIMEOUT_MS })
 }
 
 type Status = { readonly conditions?: readonly { readonly type: string; readonly status: string }[] | undefined }
 
-function says(status: Status | undefined, type: string): boolean {
+function hasCondition(status: Status | undefined, type: string): boolean {
   return status?.conditions?.some((condition) => condition.type === type && condition.status === 'True') ?? false
 }

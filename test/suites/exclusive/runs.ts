@@ -1,7 +1,7 @@
 /** Pure checks on the records of exclusive units: overlapping runs and decreasing fencing tokens. */
 
 /** One run of the unit on a machine. Times are in seconds on the host's shared clock. */
-export interface Run {
+export interface ExclusiveRun {
   readonly machine: string
   readonly invocation: string
   readonly token: number
@@ -17,29 +17,29 @@ export interface Write {
 }
 
 /** Describes each pair of overlapping runs. */
-export function overlaps(runs: readonly Run[]): string[] {
+export function overlaps(runs: readonly ExclusiveRun[]): string[] {
   const inTime = runs.toSorted((one, other) => one.fromS - other.fromS)
   const found: string[] = []
-  let last: Run | undefined
+  let last: ExclusiveRun | undefined
   for (const run of inTime) {
     if (last !== undefined && run.fromS <= last.toS)
-      found.push(`${told(run)} began ${(last.toS - run.fromS).toFixed(3)} s before ${told(last)} ended`)
+      found.push(`${describe(run)} began ${(last.toS - run.fromS).toFixed(3)} s before ${describe(last)} ended`)
     if (last === undefined || run.toS > last.toS) last = run
   }
   return found
 }
 
 /** Holders that came later with a token that was not greater. */
-export function findTokenRegressions(runs: readonly Run[]): string[] {
+export function findTokenRegressions(runs: readonly ExclusiveRun[]): string[] {
   const inTime = runs.toSorted((one, other) => one.fromS - other.fromS)
   return inTime.flatMap((run, index) => {
     const before = inTime.slice(0, index)
     const wrong = before.find(({ machine, token }) => machine !== run.machine && token >= run.token)
-    return wrong === undefined ? [] : [`${told(run)} came after ${told(wrong)}`]
+    return wrong === undefined ? [] : [`${describe(run)} came after ${describe(wrong)}`]
   })
 }
 
-function told({ machine, token, invocation }: Run): string {
+function describe({ machine, token, invocation }: ExclusiveRun): string {
   return `${machine} (token ${token}, ${invocation.slice(0, 8)})`
 }
 

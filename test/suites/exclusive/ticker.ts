@@ -3,13 +3,13 @@
  * journal. It ignores SIGTERM, so systemd has to kill it.
  */
 import type { LabFaults } from '../../support/lab/lab-faults.ts'
-import type { Run, Write } from './runs.ts'
+import type { ExclusiveRun, Write } from './runs.ts'
 
 export const UNIT = 'single.service'
-const FOLDER = '/var/lib/exclusive-rounds'
+const DIRECTORY = '/var/lib/exclusive-rounds'
 
 export const TICKER = `[Service]
-ExecStart=/bin/bash ${FOLDER}/ticker.sh
+ExecStart=/bin/bash ${DIRECTORY}/ticker.sh
 Restart=always
 RestartSec=50ms
 `
@@ -19,7 +19,7 @@ const SCRIPT = `exec 3<> <(:)
 trap 'echo STOP $FLOTILLA_FENCING_TOKEN' TERM
 echo START $FLOTILLA_FENCING_TOKEN $INVOCATION_ID
 while :; do
-  echo "$EPOCHREALTIME $FLOTILLA_FENCING_TOKEN $INVOCATION_ID" >>${FOLDER}/ticks
+  echo "$EPOCHREALTIME $FLOTILLA_FENCING_TOKEN $INVOCATION_ID" >>${DIRECTORY}/ticks
   read -rt 0.01 -u 3
 done
 `
@@ -27,19 +27,19 @@ done
 type Inside = Pick<LabFaults, 'inside'>
 
 export async function placeTicker({ inside }: Inside, machines: readonly string[]): Promise<void> {
-  const place = `mkdir -p ${FOLDER} && cat >${FOLDER}/ticker.sh && touch ${FOLDER}/ticks`
+  const place = `mkdir -p ${DIRECTORY} && cat >${DIRECTORY}/ticker.sh && touch ${DIRECTORY}/ticks`
   await Promise.all(machines.map((machine) => inside(machine, place, { input: SCRIPT })))
 }
 
 export async function forgetTicks({ inside }: Inside, machines: readonly string[]): Promise<void> {
-  await Promise.all(machines.map((machine) => inside(machine, `: >${FOLDER}/ticks`)))
+  await Promise.all(machines.map((machine) => inside(machine, `: >${DIRECTORY}/ticks`)))
 }
 
 const SUMMARY = `{ if (!($3 in from)) { from[$3] = $1; token[$3] = $2 } to[$3] = $1 }
 END { for (run in from) print run, token[run], from[run], to[run] }`
 
-export async function runsOf({ inside }: Inside, machines: readonly string[]): Promise<Run[]> {
-  const texts = await Promise.all(machines.map((machine) => inside(machine, `awk '${SUMMARY}' ${FOLDER}/ticks`)))
+export async function runsOf({ inside }: Inside, machines: readonly string[]): Promise<ExclusiveRun[]> {
+  const texts = await Promise.all(machines.map((machine) => inside(machine, `awk '${SUMMARY}' ${DIRECTORY}/ticks`)))
   return texts.flatMap((text, index) =>
     lines(text).map(([invocation = '', token, from, to]) => ({
       machine: machines[index] ?? '',
@@ -52,7 +52,7 @@ export async function runsOf({ inside }: Inside, machines: readonly string[]): P
 }
 
 export async function writesOf({ inside }: Inside, machines: readonly string[]): Promise<Write[]> {
-  const texts = await Promise.all(machines.map((machine) => inside(machine, `cat ${FOLDER}/ticks`)))
+  const texts = await Promise.all(machines.map((machine) => inside(machine, `cat ${DIRECTORY}/ticks`)))
   return texts.flatMap((text, index) =>
     lines(text).map(([at, token]) => ({ machine: machines[index] ?? '', token: Number(token), atS: Number(at) })),
   )

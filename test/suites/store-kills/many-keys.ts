@@ -24,10 +24,10 @@ export async function reopenMs(program: string, place: string, keys: number): Pr
   await once(victim.stdout, 'data')
   victim.kill('SIGKILL')
   await once(victim, 'close')
-  const begunMs = performance.now()
+  const startMs = performance.now()
   const store = await openStoreAt(place)
   const { kv } = await store.get(`/many/${String(keys - 1).padStart(7, '0')}`)
-  const tookMs = performance.now() - begunMs
+  const tookMs = performance.now() - startMs
   assert.equal(kv?.value, VALUE)
   assert.is((await store.list({ start: '/many/', end: '/many0' })).items.length, keys)
   await store[Symbol.asyncDispose]()

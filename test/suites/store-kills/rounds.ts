@@ -29,10 +29,10 @@ interface Acknowledged {
 /** Reads `enough` acknowledgments from the victim, kills it, and reads its remaining output. */
 async function killedAfter(victim: ChildProcess, enough: number): Promise<string[]> {
   const ended = once(victim, 'close')
-  let said = ''
+  let output = ''
   let lines = 0
   victim.stdout?.setEncoding('utf8').on('data', (chunk: string) => {
-    said += chunk
+    output += chunk
     lines += chunk.split('\n').length - 1
     if (lines > enough) victim.kill('SIGKILL')
   })
@@ -43,7 +43,7 @@ async function killedAfter(victim: ChildProcess, enough: number): Promise<string
     victim.kill('SIGKILL')
   }
   // A truncated last line is not an acknowledgment.
-  return said.slice(0, said.lastIndexOf('\n')).split('\n').slice(1)
+  return output.slice(0, output.lastIndexOf('\n')).split('\n').slice(1)
 }
 
 /** The last acknowledgment of each writer. */

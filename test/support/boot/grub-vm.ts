@@ -39,7 +39,7 @@ function kernel(): Buffer {
   return image
 }
 
-export const BOOTABLE: Files = { vmlinuz: kernel(), 'initrd.img': 'initrd' }
+export const BOOTABLE_SLOT_FILES: Files = { vmlinuz: kernel(), 'initrd.img': 'initrd' }
 
 async function writeTree(files: Files): Promise<string> {
   const root = tempDir()
@@ -63,7 +63,10 @@ function slotImage(files: Files): Promise<Buffer> {
   return image
 }
 
-async function writeDisk(path: string, { grubenv, a = BOOTABLE, b = BOOTABLE, isDebianLayout }: GrubDisk) {
+async function writeDisk(
+  path: string,
+  { grubenv, a = BOOTABLE_SLOT_FILES, b = BOOTABLE_SLOT_FILES, isDebianLayout }: GrubDisk,
+) {
   const disk = await open(path, 'w')
   await disk.truncate(6 * MIB)
   await disk.write(await slotImage(a), 0, undefined, 3 * MIB)

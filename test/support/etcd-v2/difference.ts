@@ -51,9 +51,9 @@ interface Listed {
 
 function inOrder(body: string): string {
   if (!body.includes('"nodes"')) return body
-  const answer = JSON.parse(body) as { node: Listed }
-  sort(answer.node)
-  return JSON.stringify(answer)
+  const response = JSON.parse(body) as { node: Listed }
+  sort(response.node)
+  return JSON.stringify(response)
 }
 
 function sort({ nodes }: Listed): void {

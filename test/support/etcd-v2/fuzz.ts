@@ -17,7 +17,7 @@ export interface FuzzOptions {
 }
 
 const MAX_WATCHES = 10
-const LOOK_EVERY = 25
+const CHECK_EVERY = 25
 const WATCH_CHANCE = 0.03
 const EXPIRY_CHANCE = 0.003
 const ROOT_CHANCE = 0.2
@@ -28,13 +28,13 @@ const FORM = ['Content-Type', 'application/x-www-form-urlencoded'] as const
 
 /** Stops at the first difference and returns it with the operations that led to it. */
 export async function fuzz(pair: Pair, { seed, operations }: FuzzOptions): Promise<string | undefined> {
-  const run = new Run(pair, await PairConnection.open(pair), seeded(seed))
+  const run = new FuzzSession(pair, await PairConnection.open(pair), seeded(seed))
   try {
     for (let at = 0; at < operations; at += 1) {
-      const differs = (await run.step()) ?? (at % LOOK_EVERY === 0 ? await run.lookAtWatches() : undefined)
+      const differs = (await run.step()) ?? (at % CHECK_EVERY === 0 ? await run.compareWatches() : undefined)
       if (differs !== undefined) return `seed ${seed}, operation ${at}: ${differs}`
     }
-    return await run.lookAtWatches()
+    return await run.compareWatches()
   } finally {
     run.close()
   }
@@ -46,7 +46,7 @@ interface KnownNode {
   readonly modifiedIndex: number
 }
 
-class Run {
+class FuzzSession {
   readonly #pair: Pair
   readonly #connection: PairConnection
   readonly #dice: Random
@@ -63,11 +63,11 @@ class Run {
   async step(): Promise<string | undefined> {
     if (this.#dice.chance(WATCH_CHANCE)) return this.#watch()
     if (this.#dice.chance(EXPIRY_CHANCE)) return this.#expire()
-    if (this.#dice.chance(KNOWN_CHANCE)) return this.#ask(toRaw(this.#dice, this.#conditional()))
-    return this.#ask(toRaw(this.#dice, randomRequest(this.#dice, this.#indices)))
+    if (this.#dice.chance(KNOWN_CHANCE)) return this.#request(toRaw(this.#dice, this.#conditional()))
+    return this.#request(toRaw(this.#dice, randomRequest(this.#dice, this.#indices)))
   }
 
-  async lookAtWatches(): Promise<string | undefined> {
+  async compareWatches(): Promise<string | undefined> {
     for (const watch of this.#watches) {
       const differs = await watch.difference()
       if (differs !== undefined) return differs
@@ -82,10 +82,10 @@ class Run {
     for (const watch of this.#watches) watch.close()
   }
 
-  async #ask(request: RawRequest): Promise<string | undefined> {
-    const answers = await this.#connection.ask(request)
-    this.#remember(answers.theirs.body)
-    const differs = difference(answers, /sorted=(?:true|1|T)/.test(request.target))
+  async #request(request: RawRequest): Promise<string | undefined> {
+    const responses = await this.#connection.request(request)
+    this.#remember(responses.theirs.body)
+    const differs = difference(responses, /sorted=(?:true|1|T)/.test(request.target))
     return differs === undefined ? undefined : `${request.method} ${request.target} ${request.body ?? ''}: ${differs}`
   }
 
@@ -151,10 +151,10 @@ class Run {
     const key = `/v2/keys${randomKey(this.#dice)}`
     const body = `value=x&ttl=${this.#dice.below(2)}${this.#dice.chance(0.3) ? '&dir=true' : ''}`
     const update = this.#dice.chance(0.3) ? '?prevExist=true' : ''
-    const differs = await this.#ask({ method: 'PUT', target: key + update, headers: [FORM], body })
+    const differs = await this.#request({ method: 'PUT', target: key + update, headers: [FORM], body })
     if (differs !== undefined) return differs
     const isGone = async () => {
-      const { ours, theirs } = await this.#connection.ask({ method: 'GET', target: key })
+      const { ours, theirs } = await this.#connection.request({ method: 'GET', target: key })
       return [ours, theirs].every(
         ({ body: node }) =>
           !/^\{"action":"get","node":\{"key":"[^"]*"(,"value":"[^"]*"|,"dir":true),"expiration":"[^"]*"(?!,"ttl":[1-9]\d{1,})/.test(
@@ -163,7 +163,7 @@ class Run {
       )
     }
     await until(isGone, { timeoutMs: EXPIRED_WITHIN_MS, what: `${key} ended on both sides` })
-    return this.#ask({ method: 'GET', target: key })
+    return this.#request({ method: 'GET', target: key })
   }
 }
 

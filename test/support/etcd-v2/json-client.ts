@@ -36,28 +36,28 @@ export interface EtcdV2Client {
 const TIMEOUT_MS = 8_000
 
 export function etcdV2Client(url: string): EtcdV2Client {
-  const ask = async (method: string, key: string, query = '', form?: Form): Promise<EtcdV2Result> => {
+  const request = async (method: string, key: string, query = '', form?: Form): Promise<EtcdV2Result> => {
     const body =
       form && new URLSearchParams(Object.entries(form).map(([name, value]): [string, string] => [name, `${value}`]))
     const init = { method, ...(body && { body }), signal: AbortSignal.timeout(TIMEOUT_MS) }
-    const answer = await fetch(`${url}/v2/keys${key}?${query}`, init)
-    return (await answer.json()) as EtcdV2Result
+    const response = await fetch(`${url}/v2/keys${key}?${query}`, init)
+    return (await response.json()) as EtcdV2Result
   }
   return {
-    get: (key, query) => ask('GET', key, query),
-    put: (key, form, query) => ask('PUT', key, query, form),
-    post: (key, form) => ask('POST', key, '', form),
-    remove: (key, query) => ask('DELETE', key, query),
+    get: (key, query) => request('GET', key, query),
+    put: (key, form, query) => request('PUT', key, query, form),
+    post: (key, form) => request('POST', key, '', form),
+    remove: (key, query) => request('DELETE', key, query),
     watch: (key, { after, recursive = false }) =>
       within(
         TIMEOUT_MS,
-        ask('GET', key, `wait=true&recursive=${recursive}&waitIndex=${after + 1}`),
+        request('GET', key, `wait=true&recursive=${recursive}&waitIndex=${after + 1}`),
         `a change of ${key}`,
       ),
     index: async () => {
-      const answer = await fetch(`${url}/v2/keys/`, { signal: AbortSignal.timeout(TIMEOUT_MS) })
-      await answer.arrayBuffer()
-      return Number(answer.headers.get('x-etcd-index'))
+      const response = await fetch(`${url}/v2/keys/`, { signal: AbortSignal.timeout(TIMEOUT_MS) })
+      await response.arrayBuffer()
+      return Number(response.headers.get('x-etcd-index'))
     },
   }
 }

@@ -17,13 +17,13 @@ export interface Pair extends AsyncDisposable {
 }
 
 /** An API in this process, on a store of its own. */
-export interface OwnApi extends AsyncDisposable {
+export interface EtcdV2Server extends AsyncDisposable {
   readonly url: string
 }
 
-export async function startApi(options: Partial<EtcdV2Options> = {}): Promise<OwnApi> {
+export async function startEtcdV2Api(options: Partial<EtcdV2Options> = {}): Promise<EtcdV2Server> {
   const store = await openStore('embedded', { dataDir: tempDir(), log })
-  const api = await apiOn(store, options)
+  const api = await serveEtcdV2Api(store, options)
   return {
     url: api.url,
     async [Symbol.asyncDispose]() {
@@ -34,7 +34,7 @@ export async function startApi(options: Partial<EtcdV2Options> = {}): Promise<Ow
 }
 
 /** Closing the API leaves the store open. */
-export async function apiOn(store: Store, options: Partial<EtcdV2Options> = {}): Promise<OwnApi> {
+export async function serveEtcdV2Api(store: Store, options: Partial<EtcdV2Options> = {}): Promise<EtcdV2Server> {
   let url = ''
   const api = await createEtcdV2Api({ store, log, clientUrls: () => [url], ...options })
   const listener = await listenEtcdV2(api, { host: '127.0.0.1', port: 0 })
@@ -49,7 +49,7 @@ export async function apiOn(store: Store, options: Partial<EtcdV2Options> = {}):
 }
 
 export async function startPair(): Promise<Pair> {
-  const [etcd, api] = await Promise.all([startEtcd({ args: ['--enable-v2'] }), startApi({ strict: true })])
+  const [etcd, api] = await Promise.all([startEtcd({ args: ['--enable-v2'] }), startEtcdV2Api({ strict: true })])
   return {
     ours: api.url,
     theirs: etcd.url,
@@ -80,8 +80,8 @@ export class PairConnection {
     return new PairConnection({ ours, theirs })
   }
 
-  async ask(request: RawRequest): Promise<Both<RawResponse>> {
-    const [ours, theirs] = await Promise.all([this.ours.ask(request), this.theirs.ask(request)])
+  async request(request: RawRequest): Promise<Both<RawResponse>> {
+    const [ours, theirs] = await Promise.all([this.ours.request(request), this.theirs.request(request)])
     return { ours, theirs }
   }
 

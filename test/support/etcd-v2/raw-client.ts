@@ -18,7 +18,7 @@ export interface RawResponse {
   readonly body: string
 }
 
-const ANSWER_TIMEOUT_MS = 10_000
+const RESPONSE_TIMEOUT_MS = 10_000
 
 export function requestBytes({ method, target, headers = [], body }: RawRequest): Buffer {
   const lines = [`${method} ${target} HTTP/1.1`, 'Host: etcd', ...headers.map(([name, value]) => `${name}: ${value}`)]
@@ -63,12 +63,12 @@ export class RawConnection {
     this.#socket.write(bytes)
   }
 
-  async ask(request: RawRequest): Promise<RawResponse> {
+  async request(request: RawRequest): Promise<RawResponse> {
     this.send(request)
-    return this.answer(request.method)
+    return this.readResponse(request.method)
   }
 
-  async answer(method: string): Promise<RawResponse> {
+  async readResponse(method: string): Promise<RawResponse> {
     const head = await this.head()
     return { ...head, body: method === 'HEAD' ? '' : await this.body(head.headers) }
   }
@@ -85,7 +85,7 @@ export class RawConnection {
   }
 
   /** The next chunk of a chunked body; undefined at its end. */
-  async chunk(timeoutMs = ANSWER_TIMEOUT_MS): Promise<string | undefined> {
+  async chunk(timeoutMs = RESPONSE_TIMEOUT_MS): Promise<string | undefined> {
     const size = Number.parseInt(await this.#upTo('\r\n', 'a chunk', timeoutMs), 16)
     const data = await this.#take(size + 2)
     return size === 0 ? undefined : data.slice(0, size)
@@ -112,7 +112,7 @@ export class RawConnection {
     return body
   }
 
-  async #upTo(mark: string, what: string, timeoutMs = ANSWER_TIMEOUT_MS): Promise<string> {
+  async #upTo(mark: string, what: string, timeoutMs = RESPONSE_TIMEOUT_MS): Promise<string> {
     await this.#until(() => this.#received.includes(mark), what, timeoutMs)
     const at = this.#received.indexOf(mark)
     const text = this.#received.slice(0, at)
@@ -127,7 +127,7 @@ export class RawConnection {
     return text
   }
 
-  async #until(condition: () => boolean, what: string, timeoutMs = ANSWER_TIMEOUT_MS): Promise<void> {
+  async #until(condition: () => boolean, what: string, timeoutMs = RESPONSE_TIMEOUT_MS): Promise<void> {
     if (condition()) return
     const arrival = new Promise<void>((resolve, reject) => {
       this.#wake = () => {

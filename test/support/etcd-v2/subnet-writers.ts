@@ -7,13 +7,17 @@ import type { EtcdV2Client, EtcdV2Node } from './json-client.ts'
 
 const SUBNETS = '/coreos.com/network/subnets'
 
-export interface Clients {
+export interface SubnetClients {
   readonly admin: ApiClient
   readonly keys: EtcdV2Client
 }
 
 /** Writes until `signal` aborts, ignoring rejected and lost requests. Resolves with the successful writes. */
-export async function runCompetingWriter({ admin, keys }: Clients, seed: number, signal: AbortSignal): Promise<number> {
+export async function runCompetingWriter(
+  { admin, keys }: SubnetClients,
+  seed: number,
+  signal: AbortSignal,
+): Promise<number> {
   const { below: pick } = seeded(seed)
   let done = 0
   const steps = [
@@ -27,8 +31,8 @@ export async function runCompetingWriter({ admin, keys }: Clients, seed: number,
   ]
   while (!signal.aborted) {
     const step = steps[pick(steps.length)]
-    const answer = await step?.(pick(4)).catch((error: unknown) => ({ errorCode: error }))
-    if (!(answer && typeof answer === 'object' && 'errorCode' in answer)) done += 1
+    const response = await step?.(pick(4)).catch((error: unknown) => ({ errorCode: error }))
+    if (!(response && typeof response === 'object' && 'errorCode' in response)) done += 1
   }
   return done
 }
@@ -59,10 +63,10 @@ export async function objectsAsText(admin: ApiClient): Promise<string[]> {
 
 export async function keysAsText(keys: EtcdV2Client): Promise<string[]> {
   const nodes = (await keys.get(SUBNETS, 'quorum=true')).node?.nodes ?? []
-  return nodes.map((node) => `${node.key.slice(SUBNETS.length + 1)} ${saidBy(node)}`).sort()
+  return nodes.map((node) => `${node.key.slice(SUBNETS.length + 1)} ${describeNode(node)}`).sort()
 }
 
-function saidBy({ value = '{}', expiration }: EtcdV2Node): string {
+function describeNode({ value = '{}', expiration }: EtcdV2Node): string {
   return `${(JSON.parse(value) as { PublicIP?: string }).PublicIP} ${endOf(expiration)}`
 }
 

@@ -5,7 +5,7 @@ import { type Both, PairConnection } from './pair.ts'
 import type { RawConnection, RawResponse } from './raw-client.ts'
 
 const HEADED = ['content-type', 'x-etcd-index', 'x-etcd-cluster-id', 'x-raft-index', 'x-raft-term', 'transfer-encoding']
-const TOLD_WITHIN_MS = 2_000
+const REPORT_TIMEOUT_MS = 2_000
 
 export class WatchPair {
   readonly target: string
@@ -25,12 +25,12 @@ export class WatchPair {
     connection.send({ method: 'GET', target })
     const [ours, theirs] = await Promise.all([connection.ours.head(), connection.theirs.head()])
     const isOpen = ours.status === 200 && theirs.status === 200 && ours.headers.has('transfer-encoding')
-    const told = isOpen
+    const mismatch = isOpen
       ? headDifference({ ours, theirs })
       : difference(await refusals(connection, { ours, theirs }), target.includes('sorted'))
-    if (told === undefined && isOpen) return { watch: new WatchPair(target, connection) }
+    if (mismatch === undefined && isOpen) return { watch: new WatchPair(target, connection) }
     connection.close()
-    return told === undefined ? {} : { difference: `watch ${target}: ${told}` }
+    return mismatch === undefined ? {} : { difference: `watch ${target}: ${mismatch}` }
   }
 
   /** Whether the watch has ended on both servers. */
@@ -40,11 +40,11 @@ export class WatchPair {
 
   /** Waits until both watches have the same events, or describes the difference. */
   async difference(): Promise<string | undefined> {
-    const told = () => bodyDifference(events(this.#connection.ours), events(this.#connection.theirs))
-    await until(() => told() === undefined, { timeoutMs: TOLD_WITHIN_MS, what: 'both watchers told' }).catch(
+    const mismatch = () => bodyDifference(events(this.#connection.ours), events(this.#connection.theirs))
+    await until(() => mismatch() === undefined, { timeoutMs: REPORT_TIMEOUT_MS, what: 'both watchers told' }).catch(
       () => undefined,
     )
-    const differs = told()
+    const differs = mismatch()
     return differs === undefined ? undefined : `watch ${this.target}: ${differs}`
   }
 

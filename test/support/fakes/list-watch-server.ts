@@ -34,7 +34,7 @@ export interface ListWatchServer {
 }
 
 export async function startListWatchServer(): Promise<ListWatchServer> {
-  const http = createServer((request, response) => answer(state, request, response))
+  const http = createServer((request, response) => respond(state, request, response))
   await new Promise<void>((resolve) => http.listen(0, '127.0.0.1', resolve))
   const { port } = http.address() as AddressInfo
   const state: ListWatchServer = {
@@ -56,7 +56,7 @@ export async function startListWatchServer(): Promise<ListWatchServer> {
   return state
 }
 
-function answer(state: ListWatchServer, request: IncomingMessage, response: ServerResponse): void {
+function respond(state: ListWatchServer, request: IncomingMessage, response: ServerResponse): void {
   const url = new URL(request.url ?? '/', 'http://test')
   const isWatch = url.searchParams.get('watch') === 'true'
   if (!isWatch) state.seen.lists++

@@ -23,7 +23,7 @@ export function simulatePods(admin: ApiClient, { onlyBound = false } = {}): Simu
   let endOf = (_: Pod): 'Succeeded' | 'Failed' | undefined => undefined
   let silent: readonly string[] = []
   let count = 0
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     const { items } = await admin.list(Pod)
     await Promise.all(items.map((pod) => play(pod).catch(ignoreChanged)))
   }
@@ -43,7 +43,7 @@ export function simulatePods(admin: ApiClient, { onlyBound = false } = {}): Simu
   }
   const playing = (async () => {
     while (!stop.signal.aborted) {
-      await look().catch(() => undefined)
+      await poll().catch(() => undefined)
       await new Promise((resolve) => setTimeout(resolve, 25))
     }
   })()

@@ -45,12 +45,12 @@ export function simulateUpdateStep(machine: Readonly<Machine>, played: Simulated
     return { ...status, update: { ...update, observedGeneration } }
   }
   const boot = next.reboots ? bootID.replace(/\d+$/, (count) => String(Number(count) + 1)) : bootID
-  const { rejected = update.rejected, ...said } = next.says
+  const { rejected = update.rejected, ...reported } = next.says
   const since = played.now.toISOString()
   return {
     ...status,
     bootID: boot,
-    update: { engine: 'rauc', ...said, ...(rejected && { rejected }), since, bootID: boot, observedGeneration },
+    update: { engine: 'rauc', ...reported, ...(rejected && { rejected }), since, bootID: boot, observedGeneration },
   }
 }
 
@@ -62,7 +62,7 @@ interface Step {
 function stepOf(update: Update, machine: Readonly<Machine>, { bad = [], now }: SimulatedUpdates): Step | undefined {
   const { phase, version = OLD, staged } = update
   const { desiredUpdate: desired } = machine.spec ?? {}
-  const isAsked = wantsReboot(machine)
+  const isRequested = wantsReboot(machine)
   switch (phase) {
     case 'Rebooting':
       return { says: { phase: 'Trial', version: staged?.version ?? version }, reboots: true }
@@ -74,13 +74,14 @@ function stepOf(update: Update, machine: Readonly<Machine>, { bad = [], now }: S
     case 'Soaking':
       return { says: { phase: 'Confirmed', version } }
     case 'Staged': {
-      if (desired === undefined && !isAsked && update.engine !== 'packages') return { says: { phase: 'Idle', version } }
+      if (desired === undefined && !isRequested && update.engine !== 'packages')
+        return { says: { phase: 'Idle', version } }
       const holdsLock = desired?.allowReboot && desired.bootID === machine.status?.bootID
       if (!holdsLock || !(now.getTime() < Date.parse(desired.until ?? ''))) return undefined
       return { says: { phase: 'Rebooting', version, ...(staged?.version === desired.version && { staged }) } }
     }
     default: {
-      if (isAsked) return { says: { phase: 'Staged', version } }
+      if (isRequested) return { says: { phase: 'Staged', version } }
       const isWanted = desired !== undefined && desired.version !== version
       if (!isWanted || update.rejected?.some((each) => each.version === desired.version)) return undefined
       return { says: { phase: 'Staged', version, staged: { version: desired.version } } }

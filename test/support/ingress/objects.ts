@@ -22,7 +22,7 @@ export function ruleOf(host: string, ...paths: NonNullable<NonNullable<Spec['rul
   return { ...(host && { host }), http: { paths } }
 }
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   readonly body: string
@@ -31,7 +31,11 @@ export interface Answer {
 }
 
 /** Connects to `address`, whatever host the URL names, and sends its path unchanged. */
-export function send(address: string, url: string, options: RequestOptions & { body?: string } = {}): Promise<Answer> {
+export function send(
+  address: string,
+  url: string,
+  options: RequestOptions & { body?: string } = {},
+): Promise<HttpResponse> {
   const { protocol, host, origin } = new URL(url)
   const request = protocol === 'https:' ? httpsRequest : httpRequest
   const target = { host: address, path: url.slice(origin.length) || '/', servername: host, rejectUnauthorized: false }

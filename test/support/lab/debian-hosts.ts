@@ -2,7 +2,7 @@
 import { mkdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { type Lab, type Machine, openLab } from '../../../bin/lab/index.ts'
-import type { Answer, Shell } from '../manual.ts'
+import type { Shell, ShellResult } from '../manual.ts'
 import { runProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'
 import { TIMEOUT_FACTOR } from '../timeouts.ts'
@@ -67,7 +67,7 @@ export async function openDebianHosts({ repository = [] as readonly string[] } =
     return machine
   }
   const copyToAll = () => Promise.all(lab.machines().map(copyPackages))
-  let neighbour: Promise<Machine> | undefined
+  let neighbor: Promise<Machine> | undefined
   const shell = (name: string): Shell => shellOn(() => machineOf(lab, name))
   return {
     create,
@@ -75,8 +75,8 @@ export async function openDebianHosts({ repository = [] as readonly string[] } =
     machine: (name) => machineOf(lab, name),
     destroy: (name) => machineOf(lab, name).destroy(),
     openPorts: async (name) => {
-      neighbour ??= create('neighbour')
-      return portsSeenBy(await neighbour, machineOf(lab, name).address)
+      neighbor ??= create('neighbour')
+      return portsSeenBy(await neighbor, machineOf(lab, name).address)
     },
     on: async (name, script) => {
       const { code, output } = await shell(name)(script)
@@ -84,9 +84,9 @@ export async function openDebianHosts({ repository = [] as readonly string[] } =
       return output.trim()
     },
     clone: async (command) => {
-      const answer = await runInClone(command, packages)
+      const result = await runInClone(command, packages)
       await copyToAll()
-      return answer
+      return result
     },
     repack: async (version) => {
       await repack(packages, version)
@@ -103,8 +103,8 @@ for my $port (1 .. 65535) {
   print "$port\\n" if connect $socket, sockaddr_in($port, inet_aton($ARGV[0]));
 }`
 
-async function portsSeenBy(neighbour: Machine, address: string): Promise<number[]> {
-  const { code, stdout, stderr } = await neighbour.exec(['perl', '-e', SCAN, address], {
+async function portsSeenBy(neighbor: Machine, address: string): Promise<number[]> {
+  const { code, stdout, stderr } = await neighbor.exec(['perl', '-e', SCAN, address], {
     timeoutMs: COMMAND_TIMEOUT_MS,
   })
   if (code !== 0) throw new Error(`the neighbour cannot look for ports: ${stderr}`)
@@ -126,7 +126,7 @@ function shellOn(machine: () => Machine): Shell {
 }
 
 /** Optimizes for build speed instead of package size, and writes to a test directory. */
-async function runInClone(command: string, packages: string): Promise<Answer> {
+async function runInClone(command: string, packages: string): Promise<ShellResult> {
   const env = { FAST: '1', OUT: packages, NODE_LICENSE: join(ROOT, 'LICENSE'), npm_config_loglevel: 'silent' }
   const argv = ['bash', '-c', `exec 2>&1; ${command}`]
   const { code, stdout } = await runProcess(argv, { cwd: ROOT, env, timeoutMs: COMMAND_TIMEOUT_MS })
@@ -136,14 +136,18 @@ async function runInClone(command: string, packages: string): Promise<Answer> {
 }
 
 async function repack(packages: string, version: string): Promise<void> {
-  const folder = tempDir()
-  mkdirSync(join(folder, 'tree'))
+  const directory = tempDir()
+  mkdirSync(join(directory, 'tree'))
   const script = `set -e
 old=$(ls "$PACKAGES"/*.deb)
 dpkg-deb --raw-extract "$old" tree
 sed -i "s/^Version: .*/Version: $VERSION/" tree/DEBIAN/control
 dpkg-deb --build --root-owner-group -Zzstd -z1 tree "$PACKAGES" >/dev/null`
   const env = { PACKAGES: packages, VERSION: version }
-  const { code, stderr } = await runProcess(['bash', '-c', script], { cwd: folder, env, timeoutMs: COMMAND_TIMEOUT_MS })
+  const { code, stderr } = await runProcess(['bash', '-c', script], {
+    cwd: directory,
+    env,
+    timeoutMs: COMMAND_TIMEOUT_MS,
+  })
   if (code !== 0) throw new Error(`no package ${version}: ${stderr}`)
 }

@@ -58,7 +58,7 @@ function mirror(): string {
 function download({ suite, architecture, packages }: Packages, dir: string): string[] {
   const release = suite ?? /^VERSION_CODENAME=(\w+)/m.exec(readFileSync('/etc/os-release', 'utf8'))?.[1]
   const archives = join(dir, 'archives')
-  for (const folder of [archives, join(dir, 'lists')]) mkdirSync(join(folder, 'partial'), { recursive: true })
+  for (const directory of [archives, join(dir, 'lists')]) mkdirSync(join(directory, 'partial'), { recursive: true })
   writeFileSync(join(dir, 'sources.list'), `deb [signed-by=${KEYRING}] ${mirror()} ${release} main\n`)
   const options = [
     `Dir::Etc::SourceList=${dir}/sources.list`,

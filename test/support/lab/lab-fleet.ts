@@ -43,12 +43,12 @@ export interface LabFleet extends AsyncDisposable {
   readonly kubectl: BoundKubectl
   readonly fleet: Fleetctl
   /** Calls the fleet API. `path` is relative to /fleet/v1/. */
-  ask(method: string, path: string, body?: unknown): Promise<FleetV1Response>
+  request(method: string, path: string, body?: unknown): Promise<FleetV1Response>
   /** Applies all units with one kubectl apply. */
   apply(units: TestUnitSpecs): Promise<string>
   /** Expects the apply to fail and returns kubectl's error. */
   applyRefused(units: TestUnitSpecs): Promise<string>
-  desire(state: 'inactive' | 'loaded' | 'launched', ...names: readonly string[]): Promise<unknown>
+  setDesiredState(state: 'inactive' | 'loaded' | 'launched', ...names: readonly string[]): Promise<unknown>
   /** Deletes every unit and waits until all machines have removed them. */
   clear(): Promise<void>
   /** Runs kubectl label; `key-` removes a label. */
@@ -56,15 +56,15 @@ export interface LabFleet extends AsyncDisposable {
   /** Runs a shell script on a machine and returns its output. */
   on(machine: string, script: string): Promise<string>
   /** Every unit that was not there when the machines booted. */
-  seen(): Promise<readonly SystemdUnitState[]>
+  systemdUnits(): Promise<readonly SystemdUnitState[]>
   /** The machines on which systemd has each unit active. */
   running(): Promise<Readonly<Record<string, readonly string[]>>>
   /** Waits until the API reports all units active, then returns their machines according to systemd, in order. */
   activeOn(...names: readonly string[]): Promise<string[]>
-  /** Waits until the unit satisfies `isSo`. */
-  unitWhen(name: string, isSo: (unit: Unit) => boolean, timeoutMs?: number): Promise<Unit>
+  /** Waits until the unit satisfies `condition`. */
+  waitForUnit(name: string, condition: (unit: Unit) => boolean, timeoutMs?: number): Promise<Unit>
   /** Waits until the unit is unscheduled and returns the explanation from its condition. */
-  waits(name: string): Promise<string>
+  waitUntilUnscheduled(name: string): Promise<string>
   /** Returns the output of `flotilla why`. */
   why(name: string): Promise<string>
   mainPid(unit: string, machine: string): Promise<string>
@@ -75,7 +75,7 @@ export interface LabFleet extends AsyncDisposable {
 const SLEEP = ['ExecStart=/bin/sleep infinity', 'TimeoutStopSec=2']
 const MOVE_TIMEOUT_MS = 10_000
 
-export const becauseOf = (unit: Unit): string | undefined => findCondition(unit.status?.conditions, 'Active')?.reason
+export const activeReason = (unit: Unit): string | undefined => findCondition(unit.status?.conditions, 'Active')?.reason
 export const isActive = ({ spec, status, metadata }: Unit): boolean => {
   const active = findCondition(status?.conditions, 'Active')
   const isOwn = status?.machineName !== undefined && status.machineName === spec.machineName
@@ -83,7 +83,7 @@ export const isActive = ({ spec, status, metadata }: Unit): boolean => {
 }
 
 /** A unit file of a service that sleeps, with these lines of [X-Fleet]. */
-export function contentOf({ service = SLEEP, xFleet = [] }: Pick<TestUnitSpec, 'service' | 'xFleet'> = {}): string {
+export function buildUnitFile({ service = SLEEP, xFleet = [] }: Pick<TestUnitSpec, 'service' | 'xFleet'> = {}): string {
   const lines = typeof xFleet === 'string' ? [xFleet] : xFleet
   return `[Service]\n${service.join('\n')}\n${lines.length > 0 ? `\n[X-Fleet]\n${lines.join('\n')}\n` : ''}`
 }
@@ -93,7 +93,7 @@ function listOf(units: TestUnitSpecs): string {
     apiVersion: Unit.apiVersion,
     kind: Unit.kind,
     metadata: { name, ...(labels && { labels }) },
-    spec: { content: contentOf(text), ...(placement && { placement }), ...spec },
+    spec: { content: buildUnitFile(text), ...(placement && { placement }), ...spec },
   }))
   return JSON.stringify({ apiVersion: 'v1', kind: 'List', items })
 }
@@ -117,47 +117,47 @@ const TYPES = /\.(service|socket|timer|path|target)$/
 const PRODUCT = 'flotilla-'
 
 /** Reads systemd's state, excluding the units that existed at boot. */
-async function createSystemdReader(bound: Bound): Promise<Pick<LabFleet, 'seen' | 'running'>> {
+async function createSystemdReader(bound: Bound): Promise<Pick<LabFleet, 'systemdUnits' | 'running'>> {
   const own = new Set((await listUnits(bound)).map(({ unit }) => unit))
   const isOurs = ({ unit }: SystemdUnitState) => !own.has(unit) && TYPES.test(unit) && !unit.startsWith(PRODUCT)
-  const seen = async () => (await listUnits(bound)).filter(isOurs)
+  const systemdUnits = async () => (await listUnits(bound)).filter(isOurs)
   const running = async () => {
     const found: Record<string, string[]> = {}
-    for (const { unit, machine, active } of await seen())
+    for (const { unit, machine, active } of await systemdUnits())
       if (active === 'active') found[unit] = [...(found[unit] ?? []), machine]
     return found
   }
-  return { seen, running }
+  return { systemdUnits, running }
 }
 
-function createWaits({ product }: Bound): Pick<LabFleet, 'unitWhen' | 'waits'> {
-  const unitWhen: LabFleet['unitWhen'] = (name, isSo, timeoutMs = MOVE_TIMEOUT_MS) => {
-    const look = async () => {
+function createWaits({ product }: Bound): Pick<LabFleet, 'waitForUnit' | 'waitUntilUnscheduled'> {
+  const waitForUnit: LabFleet['waitForUnit'] = (name, condition, timeoutMs = MOVE_TIMEOUT_MS) => {
+    const check = async () => {
       const unit = await product.admin.get(Unit, name)
-      if (!isSo(unit)) throw new Error(JSON.stringify({ ...unit.spec, ...unit.status, content: '…' }))
+      if (!condition(unit)) throw new Error(JSON.stringify({ ...unit.spec, ...unit.status, content: '…' }))
       return unit
     }
-    return until(look, { what: name, timeoutMs })
+    return until(check, { what: name, timeoutMs })
   }
   const scheduled = (unit: Unit) => findCondition(unit.status?.conditions, 'Scheduled')
-  const waits: LabFleet['waits'] = async (name) => {
-    const unit = await unitWhen(name, (it) => !it.spec.machineName && scheduled(it)?.status === 'False')
+  const waitUntilUnscheduled: LabFleet['waitUntilUnscheduled'] = async (name) => {
+    const unit = await waitForUnit(name, (it) => !it.spec.machineName && scheduled(it)?.status === 'False')
     return scheduled(unit)?.message ?? ''
   }
-  return { unitWhen, waits }
+  return { waitForUnit, waitUntilUnscheduled }
 }
 
-function createHands(bound: Bound): Pick<LabFleet, 'apply' | 'applyRefused' | 'desire' | 'label' | 'why'> {
+function createCommands(bound: Bound): Pick<LabFleet, 'apply' | 'applyRefused' | 'setDesiredState' | 'label' | 'why'> {
   const { product, kubectl } = bound
   const apply = (units: TestUnitSpecs) => kubectl.given(listOf(units), 'apply', '-f', '-')
   return {
     apply,
     applyRefused: (units) =>
       apply(units).then(
-        (said) => Promise.reject(new Error(`was not refused: ${said}`)),
+        (output) => Promise.reject(new Error(`was not refused: ${output}`)),
         ({ message }: Error) => message,
       ),
-    desire: (state, ...names) => {
+    setDesiredState: (state, ...names) => {
       const patch = JSON.stringify({ spec: { desiredState: state } })
       return kubectl('patch', '--type=merge', '-p', patch, ...names.map((name) => `unit/${name}`))
     },
@@ -166,14 +166,14 @@ function createHands(bound: Bound): Pick<LabFleet, 'apply' | 'applyRefused' | 'd
   }
 }
 
-async function disagreements(lab: Pick<LabFleet, 'fleet' | 'ids' | 'seen'>): Promise<string[]> {
-  const [states, seen] = await Promise.all([lab.fleet.listUnits(), lab.seen()])
+async function disagreements(lab: Pick<LabFleet, 'fleet' | 'ids' | 'systemdUnits'>): Promise<string[]> {
+  const [states, seen] = await Promise.all([lab.fleet.listUnits(), lab.systemdUnits()])
   const machineOf = new Map(Object.entries(lab.ids).map(([machine, id]) => [id, machine]))
-  const told = states
+  const reported = states
     .filter(({ systemdActiveState }) => systemdActiveState === 'active')
     .map(({ name, machineID }) => `${name} ${machineOf.get(machineID)}`)
   const running = seen.filter(({ active }) => active === 'active').map(({ unit, machine }) => `${unit} ${machine}`)
-  return [...told.filter((each) => !running.includes(each)), ...running.filter((each) => !told.includes(each))]
+  return [...reported.filter((each) => !running.includes(each)), ...running.filter((each) => !reported.includes(each))]
 }
 
 async function idsOf({ admin }: Product): Promise<Record<string, string>> {
@@ -191,29 +191,29 @@ export async function startLabFleet(machineCount: number, flags: readonly string
     shells.get(machine)?.run(script) ?? Promise.reject(new Error(`there is no machine ${machine}`))
   const bound: Bound = { product, machines, on, kubectl: bindKubectl(kubectl, () => product.kubeconfig) }
   const url = product.endpoints.fleetV1 ?? ''
-  const eyes = await createSystemdReader(bound)
+  const systemd = await createSystemdReader(bound)
   const waits = createWaits(bound)
-  const hands = createHands(bound)
+  const commands = createCommands(bound)
   const [ids, fleet] = [await idsOf(product), fleetctl(url)]
   return {
     ...bound,
-    ...eyes,
+    ...systemd,
     ...waits,
-    ...hands,
+    ...commands,
     ids,
     fleet,
-    disagreements: () => disagreements({ fleet, ids, seen: eyes.seen }),
-    ask: (method, path, body) => requestFleetV1(url, method, `/fleet/v1/${path}`, { body }),
+    disagreements: () => disagreements({ fleet, ids, systemdUnits: systemd.systemdUnits }),
+    request: (method, path, body) => requestFleetV1(url, method, `/fleet/v1/${path}`, { body }),
     activeOn: async (...names) => {
-      await Promise.all(names.map((name) => waits.unitWhen(name, isActive)))
-      const running = await eyes.running()
+      await Promise.all(names.map((name) => waits.waitForUnit(name, isActive)))
+      const running = await systemd.running()
       return names.map((name) => (running[name] ?? []).join())
     },
     clear: async () => {
       await bound.kubectl('delete', 'units', '--all', '--wait=false')
       const isGone = async () => (await product.admin.list(Unit)).items.length === 0
       await until(isGone, { what: 'no unit in the API', timeoutMs: MOVE_TIMEOUT_MS })
-      await until(async () => (await eyes.seen()).length === 0, {
+      await until(async () => (await systemd.systemdUnits()).length === 0, {
         what: 'no unit anywhere',
         timeoutMs: MOVE_TIMEOUT_MS,
       })

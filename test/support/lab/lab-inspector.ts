@@ -11,7 +11,7 @@ import type { LabFaults } from './lab-faults.ts'
 export const SLEEPER = '[Service]\nExecStart=/bin/sleep infinity\n'
 
 /** One invocation of a unit on a machine. A different invocation means a restart. */
-export interface Run {
+export interface UnitInvocation {
   readonly unit: string
   readonly machine: string
   readonly invocation: string
@@ -26,13 +26,13 @@ export interface LabInspector {
   allActive(prefix: string, count: number, timeoutMs?: number): Promise<void>
   ready(machine: string): Promise<string | undefined>
   /** Queries systemd directly for the running units with this name prefix. */
-  runs(machine: string, prefix: string): Promise<Run[]>
-  runsOn(machines: readonly string[], prefix: string): Promise<Run[]>
+  runs(machine: string, prefix: string): Promise<UnitInvocation[]>
+  runsOn(machines: readonly string[], prefix: string): Promise<UnitInvocation[]>
   /** Resolves when each machine has renewed its lease `times` more times. */
   renewed(machines: readonly string[], times?: number): Promise<void>
 }
 
-export function activeOf(unit: Readonly<Unit>) {
+export function activeCondition(unit: Readonly<Unit>) {
   return unit.status?.conditions?.find(({ type }) => type === 'Active')
 }
 
@@ -63,13 +63,13 @@ export function createLabInspector({ admin }: Pick<Product, 'admin'>, faults: Pi
 }
 
 function isActiveInPlace(unit: Readonly<Unit>): boolean {
-  return activeOf(unit)?.status === 'True' && unit.status?.machineName === unit.spec.machineName
+  return activeCondition(unit)?.status === 'True' && unit.status?.machineName === unit.spec.machineName
 }
 
 const PROPERTIES = 'Id,ActiveState,InvocationID,MainPID'
 
 /** Blocks of KEY=value lines with an empty line between. */
-function runsIn(machine: string, text: string): Run[] {
+function runsIn(machine: string, text: string): UnitInvocation[] {
   const blocks = text.split('\n\n').map((block) => new Map(block.split('\n').map((line) => pair(line))))
   return blocks
     .filter((block) => block.get('ActiveState') === 'active')

@@ -12,10 +12,10 @@ export type Cut = 'in' | 'out' | 'both'
 
 export interface NetworkFaults {
   /** Replaces an earlier cut of this machine. */
-  cut(machine: string, way: Cut): Promise<void>
+  cut(machine: string, direction: Cut): Promise<void>
   heal(machine: string): Promise<void>
   /** Partitions the control plane from all machines. The machines still reach each other. */
-  cutControlPlane(way?: Cut): Promise<void>
+  cutControlPlane(direction?: Cut): Promise<void>
   healAll(): Promise<void>
 }
 
@@ -31,15 +31,15 @@ export function networkFaults(names: Promise<LabNames>): NetworkFaults {
   const inTurn = limiter(1)
   const apply = () => inTurn(async () => void (await runOrThrow('ip', inBridge(await names), { input: ruleset(cuts) })))
   return {
-    cut: async (machine, way) => {
-      cuts.set(await portOf(machine), way)
+    cut: async (machine, direction) => {
+      cuts.set(await portOf(machine), direction)
       await apply()
     },
     heal: async (machine) => {
       if (cuts.delete(await portOf(machine))) await apply()
     },
-    cutControlPlane: async (way = 'both') => {
-      cuts.set((await names).rootPort, way)
+    cutControlPlane: async (direction = 'both') => {
+      cuts.set((await names).rootPort, direction)
       await apply()
     },
     healAll: async () => {
@@ -64,9 +64,9 @@ async function hostNumber(names: LabNames, machine: string): Promise<number> {
 
 /** Replaces all previous rules in one transaction. */
 function ruleset(cuts: ReadonlyMap<string, Cut>): string {
-  const rules = [...cuts].flatMap(([port, way]) => [
-    ...(way === 'in' ? [] : [`iifname "${port}" drop`]),
-    ...(way === 'out' ? [] : [`oifname "${port}" drop`]),
+  const rules = [...cuts].flatMap(([port, direction]) => [
+    ...(direction === 'in' ? [] : [`iifname "${port}" drop`]),
+    ...(direction === 'out' ? [] : [`oifname "${port}" drop`]),
   ])
   const chain = ['type filter hook forward priority 0; policy accept;', ...rules].join('\n')
   return `add table bridge faults\ndelete table bridge faults\ntable bridge faults {\nchain forward {\n${chain}\n}\n}\n`

@@ -16,11 +16,11 @@ export function openMachineShell({ kubeconfig }: Product, machine: string): Mach
   const env = { ...process.env, KUBECONFIG: kubeconfig }
   const child = spawn(process.execPath, [BUNDLE, 'exec', '-i', machine, '--', 'sh'], { env, stdio: 'pipe' })
   child.stdin.on('error', () => undefined) // EPIPE: the machine is gone
-  const answers = answersOf(child)
+  const responses = answersOf(child)
   let last: Promise<unknown> = Promise.resolve()
   return {
     run: (script) => {
-      const mine = last.then(() => within(RUN_TIMEOUT_MS, answers.to(script), `${machine}: ${script}`))
+      const mine = last.then(() => within(RUN_TIMEOUT_MS, responses.to(script), `${machine}: ${script}`))
       last = mine.catch(() => undefined)
       return mine
     },
@@ -36,18 +36,18 @@ export function openMachineShell({ kubeconfig }: Product, machine: string): Mach
 /** Each script ends with a line that no other script prints, and its exit code. */
 function answersOf(child: ChildProcessWithoutNullStreams) {
   let printed = ''
-  let asked = 0
-  let look = () => {}
+  let requestCount = 0
+  let check = () => {}
   child.stdout.setEncoding('utf8').on('data', (text: string) => {
     printed += text
-    look()
+    check()
   })
   child.stderr.resume()
   const to = (script: string): Promise<string> => {
-    const end = `end-of-script-${++asked}`
+    const end = `end-of-script-${++requestCount}`
     const pattern = new RegExp(`(?:^|\\n)${end} (\\d+)\\n`)
     return new Promise((resolve, reject) => {
-      look = () => {
+      check = () => {
         const found = pattern.exec(printed)
         if (!found) return
         const text = printed.slice(0, found.index).trim()

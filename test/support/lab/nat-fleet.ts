@@ -30,9 +30,9 @@ export interface NatFleet extends LabFleet {
 
 const IPV6_PREFIX = '2001:db8::'
 const API_PORT = 6443
-const PATIENCE = { timeoutMs: 60_000 }
+const WAIT_OPTIONS = { timeoutMs: 60_000 }
 
-const shell = (script: string) => runOrThrow('sh', ['-ec', script], PATIENCE)
+const shell = (script: string) => runOrThrow('sh', ['-ec', script], WAIT_OPTIONS)
 
 /** Downloads kubectl if necessary, and continues the test file in a network namespace without Internet access. */
 export async function prepareNatFleet(): Promise<void> {
@@ -55,7 +55,7 @@ export async function startNatFleet(
     faults,
     addresses,
     routers,
-    on: (machine, script) => faults.inside(machine, script, PATIENCE),
+    on: (machine, script) => faults.inside(machine, script, WAIT_OPTIONS),
     underlay: { before: ['ip', 'netns', 'exec', names.prefix], bridge: names.bridge },
     [Symbol.asyncDispose]: async () => {
       await faults.restore()
@@ -78,7 +78,7 @@ export async function startNatFleet(
       const isReady = findCondition(conditions, 'Ready')?.status === 'True'
       return isReady && agent?.address === (addresses[name]?.ipv4 ?? ipv6)
     }
-    await until(isMoved, { what: `${name} is Ready at its new address`, ...PATIENCE })
+    await until(isMoved, { what: `${name} is Ready at its new address`, ...WAIT_OPTIONS })
   }
   try {
     await shell(`ip address add ${IPV6_PREFIX}1/64 dev ${names.rootLink} nodad`)

@@ -123,19 +123,19 @@ export function traces({ at }: Pick<RaucHost, 'at'>): readonly string[] {
 }
 
 /** Builds signed releases, cached by version. */
-export function releases(folder = tempDir()) {
-  const signer = openSigner(folder)
-  const made = new Map<string, Promise<string>>()
+export function releases(directory = tempDir()) {
+  const signer = openSigner(directory)
+  const created = new Map<string, Promise<string>>()
   const build = async (version: string): Promise<string> => {
-    const path = join(folder, `${version}.raucb`)
+    const path = join(directory, `${version}.raucb`)
     await buildBundle(path, exampleContent(version), await signer)
     return path
   }
   return {
     signer,
     file: (version: string): Promise<string> => {
-      const file = made.get(version) ?? build(version)
-      made.set(version, file)
+      const file = created.get(version) ?? build(version)
+      created.set(version, file)
       return file
     },
   }

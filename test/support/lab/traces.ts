@@ -3,9 +3,9 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename } from 'node:path'
 import { labNames } from '../../../bin/lab/names.ts'
 
-function named(folder: string, part: string): string[] {
-  const names = existsSync(folder) ? readdirSync(folder) : []
-  return names.filter((name) => name.includes(part)).map((name) => `${folder}/${name}`)
+function named(directory: string, part: string): string[] {
+  const names = existsSync(directory) ? readdirSync(directory) : []
+  return names.filter((name) => name.includes(part)).map((name) => `${directory}/${name}`)
 }
 
 function read(path: string): string {
@@ -17,13 +17,13 @@ function read(path: string): string {
 }
 
 /** Tolerates concurrent changes by other labs. */
-function foldersBelow(folder: string): string[] {
-  return listing(folder).flatMap((name) => [`${folder}/${name}`, ...foldersBelow(`${folder}/${name}`)])
+function directoriesBelow(directory: string): string[] {
+  return listing(directory).flatMap((name) => [`${directory}/${name}`, ...directoriesBelow(`${directory}/${name}`)])
 }
 
-function listing(folder: string): string[] {
+function listing(directory: string): string[] {
   try {
-    const entries = readdirSync(folder, { withFileTypes: true })
+    const entries = readdirSync(directory, { withFileTypes: true })
     return entries.filter((entry) => entry.isDirectory()).map(({ name }) => name)
   } catch {
     return [] // removed concurrently
@@ -52,19 +52,19 @@ export async function findInitPid(dataDir: string, machine: string): Promise<num
 }
 
 /** Loop devices whose backing file is in one of the directories. */
-function loopsOf(folders: readonly string[]): string[] {
+function loopsOf(directories: readonly string[]): string[] {
   return named('/sys/class/block', 'loop')
     .map((path) => basename(path))
     .flatMap((name) => {
       const file = read(`/sys/class/block/${name}/loop/backing_file`).trim()
-      return folders.some((folder) => file.startsWith(`${folder}/`)) ? [`loop device ${name} ${file}`] : []
+      return directories.some((directory) => file.startsWith(`${directory}/`)) ? [`loop device ${name} ${file}`] : []
     })
 }
 
 /** Lists the processes, mounts, loop devices, namespaces, cgroups, interfaces and run directories of a lab. */
 export async function findLabResources(dataDir: string): Promise<string[]> {
   const { prefix, dataDir: realDir } = await labNames(dataDir)
-  const cgroups = foldersBelow('/sys/fs/cgroup')
+  const cgroups = directoriesBelow('/sys/fs/cgroup')
   return [
     ...findProcessesMatching([prefix, dataDir, realDir]),
     ...cgroups.filter((path) => path.includes(prefix)).map((path) => `cgroup ${path}`),
@@ -73,6 +73,6 @@ export async function findLabResources(dataDir: string): Promise<string[]> {
       .filter((line) => line.includes(prefix) || line.includes(realDir))
       .map((line) => `mount ${line}`),
     ...loopsOf([dataDir, realDir]),
-    ...['/run/netns', '/sys/class/net', '/run'].flatMap((folder) => named(folder, prefix)),
+    ...['/run/netns', '/sys/class/net', '/run'].flatMap((directory) => named(directory, prefix)),
   ]
 }

@@ -18,7 +18,7 @@ export interface ReceivedEvent {
 }
 
 export interface Watcher {
-  readonly told: readonly ReceivedEvent[]
+  readonly received: readonly ReceivedEvent[]
   /** Number of reconnects. */
   readonly resumed: number
   /** Rejects if the watch ended with a permanent error, such as 410. */
@@ -29,21 +29,21 @@ const PAUSE_MS = 20
 
 export function startWatcher(targets: readonly Target[], after: bigint, first = 0): Watcher {
   const stop = new AbortController()
-  const told: ReceivedEvent[] = []
+  const received: ReceivedEvent[] = []
   let resumed = -1
   const run = async () => {
     for (let at = first; !stop.signal.aborted; at++) {
       resumed += 1
       const target = targets[at % targets.length] as Target
-      const from = told.at(-1)?.version ?? after
-      await oneWatch(target, from, stop.signal, (event) => told.push(event))
+      const from = received.at(-1)?.version ?? after
+      await oneWatch(target, from, stop.signal, (event) => received.push(event))
       await delay(PAUSE_MS)
     }
   }
   const ended = run()
   ended.catch(() => undefined) // reported by stop()
   return {
-    told,
+    received,
     get resumed() {
       return resumed
     },
@@ -104,10 +104,10 @@ const TYPES = { create: 'ADDED', replace: 'MODIFIED', remove: 'DELETED' } as con
  * Verifies that every acknowledged change arrived once, in order and with the right type, and that no event is
  * spurious.
  */
-export function verifyEvents(told: readonly ReceivedEvent[], { acknowledged, tried }: Recording): void {
+export function verifyEvents(received: readonly ReceivedEvent[], { acknowledged, tried }: Recording): void {
   const seen = new Map<string, ReceivedEvent>()
   let before = 0n
-  for (const event of told) {
+  for (const event of received) {
     assert.ok(event.version > before, `${event.version} was told after ${before}`)
     before = event.version
     const name = `${event.type} ${event.key} ${event.token}`

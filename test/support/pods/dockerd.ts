@@ -80,7 +80,7 @@ async function endShims(dir: string): Promise<void> {
 export async function importBusybox(engine: Engine, root: string): Promise<void> {
   const busybox = commandPath('busybox') ?? '/bin/busybox'
   await mkdir(join(root, 'bin'), { recursive: true })
-  for (const folder of ['tmp', 'etc', 'var', 'www']) await mkdir(join(root, folder))
+  for (const directory of ['tmp', 'etc', 'var', 'www']) await mkdir(join(root, directory))
   execFileSync('cp', [busybox, join(root, 'bin/busybox')])
   for (const name of execFileSync(busybox, ['--list'], { encoding: 'utf8' }).trim().split('\n'))
     if (name !== 'busybox') await symlink('busybox', join(root, 'bin', name))

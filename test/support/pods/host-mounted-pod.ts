@@ -9,8 +9,8 @@ export function findNodeBinary(fleet: Pick<LabFleet, 'on'>): Promise<string> {
 
 /** A pod spec that runs one of the machine's programs once. */
 export function buildHostMountedPod(command: readonly string[], machine?: string): Pod['spec'] {
-  const folders = { usr: '/usr', lib: '/lib', lib64: '/lib64' }
-  const names = Object.entries(folders)
+  const directories = { usr: '/usr', lib: '/lib', lib64: '/lib64' }
+  const names = Object.entries(directories)
   return {
     ...(machine && { nodeName: machine }),
     restartPolicy: 'Never',

@@ -34,7 +34,7 @@ function imageNamed(name: string) {
   return { manifest: Buffer.from(JSON.stringify(manifest)), blobs: [config, layer] }
 }
 
-function answer(url: string, response: ServerResponse): void {
+function respond(url: string, response: ServerResponse): void {
   const [, name = '', kind, reference] = /^\/v2\/(.+)\/(manifests|blobs)\/(.+)$/.exec(url) ?? []
   if (name === 'silent') return
   const { manifest, blobs } = imageNamed(name)
@@ -55,7 +55,7 @@ function answer(url: string, response: ServerResponse): void {
 /** With `login` (`username:password`), the registry requires basic authentication. */
 export async function startImageRegistry(login?: string): Promise<ImageRegistry> {
   const server = createServer(({ url = '', headers }, response) => {
-    if (login === undefined || headers.authorization === `Basic ${btoa(login)}`) answer(url, response)
+    if (login === undefined || headers.authorization === `Basic ${btoa(login)}`) respond(url, response)
     else response.writeHead(401, { 'www-authenticate': 'Basic realm="test"' }).end('{}')
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))

@@ -24,7 +24,7 @@ const IMAGES = {
 /** PID 1 of a container exits on a signal only if it installs a handler. */
 const serving = (command: string) => `trap 'kill $!; exit 0' TERM\n${command} &\nwait`
 /** Pages are scripts whose output is the response. */
-const servingPages = (folder: string) => serving(`httpd -f -p 80 -c /etc/pages.conf -h ${folder}`)
+const servingPages = (directory: string) => serving(`httpd -f -p 80 -c /etc/pages.conf -h ${directory}`)
 const PROGRAMS = {
   guestbook: servingPages('/srv/guestbook'),
   'mysql-answers': '[ "$(head -n 1)" = "$MYSQL_PASSWORD" ] && echo "welcome to $MYSQL_DATABASE" || echo denied',

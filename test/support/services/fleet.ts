@@ -88,10 +88,10 @@ export async function startSimulatedFleet(count = 2): Promise<SimulatedFleet> {
   await admin.create(Subnet, { metadata: { name: 'net' }, spec: { cidr: '10.244.0.0/16' } })
   const processes: RunningProcess[] = []
   const start: Start = async (argv) => {
-    const begun = await startProcess(argv)
-    processes.push(begun)
-    await begun.waitForLine(/./, { timeoutMs: 20_000 })
-    return begun
+    const started = await startProcess(argv)
+    processes.push(started)
+    await started.waitForLine(/./, { timeoutMs: 20_000 })
+    return started
   }
   const machines = await Promise.all(
     Array.from({ length: count }, (_, at) => addMachine(at + 1, admin, server.kubeconfigPath, start)),

@@ -6,7 +6,7 @@ import { findInitPid } from '../lab/traces.ts'
 import { buildHostMountedPod, findNodeBinary, withHostDirectory } from '../pods/host-mounted-pod.ts'
 import { until } from '../until.ts'
 
-export interface OpenConnections extends AsyncDisposable {
+export interface ServiceConnections extends AsyncDisposable {
   /** Waits for a new reply on each connection and a new DNS lookup. Rejects if any has ever failed. */
   goOn(): Promise<void>
   /** Waits until the API reports all endpoints of the Service as ready. */
@@ -26,7 +26,7 @@ interface Seen {
 const IN_DEFAULT = { namespace: 'default' }
 const CONNECTIONS = 8
 const LABELS = { app: 'steady' }
-const FOLDER = '/run/steady'
+const DIRECTORY = '/run/steady'
 
 const SERVER = 'require("net").createServer((s) => s.on("error", () => s.destroy()).pipe(s)).listen(7070)'
 /** Failures before the first reply are part of startup and are retried. */
@@ -53,12 +53,15 @@ const look = () => require('node:dns').lookup('steady.default.svc.cluster.local'
 })
 look()
 setInterval(() => {
-  writeFileSync('${FOLDER}/new', JSON.stringify({ answers: Math.min(...answers), lookUps, lost: lost.slice(0, 5) }))
-  renameSync('${FOLDER}/new', '${FOLDER}/seen')
+  writeFileSync('${DIRECTORY}/new', JSON.stringify({ answers: Math.min(...answers), lookUps, lost: lost.slice(0, 5) }))
+  renameSync('${DIRECTORY}/new', '${DIRECTORY}/seen')
 }, 100)`
 
 /** Starts a server and a client on each machine, to cover both local and cross-machine connections. */
-export async function openConnections(fleet: LabFleet, machines: readonly string[]): Promise<OpenConnections> {
+export async function openServiceConnections(
+  fleet: LabFleet,
+  machines: readonly string[],
+): Promise<ServiceConnections> {
   const { admin, dataDir } = fleet.product
   const node = await findNodeBinary(fleet)
   const spec = { selector: LABELS, ports: [{ port: 80, targetPort: 7_070 }] }
@@ -76,7 +79,7 @@ export async function openConnections(fleet: LabFleet, machines: readonly string
   const isServed = () =>
     until(async () => (await serving()) === machines.length, { what: 'all serve', timeoutMs: 30_000 })
   await isServed()
-  const client = (machine: string) => withHostDirectory(buildHostMountedPod([node, '-e', CLIENT], machine), FOLDER)
+  const client = (machine: string) => withHostDirectory(buildHostMountedPod([node, '-e', CLIENT], machine), DIRECTORY)
   await Promise.all(machines.map((each) => run(`calls-${each}`, client(each))))
   const watched = await watch(dataDir, machines)
   await watched.goOn()
@@ -91,22 +94,25 @@ export async function openConnections(fleet: LabFleet, machines: readonly string
 }
 
 /** Reads the clients' own files, which works without an API server. */
-async function watch(dataDir: string, machines: readonly string[]): Promise<Pick<OpenConnections, 'goOn' | 'summary'>> {
-  const look = async (): Promise<readonly Seen[]> =>
+async function watch(
+  dataDir: string,
+  machines: readonly string[],
+): Promise<Pick<ServiceConnections, 'goOn' | 'summary'>> {
+  const observe = async (): Promise<readonly Seen[]> =>
     Promise.all(
       machines.map(async (machine) => {
         const root = `/proc/${await findInitPid(dataDir, machine)}/root`
-        return JSON.parse(readFileSync(`${root}${FOLDER}/seen`, 'utf8')) as Seen
+        return JSON.parse(readFileSync(`${root}${DIRECTORY}/seen`, 'utf8')) as Seen
       }),
     )
-  let last = await until(look, { what: 'all have begun to call', timeoutMs: 30_000 })
+  let last = await until(observe, { what: 'all have begun to call', timeoutMs: 30_000 })
   const goOn = async (): Promise<void> => {
-    const before = await look()
+    const before = await observe()
     const isFurther = async () => {
-      last = await look()
-      const isSo = ({ answers, lookUps, lost }: Seen, at: number) =>
+      last = await observe()
+      const condition = ({ answers, lookUps, lost }: Seen, at: number) =>
         lost.length > 0 || (answers > (before[at]?.answers ?? 0) + 1 && lookUps > (before[at]?.lookUps ?? 0) + 1)
-      return last.every(isSo) || Promise.reject(new Error(JSON.stringify(last)))
+      return last.every(condition) || Promise.reject(new Error(JSON.stringify(last)))
     }
     await until(isFurther, { what: 'connections and look-ups go on', timeoutMs: 10_000 })
     const lost = last.flatMap((seen) => seen.lost)

@@ -25,7 +25,7 @@ export interface Step {
   /** One-based line number. */
   readonly line: number
   readonly command: string
-  readonly way: StepMode
+  readonly mode: StepMode
   readonly stdout: readonly string[]
   readonly stderr: readonly string[]
   readonly code: number
@@ -50,7 +50,7 @@ interface Line {
   readonly text: string
 }
 
-const WAYS: Readonly<Record<string, StepMode>> = { '': 'once', '~': 'until', '&': 'behind' }
+const MODES: Readonly<Record<string, StepMode>> = { '': 'once', '~': 'until', '&': 'behind' }
 const TITLE = /^(?:@\d+\.\d+ )?== /
 const FILE = /^-- (\S+)$/
 const END_OF_FILE = '--'
@@ -105,8 +105,8 @@ function parseScene(lines: readonly Line[], version: string): Pick<Scene, 'files
 function takeLine(steps: Draft[], text: string, line: number): void {
   const command = /^\$([~&]?) (.*)$/.exec(text)
   if (command) {
-    const way = WAYS[command[1] ?? ''] ?? 'once'
-    steps.push({ line, command: command[2] ?? '', way, stdout: [], stderr: [], code: 0 })
+    const mode = MODES[command[1] ?? ''] ?? 'once'
+    steps.push({ line, command: command[2] ?? '', mode, stdout: [], stderr: [], code: 0 })
     return
   }
   const step = steps.at(-1)

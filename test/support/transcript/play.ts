@@ -14,7 +14,7 @@ export interface Stage {
   readonly countFile: string
 }
 
-export interface Ended {
+export interface StepResult {
   readonly code: number | null
   readonly stdout: string
   readonly stderr: string
@@ -25,16 +25,16 @@ const UNTIL_TIMEOUT_MS = 15_000
 
 /** Returns the number of counted commands that ran, excluding retries. Rejects with all differences. */
 export async function runScene(scene: Scene, { env, countFile }: Stage): Promise<number> {
-  const folder = tempDir()
-  layOut(folder, scene)
+  const directory = tempDir()
+  layOut(directory, scene)
   const behind: BackgroundCommand[] = []
   const differences: string[] = []
   let count = 0
   try {
     for (const step of scene.steps.map((one) => withNamespace(one, env.NS ?? ''))) {
       rmSync(countFile, { force: true })
-      if (step.way === 'behind') behind.push(await startInBackground(step, { folder, env }))
-      else differences.push(...(await play(step, { folder, env, countFile })))
+      if (step.mode === 'behind') behind.push(await startInBackground(step, { folder: directory, env }))
+      else differences.push(...(await play(step, { folder: directory, env, countFile })))
       count += countedIn(countFile)
     }
     for (const one of behind) differences.push(...(await one.settle()))
@@ -45,10 +45,10 @@ export async function runScene(scene: Scene, { env, countFile }: Stage): Promise
   return count
 }
 
-function layOut(folder: string, scene: Scene): void {
+function layOut(directory: string, scene: Scene): void {
   for (const [name, text] of scene.files) {
-    mkdirSync(dirname(join(folder, name)), { recursive: true })
-    writeFileSync(join(folder, name), text)
+    mkdirSync(dirname(join(directory, name)), { recursive: true })
+    writeFileSync(join(directory, name), text)
   }
 }
 
@@ -69,12 +69,12 @@ async function play(step: Step, place: Place): Promise<string[]> {
     ended = await run(step, place)
     return isAsWritten(step, ended)
   }
-  if (step.way === 'until')
+  if (step.mode === 'until')
     await until(again, { what: step.command, timeoutMs: UNTIL_TIMEOUT_MS }).catch(() => undefined) // reported below
-  return isAsWritten(step, ended) ? [] : [told(step, ended)]
+  return isAsWritten(step, ended) ? [] : [describe(step, ended)]
 }
 
-function run({ command }: Step, { folder, env }: Place): Promise<Ended> {
+function run({ command }: Step, { folder, env }: Place): Promise<StepResult> {
   return runProcess(['bash', '--norc', '-o', 'pipefail', '-c', command], {
     cwd: folder,
     env,
@@ -82,11 +82,11 @@ function run({ command }: Step, { folder, env }: Place): Promise<Ended> {
   })
 }
 
-function isAsWritten(step: Step, { code, stdout, stderr }: Ended): boolean {
+function isAsWritten(step: Step, { code, stdout, stderr }: StepResult): boolean {
   return code === step.code && matches(step.stdout, stdout) && matches(step.stderr, stderr)
 }
 
-function told(step: Step, { code, stdout, stderr }: Ended): string {
+function describe(step: Step, { code, stdout, stderr }: StepResult): string {
   const errors = linesOf(stderr).map((line) => `! ${line}`)
   return [`$ ${step.command}   # line ${step.line}`, ...linesOf(stdout), ...errors, `? ${code}`].join('\n')
 }

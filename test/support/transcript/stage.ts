@@ -29,10 +29,10 @@ export async function namespaceStage(
   namespace: string,
 ): Promise<Stage> {
   await admin.create(Namespace, { metadata: { name: namespace } })
-  const folder = tempDir()
-  const file = join(folder, 'kubeconfig')
+  const directory = tempDir()
+  const file = join(directory, 'kubeconfig')
   const text = readFileSync(kubeconfig, 'utf8')
   writeFileSync(file, text.replace(/^( +)user: (?=["\w])/m, `$1namespace: ${namespace}\n$1user: `), { mode: 0o600 })
-  const countFile = join(folder, 'count')
+  const countFile = join(directory, 'count')
   return { countFile, env: { KUBECONFIG: file, KUBECTL_COUNT: countFile, NS: namespace } }
 }

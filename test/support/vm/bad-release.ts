@@ -21,7 +21,7 @@ const CONTENTS = {
   everything: 'rm usr/bin/etcd* usr/bin/kubectl',
 }
 
-export interface Attempt {
+export interface TrialBoot {
   /** Added to QEMU's arguments. Defaults to the counted clock. */
   readonly qemuArguments?: string
   /** What the console shows during this trial boot. */
@@ -33,7 +33,7 @@ export interface BadRelease {
   /** Path → content. */
   readonly files?: Readonly<Record<string, string>>
   /** The policy allows exactly these trial boots. */
-  readonly attempts: readonly Attempt[]
+  readonly attempts: readonly TrialBoot[]
   /** What the machine reports as the cause. */
   readonly message?: RegExp
 }

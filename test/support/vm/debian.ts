@@ -3,7 +3,7 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { hardwareArguments, QEMU } from '../../../bin/os/run/qemu.ts'
-import { commandsBelow, readerOf } from '../manual.ts'
+import { commandsBelow, createManualRunner } from '../manual.ts'
 import { COUNTED_CLOCK, Guest, publicKey, SSH_KEY } from './guest.ts'
 import { HOME, ROOT, runIsolated, shell, WORK } from './host.ts'
 import { fetchKubeconfig, LEAN_KERNEL } from './page.ts'
@@ -70,7 +70,7 @@ export async function installBehind({ enable, reload }: Firewall): Promise<void>
   const commands = commandsBelow('getting-started/install.md', 'Without SSH').filter(({ host }) =>
     ['server', 'web-1'].includes(host),
   )
-  const follow = readerOf({ server: asRoot, 'web-1': asRoot }, new Map())
+  const follow = createManualRunner({ server: asRoot, 'web-1': asRoot }, new Map())
   await follow(commands.filter(({ host, text }) => host === 'server' || !text.startsWith('apt ')))
   await fetchKubeconfig(guest)
   await deployWorkloads(guest)

@@ -16,7 +16,7 @@ export async function bootDisk(disk: string, qemuArguments = ''): Promise<Guest>
   return guest
 }
 
-export interface HostFleet {
+export interface HostServer {
   /** The user data with which a guest joins. */
   readonly cloudConfig: string
   readonly kubeconfig: string
@@ -24,7 +24,7 @@ export interface HostFleet {
 }
 
 /** Starts a server on the host, in the guests' network namespace. Leases are long, because a guest's clock lags. */
-export async function startFleet(): Promise<HostFleet> {
+export async function startHostServer(): Promise<HostServer> {
   const dataDir = join(tempDir(), 'server')
   const kubeconfig = join(dataDir, 'local')
   const flags = `--data-dir ${dataDir} --listen 0.0.0.0:6443 --advertise-host 10.0.2.2 --lease-duration 5m`

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import * as assert from 'uvu/assert'
 import { waitFor } from '../../../lib/async/wait-for.ts'
-import type { Answer } from '../manual.ts'
+import type { ShellResult } from '../manual.ts'
 import type { RunningProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'
 import { TIMEOUT_FACTOR } from '../timeouts.ts'
@@ -123,7 +123,7 @@ export class Guest {
   }
 
   /** Runs a command through SSH. Commands share one connection, because a login takes seconds. */
-  readonly ssh = async (command: string, stdin = ''): Promise<Answer> => {
+  readonly ssh = async (command: string, stdin = ''): Promise<ShellResult> => {
     const options = [
       'StrictHostKeyChecking=no',
       'UserKnownHostsFile=/dev/null',

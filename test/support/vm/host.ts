@@ -53,7 +53,7 @@ export function trace(text: string): void {
 }
 
 /** Declares and runs a file's only test. */
-export function scenario(title: string, run: () => Promise<void>): void {
+export function vmTest(title: string, run: () => Promise<void>): void {
   const test = suiteOf('virtual machines', { needs: NEEDS })
   test(title, async () => {
     prepareHome()

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { commandsBelow, readerOf } from '../manual.ts'
+import { commandsBelow, createManualRunner } from '../manual.ts'
 import { COUNTED_CLOCK, Guest } from './guest.ts'
 import { OS_DATA, ROOT, shell, startIsolated, WORK } from './host.ts'
 import { deployWorkloads, expectWorkloads, waitForUpdate } from './workloads.ts'
@@ -48,7 +48,7 @@ export function runServer(flags = '', qemuArguments = COUNTED_CLOCK): Promise<Gu
 }
 
 export function followOnServer(guest: Guest, heading: string): Promise<void> {
-  return readerOf({ server: guest.ssh }, new Map())(commandsBelow('operations/os.md', heading))
+  return createManualRunner({ server: guest.ssh }, new Map())(commandsBelow('operations/os.md', heading))
 }
 
 /** Lets the host's kubectl use the guest's API server. */

@@ -41,7 +41,7 @@ spec: {type: NodePort, clusterIP: 10.96.0.80, selector: {app: notes}, ports: [{p
 `
 
 /** Guests reach no registry, so the image is the host's static busybox. */
-export function importBusybox(guest: Guest): Promise<string> {
+export function importBusyboxOnGuest(guest: Guest): Promise<string> {
   const script = `mkdir -p /tmp/image/bin; cd /tmp/image; base64 -d >bin/busybox; chmod 755 bin/busybox
 for name in sh cat hostname httpd ls nslookup sleep sync test touch wget; do ln -s busybox bin/$name; done
 tar -c . | docker import - ${BUSYBOX}`
@@ -50,7 +50,7 @@ tar -c . | docker import - ${BUSYBOX}`
 
 /** Expects that web.service has been applied. */
 export async function deployWorkloads(guest: Guest): Promise<void> {
-  await importBusybox(guest)
+  await importBusyboxOnGuest(guest)
   await guest.kubectl('create --validate=false -f -', WORKLOADS)
   await guest.run(`echo ${await waitForWorkloads(guest)} >/var/first-pod; sync`)
 }

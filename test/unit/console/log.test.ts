@@ -16,7 +16,7 @@ import { MAX_SHOWN, plainText, spansOf, widthsOf } from '../../../bin/console/pa
 
 const ESC = '\u001b'
 
-function said(timestampUs: number, message = `at ${timestampUs}`, machine = 'm1'): LogLine {
+function logEntry(timestampUs: number, message = `at ${timestampUs}`, machine = 'm1'): LogLine {
   return lineOf({
     timestampUs,
     cursor: `${machine} ${timestampUs}`,
@@ -55,33 +55,36 @@ text.run()
 const lines = suite('log: merged lines')
 
 lines('log lines are ordered by time, even if a machine delivers late', () => {
-  const kept = mergeLines([], [[said(1), said(5)], [said(3, 'three', 'm2')]])
+  const kept = mergeLines([], [[logEntry(1), logEntry(5)], [logEntry(3, 'three', 'm2')]])
   assert.equal(timesOf(kept), [1, 3, 5])
-  assert.equal(timesOf(mergeLines(kept, [[said(4, 'four', 'm2'), said(6, 'six', 'm2')]])), [1, 3, 4, 5, 6])
+  assert.equal(timesOf(mergeLines(kept, [[logEntry(4, 'four', 'm2'), logEntry(6, 'six', 'm2')]])), [1, 3, 4, 5, 6])
 })
 
 lines('log lines keep their order within one machine, even if its clock jumps', () => {
-  assert.equal(timesOf(mergeLines([], [[said(5), said(2), said(6)], [said(4, 'four', 'm2')]])), [4, 5, 2, 6])
+  assert.equal(
+    timesOf(mergeLines([], [[logEntry(5), logEntry(2), logEntry(6)], [logEntry(4, 'four', 'm2')]])),
+    [4, 5, 2, 6],
+  )
 })
 
 lines('log lines are limited by count and by total length', () => {
-  assert.is(excessLineCount(Array.from({ length: MAX_LINES + 7 }, (_, at) => said(at))), 7)
+  assert.is(excessLineCount(Array.from({ length: MAX_LINES + 7 }, (_, at) => logEntry(at))), 7)
   const long = 'x'.repeat(1_000_000)
-  const kept = Array.from({ length: 40 }, (_, at) => said(at, long)).slice(
-    excessLineCount(Array.from({ length: 40 }, (_, at) => said(at, long))),
+  const kept = Array.from({ length: 40 }, (_, at) => logEntry(at, long)).slice(
+    excessLineCount(Array.from({ length: 40 }, (_, at) => logEntry(at, long))),
   )
   assert.ok(kept.length > 20 && kept.length < 40)
 })
 
 lines('log lines are searched literally by message, source and machine', () => {
-  const all = [said(1, 'GET /a.b'), said(2, 'GET /aXb'), said(3, 'other', 'm7')]
+  const all = [logEntry(1, 'GET /a.b'), logEntry(2, 'GET /aXb'), logEntry(3, 'other', 'm7')]
   assert.equal(timesOf(filterLines(all, literalMatcher('a.B'))), [1])
   assert.equal(timesOf(filterLines(all, literalMatcher('m7'))), [3])
   assert.is(filterLines(all, undefined), all)
 })
 
 lines('log lines take as many rows as their text needs, plus one if truncated', () => {
-  const all = [said(1, 'x'.repeat(25)), said(2, ''), said(3, 'x'.repeat(MAX_SHOWN + 1))]
+  const all = [logEntry(1, 'x'.repeat(25)), logEntry(2, ''), logEntry(3, 'x'.repeat(MAX_SHOWN + 1))]
   const begins = rowsOf(all, 10)
   assert.equal([...begins], [0, 3, 4, 4 + MAX_SHOWN / 10 + 1])
   assert.equal(

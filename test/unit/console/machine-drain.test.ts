@@ -10,8 +10,8 @@ const test = suite('drain progress')
 const drained = machine('m1', { spec: { unschedulable: true, taints: [{ key: DRAIN_TAINT, effect: 'NoSchedule' }] } })
 const here = { machineName: 'm1' }
 
-function pod(name: string, maker?: string): Pod {
-  const ownerReferences = maker ? [{ kind: maker, name: 'x', uid: 'x', apiVersion: 'apps/v1', controller: true }] : []
+function pod(name: string, owner?: string): Pod {
+  const ownerReferences = owner ? [{ kind: owner, name: 'x', uid: 'x', apiVersion: 'apps/v1', controller: true }] : []
   return { metadata: { name, namespace: 'default', ownerReferences }, spec: { nodeName: 'm1' } } as unknown as Pod
 }
 

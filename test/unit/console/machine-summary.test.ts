@@ -3,17 +3,17 @@ import * as assert from 'uvu/assert'
 import type { MachineMetrics } from '../../../bin/console/page/data/machine-metrics.ts'
 import { unitState, unreachableMachines } from '../../../bin/console/page/format/states.ts'
 import { describeMachine, summarizeMachine } from '../../../bin/console/page/machines/machine-summary.ts'
-import { type Cells, pageList } from './page-list.ts'
+import { buildListSource, type Cells } from './page-list.ts'
 
 const test = suite('machine summary')
 
 const LISTED = {
-  machines: pageList('machines', [{ Name: 'm1', Ready: 'True' }]),
-  units: pageList('units', [
+  machines: buildListSource('machines', [{ Name: 'm1', Ready: 'True' }]),
+  units: buildListSource('units', [
     { Name: 'a', Active: 'active', Machine: 'm1' },
     { Name: 'b', Active: 'failed', Machine: 'm1' },
   ]),
-  pods: pageList('pods', []),
+  pods: buildListSource('pods', []),
 }
 
 test('a machine summary has workload counts and the higher of CPU and memory usage', () => {

@@ -6,7 +6,7 @@ import type { Source } from '../../../bin/console/page/machines/machine-summary.
 /** Cells by column name. */
 export type Cells = Readonly<Record<string, unknown>>
 
-export function pageList(name: ListName, cells: readonly Cells[]): Source {
+export function buildListSource(name: ListName, cells: readonly Cells[]): Source {
   const cell = (row: Row, column: string) => (row.cells[0] as Cells)[column]
   const rows = new Rows(LISTS[name].groupings.map((groupOf) => (row) => groupOf((column) => cell(row, column), row)))
   for (const each of cells) rows.set({ key: String(each.Name), cells: [each], atMs: 0 })

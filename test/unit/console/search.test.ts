@@ -36,19 +36,19 @@ test('a port search finds declared listeners and the Services that forward to th
   const containers = [{ name: 'nginx', ports: [{ containerPort: 8080 }] }]
   const pod = { metadata, spec: { containers, nodeName: 'm1' }, status: { podIP: '10.2.0.7' } }
   const unit = { metadata: { name: 'web.service' }, spec: { ports: [{ port: 8080 }] }, status: { machineName: 'm3' } }
-  const told = (port: number) =>
+  const reported = (port: number) =>
     [
       ...serviceOn(port, service as unknown as Service),
       ...podOn(port, pod as unknown as Pod),
       ...unitOn(port, unit as unknown as Unit),
     ].map(({ kind, name, machine }) => [kind, name, machine])
-  assert.equal(told(8080), [
+  assert.equal(reported(8080), [
     ['Service', 'shop/web', undefined],
     ['Pod', 'shop/web', 'm1'],
     ['Unit', 'web.service', 'm3'],
   ])
-  assert.equal(told(80), [['Service', 'shop/web', undefined]])
-  assert.equal(told(22), [])
+  assert.equal(reported(80), [['Service', 'shop/web', undefined]])
+  assert.equal(reported(22), [])
 })
 
 test('observed listeners are distinguished from ports that are only declared', () => {

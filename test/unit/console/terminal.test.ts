@@ -29,8 +29,8 @@ test('other URLs have no terminal target', () => {
 test('the exec request includes the window size', () => {
   const target = targetOf('/terminal/pod/shop/web', new URLSearchParams('container=app'))
   const query = new URL(execPath(target as NonNullable<typeof target>, { rows: 24, cols: 80 }), 'http://x').searchParams
-  const asked = ['stdin', 'stdout', 'tty', 'container', 'rows', 'columns'].map((name) => query.get(name))
-  assert.equal(asked, ['true', 'true', 'true', 'app', '24', '80'])
+  const requested = ['stdin', 'stdout', 'tty', 'container', 'rows', 'columns'].map((name) => query.get(name))
+  assert.equal(requested, ['true', 'true', 'true', 'app', '24', '80'])
 })
 
 test.run()

@@ -22,15 +22,15 @@ function event(user: string, verb: string, what: string, lastTimestamp = '2026-0
   } as Event
 }
 
-const TABLE: readonly (readonly [what: string, user: string, says: string, shown: string])[] = [
+const TABLE: readonly (readonly [what: string, user: string, expected: string, shown: string])[] = [
   ['a change', 'bob', 'it: spec.replicas 3 → 5', 'bob did [web.service]: spec.replicas 3 → 5'],
   ['an action', 'bob', 'it', 'bob did [web.service]'],
   ['a user with a strange name', 'made it: so', 'it: x', 'made it: so did [web.service]: x'],
 ]
 
-for (const [what, user, says, shown] of TABLE)
+for (const [what, user, expected, shown] of TABLE)
   test(`${what} names the object`, () => {
-    const { before, object, after } = parseUserChange(event(user, 'did', says))
+    const { before, object, after } = parseUserChange(event(user, 'did', expected))
     assert.is(`${before} [${object?.name}]${after}`, shown)
   })
 

@@ -5,7 +5,7 @@ import { progressOf, selectorText, type Workload } from '../../../bin/console/pa
 
 const test = suite('workloads')
 
-const made = (kind: string, spec: Workload['spec'], status: Workload['status'] = {}): Workload => ({
+const buildWorkload = (kind: string, spec: Workload['spec'], status: Workload['status'] = {}): Workload => ({
   apiVersion: 'apps/v1',
   kind,
   spec,
@@ -22,19 +22,22 @@ test('progress counts updated pods during a rollout, and ready pods otherwise', 
   const partitioned = { replicas: 3, updateStrategy: { rollingUpdate: { partition: 2 } } }
   const daemons = { desiredNumberScheduled: 5, currentNumberScheduled: 5, updatedNumberScheduled: 5, numberReady: 4 }
   const cases: readonly (readonly [Workload, string])[] = [
-    [made('Deployment', { replicas: 3 }, pods(3, 3, 3)), 'ready: 3 of 3 ready'],
-    [made('Deployment', { replicas: 3 }, pods(4, 1, 3)), 'updating: 1 of 3 updated'],
-    [made('Deployment', { replicas: 1 }, pods(2, 1, 1)), 'updating: 1 of 1 updated'],
-    [made('Deployment', { replicas: 3, paused: true }, pods(4, 1, 3)), 'paused: 1 of 3 updated'],
-    [made('Deployment', { replicas: 3 }), 'not ready: 0 of 3 ready'],
-    [made('Deployment', { replicas: 0 }), 'stopped: 0 of 0 ready'],
-    [made('StatefulSet', partitioned, pods(3, 1, 3)), 'ready: 3 of 3 ready'],
-    [made('StatefulSet', { replicas: 3, updateStrategy: { type: 'OnDelete' } }, pods(3, 0, 3)), 'ready: 3 of 3 ready'],
-    [made('ReplicaSet', { replicas: 2 }, { replicas: 2, readyReplicas: 2 }), 'ready: 2 of 2 ready'],
-    [made('DaemonSet', {}, daemons), 'not ready: 4 of 5 ready'],
-    [made('Job', { completions: 2 }, { succeeded: 1 }), 'running: 1 of 2 done'],
-    [made('Job', {}, { conditions: [{ type: 'Failed', status: 'True' }] }), 'failed: 0 of 1 done'],
-    [made('CronJob', { schedule: '@daily', suspend: true }), 'suspended: @daily'],
+    [buildWorkload('Deployment', { replicas: 3 }, pods(3, 3, 3)), 'ready: 3 of 3 ready'],
+    [buildWorkload('Deployment', { replicas: 3 }, pods(4, 1, 3)), 'updating: 1 of 3 updated'],
+    [buildWorkload('Deployment', { replicas: 1 }, pods(2, 1, 1)), 'updating: 1 of 1 updated'],
+    [buildWorkload('Deployment', { replicas: 3, paused: true }, pods(4, 1, 3)), 'paused: 1 of 3 updated'],
+    [buildWorkload('Deployment', { replicas: 3 }), 'not ready: 0 of 3 ready'],
+    [buildWorkload('Deployment', { replicas: 0 }), 'stopped: 0 of 0 ready'],
+    [buildWorkload('StatefulSet', partitioned, pods(3, 1, 3)), 'ready: 3 of 3 ready'],
+    [
+      buildWorkload('StatefulSet', { replicas: 3, updateStrategy: { type: 'OnDelete' } }, pods(3, 0, 3)),
+      'ready: 3 of 3 ready',
+    ],
+    [buildWorkload('ReplicaSet', { replicas: 2 }, { replicas: 2, readyReplicas: 2 }), 'ready: 2 of 2 ready'],
+    [buildWorkload('DaemonSet', {}, daemons), 'not ready: 4 of 5 ready'],
+    [buildWorkload('Job', { completions: 2 }, { succeeded: 1 }), 'running: 1 of 2 done'],
+    [buildWorkload('Job', {}, { conditions: [{ type: 'Failed', status: 'True' }] }), 'failed: 0 of 1 done'],
+    [buildWorkload('CronJob', { schedule: '@daily', suspend: true }), 'suspended: @daily'],
   ]
   for (const [workload, expected] of cases) {
     const { state, text } = progressOf(workload)

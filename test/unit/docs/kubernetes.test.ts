@@ -23,7 +23,7 @@ function playedVerbs(): Set<string> {
 }
 
 /** The first column of the first table. */
-function toldVerbs(): Set<string> {
+function reportedVerbs(): Set<string> {
   const text = readFileSync(join(ROOT, 'docs/reference/kubernetes.md'), 'utf8')
   const [, table = ''] = /^\| kubectl \|.*\n\|[-|]+\|\n((?:\|.*\n)+)/m.exec(text) ?? []
   const cells = table.split('\n').map((row) => row.split('|')[1] ?? '')
@@ -31,7 +31,7 @@ function toldVerbs(): Set<string> {
 }
 
 test('the table lists exactly the kubectl verbs that the script runs', () => {
-  assert.equal([...toldVerbs()].sort(), [...playedVerbs()].sort())
+  assert.equal([...reportedVerbs()].sort(), [...playedVerbs()].sort())
 })
 
 test.run()

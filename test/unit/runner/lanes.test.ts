@@ -7,16 +7,16 @@ const JOBS = Array.from({ length: 12 }, (_, at) => at + 1)
 
 /** Runs the jobs with a fixed idle CPU fraction, and returns their start order and peak concurrency. */
 async function runWith(idleShare: number, spareLanes: number) {
-  const begun: number[] = []
+  const started: number[] = []
   let [running, most] = [0, 0]
   const job = async (one: number) => {
-    begun.push(one)
+    started.push(one)
     most = Math.max(most, ++running)
     for (let turns = 0; turns < 20; turns++) await turn()
     running--
   }
   await runInLanes({ lanes: 2, spareLanes }, JOBS, job, () => turn(idleShare))
-  return { begun, most, running }
+  return { begun: started, most, running }
 }
 
 const test = suite('lanes of test files')

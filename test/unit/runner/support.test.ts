@@ -23,15 +23,15 @@ test('within returns a timely value and names the operation that timed out', asy
 })
 
 test('until returns the first truthy result and retries after an exception', async () => {
-  let asked = 0
-  const answer = await until(
+  let requestCount = 0
+  const response = await until(
     () => {
-      if (++asked < 3) throw new Error('not yet')
+      if (++requestCount < 3) throw new Error('not yet')
       return 'there'
     },
     { what: 'a third question' },
   )
-  assert.equal([answer, asked], ['there', 3])
+  assert.equal([response, requestCount], ['there', 3])
 })
 
 test('until reports the condition and the last result on timeout', async () => {
@@ -39,9 +39,9 @@ test('until reports the condition and the last result on timeout', async () => {
   assert.is(message, 'the moon: not within 25 ms; last: false')
   const hangs = await messageOf(until(() => new Promise<boolean>(() => undefined), { timeoutMs: 5, what: 'the sun' }))
   assert.match(hangs, /^the sun: not within 25 ms/)
-  let asked = 0
+  let requestCount = 0
   const slow = await messageOf(
-    until(() => (asked++ ? new Promise(() => undefined) : 0), { timeoutMs: 5, what: 'rain' }),
+    until(() => (requestCount++ ? new Promise(() => undefined) : 0), { timeoutMs: 5, what: 'rain' }),
   )
   assert.is(slow, 'rain: not within 25 ms; last: 0')
 })

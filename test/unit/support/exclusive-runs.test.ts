@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { findTokenRegressions, guardedResource, overlaps, type Run } from '../../suites/exclusive/runs.ts'
+import { type ExclusiveRun, findTokenRegressions, guardedResource, overlaps } from '../../suites/exclusive/runs.ts'
 
 const test = suite('checks on the runs of an exclusive unit')
-const run = (machine: string, token: number, fromS: number, toS: number): Run => ({
+const run = (machine: string, token: number, fromS: number, toS: number): ExclusiveRun => ({
   machine,
   token,
   fromS,

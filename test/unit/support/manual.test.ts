@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { compare, parseManual, readerOf } from '../../support/manual.ts'
+import { compare, createManualRunner, parseManual } from '../../support/manual.ts'
 
 const test = suite('manual parser')
 
@@ -55,23 +55,23 @@ joined
 `
 
 test('output from one host can be run on the next, and a malformed page is rejected', async () => {
-  const said: string[] = []
+  const reported: string[] = []
   const shell = (output: string) => async (command: string) => {
-    said.push(command)
+    reported.push(command)
     return { code: 0, output }
   }
   const line = `join 10.77.3.11 ${OTHER} sha256:${'ab'.repeat(32)}`
   const commands = parseManual(JOIN, 'page.md')
-  await readerOf({ a: shell(line), b: shell('joined') }, new Map())(commands)
-  assert.equal(said.splice(0), ['token', line])
-  await readerOf(
+  await createManualRunner({ a: shell(line), b: shell('joined') }, new Map())(commands)
+  assert.equal(reported.splice(0), ['token', line])
+  await createManualRunner(
     { a: shell('oops') },
     new Map(),
   )(commands).then(
     () => assert.unreachable(),
     ({ message }: Error) => assert.is(message, 'not as the manual says: page.md:3: a$ token\noops(exit code 0)'),
   )
-  assert.equal(said, ['token'])
+  assert.equal(reported, ['token'])
 })
 
 test.run()

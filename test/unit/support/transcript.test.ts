@@ -54,12 +54,14 @@ test('scenes, files and steps are parsed for one release', () => {
       title: 'first',
       differs: true,
       files: new Map([['a/b.txt', '# not a comment\n']]),
-      steps: [{ line: 7, command: 'cat a/b.txt', way: 'once', stdout: ['# not a comment'], stderr: ['oops'], code: 3 }],
+      steps: [
+        { line: 7, command: 'cat a/b.txt', mode: 'once', stdout: ['# not a comment'], stderr: ['oops'], code: 3 },
+      ],
     },
   ])
   const [first, second] = parseTranscript(TWO, '1.20')
   assert.equal(first?.steps[0]?.stdout, ['# not a comment', 'only the old one'])
-  assert.equal([second?.title, second?.steps[0]?.way], ['second', 'until'])
+  assert.equal([second?.title, second?.steps[0]?.mode], ['second', 'until'])
 })
 
 test('a misplaced line is rejected with its line number', () => {

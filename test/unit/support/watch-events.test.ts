@@ -14,12 +14,21 @@ const acknowledged: Acknowledged[] = [
 const tried = new Set(['a', 'b', 'doubtful'])
 const recording: Recording = { operations: [], acknowledged, tried, count: 0, stop: async () => undefined }
 
-const told = (type: string, token: string, version: bigint): ReceivedEvent => ({ type, key: 'lin-0', token, version })
-const [added, modified, deleted] = [told('ADDED', 'a', 5n), told('MODIFIED', 'b', 7n), told('DELETED', 'b', 8n)]
+const buildEvent = (type: string, token: string, version: bigint): ReceivedEvent => ({
+  type,
+  key: 'lin-0',
+  token,
+  version,
+})
+const [added, modified, deleted] = [
+  buildEvent('ADDED', 'a', 5n),
+  buildEvent('MODIFIED', 'b', 7n),
+  buildEvent('DELETED', 'b', 8n),
+]
 
 test('events delivered once and in order pass, including those of unacknowledged writes', () => {
   verifyEvents([added, modified, deleted], recording)
-  verifyEvents([added, modified, deleted, told('ADDED', 'doubtful', 9n)], recording)
+  verifyEvents([added, modified, deleted, buildEvent('ADDED', 'doubtful', 9n)], recording)
 })
 
 /** uvu's `throws` would treat assertion errors from the callee as its own. */
@@ -37,10 +46,10 @@ const FAULTS: readonly (readonly [string, readonly ReceivedEvent[], RegExp])[] =
   ['a change that was missed', [added, deleted], /never told: MODIFIED/],
   ['a delete that was missed', [added, modified], /never told: DELETED/],
   ['an event at the version before', [added, added, modified, deleted], /5 was told after 5/],
-  ['an event that is repeated later', [added, modified, deleted, told('DELETED', 'b', 9n)], /told twice/],
+  ['an event that is repeated later', [added, modified, deleted, buildEvent('DELETED', 'b', 9n)], /told twice/],
   ['two in the wrong order', [added, deleted, modified], /7 was told after 8/],
-  ['a version that differs from the acknowledged one', [added, told('MODIFIED', 'b', 6n), deleted], /MODIFIED/],
-  ['an event without a write', [added, modified, deleted, told('ADDED', 'c', 9n)], /nobody wrote/],
+  ['a version that differs from the acknowledged one', [added, buildEvent('MODIFIED', 'b', 6n), deleted], /MODIFIED/],
+  ['an event without a write', [added, modified, deleted, buildEvent('ADDED', 'c', 9n)], /nobody wrote/],
 ]
 
 for (const [what, events, message] of FAULTS)

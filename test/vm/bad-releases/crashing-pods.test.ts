@@ -1,7 +1,7 @@
 import { expectFallBack } from '../../support/vm/bad-release.ts'
-import { scenario } from '../../support/vm/host.ts'
+import { vmTest } from '../../support/vm/host.ts'
 
-scenario('a release on which no container starts falls back', () =>
+vmTest('a release on which no container starts falls back', () =>
   expectFallBack({
     contents: 'everything',
     files: { '/usr/sbin/runc': '#!/bin/sh\nexit 1\n' },

@@ -1,7 +1,7 @@
 import { expectFallBack } from '../../support/vm/bad-release.ts'
-import { scenario } from '../../support/vm/host.ts'
+import { vmTest } from '../../support/vm/host.ts'
 
-scenario('a release without a kernel falls back', () =>
+vmTest('a release without a kernel falls back', () =>
   expectFallBack({
     contents: 'nothing',
     attempts: [{ console: /Slot B cannot be booted/ }],

@@ -1,12 +1,12 @@
 import { expectFallBack } from '../../support/vm/bad-release.ts'
-import { scenario } from '../../support/vm/host.ts'
+import { vmTest } from '../../support/vm/host.ts'
 
 const FIREWALL = `table inet broken {
   chain output { type filter hook output priority 0; tcp dport 6443 drop; }
 }
 `
 
-scenario('a release that cannot reach a server falls back', () =>
+vmTest('a release that cannot reach a server falls back', () =>
   expectFallBack({
     contents: 'everything',
     files: {

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
 import { bootOn, buildImage, type Hardware } from '../../support/vm/hardware.ts'
-import { scenario, trace } from '../../support/vm/host.ts'
+import { trace, vmTest } from '../../support/vm/host.ts'
 
 /** Every controller once, and every combination of firmware and serial port at least twice. */
 const TABLE: readonly Hardware[] = [
@@ -32,7 +32,7 @@ async function expectBoot(image: string, hardware: Hardware): Promise<void> {
   }
 }
 
-scenario(
+vmTest(
   'the default image boots from each disk controller, by BIOS and UEFI, with or without a serial port',
   async () => {
     const image = await buildImage('default')

@@ -2,7 +2,7 @@ import { statSync } from 'node:fs'
 import * as assert from 'uvu/assert'
 import { tempDir } from '../../support/temp-dir.ts'
 import { buildImage } from '../../support/vm/hardware.ts'
-import { scenario, shell, trace } from '../../support/vm/host.ts'
+import { shell, trace, vmTest } from '../../support/vm/host.ts'
 
 const MAX_BUNDLE_BYTES = 330e6
 
@@ -14,7 +14,7 @@ const OTHER_DRIVERS = [
   'ena gve idpf ionic iavf ixgbevf mana mlx4_en mlx5_core',
 ].flatMap((line) => line.split(' '))
 
-scenario('the default bundle is under 330 MB, and has the drivers for Hyper-V, Xen and clouds', async () => {
+vmTest('the default bundle is under 330 MB, and has the drivers for Hyper-V, Xen and clouds', async () => {
   const bundle = `${await buildImage('default')}.raucb`
   const { size } = statSync(bundle)
   trace(`the bundle has ${size} bytes`)

@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { COUNTED_CLOCK, publicKey } from '../../support/vm/guest.ts'
 import { bootOn, noCloudCdrom } from '../../support/vm/hardware.ts'
-import { scenario, trace, WORK } from '../../support/vm/host.ts'
+import { trace, vmTest, WORK } from '../../support/vm/host.ts'
 import { buildRelease, IMAGE } from '../../support/vm/page.ts'
 
 /** VMware emulates the 82545EM, VirtualBox also PCnet, and Hyper-V's legacy adapter is a Tulip. */
@@ -16,7 +16,7 @@ const networks = ADAPTERS.map((adapter, index) => {
 })
 
 // One boot covers both subjects, because it takes minutes. The disks and the serial port are virt-install's defaults.
-scenario('the console shows the address of each network adapter, and the error in the user data', async () => {
+vmTest('the console shows the address of each network adapter, and the error in the user data', async () => {
   await buildRelease('1.0')
   const image = join(WORK, IMAGE.replace('.qcow2', ''))
   const cdrom = await noCloudCdrom({

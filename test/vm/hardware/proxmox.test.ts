@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { tempDir } from '../../support/temp-dir.ts'
 import { COUNTED_CLOCK, publicKey } from '../../support/vm/guest.ts'
 import { bootOn, buildImage, noCloudCdrom } from '../../support/vm/hardware.ts'
-import { runIsolated, STEP, scenario, trace } from '../../support/vm/host.ts'
+import { runIsolated, STEP, trace, vmTest } from '../../support/vm/host.ts'
 import { within } from '../../support/within.ts'
 
 const MAC = 'bc:24:11:00:00:01'
@@ -68,7 +68,7 @@ async function callGuestAgent(path: string, execute: string) {
   }
 }
 
-scenario("a VM with Proxmox's defaults and a static address accepts an SSH login, without DHCP", async () => {
+vmTest("a VM with Proxmox's defaults and a static address accepts an SSH login, without DHCP", async () => {
   const image = await buildImage('default')
   assert.is((await runIsolated(['sh', '-c', CREATE_NETWORK])).stderr, '')
   const agent = join(tempDir(), 'agent')

@@ -5,10 +5,10 @@ import { uefiArguments } from '../../../bin/os/run/qemu.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { bootDisk } from '../../support/vm/first-boot.ts'
 import { publicKey } from '../../support/vm/guest.ts'
-import { scenario, shell } from '../../support/vm/host.ts'
+import { shell, vmTest } from '../../support/vm/host.ts'
 import { buildRelease } from '../../support/vm/page.ts'
 
-scenario('a disk from "os install" boots by UEFI and applies its Butane file', async () => {
+vmTest('a disk from "os install" boots by UEFI and applies its Butane file', async () => {
   await buildRelease('1.0')
   const [disk, userData] = [join(tempDir(), 'disk'), join(tempDir(), 'user-data')]
   const butane = `variant: flatcar

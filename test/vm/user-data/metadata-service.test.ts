@@ -2,9 +2,9 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { tempDir } from '../../support/temp-dir.ts'
-import { bootDisk, startFleet } from '../../support/vm/first-boot.ts'
+import { bootDisk, startHostServer } from '../../support/vm/first-boot.ts'
 import { type Guest, publicKey } from '../../support/vm/guest.ts'
-import { scenario, shell, startIsolated, trace } from '../../support/vm/host.ts'
+import { shell, startIsolated, trace, vmTest } from '../../support/vm/host.ts'
 import { LEAN_KERNEL } from '../../support/vm/page.ts'
 
 /** Records the memory of an idle machine. The delay lets the agent release the memory that its startup needed. */
@@ -14,7 +14,7 @@ async function traceIdleMemory(guest: Guest): Promise<void> {
     ps -eo rss,comm --sort=-rss | head`)
 }
 
-scenario('a machine joins a fleet with the user data of a metadata service, which is a mock on loopback', async () => {
+vmTest('a machine joins a fleet with the user data of a metadata service, which is a mock on loopback', async () => {
   const directory = tempDir()
   const config = { kernelArguments: LEAN_KERNEL, metadataService: { type: 'openstack', url: 'http://10.0.2.2:8001' } }
   writeFileSync(join(directory, 'image.yaml'), JSON.stringify(config))
@@ -26,7 +26,7 @@ scenario('a machine joins a fleet with the user data of a metadata service, whic
     join(documents, 'meta_data.json'),
     JSON.stringify({ hostname: 'cloudy', public_keys: { a: await publicKey() } }),
   )
-  const fleet = await startFleet()
+  const fleet = await startHostServer()
   const files = 'write_files: [{path: /etc/greeting, content: hello}]\n'
   writeFileSync(join(documents, 'user_data'), fleet.cloudConfig + files)
   await startIsolated(`python3 -m http.server 8001 --bind 127.0.0.1 --directory ${directory}/www`)

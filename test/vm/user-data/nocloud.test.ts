@@ -2,15 +2,15 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { tempDir } from '../../support/temp-dir.ts'
-import { bootDisk, startFleet } from '../../support/vm/first-boot.ts'
+import { bootDisk, startHostServer } from '../../support/vm/first-boot.ts'
 import { publicKey } from '../../support/vm/guest.ts'
-import { scenario, shell } from '../../support/vm/host.ts'
+import { shell, vmTest } from '../../support/vm/host.ts'
 import { buildRelease, IMAGE } from '../../support/vm/page.ts'
 
-scenario('a machine joins a fleet with the cloud-config on a NoCloud drive', async () => {
+vmTest('a machine joins a fleet with the cloud-config on a NoCloud drive', async () => {
   await buildRelease('1.0')
   const directory = tempDir()
-  const fleet = await startFleet()
+  const fleet = await startHostServer()
   writeFileSync(join(directory, 'user-data'), fleet.cloudConfig)
   writeFileSync(join(directory, 'meta-data'), `local-hostname: seeded\npublic-keys: ["${await publicKey()}"]\n`)
   await shell(`cd ${directory}; mformat -i seed -C -T 4096 -v CIDATA ::; mcopy -i seed user-data meta-data ::`)

@@ -12,7 +12,7 @@ export interface Case {
   /** Its pod's own settings. Cases without them share a pod. */
   readonly pod?: Partial<Pod['spec']>
   /** Covers both stdout and stderr. */
-  readonly says: string | RegExp
+  readonly output: string | RegExp
 }
 
 /** A long-running container in the same pod as the case's container. */

@@ -19,7 +19,7 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
       ],
     },
     script: 'echo "$B"',
-    says: '1$(C)\n',
+    output: '1$(C)\n',
   },
   '$$ escapes a reference': {
     container: {
@@ -29,17 +29,17 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
       ],
     },
     script: 'echo "$B"',
-    says: '$(A) $1 $A $(A $\n',
+    output: '$(A) $1 $A $(A $\n',
   },
   'values are passed literally': {
     container: { env: [{ name: 'A', value: 'ä "b"\n`c` \\ =d' }] },
     script: 'echo -n "$A"',
-    says: 'ä "b"\n`c` \\ =d',
+    output: 'ä "b"\n`c` \\ =d',
   },
   'an empty value is set': {
     container: { env: [{ name: 'A', value: '' }] },
     script: 'env | grep "^[AB]="',
-    says: 'A=\n',
+    output: 'A=\n',
   },
   'the last envFrom source wins, and env overrides them all': {
     container: {
@@ -51,11 +51,11 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
       env: [{ name: 'own', value: '$(both), not $(only)' }],
     },
     script: 'echo "$both $only $own"',
-    says: 'second first second, not first\n',
+    output: 'second first second, not first\n',
   },
   'an envFrom prefix applies to every key': {
     container: { command: ['env'], envFrom: [{ prefix: 'P_', configMapRef: { name: 'first' } }] },
-    says: /\nP_dotted.key=yes\n/,
+    output: /\nP_dotted.key=yes\n/,
   },
   'optional sources may be missing': {
     container: {
@@ -65,7 +65,7 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
       ],
     },
     script: 'env | grep -c "^[AB]="',
-    says: '0\n',
+    output: '0\n',
   },
   'the downward API exposes pod fields': {
     container: {
@@ -80,7 +80,7 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
       ],
     },
     script: 'echo "$NAME $SPACE $LABEL $NOTE $NODE $ACCOUNT $HOST"',
-    says: 'environment default environment  m1 default 127.0.0.1\n',
+    output: 'environment default environment  m1 default 127.0.0.1\n',
   },
   'the downward API exposes resources, rounded up': {
     container: {
@@ -95,17 +95,17 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
       ],
     },
     script: 'echo $A $B $C $D $E $F',
-    says: '2 1 100 67108864 64 64\n',
+    output: '2 1 100 67108864 64 64\n',
   },
   'a missing limit defaults to the capacity of the machine': {
     container: { env: [{ name: 'A', valueFrom: amount('limits.cpu') }] },
     script: '[ "$A" = "$(nproc)" ] && echo all',
-    says: 'all\n',
+    output: 'all\n',
   },
   'a variable of the pod overrides a service link': {
     container: { env: [{ name: 'KUBERNETES_SERVICE_HOST', value: 'mine' }] },
     script: 'echo $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT',
-    says: 'mine 443\n',
+    output: 'mine 443\n',
   },
   "the image's variables are set, but cannot be referenced": {
     container: {
@@ -113,7 +113,7 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
       command: ['sh', '-c', 'echo $COLOR "$A"'],
       env: [{ name: 'A', value: '$(COLOR)' }],
     },
-    says: 'green $(COLOR)\n',
+    output: 'green $(COLOR)\n',
   },
 }
 
@@ -121,25 +121,25 @@ const env = [{ name: 'WHO', value: 'you' }]
 
 /** The image's own: `echo entry`, with `word`. */
 export const COMMANDS: Readonly<Record<string, Case>> = {
-  'without command and args, the image defaults apply': { container: { image: ENTRY_IMAGE }, says: 'entry word\n' },
+  'without command and args, the image defaults apply': { container: { image: ENTRY_IMAGE }, output: 'entry word\n' },
   'args alone go to the entry point of the image': {
     container: { image: ENTRY_IMAGE, args: ['$(WHO)', '$$(WHO)', '$(NOBODY)'], env },
-    says: 'entry you $(WHO) $(NOBODY)\n',
+    output: 'entry you $(WHO) $(NOBODY)\n',
   },
   "a command alone gets none of the image's args": {
     container: { image: ENTRY_IMAGE, command: ['echo', 'command $(WHO)'], env },
-    says: 'command you\n',
+    output: 'command you\n',
   },
   'command and args': {
     container: { image: ENTRY_IMAGE, command: ['echo', 'command'], args: ['args'] },
-    says: 'command args\n',
+    output: 'command args\n',
   },
   'the working directory defaults to that of the image': {
     container: { image: ENTRY_IMAGE, command: ['pwd'] },
-    says: '/www\n',
+    output: '/www\n',
   },
   'a missing workingDir is created': {
     container: { image: BUSYBOX, command: ['pwd'], workingDir: '/made/for/it' },
-    says: '/made/for/it\n',
+    output: '/made/for/it\n',
   },
 }

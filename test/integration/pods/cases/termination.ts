@@ -7,12 +7,12 @@ interface End {
   readonly spec: Partial<Pod['spec']>
   /** Applied once the pod's containers run. */
   readonly change?: Partial<Pod['spec']>
-  /** In the format of `said`. */
+  /** In the format of `summarizeStatus`. */
   readonly is: string
 }
 
 /** Formats the phase, the STATUS column, and each container's exit code or waiting reason. */
-export function said(pod: Pod): string {
+export function summarizeStatus(pod: Pod): string {
   const { phase, initContainerStatuses = [], containerStatuses = [] } = pod.status ?? {}
   const containers = [...initContainerStatuses, ...containerStatuses].map(({ name, state = {} }) => {
     const { terminated, waiting } = state

@@ -22,7 +22,7 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
   'a ConfigMap: a file for each key, binary ones too': {
     ...mounted(configMap()),
     script: 'cd /v; stat -L -c "%a %n" *; cat only; od -An -tx1 bytes',
-    says: '644 both\n644 bytes\n644 dotted.key\n644 only\nfirst 00 ff\n',
+    output: '644 both\n644 bytes\n644 dotted.key\n644 only\nfirst 00 ff\n',
   },
   'selected keys, with paths and modes': {
     ...mounted(
@@ -35,30 +35,30 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
       }),
     ),
     script: 'cd /v; stat -L -c "%a %n" a/b c; ls',
-    says: '400 a/b\n755 c\na\nc\n',
+    output: '400 a/b\n755 c\na\nc\n',
   },
   'an object that is optional may be missing': {
     ...mounted(configMap({ name: 'nobody', optional: true })),
     script: 'ls /v | wc -l',
-    says: '0\n',
+    output: '0\n',
   },
   'a missing key': {
     ...mounted(configMap({ items: [{ key: 'nothing', path: 'x' }] })),
-    says: failed('references non-existent config key: nothing'),
+    output: failed('references non-existent config key: nothing'),
   },
   'a missing object': {
     ...mounted(secret({ secretName: 'nobody' })),
-    says: failed('secret "nobody" not found'),
+    output: failed('secret "nobody" not found'),
   },
   'a ConfigMap volume is read-only': {
     ...mounted(configMap()),
     script: 'touch /v/x',
-    says: /Read-only file system/,
+    output: /Read-only file system/,
   },
   'a Secret is in memory, and its group may read it': {
     ...mounted(secret({ defaultMode: 0o400 }), {}, inGroup),
     script: 'stat -L -c "%a %g" /v/both; cat /v/both; stat -f -c " %T" /v',
-    says: '440 2000\nsecond tmpfs\n',
+    output: '440 2000\nsecond tmpfs\n',
   },
   'the last projected source wins': {
     ...mounted({
@@ -80,12 +80,12 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
       },
     }),
     script: 'cd /v; cat both self/cpu; stat -L -c " %a" both self/name',
-    says: 'second0 640\n 600\n',
+    output: 'second0 640\n 600\n',
   },
   'a missing subPath is an empty directory': {
     ...mounted(configMap({ name: 'nobody', optional: true }), { subPath: 'x' }),
     script: 'stat -c %F /v',
-    says: 'directory\n',
+    output: 'directory\n',
   },
   'a token belongs to the user of the pod, at a relative mountPath': {
     ...mounted(
@@ -94,12 +94,12 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
       somebody,
     ),
     script: 'test -r /v/token && stat -L -c "%a %u" /v/token',
-    says: '600 1000\n',
+    output: '600 1000\n',
   },
   'a single file is mounted among the files of the image': {
     ...mounted(configMap(), { mountPath: '/etc/both', subPath: 'both' }),
     script: 'cat /etc/both; ls /etc | wc -l',
-    says: /^first[4-9]\n$/,
+    output: /^first[4-9]\n$/,
   },
 }
 
@@ -107,27 +107,27 @@ const EMPTY: Readonly<Record<string, Case>> = {
   'an emptyDir is world-writable': {
     ...mounted({ emptyDir: {} }, {}, somebody),
     script: 'touch /v/x; stat -c %a /v; ls /v',
-    says: '777\nx\n',
+    output: '777\nx\n',
   },
   'an emptyDir belongs to the fsGroup': {
     ...mounted({ emptyDir: {} }, {}, inGroup),
     script: 'touch /v/x; stat -c "%a %g" /v; stat -c %g /v/x; id -G',
-    says: '2777 2000\n2000\n0 2000\n',
+    output: '2777 2000\n2000\n0 2000\n',
   },
   'an in-memory emptyDir belongs to the fsGroup': {
     ...mounted(memory(), {}, inGroup),
     script: 'touch /v/x; stat -c "%a %g" /v; stat -c %g /v/x; stat -f -c %T /v',
-    says: '2777 2000\n2000\ntmpfs\n',
+    output: '2777 2000\n2000\ntmpfs\n',
   },
   'a subPath of an emptyDir has the permissions of the volume': {
     ...mounted({ emptyDir: {} }, { subPath: 'a/b' }, inGroup),
     script: 'touch /v/x; stat -c "%a %g" /v',
-    says: '2777 2000\n',
+    output: '2777 2000\n',
   },
   'a subPath of an in-memory emptyDir': {
     ...mounted(memory({ sizeLimit: '1Mi' }), { subPath: 'a/b' }, somebody),
     script: 'touch /v/x && ls /v; stat -f -c %T /v; df -k /v | tail -n 1 | grep -c " 1024 "',
-    says: 'x\ntmpfs\n1\n',
+    output: 'x\ntmpfs\n1\n',
   },
   'a subPathExpr is expanded from the environment': {
     container: {
@@ -139,12 +139,12 @@ const EMPTY: Readonly<Record<string, Case>> = {
     },
     pod: { volumes: [{ name: 'v', ...memory() } as Volume] },
     script: 'touch /v/x; cd /all; find . -type f',
-    says: './of/default/x\n',
+    output: './of/default/x\n',
   },
   'a readOnly mount cannot be written to': {
     ...mounted({ emptyDir: {} }, { readOnly: true }),
     script: 'touch /v/x',
-    says: /Read-only file system/,
+    output: /Read-only file system/,
   },
 }
 
@@ -152,40 +152,40 @@ const OF_MACHINE: Readonly<Record<string, Case>> = {
   'a missing hostPath directory is created': {
     ...mounted(hostPath(`${HOST_DIR}/made`)),
     script: 'touch /v/x && ls /v',
-    says: 'x\n',
+    output: 'x\n',
   },
   'a missing hostPath file is created': {
     ...mounted(hostPath(`${HOST_DIR}/file`, 'FileOrCreate')),
     script: 'stat -c "%F %a" /v',
-    says: 'regular empty file 644\n',
+    output: 'regular empty file 644\n',
   },
   'a hostPath device': {
     ...mounted(hostPath('/dev/null', 'CharDevice')),
     script: 'stat -c "%F" /v',
-    says: 'character special file\n',
+    output: 'character special file\n',
   },
   'a hostPath socket': {
     ...mounted(hostPath(`${HOST_DIR}/socket`, 'Socket')),
     script: 'stat -c "%F" /v',
-    says: 'socket\n',
+    output: 'socket\n',
   },
   'a hostPath symlink is followed': {
     ...mounted(hostPath(`${HOST_DIR}/link`, 'Directory')),
     script: 'ls /v',
-    says: 'there\n',
+    output: 'there\n',
   },
   'a symlink inside the volume is followed': {
     ...mounted(hostPath(HOST_DIR), { subPath: 'link/there' }),
     script: 'stat -c %F /v',
-    says: 'directory\n',
+    output: 'directory\n',
   },
   'a required hostPath directory is missing': {
     ...mounted(hostPath(`${HOST_DIR}/nothing`, 'Directory')),
-    says: failed(`hostPath type check failed: ${HOST_DIR}/nothing is not a directory`),
+    output: failed(`hostPath type check failed: ${HOST_DIR}/nothing is not a directory`),
   },
   'a hostPath directory is rejected as a device': {
     ...mounted(hostPath(HOST_DIR, 'BlockDevice')),
-    says: failed(`hostPath type check failed: ${HOST_DIR} is not a block device`),
+    output: failed(`hostPath type check failed: ${HOST_DIR} is not a block device`),
   },
 }
 

@@ -83,15 +83,15 @@ test('a restart appends to the same file, which only its owner can read', async 
 })
 
 test('large files are rotated, and a limited number is kept', async () => {
-  const folder = tempDir()
+  const directory = tempDir()
   for (let i = 0; i < 6; i++) {
-    const audit = await openAuditLog({ file: join(folder, 'audit.log'), maxBytes: 100, maxBackups: 3 }, log)
+    const audit = await openAuditLog({ file: join(directory, 'audit.log'), maxBytes: 100, maxBackups: 3 }, log)
     audit.write(record(`p${i}`))
     await audit.close()
   }
-  assert.equal(readdirSync(folder).sort(), ['audit.log', 'audit.log.1', 'audit.log.2', 'audit.log.3'])
+  assert.equal(readdirSync(directory).sort(), ['audit.log', 'audit.log.1', 'audit.log.2', 'audit.log.3'])
   assert.equal(
-    [1, 2, 3].map((at) => linesOf(join(folder, `audit.log.${at}`))[0].name),
+    [1, 2, 3].map((at) => linesOf(join(directory, `audit.log.${at}`))[0].name),
     ['p5', 'p4', 'p3'],
   )
 })
@@ -106,14 +106,14 @@ test('lines beyond the buffer limit are dropped and reported', async () => {
 })
 
 test('a missing directory drops lines without failing requests, and logging resumes when it returns', async () => {
-  const folder = join(tempDir(), 'gone')
-  const file = join(folder, 'audit.log')
-  mkdirSync(folder)
+  const directory = join(tempDir(), 'gone')
+  const file = join(directory, 'audit.log')
+  mkdirSync(directory)
   const audit = await openAuditLog({ file, maxBytes: 1 }, log)
-  rmSync(folder, { recursive: true })
+  rmSync(directory, { recursive: true })
   audit.write(record('a'))
   await until(() => audit.dropped === 1, { what: 'the loss' })
-  mkdirSync(folder)
+  mkdirSync(directory)
   audit.write(record('b'))
   await audit.close()
   const [line] = linesOf(`${file}.1`)

@@ -13,7 +13,7 @@ import type { KeyPair } from '../../../../lib/pki/certificates.ts'
 
 const MACHINE = { commonName: 'machine:m1', organizations: ['flotilla:machines'], dnsNames: ['machine-m1'] }
 
-let folder = ''
+let directory = ''
 let pki: Pki
 let server: Server
 const accepted: TLSSocket[] = []
@@ -22,8 +22,8 @@ const deps = { machineKeyHashes: (name: string) => keyHashes.get(name) }
 const test = suite('authenticate')
 
 test.before(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'authenticate-'))
-  pki = await openPki(folder)
+  directory = await mkdtemp(join(tmpdir(), 'authenticate-'))
+  pki = await openPki(directory)
   const { certificate: cert, key } = await pki.serverCredentials(['localhost'])
   server = createServer({ cert, key, ca: pki.caCertificate, requestCert: true, rejectUnauthorized: false })
   server.on('secureConnection', (socket) => accepted.push(socket.on('error', () => undefined)))
@@ -34,7 +34,7 @@ test.before(async () => {
 test.after(async () => {
   for (const socket of accepted) socket.destroy()
   server.close()
-  await rm(folder, { recursive: true, force: true })
+  await rm(directory, { recursive: true, force: true })
 })
 
 interface Dialled {
@@ -82,12 +82,12 @@ test('a client without a certificate is anonymous', async () => {
 })
 
 test('a certificate from another CA is rejected', async () => {
-  const foreign = await openPki(join(folder, 'foreign'))
+  const foreign = await openPki(join(directory, 'foreign'))
   assert.is(await identityOf(await foreign.adminCredentials()), undefined)
 })
 
 test('an expired certificate is rejected', async () => {
-  const past = await openPki(folder, { now: () => Date.now() - 10 * 86_400_000 })
+  const past = await openPki(directory, { now: () => Date.now() - 10 * 86_400_000 })
   assert.is(await identityOf(await past.issueClient({ commonName: 'admin', days: 1 })), undefined)
 })
 

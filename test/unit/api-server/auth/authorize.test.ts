@@ -21,7 +21,7 @@ const LEASES = 'leases.coordination.k8s.io'
 const OWN = { namespace: 'flotilla-machines', name: 'm1' }
 
 /** `verb resource[/subresource][.group]`, or `verb /path`. */
-function asked(text: string, rest: Pick<ResourceAttributes, 'name' | 'namespace'> = {}): Attributes {
+function buildRequest(text: string, rest: Pick<ResourceAttributes, 'name' | 'namespace'> = {}): Attributes {
   const [verb = '', what = ''] = text.split(' ')
   if (what.startsWith('/')) return { verb, path: what }
   const [, resource = '', subresource, group = ''] = /^([a-z]+)(?:\/([a-z]+))?(?:\.(.+))?$/.exec(what) ?? []
@@ -99,7 +99,7 @@ const test = suite('authorize')
 
 for (const [identity, text, rest] of ALLOWED) {
   test(`${identity.user} may ${text} ${JSON.stringify(rest ?? {})}`, () => {
-    const decision = authorize(identity, asked(text, rest))
+    const decision = authorize(identity, buildRequest(text, rest))
     assert.is(decision.allowed, true)
     assert.not('condition' in decision)
   })
@@ -107,12 +107,12 @@ for (const [identity, text, rest] of ALLOWED) {
 
 for (const [identity, text, rest] of DENIED) {
   test(`${identity.user} may not ${text} ${JSON.stringify(rest ?? {})}`, () => {
-    assert.is(authorize(identity, asked(text, rest)).allowed, false)
+    assert.is(authorize(identity, buildRequest(text, rest)).allowed, false)
   })
 }
 
 test('a machine may update the status only of units that are assigned to it or still run on it', () => {
-  const decision = authorize(m1, asked('patch units/status.flotilla.dev', { name: 'web.service' }))
+  const decision = authorize(m1, buildRequest('patch units/status.flotilla.dev', { name: 'web.service' }))
   assert.is(decision.allowed && decision.condition, 'holds-unit')
   assert.ok(ownsUnit(m1, { spec: { machineName: 'm1' } }))
   assert.ok(ownsUnit(m1, { spec: { machineName: 'm2' }, status: { machineName: 'm1' } }))
@@ -122,7 +122,7 @@ test('a machine may update the status only of units that are assigned to it or s
 })
 
 test('a machine can create only the Lease with its own name', () => {
-  const decision = authorize(m1, asked(`create ${LEASES}`, { namespace: 'flotilla-machines' }))
+  const decision = authorize(m1, buildRequest(`create ${LEASES}`, { namespace: 'flotilla-machines' }))
   assert.is(decision.allowed && decision.condition, 'own-name')
   assert.ok(meetsCondition(m1, 'own-name', { metadata: { name: 'm1' } }))
   assert.not(meetsCondition(m1, 'own-name', { metadata: { name: 'm2' } }))
@@ -130,7 +130,7 @@ test('a machine can create only the Lease with its own name', () => {
 })
 
 test('a machine can write its own subnet but cannot change its owner or CIDR', () => {
-  const decision = authorize(m1, asked('patch subnets.flotilla.dev', { name: '10.1.5.0-24' }))
+  const decision = authorize(m1, buildRequest('patch subnets.flotilla.dev', { name: '10.1.5.0-24' }))
   assert.is(decision.allowed && decision.condition, 'own-subnet')
   const own = { spec: { machineName: 'm1', parent: 'flannel', cidr: '10.1.5.0/24' } }
   assert.ok(meetsCondition(m1, 'own-subnet', own))
@@ -142,7 +142,7 @@ test('a machine can write its own subnet but cannot change its owner or CIDR', (
 })
 
 test('a condition applies only to identities whose role has it', () => {
-  const decision = authorize(controllers, asked('patch units/status.flotilla.dev', { name: 'web.service' }))
+  const decision = authorize(controllers, buildRequest('patch units/status.flotilla.dev', { name: 'web.service' }))
   assert.ok(decision.allowed)
   assert.not('condition' in decision)
 })
@@ -164,7 +164,8 @@ const TEXTS: readonly (readonly [Row, string])[] = [
 ]
 
 for (const [[identity, text, rest], message] of TEXTS) {
-  test(`the denial message is: ${message}`, () => assert.is(authorize(identity, asked(text, rest)).reason, message))
+  test(`the denial message is: ${message}`, () =>
+    assert.is(authorize(identity, buildRequest(text, rest)).reason, message))
 }
 
 test.run()

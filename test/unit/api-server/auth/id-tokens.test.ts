@@ -189,7 +189,7 @@ for (const [what, [forge, why]] of Object.entries(FORGED))
 test('a new provider key is accepted, and unknown keys do not cause a flood of fetches', async () => {
   const tokens = readers()
   await tokens.read(await openId.login('anna'), Date.now())
-  const before = openId.asked
+  const before = openId.requestCount
   openId.rotate()
   const renewed = await openId.login('anna')
   const madeUp = (at: number) =>
@@ -198,10 +198,10 @@ test('a new provider key is accepted, and unknown keys do not cause a flood of f
     for (let at = 0; at < 50; at++) await whyNot(tokens.read(await madeUp(at), Date.now()))
   }
   await flood()
-  assert.is(openId.asked, before, 'they were asked for a moment ago')
+  assert.is(openId.requestCount, before, 'they were asked for a moment ago')
   clockMs += RETRIED_MS
   await flood()
-  assert.is(openId.asked, before + 1)
+  assert.is(openId.requestCount, before + 1)
   assert.is((await tokens.read(renewed, Date.now())).identity.user, 'acme:anna')
 })
 

@@ -42,7 +42,7 @@ function sources(): MachineSources {
   return all
 }
 
-const ROWS: readonly [what: string, identity: typeof M1, asked: ResourceAttributes, allowed: boolean][] = [
+const ROWS: readonly [what: string, identity: typeof M1, request: ResourceAttributes, allowed: boolean][] = [
   ['the Secret of a unit placed on it', M1, secret('placed'), true],
   ['the Secret of a unit it still holds', M1, secret('held'), true],
   ['a list narrowed to that name', M1, secret('placed', { verb: 'list' }), true],
@@ -66,9 +66,9 @@ const ROWS: readonly [what: string, identity: typeof M1, asked: ResourceAttribut
   ['the Secret of another machine', machine('m3'), secret('placed'), false],
 ]
 
-for (const [what, identity, asked, allowed] of ROWS)
+for (const [what, identity, request, allowed] of ROWS)
   test(`${identity.user} ${allowed ? 'may read' : 'may not read'} ${what}`, () => {
-    assert.is(sources().allows(identity, asked), allowed)
+    assert.is(sources().allows(identity, request), allowed)
   })
 
 test('access ends when the last referencing unit is removed', () => {

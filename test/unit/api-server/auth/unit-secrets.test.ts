@@ -12,8 +12,8 @@ const unit = (spec: object, ...secrets: string[]) => ({
 
 /** Alice may get the Secret `hers` in namespace default, and nothing else. */
 const authorizer = {
-  decide: (_: unknown, asked: object) =>
-    JSON.stringify(asked) ===
+  decide: (_: unknown, request: object) =>
+    JSON.stringify(request) ===
     JSON.stringify({ verb: 'get', group: '', resource: 'secrets', namespace: 'default', name: 'hers' })
       ? ({ allowed: true, reason: 'a role' } as const)
       : ({ allowed: false, reason: 'no role' } as const),
@@ -45,9 +45,9 @@ const ROWS: readonly [what: string, next: object, previous: object | undefined, 
 
 for (const [what, next, previous, refused] of ROWS)
   test(`${what} is ${refused ? 'refused' : 'allowed'}`, () => {
-    const answer = checkSecretAccess(authorizer, ALICE, next, previous)
+    const response = checkSecretAccess(authorizer, ALICE, next, previous)
     const expected = refused ? 'a unit may name only Secrets that its writer may read: no role' : undefined
-    assert.is(answer, expected)
+    assert.is(response, expected)
   })
 
 test.run()

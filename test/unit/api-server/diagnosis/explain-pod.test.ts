@@ -23,7 +23,7 @@ const pod = (name: string, spec: object = {}, rest: object = {}) =>
     metadata: { name, namespace: 'default', ...rest },
     spec: { containers: [{ name: 'main' }], ...spec },
   }) as unknown as Pod
-const asking = (cpu: string, spec: object = {}) => ({
+const requesting = (cpu: string, spec: object = {}) => ({
   containers: [{ name: 'main', resources: { requests: { cpu } } }],
   ...spec,
 })
@@ -35,18 +35,18 @@ type Row = readonly [title: string, pod: Pod, because: RegExp, next: RegExp, mac
 const ROWS: readonly Row[] = [
   [
     'no room',
-    pod('p', asking('3')),
+    pod('p', requesting('3')),
     /m1: has insufficient cpu for 3 \(300m free\)/,
     /request at most 300m of cpu, or free some on m1/,
   ],
   [
     'no machine has capacity',
-    pod('p', asking('1')),
+    pod('p', requesting('1')),
     /\(0 free\)/,
     /^ *free some cpu on m1, or add a machine$/m,
     [host('m1', { pods: '9', cpu: '700m' })],
   ],
-  ['priority', pod('p', asking('3', { priority: 5 })), /preemption does not help/, /free some on m1/],
+  ['priority', pod('p', requesting('3', { priority: 5 })), /preemption does not help/, /free some on m1/],
   [
     'the pod limit is reached',
     pod('p'),
@@ -86,7 +86,7 @@ const ROWS: readonly Row[] = [
 
 for (const [title, subject, because, next, machines = [host('m1')]] of ROWS)
   test(title, () => {
-    const others = [pod('there', { ...asking('700m'), nodeName: 'm1' }), pod('waits')]
+    const others = [pod('there', { ...requesting('700m'), nodeName: 'm1' }), pod('waits')]
     const [unit] = asUnits([subject])
     const diagnosis = unit && diagnose(unit, { machines, units: asUnits(others), now: new Date() })
     const found = explainPod({ pod: subject, machine: undefined, diagnosis })

@@ -39,8 +39,13 @@ const refOf = (target: string) => {
 }
 const served = { pods: [pod('a')], slices: [slice('Pod/a')] }
 const policy = (name: string, spec: object) => ({ metadata: { name }, spec: { podSelector: {}, ...spec } })
-const attempts = (answers: Readonly<Record<string, ProbeResult['answer']>>) =>
-  Object.entries(answers).map(([name, answer]) => ({ machine: name, address: '10.244.1.2', port: 8080, answer }))
+const attempts = (responses: Readonly<Record<string, ProbeResult['answer']>>) =>
+  Object.entries(responses).map(([name, response]) => ({
+    machine: name,
+    address: '10.244.1.2',
+    port: 8080,
+    answer: response,
+  }))
 const running = (status: 'True' | 'False') => ({
   machineName: 'm1',
   currentState: 'launched' as const,

@@ -41,7 +41,7 @@ function policy(
 }
 
 const STAGED = machine({ phase: 'Staged', staged: { version: '2.0' } })
-const ASKED = machine({ phase: 'Idle' }, { [REBOOT_REQUEST]: 'b1' })
+const REBOOT_REQUESTED = machine({ phase: 'Idle' }, { [REBOOT_REQUEST]: 'b1' })
 const AWAITING = { awaiting: { approval: '2.0/stage/half', message: 'stage half of 2.0' } }
 const SECOND = { holder: 'id2', machine: 'm2', grantedAt: NOW.toISOString() }
 const WINDOW = { start: '04:00', length: '1h' }
@@ -50,7 +50,7 @@ const CASES: readonly (readonly [
   what: string,
   machine: Machine,
   policy: UpdatePolicy | undefined,
-  answer: RegExp,
+  response: RegExp,
   next: RegExp,
 ])[] = [
   ['nothing to do', machine({ phase: 'Confirmed' }), policy(), /^$/, /^$/],
@@ -90,10 +90,10 @@ const CASES: readonly (readonly [
     /all is off: its machines are rebooted manually$/,
     /^$/,
   ],
-  ['a requested reboot', ASKED, policy(), /^a reboot was requested; it is waiting for a reboot lock/, /^$/],
+  ['a requested reboot', REBOOT_REQUESTED, policy(), /^a reboot was requested; it is waiting for a reboot lock/, /^$/],
   [
     'a requested reboot despite a halted rollout',
-    ASKED,
+    REBOOT_REQUESTED,
     policy({}, { haltedReason: 'm2' }),
     /it is waiting for a reboot lock/,
     /^$/,
@@ -107,10 +107,10 @@ const CASES: readonly (readonly [
   ],
 ]
 
-for (const [what, asked, known, answer, next] of CASES)
+for (const [what, request, known, response, next] of CASES)
   test(`an update waits for ${what}`, () => {
-    assert.match(explainUpdate(asked, known, NOW).join('; '), answer)
-    assert.match(suggestUpdateSteps(asked, known).join('; '), next)
+    assert.match(explainUpdate(request, known, NOW).join('; '), response)
+    assert.match(suggestUpdateSteps(request, known).join('; '), next)
   })
 
 test('a machine that holds a reboot lock shows its own reason', () => {

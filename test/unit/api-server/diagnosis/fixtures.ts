@@ -85,15 +85,15 @@ export async function assessFirst(objects: readonly ApiObject[], hidden: readonl
   return { assessment, text, report: await diagnoser.fleet(viewer) }
 }
 
-/** The first object is assessed. `expected` is a health or the reason of a failure; `says` matches the explanation. */
-export type HealthCase = readonly [title: string, expected: string, objects: readonly ApiObject[], says?: RegExp]
+/** The first object is assessed. `expected` is a health or the reason of a failure; `expected` matches the explanation. */
+export type HealthCase = readonly [title: string, expected: string, objects: readonly ApiObject[], expected?: RegExp]
 
 export function testCases(test: Test, cases: readonly HealthCase[]): void {
-  for (const [title, expected, objects, says] of cases)
+  for (const [title, expected, objects, pattern] of cases)
     test(`${title}: ${expected}`, async () => {
       const { assessment, text, report } = await assessFirst(objects)
       assert.is(assessment.cause?.reason ?? assessment.health, expected)
-      if (says) assert.match(text, says)
+      if (pattern) assert.match(text, pattern)
       const listed = report.problems.find(({ object }) => object.kind === assessment.object.kind)
       assert.is(listed?.cause.reason, assessment.cause?.reason, 'the report about the fleet must agree')
     })

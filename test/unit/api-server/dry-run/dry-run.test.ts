@@ -99,7 +99,7 @@ const stock: StoreView = {
 }
 const foresee = createPredictor()
 
-const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unknown, told: readonly string[]][] = [
+const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unknown, expected: readonly string[]][] = [
   ['a new unit', Unit, undefined, unit('new.service', { spec: ssd }), ['would start new.service on m2']],
   [
     'a unit that fits nowhere',
@@ -181,11 +181,11 @@ const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unkno
     ['would stop pod a on m1, pod b on m1 and pod c on m1'],
   ],
 ]
-for (const [what, kind, before, after, told] of ROWS)
+for (const [what, kind, before, after, expected] of ROWS)
   test(what, async () => {
     assert.equal(
       await foresee({ kind: kind as Kind, before: before as ApiObject, after: after as ApiObject }, stock),
-      told,
+      expected,
     )
   })
 

@@ -235,8 +235,8 @@ test('pods stay when most of a zone is lost, and move when all of it is', async 
 })
 
 test('etcd keeps its quorum unless a member is already unreachable', async () => {
-  const members = (...answers: boolean[]) =>
-    answers.map((each, at) => ({
+  const members = (...responses: boolean[]) =>
+    responses.map((each, at) => ({
       name: `s${at}`,
       role: 'member',
       answers: each,

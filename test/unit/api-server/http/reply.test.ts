@@ -18,25 +18,25 @@ const test = suite('responses')
 /** Runs `serve` for one request and returns the start of the response. */
 async function answered<T>(
   serve: (reply: FastifyReply) => Promise<void>,
-  use: (answer: IncomingMessage) => Promise<T>,
+  use: (response: IncomingMessage) => Promise<T>,
 ): Promise<T> {
   const app = fastify().get('/', (_request, reply) => void serve(reply).catch(() => reply.raw.destroy()))
   await app.listen({ port: 0, host: '127.0.0.1' })
   const { server } = app
-  const asked = get({ port: (server.address() as AddressInfo).port, host: '127.0.0.1' })
+  const request = get({ port: (server.address() as AddressInfo).port, host: '127.0.0.1' })
   try {
-    const [answer] = (await within(3_000, once(asked, 'response'), 'the answer')) as [IncomingMessage]
-    return await use(answer)
+    const [response] = (await within(3_000, once(request, 'response'), 'the answer')) as [IncomingMessage]
+    return await use(response)
   } finally {
-    asked.destroy()
+    request.destroy()
     server.closeAllConnections()
     server.close()
   }
 }
 
-async function textOf(answer: IncomingMessage): Promise<string> {
+async function textOf(response: IncomingMessage): Promise<string> {
   let text = ''
-  for await (const piece of answer.setEncoding('utf8')) text += piece
+  for await (const piece of response.setEncoding('utf8')) text += piece
   return text
 }
 
@@ -50,10 +50,10 @@ test('only a write that definitely failed gets a Retry-After header', async () =
     const serve = async (reply: FastifyReply) => {
       sendFailure(reply, error, pino({ enabled: false }))
     }
-    await answered(serve, async (answer) => {
-      const status = JSON.parse(await textOf(answer))
-      assert.equal([answer.statusCode, status.code, status.reason], [code, code, reason])
-      assert.is(answer.headers['retry-after'], retryAfter)
+    await answered(serve, async (response) => {
+      const status = JSON.parse(await textOf(response))
+      assert.equal([response.statusCode, status.code, status.reason], [code, code, reason])
+      assert.is(response.headers['retry-after'], retryAfter)
       assert.is('retryAfterSeconds' in status.details, retryAfter !== undefined)
     })
     assert.is(toFleetApiError(error)?.code, code, 'fleet')
@@ -64,25 +64,25 @@ test('only a write that definitely failed gets a Retry-After header', async () =
 test('a short list is sent in one write with a Content-Length', () =>
   answered(
     (reply) => sendList(reply, '[', ['1', Buffer.from('2'), '3'], ']'),
-    async (answer) => {
-      assert.is(answer.headers['content-length'], '7')
-      assert.is(await textOf(answer), '[1,2,3]')
+    async (response) => {
+      assert.is(response.headers['content-length'], '7')
+      assert.is(await textOf(response), '[1,2,3]')
     },
   ))
 
 test('a long list is streamed with backpressure', async () => {
-  let made = 0
+  let created = 0
   function* pieces() {
-    for (; made < 2_000; made++) yield JSON.stringify('x'.repeat(10_000))
+    for (; created < 2_000; created++) yield JSON.stringify('x'.repeat(10_000))
   }
   await answered(
     (reply) => sendList(reply, '[', pieces(), ']'),
-    async (answer) => {
-      answer.pause()
-      await until(() => made > 0, { what: 'the first pieces' })
-      const held = made
+    async (response) => {
+      response.pause()
+      await until(() => created > 0, { what: 'the first pieces' })
+      const held = created
       assert.ok(held < 1_500, `${held} of 2 000 made while nobody reads`)
-      assert.is((JSON.parse(await textOf(answer)) as string[]).length, 2_000)
+      assert.is((JSON.parse(await textOf(response)) as string[]).length, 2_000)
     },
   )
 })
@@ -94,19 +94,19 @@ test('a list that fails midway aborts the connection', () => {
   }
   return answered(
     (reply) => sendList(reply, '[', pieces(), ']'),
-    async (answer) => {
-      const failure = await textOf(answer).catch((error: unknown) => error)
+    async (response) => {
+      const failure = await textOf(response).catch((error: unknown) => error)
       assert.instance(failure, Error)
     },
   )
 })
 
 test('a client that disconnects stops the list and leaves no listeners behind', async () => {
-  let made = 0
+  let created = 0
   let left: ServerResponse | undefined
   function* pieces() {
     for (;;) {
-      made++
+      created++
       yield 'x'.repeat(10_000)
     }
   }
@@ -117,9 +117,9 @@ test('a client that disconnects stops the list and leaves no listeners behind', 
       await sendList(reply, '[', pieces(), ']')
       done = true
     },
-    async (answer) => {
-      for await (const _piece of answer) if (made > 500) break
-      answer.destroy()
+    async (response) => {
+      for await (const _piece of response) if (created > 500) break
+      response.destroy()
       await until(() => done, { what: 'the sending to end' })
     },
   )

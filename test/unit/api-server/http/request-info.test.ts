@@ -39,8 +39,8 @@ for (const [path, expected] of PATHS)
   test(`${path} is ${expected ?? 'not served'}`, () => {
     const found = parseResourcePath(path, kinds)
     const { kind, namespace = '-', name = '-', subresource = '-', watchPath } = found ?? {}
-    const told = kind && `${watchPath ? 'w ' : ''}${kind.kind} ${namespace} ${name} ${subresource}`
-    assert.is(told, expected)
+    const summary = kind && `${watchPath ? 'w ' : ''}${kind.kind} ${namespace} ${name} ${subresource}`
+    assert.is(summary, expected)
   })
 
 for (const segment of ['..', '.', '%2e%2e', 'a%2fb', '%00', '%0a', '%252e', '%', '%zz', '%ff', 'x'.repeat(254)])

@@ -48,7 +48,12 @@ for (const [what, [member, hasData, isRunning, step]] of Object.entries(STEPS))
     assert.is(planJoinStep({ members, name: 'b', peerUrl: OURS, hasData, isRunning }).do, step)
   })
 
-const judged = (name: string, answers: boolean, isLearner = false) => ({ id: name, name, answers, isLearner })
+const judged = (name: string, responses: boolean, isLearner = false) => ({
+  id: name,
+  name,
+  answers: responses,
+  isLearner,
+})
 
 const REMOVALS: Readonly<Record<string, readonly [states: string, refused: RegExp | undefined]>> = {
   'the only one': ['x', /only voting member/],
@@ -159,22 +164,22 @@ test('etcd truncates its raft log every 10,000 entries, whatever its version', (
   assert.ok(etcdArguments({ ...COMMAND, bootstrap: { state: 'new', peers: [] } }).includes('--snapshot-count=10000'))
 })
 
-const SAYS = (version: string) => `etcd Version: ${version}\nGit SHA: 1a2b\nGo Version: go1.19.8\n`
-const VERSIONS: readonly (readonly [said: string, wantsDiscovery: boolean, fault: RegExp | undefined])[] = [
-  [SAYS('3.4.23'), true, undefined],
-  [SAYS('3.5.0-rc.1'), true, undefined],
-  [SAYS('3.7.0'), false, undefined],
-  [SAYS('3.7.0'), true, /is etcd 3\.7\.0, which no longer supports --discovery: .*--cluster-init .*--join/],
-  [SAYS('3.3.25'), false, /is etcd 3\.3\.25, which is too old: install 3\.4/],
-  [SAYS('2.3.7'), false, /too old/],
-  [SAYS('4.0.0'), false, /too new/],
+const versionOutput = (version: string) => `etcd Version: ${version}\nGit SHA: 1a2b\nGo Version: go1.19.8\n`
+const VERSIONS: readonly (readonly [parsed: string, wantsDiscovery: boolean, fault: RegExp | undefined])[] = [
+  [versionOutput('3.4.23'), true, undefined],
+  [versionOutput('3.5.0-rc.1'), true, undefined],
+  [versionOutput('3.7.0'), false, undefined],
+  [versionOutput('3.7.0'), true, /is etcd 3\.7\.0, which no longer supports --discovery: .*--cluster-init .*--join/],
+  [versionOutput('3.3.25'), false, /is etcd 3\.3\.25, which is too old: install 3\.4/],
+  [versionOutput('2.3.7'), false, /too old/],
+  [versionOutput('4.0.0'), false, /too new/],
   ['bash: --version: invalid option', false, /is not etcd .*invalid option.*--etcd-binary/],
   ['', false, /is not etcd/],
 ]
 
 test('an unsupported etcd is rejected by its version', () => {
-  for (const [said, wantsDiscovery, fault] of VERSIONS) {
-    const found = checkEtcdVersion(said, wantsDiscovery)
+  for (const [parsed, wantsDiscovery, fault] of VERSIONS) {
+    const found = checkEtcdVersion(parsed, wantsDiscovery)
     if (fault === undefined) assert.is(found, undefined)
     else assert.match(found ?? '', fault)
   }
@@ -196,8 +201,8 @@ const LINES: Readonly<Record<string, readonly [level: string, text: string]>> = 
 
 for (const [line, [level, text]] of Object.entries(LINES))
   test(`the etcd log line ${line} is logged at ${level}`, () => {
-    const said = parseEtcdLogLine(line)
-    assert.equal([said.level, said.text], [level, text])
+    const parsed = parseEtcdLogLine(line)
+    assert.equal([parsed.level, parsed.text], [level, text])
   })
 
 test('servers are grouped into slices by port and address type, the largest named "flotilla"', () => {

@@ -70,7 +70,7 @@ const replacement = () => {
   return entry && readCaRotation(objectOf(entry))
 }
 const counted = () => pkis.map((pki) => pki.authorityKeys().length)
-const toldTo = () => {
+const published = () => {
   const entry = registry.find({ kind: Machine, namespace: undefined, name: 'm1' })
   return entry && objectOf(entry).metadata.annotations?.[AUTHORITIES_ANNOTATION]?.split(',')
 }
@@ -95,12 +95,12 @@ test('the new CA signs nothing until every server trusts it', async () => {
   await until(() => String(restarts) === 's1,s2', { what: 'two servers that trust both' })
   assert.equal(counted(), [2, 2, 1])
   assert.is(replacement()?.stage, 'trusted')
-  assert.is(toldTo(), undefined)
+  assert.is(published(), undefined)
   follow[2]?.()
   await until(() => replacement()?.stage === 'signing', { what: 'the third to follow' })
   assert.equal(restarts, NAMES)
-  await until(() => toldTo()?.length === 2, { what: 'the machine to be told' })
-  assert.is(toldTo()?.[0], pkis[0]?.caHash)
+  await until(() => published()?.length === 2, { what: 'the machine to be told' })
+  assert.is(published()?.[0], pkis[0]?.caHash)
   await until(() => replacement()?.clients.anna, { what: 'word of who is late' })
 })
 
@@ -128,7 +128,7 @@ test('after the rotation only the new CA is trusted, and the rotation state is r
   assert.equal(counted(), [1, 1, 1])
   assert.equal(restarts, [...NAMES, ...NAMES])
   assert.is(new Set(pkis.map(({ caHash }) => caHash)).size, 1)
-  assert.equal(toldTo(), [pkis[0]?.caHash])
+  assert.equal(published(), [pkis[0]?.caHash])
   assert.is((await openPki(firstDir)).caHash, pkis[0]?.caHash, join(firstDir, 'pki'))
 })
 

@@ -27,7 +27,7 @@ const test = suite('concurrent signers')
 const CSR = CertificateSigningRequest as unknown as Kind
 const REQUESTS = 6
 
-async function ask(registry: Registry, name: string, machine: string, tokenId: string): Promise<void> {
+async function requestCertificate(registry: Registry, name: string, machine: string, tokenId: string): Promise<void> {
   const subject = { commonName: `machine:${machine}`, organizations: ['flotilla:machines'] }
   const request = Buffer.from(await createCsr(await generatePrivateKey(), subject)).toString('base64')
   const spec = { request, signerName: MACHINE_SIGNER, usages: ['client auth'] }
@@ -67,7 +67,7 @@ async function outcomes(uses: number | undefined, machineOf: (at: number) => str
     await registry.create(Secret as unknown as Kind, TOKEN_NAMESPACE, tokenSecret(token, terms))
     const log = pino({ level: 'silent' })
     const names = Array.from({ length: REQUESTS }, (_, at) => `r${at}`)
-    await Promise.all(names.map((name, at) => ask(registry, name, machineOf(at), token.id)))
+    await Promise.all(names.map((name, at) => requestCertificate(registry, name, machineOf(at), token.id)))
     const stops = [registry, other].map((each) => startSigner(each, pki, log))
     const statuses = () =>
       names.map(

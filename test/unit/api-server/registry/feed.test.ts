@@ -113,11 +113,14 @@ test('a reload closes client watches, and resuming them fails as expired', () =>
 test('a reload notifies in-process watchers of every changed object', () =>
   withLostHistory(async (registry, _, lose) => {
     const cache = registry.feed.cache(UNIT)
-    const told: string[] = []
-    cache.watchers.add({ deliver: ({ entry, key }) => void told.push(`${entry ? 'put' : 'gone'} ${key}`) }, undefined)
+    const received: string[] = []
+    cache.watchers.add(
+      { deliver: ({ entry, key }) => void received.push(`${entry ? 'put' : 'gone'} ${key}`) },
+      undefined,
+    )
     await lose()
-    await until(() => told.length >= 3, { what: 'they are told' })
-    assert.equal(told.sort(), ['gone -/gone.service', 'put -/changed.service', 'put -/new.service'])
+    await until(() => received.length >= 3, { what: 'they are told' })
+    assert.equal(received.sort(), ['gone -/gone.service', 'put -/changed.service', 'put -/new.service'])
   }))
 
 test.run()

@@ -89,11 +89,11 @@ test('a list at an exact version returns the state at that version', () =>
 test('current and historical lists are limited to the namespace', () =>
   withRegistry(async ({ registry }) => {
     const lease = Lease as Kind
-    const make = (namespace: string, name: string) =>
+    const create = (namespace: string, name: string) =>
       registry.create(lease, namespace, { apiVersion: lease.apiVersion, kind: 'Lease', metadata: { name, namespace } })
-    for (const namespace of ['a', 'a-b', 'ab', 'b']) for (const name of ['x', 'y', 'z']) await make(namespace, name)
+    for (const namespace of ['a', 'a-b', 'ab', 'b']) for (const name of ['x', 'y', 'z']) await create(namespace, name)
     const version = registry.feed.revision
-    await make('a', 'later')
+    await create('a', 'later')
     const old = await list(registry, lease, { namespace: 'a', version, exact: true, limit: 2 })
     assert.equal(names(old.entries), ['x', 'y'])
     const rest = await list(registry, lease, { namespace: 'a', limit: 2, continueToken: old.continueToken })

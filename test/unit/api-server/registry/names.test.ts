@@ -56,13 +56,13 @@ for (const [kind, metadata, field, reason] of WRONG)
   })
 
 test('all errors in a label key and value are reported', () => {
-  const told = (labels: Record<string, string>) =>
+  const validate = (labels: Record<string, string>) =>
     checkMetadata(UNIT, { name: 'a.service', labels } as Metadata).map(({ message }) =>
       message.replace(/^Invalid value: "[^"]*": /, '').slice(0, 36),
     )
-  assert.equal(told({ '': 'x' }), ['name part must be non-empty', 'name part must consist of alphanumer'])
-  assert.equal(told({ '/a': 'x' }), ['prefix part must be non-empty'])
-  assert.equal(told({ a: `${'x'.repeat(64)}-` }), [
+  assert.equal(validate({ '': 'x' }), ['name part must be non-empty', 'name part must consist of alphanumer'])
+  assert.equal(validate({ '/a': 'x' }), ['prefix part must be non-empty'])
+  assert.equal(validate({ a: `${'x'.repeat(64)}-` }), [
     'must be no more than 63 characters',
     'a valid label must be an empty strin',
   ])

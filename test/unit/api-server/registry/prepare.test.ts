@@ -144,13 +144,13 @@ test('a different uid fails with 409', () => {
 })
 
 test('an update cannot set or clear deletionTimestamp', () => {
-  const begun = prepareUpdate(
+  const started = prepareUpdate(
     UNIT,
     current(),
     unitObject('a.service', { deletionTimestamp: '2026-01-01T00:00:00Z' }),
     undefined,
   )
-  assert.is(begun.metadata.deletionTimestamp, undefined)
+  assert.is(started.metadata.deletionTimestamp, undefined)
   const deleting = {
     ...current(),
     metadata: { ...current().metadata, deletionTimestamp: '2026-02-02T00:00:00Z', finalizers: ['a'] },

@@ -54,8 +54,8 @@ test('an ineffective unit setting causes a warning only when it is added', () =>
   withRegistry(async ({ registry }) => {
     const typo = unitObject('a.service')
     Object.assign(typo.spec as object, { content: '[Service]\nRestrat=always\n' })
-    const told = ['spec.content line 2: systemd ignores Restrat= in [Service]: did you mean Restart=?']
-    assert.equal((await registry.create(UNIT, undefined, typo)).warnings, told)
+    const expected = ['spec.content line 2: systemd ignores Restrat= in [Service]: did you mean Restart=?']
+    assert.equal((await registry.create(UNIT, undefined, typo)).warnings, expected)
     const move = (unit: ApiObject) => ({ ...unit, spec: { ...(unit.spec as object), machineName: 'm1' } })
     assert.equal((await registry.update(at('a.service'), move, undefined)).warnings, [])
   }))
@@ -233,7 +233,7 @@ test('events expire after an hour, and user events after a week or above a count
     })
     const now = Date.now()
     const inHours = (hours: number) => new Date(now + hours * 3_600_000)
-    const made: Readonly<Record<string, Record<string, unknown>>> = {
+    const created: Readonly<Record<string, Record<string, unknown>>> = {
       brought: { lastTimestamp: inHours(-2).toISOString() },
       counted: { firstTimestamp: inHours(-2).toISOString(), lastTimestamp: inHours(0.5).toISOString() },
       timeless: {},
@@ -241,7 +241,7 @@ test('events expire after an hour, and user events after a week or above a count
       deed: { lastTimestamp: inHours(0).toISOString(), source: { component: 'people' } },
       later: { lastTimestamp: inHours(1).toISOString(), source: { component: 'people' } },
     }
-    for (const [name, times] of Object.entries(made))
+    for (const [name, times] of Object.entries(created))
       await registry.create(Event as Kind, 'default', event(name, times))
     const leftAfter = async (hours: number, maxDeeds = 10) => {
       await expireEvents(registry, inHours(hours), maxDeeds)

@@ -35,14 +35,14 @@ test('built-in kinds come first, then groups by name, the preferred version of e
 
 test('derived values are computed once per set of kinds', () => {
   const kinds = new ServedKinds([UNIT])
-  let made = 0
+  let created = 0
   const count = kinds.derived((all) => {
-    made++
+    created++
     return all.length
   })
-  assert.equal([count(), count(), made], [1, 1, 1])
+  assert.equal([count(), count(), created], [1, 1, 1])
   kinds.replaceCustom([custom('a.x', 'v1', 'as')])
-  assert.equal([count(), count(), made], [2, 2, 2])
+  assert.equal([count(), count(), created], [2, 2, 2])
 })
 
 test.run()

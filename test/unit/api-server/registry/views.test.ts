@@ -16,7 +16,7 @@ const NODE = Node as unknown as Kind
 const node = (name: string) => ({ kind: NODE, namespace: undefined, name })
 const machine = (name: string) => ({ kind: MACHINE, namespace: undefined, name })
 
-async function make(registry: Registry, name: string): Promise<void> {
+async function create(registry: Registry, name: string): Promise<void> {
   await registry.create(MACHINE, undefined, { apiVersion: 'flotilla.dev/v1', kind: 'Machine', metadata: { name } })
 }
 
@@ -27,7 +27,7 @@ const test = suite('kinds that are views')
 
 test('a Machine is served as a Node with the same resourceVersion', () =>
   withRegistry(async ({ registry }) => {
-    await make(registry, 'm1')
+    await create(registry, 'm1')
     const [seen, source] = [registry.get(node('m1')), registry.get(machine('m1'))]
     assert.is(objectOf(seen).kind, 'Node')
     assert.is(seen.version, source.version)
@@ -40,7 +40,7 @@ test('a Machine is served as a Node with the same resourceVersion', () =>
 
 test('a cached object keeps no more memory alive than its own bytes', () =>
   withRegistry(async ({ registry }) => {
-    await make(registry, 'm1')
+    await create(registry, 'm1')
     for (const { bytes } of [registry.get(node('m1')), registry.get(machine('m1'))])
       assert.is(bytes.buffer.byteLength, bytes.length)
   }))
@@ -61,7 +61,7 @@ test('a view shares the stored object, and projects it once, when it is first re
 
 test('updating a node updates its machine and returns the node', () =>
   withRegistry(async ({ registry }) => {
-    await make(registry, 'm1')
+    await create(registry, 'm1')
     const { bytes } = await registry.update(node('m1'), cordon, undefined)
     assert.is((JSON.parse(bytes.toString()) as ApiObject).kind, 'Node')
     const { spec, metadata } = objectOf(registry.get(machine('m1')))
@@ -71,7 +71,7 @@ test('updating a node updates its machine and returns the node', () =>
 
 test('a stale update fails with a conflict that names the node', () =>
   withRegistry(async ({ registry }) => {
-    await make(registry, 'm1')
+    await create(registry, 'm1')
     const stale = objectOf(registry.get(node('m1')))
     await registry.update(machine('m1'), cordon, undefined)
     try {
@@ -85,7 +85,7 @@ test('a stale update fails with a conflict that names the node', () =>
 
 test('no-op and dry-run node updates write nothing', () =>
   withRegistry(async ({ registry }) => {
-    await make(registry, 'm1')
+    await create(registry, 'm1')
     const { version } = registry.get(machine('m1'))
     await registry.update(node('m1'), (one) => one, undefined)
     const { bytes } = await registry.update(node('m1'), cordon, undefined, { dryRun: true })
@@ -95,9 +95,9 @@ test('no-op and dry-run node updates write nothing', () =>
 
 test('creating and deleting a node creates and deletes the machine', () =>
   withRegistry(async ({ registry }) => {
-    await make(registry, 'm1')
-    const made = { apiVersion: 'v1', kind: 'Node', metadata: { name: 'm2' } }
-    await registry.create(NODE, undefined, made)
+    await create(registry, 'm1')
+    const created = { apiVersion: 'v1', kind: 'Node', metadata: { name: 'm2' } }
+    await registry.create(NODE, undefined, created)
     assert.ok(registry.find(machine('m2')))
     const { isRemoved, bytes } = await registry.delete(node('m1'))
     assert.ok(isRemoved)
@@ -108,7 +108,7 @@ test('creating and deleting a node creates and deletes the machine', () =>
 
 test('an invalid node is rejected with a Node error', () =>
   withRegistry(async ({ registry }) => {
-    await make(registry, 'm1')
+    await create(registry, 'm1')
     const taint = (one: ApiObject) => ({ ...one, spec: { taints: [{ key: 'a', effect: 'Perhaps' }] } })
     const refusal = await registry.update(node('m1'), taint, undefined).then(() => 'taken', String)
     assert.match(refusal, 'Node "m1" is invalid: spec.taints[0].effect')
@@ -116,7 +116,7 @@ test('an invalid node is rejected with a Node error', () =>
 
 test('a watch of nodes resumes anywhere in the history of machines, and shows each change once', () =>
   withRegistry(async ({ registry }) => {
-    await make(registry, 'm1')
+    await create(registry, 'm1')
     const after = registry.get(machine('m1')).version
     await registry.update(machine('m1'), cordon, undefined)
     registry.feed.cache(NODE).reset(registry.feed.revision)

@@ -15,8 +15,8 @@ function slowDisk() {
     await new Promise<void>((resolve, reject) => syncs.push({ resolve, reject }))
     return batch.map((_, i) => ({ ok: true, revision: BigInt(batches.length * 100 + i) }))
   }
-  const begun = (count: number) => until(() => syncs.length === count, { what: `${count} batches to begin` })
-  return { batches, syncs, begun, group: createGroupCommit(commit) }
+  const waitForSyncs = (count: number) => until(() => syncs.length === count, { what: `${count} batches to begin` })
+  return { batches, syncs, begun: waitForSyncs, group: createGroupCommit(commit) }
 }
 
 const writing = (key: string): Transaction => ({ compare: [], operations: [put(key)] })
@@ -40,9 +40,9 @@ test('transactions that arrive during a write form the next batch, in order', as
 })
 
 test('a write is a single writer only if no other is in its batch or event loop iteration', async () => {
-  const told: [string, boolean][] = []
+  const reported: [string, boolean][] = []
   const group = createGroupCommit(async (batch, isSoleWriter) => {
-    told.push([batch.map(({ operations }) => operations[0]?.key).join(), isSoleWriter])
+    reported.push([batch.map(({ operations }) => operations[0]?.key).join(), isSoleWriter])
     return batch.map(() => ({ ok: true, revision: 1n }))
   })
   await group.submit(writing('/a'))
@@ -52,7 +52,7 @@ test('a write is a single writer only if no other is in its batch or event loop 
   await group.submit(writing('/e'))
   await turn()
   await group.submit(writing('/f'))
-  assert.equal(told, [
+  assert.equal(reported, [
     ['/a', true],
     ['/b', false],
     ['/c,/d', false],

@@ -36,24 +36,24 @@ for (const name of ['memory', 'embedded'] as const) {
     const { file, summary, items, revision } = await snapshotOf(name)
     assert.equal(summary, { revision, keys: items.length })
     const dataDir = tempDir()
-    const begun = await restoreSnapshot(file, dataDir)
-    assert.is(begun.keys, summary.keys)
+    const started = await restoreSnapshot(file, dataDir)
+    assert.is(started.keys, summary.keys)
     await using store = await openEmbeddedStore({ dataDir })
-    assert.is(store.revision, begun.revision)
-    const raise = begun.revision - revision
+    assert.is(store.revision, started.revision)
+    const raise = started.revision - revision
     const restored = (await store.list(ALL)).items
     assert.is(restored.length, items.length)
     for (const [i, { key, value, created, modified }] of restored.entries()) {
-      const { key: was, created: begun = 0n, modified: changed = 0n } = items[i] ?? {}
-      assert.equal([key, created, modified], [was, begun + raise, changed + raise])
+      const { key: was, created: started = 0n, modified: changed = 0n } = items[i] ?? {}
+      assert.equal([key, created, modified], [was, started + raise, changed + raise])
       assert.ok(modified > revision + RESTORE_GAP)
       assert.ok(Buffer.compare(value, items[i]?.value ?? Buffer.from('missing')) === 0)
     }
-    for (const after of [0n, revision, revision + 1_000n, begun.revision - 1n])
-      assert.instance(await failure(collectEvents(store, { after, until: begun.revision })), CompactedError)
+    for (const after of [0n, revision, revision + 1_000n, started.revision - 1n])
+      assert.instance(await failure(collectEvents(store, { after, until: started.revision })), CompactedError)
     const next = await write(store, put('/a', '3'), remove('/last'))
-    assert.is(next, begun.revision + 1n)
-    const [batch] = await collectEvents(store, { after: begun.revision, until: next })
+    assert.is(next, started.revision + 1n)
+    const [batch] = await collectEvents(store, { after: started.revision, until: next })
     assert.is(text(batch?.[0]?.previous), '2')
     await store.compact(next)
     assert.is((await store.list(ALL)).items.length, items.length - 1)
@@ -98,9 +98,9 @@ test('a restore does not overwrite a store', async () => {
 
 test('a snapshot that cannot be finished leaves no file', async () => {
   await using store = await filled(openMemoryStore())
-  const folder = tempDir()
-  assert.match(String(await failure(store.snapshot(join(folder, 's'), { signal: AbortSignal.abort() }))), /abort/i)
-  assert.equal(readdirSync(folder), [])
+  const directory = tempDir()
+  assert.match(String(await failure(store.snapshot(join(directory, 's'), { signal: AbortSignal.abort() }))), /abort/i)
+  assert.equal(readdirSync(directory), [])
 })
 
 test.run()

@@ -19,7 +19,7 @@ const object = (kind: Kind, fields: Fields | undefined): ApiObject | undefined =
   fields && { apiVersion: kind.apiVersion, kind: kind.kind, metadata: { name: 'x' }, ...fields }
 
 /** `reason: message`, and the diff below it. */
-async function told(kind: unknown, before: Fields | undefined, after: Fields | undefined): Promise<string> {
+async function reported(kind: unknown, before: Fields | undefined, after: Fields | undefined): Promise<string> {
   const change = { kind: kind as Kind, before: object(kind as Kind, before), after: object(kind as Kind, after) }
   const differences = diffFields(change)
   const deed = classifyChange(change, differences)
@@ -38,7 +38,7 @@ const noted = (annotations: Fields) => ({ metadata: { name: 'x', annotations } }
 const taints = [{ key: 'flotilla.dev/drain', effect: 'NoSchedule' }]
 const image = (name: string, replicas = 1) => spec({ replicas, template: { spec: { containers: [{ image: name }] } } })
 
-const ROWS: readonly [kind: unknown, before: Fields | undefined, after: Fields | undefined, told: string][] = [
+const ROWS: readonly [kind: unknown, before: Fields | undefined, after: Fields | undefined, reported: string][] = [
   [Unit, undefined, {}, 'Created: alice created it'],
   [Unit, {}, undefined, 'Deleted: alice deleted it'],
   [Unit, { metadata: { name: 'x', deletionTimestamp: 'now' } }, undefined, ''],
@@ -113,7 +113,7 @@ const ROWS: readonly [kind: unknown, before: Fields | undefined, after: Fields |
 ]
 for (const [kind, before, after, expected] of ROWS)
   test(`${(kind as Kind).kind}: ${expected.split('\n')[0] || 'no action is recorded'}`, async () => {
-    const [first = '', ...diff] = (await told(kind, before, after)).split('\n')
+    const [first = '', ...diff] = (await reported(kind, before, after)).split('\n')
     assert.equal([first, ...diff], expected.split('\n'))
   })
 
@@ -123,7 +123,7 @@ test('a diff lists the changed lines in order, for texts of any length', async (
   const many = (word: string) => Array.from({ length: 3_000 }, (_, at) => `${word}${at}`).join('\n')
   assert.is(changedLines(many('a'), many('b')).length, 6_000)
   const content = (word: string) => spec({ content: many(word) })
-  assert.ok(Buffer.byteLength(await told(Unit, content('a'), content('b'))) < 4_096 + 100)
+  assert.ok(Buffer.byteLength(await reported(Unit, content('a'), content('b'))) < 4_096 + 100)
 })
 
 test('a summary uses the plural that the kind declares', () => {

@@ -14,12 +14,12 @@ for (const [given, host] of [
 ] as const)
   test(`the advertise host ${given} is accepted`, () => assert.is(parseAdvertiseHost(given), host))
 
-for (const [given, said] of [
+for (const [given, output] of [
   ['fe80::1%eth0', /is a link-local address; use another address/],
   ['https://10.0.0.1', /expected a name or an address of this host, without scheme/],
   ['10.0.0.1:6443', /without scheme or port/],
 ] as const)
-  test(`the advertise host ${given} is rejected`, () => assert.throws(() => parseAdvertiseHost(given), said))
+  test(`the advertise host ${given} is rejected`, () => assert.throws(() => parseAdvertiseHost(given), output))
 
 test('0.0.0.0 resolves to an address that other hosts can reach', () =>
   assert.is(parseAdvertiseHost('0.0.0.0'), findExternalAddress() ?? '0.0.0.0'))

@@ -29,7 +29,7 @@ contexts: [{name: c, context: {cluster: c, user: u}}]
 const plain = file('plain', 'no folder')
 const URL = 'https://127.0.0.1:1'
 
-const ROWS: readonly (readonly [what: string, start: () => unknown, told: RegExp])[] = [
+const ROWS: readonly (readonly [what: string, start: () => unknown, expected: RegExp])[] = [
   ['no kubeconfig', () => loadKubeconfig('/no/such'), /^there is no kubeconfig at \/no\/such: copy one/],
   ['a directory as the kubeconfig', () => loadKubeconfig(dir), /is not a valid kubeconfig: is a directory; copy one/],
   ['broken YAML', () => loadKubeconfig(file('broken', 'a: [1\n b: }')), /is not a valid kubeconfig: .*; copy one/],
@@ -64,25 +64,25 @@ const ROWS: readonly (readonly [what: string, start: () => unknown, told: RegExp
   ],
 ]
 
-for (const [what, start, told] of ROWS)
+for (const [what, start, expected] of ROWS)
   test(`${what} is reported`, async () => {
-    const said = await Promise.resolve()
+    const reported = await Promise.resolve()
       .then(start)
       .then(
         () => 'nothing',
         ({ message }: Error) => message,
       )
-    assert.match(said, told)
-    assert.not.match(said, /\bE[A-Z]{4,}\b|\n/)
+    assert.match(reported, expected)
+    assert.not.match(reported, /\bE[A-Z]{4,}\b|\n/)
   })
 
 const CODES = { EADDRINUSE: /in use/, EADDRNOTAVAIL: /no such address/, EACCES: /below 1024/, ENOTFOUND: /not resolve/ }
-for (const [code, told] of Object.entries(CODES))
+for (const [code, expected] of Object.entries(CODES))
   test(`an unavailable address is reported with the flag that changes it: ${code}`, () => {
     const place = { api: 'the agent', where: '10.0.0.1:80', flag: '--listen HOST:PORT' }
     const { message } = listenError(place, Object.assign(new Error(`listen ${code}`), { code }))
     assert.match(message, /^the agent cannot listen on 10\.0\.0\.1:80: .*; choose another --listen HOST:PORT$/)
-    assert.match(message, told)
+    assert.match(message, expected)
     assert.not.match(message, code)
   })
 

@@ -16,13 +16,13 @@ async function validated(discovery: string): Promise<string[]> {
     file,
     `#cloud-config\ncoreos:\n  etcd:\n    discovery: ${discovery}\n    peer-addr: $private_ipv4:7001\n`,
   )
-  const said: string[] = []
-  const print = async (line: string) => void said.push(line)
+  const output: string[] = []
+  const print = async (line: string) => void output.push(line)
   const { signal } = new AbortController()
   await validateCloudConfig(file, processIo, { print, signal, env: {}, note: () => undefined }).catch(({ message }) =>
     print(message),
   )
-  return said.map((line) => line.replace(file, 'FILE'))
+  return output.map((line) => line.replace(file, 'FILE'))
 }
 
 test('a join token URL in a cloud-config admits a machine', async () => {
@@ -34,12 +34,12 @@ test('a join token URL in a cloud-config admits a machine', async () => {
 })
 
 test('a bootstrap URL is accepted even after it has expired', async () => {
-  const said = await validated('flotilla://peers/192.0.2.1,192.0.2.2,192.0.2.3#bootstrap:3:1:abc123.0123456789abcdef')
-  assert.is(said.at(-1), 'FILE can be applied, with 1 warning')
+  const output = await validated('flotilla://peers/192.0.2.1,192.0.2.2,192.0.2.3#bootstrap:3:1:abc123.0123456789abcdef')
+  assert.is(output.at(-1), 'FILE can be applied, with 1 warning')
 })
 
 test('a foreign or truncated discovery URL is an error with its line number', async () => {
-  for (const [url, says] of [
+  for (const [url, expected] of [
     [
       'https://discovery.etcd.io/3e86b59982e49066c5d813af1c2e2579cbf573de',
       /token create --bootstrap --size 3 --discovery https/,
@@ -47,9 +47,9 @@ test('a foreign or truncated discovery URL is an error with its line number', as
     ['https://10.0.0.1:6443/#machine:abc123.0123456789abcdef:sha256:0123', /hash has 4 digits/],
     ['flotilla://peers/192.0.2.1#bootstrap:3', /bootstrap URL is incomplete/],
   ] as const) {
-    const said = await validated(url)
-    assert.match(said[0] ?? '', new RegExp(`^FILE:4:16: error: .*${says.source}`))
-    assert.is(said.at(-1), 'FILE has 1 error; nothing is applied until the file is fixed')
+    const output = await validated(url)
+    assert.match(output[0] ?? '', new RegExp(`^FILE:4:16: error: .*${expected.source}`))
+    assert.is(output.at(-1), 'FILE has 1 error; nothing is applied until the file is fixed')
   }
 })
 

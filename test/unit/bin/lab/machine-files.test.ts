@@ -64,8 +64,8 @@ test('an enabled unit is linked according to its [Install] section', async () =>
     { name: 'idle.service', content },
   ])
   const at = (path: string) => join(dir, 'etc/systemd/system', path)
-  for (const folder of ['a.target.wants', 'b.target.wants', 'c.target.requires'])
-    assert.is(readlinkSync(at(`${folder}/web@1.service`)), '/etc/systemd/system/web@1.service')
+  for (const directory of ['a.target.wants', 'b.target.wants', 'c.target.requires'])
+    assert.is(readlinkSync(at(`${directory}/web@1.service`)), '/etc/systemd/system/web@1.service')
   assert.ok(existsSync(at('idle.service')))
   assert.not.ok(existsSync(at('a.target.wants/idle.service')))
   assert.match(await refusal(() => putUnits(dir, [{ name: '../x.service', content }])), /not a valid unit file name/)

@@ -15,8 +15,8 @@ test('the release server serves releases but not keys or other files', async () 
   const close = await serveReleases({ directory, host: '127.0.0.1', port, log: { error: () => undefined } })
   try {
     const get = async (path: string): Promise<string> => {
-      const answer = await fetch(`http://127.0.0.1:${port}/${path}`)
-      return `${answer.status} ${answer.ok ? await answer.text() : ''}`
+      const response = await fetch(`http://127.0.0.1:${port}/${path}`)
+      return `${response.status} ${response.ok ? await response.text() : ''}`
     }
     assert.is(await get('4.0.raucb'), '200 4.0.raucb')
     for (const path of ['signer.key', '.hidden.raucb', '5.0.raucb', 'constructor.raucb', '..%2f4.0.raucb', ''])

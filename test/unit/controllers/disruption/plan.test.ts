@@ -24,18 +24,18 @@ function budget(spec: object, status?: object): PodDisruptionBudget {
   } as unknown as PodDisruptionBudget
 }
 
-const maker = (kind: string, name: string, metadata: object = {}, replicas = 3) =>
+const owner = (kind: string, name: string, metadata: object = {}, replicas = 3) =>
   ({
     apiVersion: kind === 'Unit' ? 'flotilla.dev/v1' : 'apps/v1',
     kind,
     spec: { replicas },
     metadata: { name, uid: name, ...metadata },
   }) as unknown as ApiObject
-const madeBy = ({ apiVersion, kind, metadata: { name, uid = '' } }: ApiObject) => ({
+const createdBy = ({ apiVersion, kind, metadata: { name, uid = '' } }: ApiObject) => ({
   ownerReferences: [{ apiVersion, kind, name, uid, controller: true }],
 })
-function made<T extends Pick<ApiObject, 'metadata'>>(object: T, by: ApiObject): T {
-  return { ...object, metadata: { ...object.metadata, ...madeBy(by) } }
+function withOwner<T extends Pick<ApiObject, 'metadata'>>(object: T, by: ApiObject): T {
+  return { ...object, metadata: { ...object.metadata, ...createdBy(by) } }
 }
 const service = (name: string, isActive = true, metadata: object = {}, spec: Partial<Unit['spec']> = {}) =>
   unit(name, {
@@ -75,18 +75,18 @@ for (const [title, spec, expect] of [
     >
     const [condition] = status.conditions as Record<string, unknown>[]
     const { expectedPods, currentHealthy, desiredHealthy, disruptionsAllowed, observedGeneration } = status
-    const said = `${condition?.status} ${condition?.reason}`
-    assert.equal([expectedPods, currentHealthy, desiredHealthy, disruptionsAllowed, said], [...expect])
+    const reported = `${condition?.status} ${condition?.reason}`
+    assert.equal([expectedPods, currentHealthy, desiredHealthy, disruptionsAllowed, reported], [...expect])
     assert.equal([observedGeneration, condition?.observedGeneration], [3, 3])
   })
 
-const DEPLOYMENT = maker('Deployment', 'web')
+const DEPLOYMENT = owner('Deployment', 'web')
 const [OLD, NEW] = [
-  maker('ReplicaSet', 'old', madeBy(DEPLOYMENT), 1),
-  maker('ReplicaSet', 'new', madeBy(DEPLOYMENT), 3),
+  owner('ReplicaSet', 'old', createdBy(DEPLOYMENT), 1),
+  owner('ReplicaSet', 'new', createdBy(DEPLOYMENT), 3),
 ]
-const SET = maker('Unit', 'web@.service', {}, 2)
-const JOB = maker('Job', 'work')
+const SET = owner('Unit', 'web@.service', {}, 2)
+const JOB = owner('Job', 'work')
 const MAKERS = [DEPLOYMENT, OLD, NEW, SET]
 const find = (kind: { readonly kind: string }, name: string) =>
   MAKERS.find((each) => each.kind === kind.kind && each.metadata.name === name)
@@ -125,31 +125,31 @@ const COUNTS: readonly [
   [
     'a deleted pod that is not recreated yet counts as missing',
     ONE_AWAY,
-    { pods: PODS.slice(0, 2).map((each) => made(each, NEW)) },
+    { pods: PODS.slice(0, 2).map((each) => withOwner(each, NEW)) },
     [3, 2, 2, 0],
   ],
   [
     'a Deployment counts once, regardless of its ReplicaSets',
     ONE_AWAY,
-    { pods: [made(pod('one', true), OLD), made(pod('two', true), NEW), made(pod('three', true), NEW)] },
+    { pods: [withOwner(pod('one', true), OLD), withOwner(pod('two', true), NEW), withOwner(pod('three', true), NEW)] },
     [3, 3, 2, 1],
   ],
   [
     'an absent instance of a unit set counts as missing',
     ONE_AWAY,
-    { units: [made(service('web@1.service'), SET)] },
+    { units: [withOwner(service('web@1.service'), SET)] },
     [2, 1, 1, 0],
   ],
   [
     'a pod whose owner has no replica count counts as one',
     ONE_AWAY,
-    { pods: PODS.slice(0, 2).map((each) => made(each, JOB)) },
+    { pods: PODS.slice(0, 2).map((each) => withOwner(each, JOB)) },
     [2, 2, 1, 1],
   ],
   [
     'an absolute minAvailable applies to the existing pods',
     { minAvailable: 1 },
-    { pods: [made(pod('one', true), NEW)] },
+    { pods: [withOwner(pod('one', true), NEW)] },
     [1, 1, 1, 0],
   ],
   [
@@ -164,9 +164,10 @@ const COUNTS: readonly [
 ]
 for (const [title, spec, { pods = [], units = [], status }, expect] of COUNTS)
   test(title, () => {
-    const said = plan({ budget: budget(spec, status), context: { pods, units, find }, now: NOW }).statusUpdate?.status
+    const reported = plan({ budget: budget(spec, status), context: { pods, units, find }, now: NOW }).statusUpdate
+      ?.status
     assert.equal(
-      [said?.expectedPods, said?.currentHealthy, said?.desiredHealthy, said?.disruptionsAllowed],
+      [reported?.expectedPods, reported?.currentHealthy, reported?.desiredHealthy, reported?.disruptionsAllowed],
       [...expect],
     )
   })

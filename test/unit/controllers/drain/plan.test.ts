@@ -50,12 +50,12 @@ const budget = (app: string, minAvailable: number) =>
     spec: { minAvailable, selector: { matchLabels: { app } } },
   }) as unknown as PodDisruptionBudget
 
-const pod = (name: string, maker?: string, metadata: object = {}) =>
+const pod = (name: string, owner?: string, metadata: object = {}) =>
   ({
     metadata: {
       name,
       namespace: 'default',
-      ...(maker && { ownerReferences: [{ kind: maker, controller: true }] }),
+      ...(owner && { ownerReferences: [{ kind: owner, controller: true }] }),
       ...metadata,
     },
     spec: { nodeName: 'm1', containers: [] },
@@ -356,9 +356,9 @@ test('an unchanged condition is not written again', () => {
   const units = [runs('a.service', 'm2')]
   const [report] = planFleet({ machines: [drained()], units, budgets: [], now })
   assert.ok(report?.do === 'report' && report.condition)
-  const said = drained()
+  const reported = drained()
   const conditions = [{ ...report.condition, lastTransitionTime: '2026-01-01T00:00:00Z' }]
-  assert.equal(planFleet({ machines: [{ ...said, status: { conditions } }], units, budgets: [], now }), [])
+  assert.equal(planFleet({ machines: [{ ...reported, status: { conditions } }], units, budgets: [], now }), [])
 })
 
 test.run()

@@ -39,8 +39,8 @@ const CONDITIONS: readonly [what: string, service: Service, pod: Pod, expected: 
 for (const [what, of, one, expected] of CONDITIONS)
   test(`a pod that is ${what}`, () => {
     const conditions = backendOfPod(of, one)?.endpoint.conditions
-    const said = Object.entries(conditions ?? { absent: true }).flatMap(([name, holds]) => (holds ? name : []))
-    assert.is(said.join(' '), expected)
+    const reported = Object.entries(conditions ?? { absent: true }).flatMap(([name, holds]) => (holds ? name : []))
+    assert.is(reported.join(' '), expected)
   })
 
 test('a named port is resolved per pod and omitted for pods that lack it', () => {

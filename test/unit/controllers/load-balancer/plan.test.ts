@@ -28,7 +28,7 @@ const MACHINES = [
   at({ InternalIP: '192.0.2.1' }, false),
 ]
 
-const CASES: readonly [what: string, service: Service, machines: readonly Machine[], told: object | undefined][] = [
+const CASES: readonly [what: string, service: Service, machines: readonly Machine[], expected: object | undefined][] = [
   [
     'lists ready machines, preferring their external addresses',
     service({}),
@@ -41,7 +41,7 @@ const CASES: readonly [what: string, service: Service, machines: readonly Machin
   ['is not written for another Service type', service({ type: 'NodePort' }), MACHINES, undefined],
 ]
 
-for (const [what, one, machines, told] of CASES)
-  test(`the ingress ${what}`, () => assert.equal(plan([one], machines)[0]?.status.loadBalancer, told))
+for (const [what, one, machines, expected] of CASES)
+  test(`the ingress ${what}`, () => assert.equal(plan([one], machines)[0]?.status.loadBalancer, expected))
 
 test.run()

@@ -8,27 +8,27 @@ const test = suite('duplicate machine IDs')
 
 /** `message` is the machine's existing duplicate ID message. */
 function named(name: string, machineID?: string, message?: string): Machine {
-  const made = machine(name)
-  const said = {
+  const created = machine(name)
+  const condition = {
     type: UNIQUE,
     status: 'False' as const,
     reason: 'DuplicateMachineID',
     message: message ?? '',
     lastTransitionTime: '2031-01-01T00:00:00Z',
   }
-  const conditions = [...(made.status?.conditions ?? []), ...(message === undefined ? [] : [said])]
-  return { ...made, status: { ...made.status, ...(machineID && { machineID }), conditions } }
+  const conditions = [...(created.status?.conditions ?? []), ...(message === undefined ? [] : [condition])]
+  return { ...created, status: { ...created.status, ...(machineID && { machineID }), conditions } }
 }
 const HOW = 'on the clone empty /etc/machine-id, run systemd-machine-id-setup and reboot'
-const told = (...machines: Machine[]) =>
+const reported = (...machines: Machine[]) =>
   findDuplicateIds(machines).map(({ machine: { metadata }, status, reason }) => [metadata.name, status, reason])
 
 test('unique machine IDs produce no condition', () => {
-  assert.equal(told(named('m1', 'a'), named('m2', 'b'), named('m3'), named('m4')), [])
+  assert.equal(reported(named('m1', 'a'), named('m2', 'b'), named('m3'), named('m4')), [])
 })
 
 test('two machines with one ID each get a condition that names the other and the fix', () => {
-  assert.equal(told(named('m1', 'a'), named('m2', 'b'), named('m3', 'a')), [
+  assert.equal(reported(named('m1', 'a'), named('m2', 'b'), named('m3', 'a')), [
     ['m1', 'False', `m3: the same machine ID; ${HOW}`],
     ['m3', 'False', `m1: the same machine ID; ${HOW}`],
   ])
@@ -36,13 +36,13 @@ test('two machines with one ID each get a condition that names the other and the
 
 test('the condition is written once, and cleared when the duplicate is gone', () => {
   const clash = (other: string) => `${other}: the same machine ID; ${HOW}`
-  assert.equal(told(named('m1', 'a', clash('m2')), named('m2', 'a', clash('m1'))), [])
-  assert.equal(told(named('m1', 'a', clash('m2')), named('m2', 'b')), [['m1', 'True', 'no other has it']])
+  assert.equal(reported(named('m1', 'a', clash('m2')), named('m2', 'a', clash('m1'))), [])
+  assert.equal(reported(named('m1', 'a', clash('m2')), named('m2', 'b')), [['m1', 'True', 'no other has it']])
 })
 
 test('a hundred machines with the same ID are counted instead of listed', () => {
   const clones = Array.from({ length: 100 }, (_, index) => named(`m${String(index).padStart(2, '0')}`, 'a'))
-  assert.is(told(...clones)[0]?.[2], `m01, m02, m03, m04, m05 and 94 more: the same machine ID; ${HOW}`)
+  assert.is(reported(...clones)[0]?.[2], `m01, m02, m03, m04, m05 and 94 more: the same machine ID; ${HOW}`)
 })
 
 test.run()

@@ -9,7 +9,7 @@ const test = suite('machine lifecycle plan')
 const held = (name: string, machineName: string, spec: Partial<Unit['spec']> = {}) =>
   unit(name, { spec: { machineName, ...spec }, status: { machineName } })
 /** A unit held by m1, which has reported whether it is active. */
-const said = (name: string, status: 'True' | 'False' | 'Unknown', spec: Partial<Unit['spec']>) => {
+const unitWithStatus = (name: string, status: 'True' | 'False' | 'Unknown', spec: Partial<Unit['spec']>) => {
   const active = { type: 'Active', status, reason: 'Running', message: '', lastTransitionTime: '2026-01-01T00:00:00Z' }
   return unit(name, { spec: { machineName: 'm1', ...spec }, status: { machineName: 'm1', conditions: [active] } })
 }
@@ -92,14 +92,17 @@ const rows: readonly Row[] = [
     title: 'the state of a unit that stays on a lost machine becomes unknown',
     machines: [marked('m1'), machine('m2')],
     stale: ['m1'],
-    units: [said('a.service', 'True', { failover: 'none' }), said('b.service', 'False', { failover: 'none' })],
+    units: [
+      unitWithStatus('a.service', 'True', { failover: 'none' }),
+      unitWithStatus('b.service', 'False', { failover: 'none' }),
+    ],
     expect: ['doubt a.service from m1', 'doubt b.service from m1'],
   },
   {
     title: 'the unknown state is written once',
     machines: [marked('m1'), machine('m2')],
     stale: ['m1'],
-    units: [said('a.service', 'Unknown', { failover: 'none' })],
+    units: [unitWithStatus('a.service', 'Unknown', { failover: 'none' })],
     expect: [],
   },
   {
@@ -107,7 +110,7 @@ const rows: readonly Row[] = [
     machines: [marked('m1')],
     stale: ['m1'],
     trusted: false,
-    units: [said('a.service', 'True', { failover: 'none' })],
+    units: [unitWithStatus('a.service', 'True', { failover: 'none' })],
     expect: [],
   },
   {

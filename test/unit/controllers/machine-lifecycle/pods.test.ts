@@ -7,11 +7,11 @@ import { machine } from '../../../support/objects.ts'
 const test = suite('pods of a lost machine')
 
 const LOST_AT_MS = Date.parse('2026-01-01T00:00:00Z')
-const MADE = {
+const OWNED = {
   ownerReferences: [{ apiVersion: 'apps/v1', kind: 'ReplicaSet', name: 'web', uid: 'u', controller: true }],
 }
-const MEMBER = { ownerReferences: MADE.ownerReferences.map((owner) => ({ ...owner, kind: 'StatefulSet' })) }
-const GOING = { ...MADE, deletionTimestamp: '2026-01-01T00:00:00Z' }
+const MEMBER = { ownerReferences: OWNED.ownerReferences.map((owner) => ({ ...owner, kind: 'StatefulSet' })) }
+const GOING = { ...OWNED, deletionTimestamp: '2026-01-01T00:00:00Z' }
 const FOR_GOOD = { key: 'node.kubernetes.io/unreachable', operator: 'Exists', effect: 'NoExecute' }
 
 interface Facts {
@@ -21,7 +21,7 @@ interface Facts {
   readonly ready?: string
 }
 
-function pod({ metadata = MADE, spec, status, ready = 'True' }: Facts = {}): Pod {
+function pod({ metadata = OWNED, spec, status, ready = 'True' }: Facts = {}): Pod {
   const conditions = [{ type: 'Ready', status: ready }]
   return {
     apiVersion: 'v1',

@@ -32,7 +32,7 @@ const local = {
   volumeBindingMode: WAIT_FOR_FIRST_CONSUMER,
 } as unknown as StorageClass
 
-const asks = (spec: object = {}, metadata: object = {}, status: object = { phase: 'Pending' }) =>
+const claimWith = (spec: object = {}, metadata: object = {}, status: object = { phase: 'Pending' }) =>
   ({
     metadata: {
       name: 'data',
@@ -88,7 +88,7 @@ const brief = (step: ClaimStep | undefined): string => {
 }
 
 const late = (spec: object = {}, name = 'data') =>
-  asks(
+  claimWith(
     { storageClassName: 'local', ...spec },
     { name, annotations: { [PROVISIONER_ANNOTATION]: 'none', [BINDING_MODE]: WAIT_FOR_FIRST_CONSUMER } },
   )
@@ -98,7 +98,7 @@ const disk = (name: string, on: string, storage = '1Gi') => {
   const { spec } = volume(name, storage, { storageClassName: 'local', nodeAffinity })
   return { metadata: { name, labels: { disk: name } }, spec } as unknown as PersistentVolume
 }
-const folder = (phase: string, policy = 'Delete', metadata: object = {}, state = 'Created') =>
+const directory = (phase: string, policy = 'Delete', metadata: object = {}, state = 'Created') =>
   ({
     metadata: {
       name: 'v',
@@ -160,32 +160,32 @@ const rows: readonly Row[] = [
     selector: { matchLabels: { a: 'b' } },
   }).map(([field, value]) => ({
     title: `a claim with ${field} gets neither a new directory nor an unrelated volume`,
-    claim: asks({ [field]: value }),
+    claim: claimWith({ [field]: value }),
     volumes: [volume('v', '1Gi')],
     pods: [pod('m1')],
     expect: 'ProvisioningFailed',
   })),
   {
     title: 'a named volume that is too small is refused',
-    claim: asks({ volumeName: 'v' }),
+    claim: claimWith({ volumeName: 'v' }),
     volumes: [volume('v', '1Mi')],
     expect: 'FailedBinding',
   },
   {
     title: 'a directory volume can be expanded',
-    claim: asks(LARGER, {}, BOUND),
-    volumes: [folder('Bound')],
+    claim: claimWith(LARGER, {}, BOUND),
+    volumes: [directory('Bound')],
     expect: 'expand v',
   },
   {
     title: 'other volume types are not expanded',
-    claim: asks(LARGER, {}, BOUND),
+    claim: claimWith(LARGER, {}, BOUND),
     volumes: [volume('v', '1Gi', mine)],
     expect: 'VolumeResizeFailed',
   },
   {
     title: 'a new claim gets the default class and the protection finalizer',
-    claim: asks({ storageClassName: undefined }, { finalizers: [], annotations: {} }),
+    claim: claimWith({ storageClassName: undefined }, { finalizers: [], annotations: {} }),
     expect: `{"metadata":{"finalizers":["${PROTECTION}"],"annotations":{"${PROVISIONER_ANNOTATION}":"${DIRECTORY_PROVISIONER}"}},"spec":{"storageClassName":"own"}}`,
   },
   { title: 'no volume is created before a pod exists', expect: WAIT_FOR_FIRST_CONSUMER },
@@ -202,7 +202,7 @@ const rows: readonly Row[] = [
   },
   {
     title: 'a bound claim reports Bound',
-    claim: asks({ volumeName: 'v' }),
+    claim: claimWith({ volumeName: 'v' }),
     volumes: [volume('v', '1Gi', mine)],
     expect: 'is Bound',
   },
@@ -223,25 +223,25 @@ const rows: readonly Row[] = [
   },
   {
     title: 'a claim waits for an external provisioner',
-    claim: asks({ storageClassName: 'cloud' }, { annotations: { [PROVISIONER_ANNOTATION]: 'cloud.example' } }),
+    claim: claimWith({ storageClassName: 'cloud' }, { annotations: { [PROVISIONER_ANNOTATION]: 'cloud.example' } }),
     pods: [pod('m1')],
     expect: 'FailedBinding',
   },
   {
     title: 'a claim whose volume is gone is Lost',
-    claim: asks({ volumeName: 'v' }, {}, { phase: 'Bound' }),
+    claim: claimWith({ volumeName: 'v' }, {}, { phase: 'Bound' }),
     expect: 'is Lost',
   },
-  { title: 'a deleted claim stays while a pod uses it', claim: asks({}, GOING), pods: [pod('m1')], expect: '' },
+  { title: 'a deleted claim stays while a pod uses it', claim: claimWith({}, GOING), pods: [pod('m1')], expect: '' },
   {
     title: 'a deleted claim is removed after its pod finishes',
-    claim: asks({}, GOING),
+    claim: claimWith({}, GOING),
     pods: [pod('m1', 'Succeeded')],
     expect: '{"metadata":{"finalizers":[]}}',
   },
 ]
 
-for (const { title, claim = asks(), volumes = [], pods = [], rival, expect } of rows)
+for (const { title, claim = claimWith(), volumes = [], pods = [], rival, expect } of rows)
   test(title, () => {
     const placed = pods.some(({ spec }) => spec.nodeName) ? [claim, ...(rival ? [rival] : [])] : []
     const consumers = () => placed.map((one) => ({ claim: one, machine: machine('m2') }))
@@ -252,50 +252,50 @@ const FREED = { do: 'finalize', finalizers: [] }
 const removed = (given: PersistentVolume) => ({ ...given, status: { ...given.status, reason: 'MachineRemoved' } })
 
 for (const [title, given, claim, machines, expect] of [
-  ['is Bound with its claim', folder('Pending'), asks(), ['m1'], { do: 'report', phase: 'Bound' }],
-  ['is Released without its claim', folder('Bound'), undefined, ['m1'], { do: 'report', phase: 'Released' }],
+  ['is Bound with its claim', directory('Pending'), claimWith(), ['m1'], { do: 'report', phase: 'Bound' }],
+  ['is Released without its claim', directory('Bound'), undefined, ['m1'], { do: 'report', phase: 'Released' }],
   [
     'is Released when its claim is recreated',
-    folder('Bound'),
-    asks({}, { uid: 'new' }),
+    directory('Bound'),
+    claimWith({}, { uid: 'new' }),
     ['m1'],
     { do: 'report', phase: 'Released' },
   ],
-  ['that is Released is left to its agent', folder('Released'), undefined, ['m1'], undefined],
-  ['is deleted when its machine is removed', removed(folder('Released')), undefined, [], { do: 'delete' }],
-  ['with Retain outlives its machine', removed(folder('Released', 'Retain')), undefined, [], undefined],
+  ['that is Released is left to its agent', directory('Released'), undefined, ['m1'], undefined],
+  ['is deleted when its machine is removed', removed(directory('Released')), undefined, [], { do: 'delete' }],
+  ['with Retain outlives its machine', removed(directory('Released', 'Retain')), undefined, [], undefined],
   [
     'that was stored earlier gets the finalizer',
-    folder('Bound', 'Delete', { finalizers: [] }),
-    asks(),
+    directory('Bound', 'Delete', { finalizers: [] }),
+    claimWith(),
     ['m1'],
     { do: 'finalize', finalizers: [VOLUME_PROTECTION] },
   ],
-  ['that is deleted stays while it is bound', folder('Bound', 'Delete', GOING), asks(), ['m1'], undefined],
+  ['that is deleted stays while it is bound', directory('Bound', 'Delete', GOING), claimWith(), ['m1'], undefined],
   [
     'that is deleted waits for the agent to remove its directory',
-    folder('Released', 'Delete', GOING),
+    directory('Released', 'Delete', GOING),
     undefined,
     ['m1'],
     undefined,
   ],
   [
     'that is deleted is removed after its directory',
-    folder('Released', 'Delete', GOING, 'Removed'),
+    directory('Released', 'Delete', GOING, 'Removed'),
     undefined,
     ['m1'],
     FREED,
   ],
   [
     'that is deleted does not wait for an agent that reports no state',
-    folder('Released', 'Delete', GOING, 'Pending'),
+    directory('Released', 'Delete', GOING, 'Pending'),
     undefined,
     ['m1'],
     FREED,
   ],
   [
     'that is deleted and retained is removed immediately',
-    folder('Released', 'Retain', GOING),
+    directory('Released', 'Retain', GOING),
     undefined,
     ['m1'],
     FREED,

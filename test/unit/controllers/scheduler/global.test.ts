@@ -42,7 +42,7 @@ const createdIn = (year: number, one: Unit): Unit => ({
   ...one,
   metadata: { ...one.metadata, creationTimestamp: `${year}-01-01T00:00:00Z` },
 })
-const asking = { resources: { requests: { cpu: '2' } } }
+const requesting = { resources: { requests: { cpu: '2' } } }
 
 interface Row {
   readonly title: string
@@ -211,7 +211,7 @@ const rows: readonly Row[] = [
   },
   {
     title: 'skips a machine where its requests do not fit',
-    parent: parent('g', '', asking),
+    parent: parent('g', '', requesting),
     machines: [small('m1'), machine('m2')],
     expect: ['m2'],
     dependsOnUnits: true,

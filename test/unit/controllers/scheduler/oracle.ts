@@ -16,7 +16,7 @@ interface Sight extends Problem {
 interface OracleRule {
   readonly isMachineOnly: boolean
   readonly requiredDuringExecution: boolean
-  readonly judge: (sight: Sight) => Verdict
+  readonly judge: (view: Sight) => Verdict
 }
 
 /** Only the forms that problems use. */
@@ -49,8 +49,8 @@ const RULES: readonly OracleRule[] = [
         ? undefined
         : `lacks label ${zones.length === 1 ? `zone=${zones[0]}` : `zone in (${zones.join(', ')})`}`,
   },
-  { isMachineOnly: true, requiredDuringExecution: false, judge: (sight) => taint(sight, 'NoSchedule') },
-  { isMachineOnly: true, requiredDuringExecution: true, judge: (sight) => taint(sight, 'NoExecute') },
+  { isMachineOnly: true, requiredDuringExecution: false, judge: (view) => taint(view, 'NoSchedule') },
+  { isMachineOnly: true, requiredDuringExecution: true, judge: (view) => taint(view, 'NoExecute') },
   { isMachineOnly: false, requiredDuringExecution: true, judge: peers },
   { isMachineOnly: false, requiredDuringExecution: true, judge: conflicts },
   { isMachineOnly: false, requiredDuringExecution: true, judge: replaced },
@@ -60,11 +60,11 @@ const RULES: readonly OracleRule[] = [
 ]
 
 /** The unit is evaluated as if it were unbound. */
-export function refuses(sight: Sight, which: (rule: OracleRule) => boolean = () => true): Verdict {
-  const placement = new Map(sight.placement)
-  placement.delete(sight.unit.name)
+export function refuses(view: Sight, which: (rule: OracleRule) => boolean = () => true): Verdict {
+  const placement = new Map(view.placement)
+  placement.delete(view.unit.name)
   for (const rule of RULES.filter(which)) {
-    const verdict = rule.judge({ ...sight, placement })
+    const verdict = rule.judge({ ...view, placement })
     if (verdict !== undefined) return verdict
   }
   return undefined
@@ -108,27 +108,27 @@ function othersOn({ machine, placement, units, unit }: Sight): ProblemUnit[] {
     .toSorted((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-function conflicts(sight: Sight): Verdict {
-  const { unit } = sight
-  const others = othersOn(sight)
+function conflicts(view: Sight): Verdict {
+  const { unit } = view
+  const others = othersOn(view)
   const found =
     others.find(({ name }) => unit.conflicts.some((pattern) => matches(pattern, name))) ??
     others.find((other) => other.conflicts.some((pattern) => matches(pattern, unit.name)))
   return found && `conflicts with ${found.name}`
 }
 
-function replaced(sight: Sight): Verdict {
-  const { unit } = sight
+function replaced(view: Sight): Verdict {
+  const { unit } = view
   const over = (a: ProblemUnit, b: ProblemUnit) => a.replaces.some((pattern) => matches(pattern, b.name))
-  const found = othersOn(sight).find(
-    (other) => over(other, unit) && !over(unit, other) && !reached(sight, other).has(unit.name),
+  const found = othersOn(view).find(
+    (other) => over(other, unit) && !over(unit, other) && !reached(view, other).has(unit.name),
   )
   return found && `replaced by ${found.name}`
 }
 
-function resources(sight: Sight): Verdict {
-  const { unit, machine } = sight
-  const others = othersOn(sight)
+function resources(view: Sight): Verdict {
+  const { unit, machine } = view
+  const others = othersOn(view)
   if (others.length + 1 > machine.units) return 'has reached its unit limit'
   if (unit.cpu === undefined) return undefined
   const used = others.reduce((sum, { cpu = 0 }) => sum + cpu, 0)
@@ -143,15 +143,15 @@ function together({ unit, units }: Sight): ProblemUnit[] {
   return units.filter((each) => each === unit || (isInstance(unit) && isInstance(each)))
 }
 
-function spread(sight: Sight): Verdict {
-  const { unit, machine, machines, placement } = sight
+function spread(view: Sight): Verdict {
+  const { unit, machine, machines, placement } = view
   if (unit.maxSkew === undefined) return undefined
   if (machine.zone === undefined) return 'has no label zone to spread over'
-  const group = together(sight).filter((each) => each !== unit)
+  const group = together(view).filter((each) => each !== unit)
   const zoneOf = (name: string | undefined) => machines.find((each) => each.name === name)?.zone
   const count = (zone: string) => group.filter(({ name }) => zoneOf(placement.get(name)) === zone).length
   const eligible = machines.filter(
-    (each) => refuses({ ...sight, machine: each }, ({ isMachineOnly }) => isMachineOnly) === undefined,
+    (each) => refuses({ ...view, machine: each }, ({ isMachineOnly }) => isMachineOnly) === undefined,
   )
   const fewest = Math.min(...eligible.flatMap(({ zone }) => (zone === undefined ? [] : [count(zone)])))
   return count(machine.zone) + 1 > fewest + unit.maxSkew
@@ -159,9 +159,9 @@ function spread(sight: Sight): Verdict {
     : undefined
 }
 
-function most(sight: Sight): Verdict {
-  const { unit, machine, placement } = sight
-  const here = together(sight).filter((each) => each !== unit && placement.get(each.name) === machine.name).length
+function most(view: Sight): Verdict {
+  const { unit, machine, placement } = view
+  const here = together(view).filter((each) => each !== unit && placement.get(each.name) === machine.name).length
   const { maxPerMachine } = unit
   return maxPerMachine !== undefined && here >= maxPerMachine ? `has ${maxPerMachine} of these already` : undefined
 }

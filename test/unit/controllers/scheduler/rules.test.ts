@@ -369,9 +369,9 @@ const FIXES: readonly (readonly [title: string, unit: Unit, others: readonly Uni
   ],
 ]
 
-for (const [title, asking, others, fix] of FIXES)
+for (const [title, requesting, others, fix] of FIXES)
   test(title, () => {
-    const found = diagnose(asking, { machines: [east], units: [asking, ...others], now: new Date() })
+    const found = diagnose(requesting, { machines: [east], units: [requesting, ...others], now: new Date() })
     assert.equal(
       found?.smallest?.refusals.map((each) => each.fix),
       [fix],
@@ -379,9 +379,9 @@ for (const [title, asking, others, fix] of FIXES)
   })
 
 test('the suggested change is the smallest one and is sufficient', () => {
-  const asking = file('a.service', 'MachineMetadata=disk=nvme')
+  const requesting = file('a.service', 'MachineMetadata=disk=nvme')
   const cordoned = host('m2', { region: 'west' }, { unschedulable: true })
-  const found = diagnose(asking, { machines: [cordoned, east], units: [asking], now: new Date() })
+  const found = diagnose(requesting, { machines: [cordoned, east], units: [requesting], now: new Date() })
   assert.equal(
     found?.machines.map(({ refusals }) => refusals.length),
     [1, 2],
@@ -391,7 +391,7 @@ test('the suggested change is the smallest one and is sufficient', () => {
     ['kubectl label --overwrite machine m1 disk=nvme'],
   )
   const changed = host('m1', { disk: 'nvme' })
-  assert.equal(plan({ units: [asking], machines: [cordoned, changed], assumed: new Map() }).map(brief), [
+  assert.equal(plan({ units: [requesting], machines: [cordoned, changed], assumed: new Map() }).map(brief), [
     'a.service bind m1',
   ])
 })

@@ -86,15 +86,15 @@ test('a machine rejects a new unit whose toleration has expired, with that reaso
 })
 
 const [AT_FIVE, AT_EIGHT] = [new Date(WALL_MS + 5_000), new Date(WALL_MS + 8_000)]
-const told = (untimed: Machine, now: Date) =>
+const reported = (untimed: Machine, now: Date) =>
   diagnose(tolerant('a.service', [7], ''), { machines: [untimed], units: [], now })?.machines.flatMap(({ refusals }) =>
     refusals.map(({ reason }) => reason),
   )
 
 test('a diagnosis reports an expired toleration as the scheduler does', () => {
   const since = tainted('m1', new Date(WALL_MS).toISOString())
-  assert.equal(told(since, AT_FIVE), [])
-  assert.equal(told(since, AT_EIGHT), ['tainted gpu:NoExecute for longer than the 7 s that it tolerates'])
+  assert.equal(reported(since, AT_FIVE), [])
+  assert.equal(reported(since, AT_EIGHT), ['tainted gpu:NoExecute for longer than the 7 s that it tolerates'])
 })
 
 test('a taint without timeAdded uses the time of the last write to the taints', () => {
@@ -107,9 +107,9 @@ test('a taint without timeAdded uses the time of the last write to the taints', 
   const object = tainted('m1')
   const managedFields = [entry('f:taints', 0), entry('f:unschedulable', 7_000)]
   const written = { ...object, metadata: { ...object.metadata, managedFields } }
-  assert.equal(told(written, AT_FIVE), [])
-  assert.equal(told(written, AT_EIGHT)?.length, 1)
-  assert.equal(told(object, AT_EIGHT), [])
+  assert.equal(reported(written, AT_FIVE), [])
+  assert.equal(reported(written, AT_EIGHT)?.length, 1)
+  assert.equal(reported(object, AT_EIGHT), [])
 })
 
 test('a DaemonSet pod leaves a machine when its toleration expires', () => {
@@ -122,8 +122,8 @@ test('a Global unit ignores tolerationSeconds, as its PlacementSupported conditi
   const base = tolerant('a.service', [7], '')
   const parent = { ...base, spec: { ...base.spec, content: '[X-Fleet]\nGlobal=true\n' } }
   const machines = [tainted('m1', new Date(WALL_MS).toISOString())]
-  const answer = machinesForGlobal({ parent, machines, units: [parent], present: new Set(['m1']), now: AT_EIGHT })
-  assert.equal(answer.machines, ['m1'])
+  const response = machinesForGlobal({ parent, machines, units: [parent], present: new Set(['m1']), now: AT_EIGHT })
+  assert.equal(response.machines, ['m1'])
 })
 
 test.run()

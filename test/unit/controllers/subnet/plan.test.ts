@@ -25,7 +25,7 @@ const planned = (subnets: readonly Subnet[], machines: readonly Machine[] = [], 
 const inNetworks = (...networks: string[]): Machine => ({ ...machine('m1'), status: { networks } })
 
 /** Returns a Subnet's condition, such as `True Ready: …`. */
-function said(actions: readonly Action[], name: string): string {
+function summarize(actions: readonly Action[], name: string): string {
   const action = actions.find((each) => each.do === 'report' && each.subnet.metadata.name === name)
   const ready = findCondition(action?.do === 'report' ? action.status.conditions : undefined, 'Ready')
   return `${ready?.status} ${ready?.reason}: ${ready?.message}`
@@ -68,22 +68,22 @@ test('the root Subnet reports its free capacity, and an unchanged status is not 
     .filter((action) => action.do === 'report')
     .filter((action) => action.subnet === ROOT)
   assert.equal([root?.status.free, root?.status.used, root?.status.ranges], [253, 2, ['10.1.0.0/16']])
-  const told = [ROOT, lease(1)].map((each): Subnet => {
+  const reported = [ROOT, lease(1)].map((each): Subnet => {
     const action = planned([ROOT, lease(1)]).find(
       (one) => one.do === 'report' && one.subnet.metadata.name === each.metadata.name,
     )
     return { ...each, status: { ...each.status, ...(action?.do === 'report' && action.status) } }
   })
-  assert.equal(planned(told), [])
+  assert.equal(planned(reported), [])
 })
 
 test('the root Subnet reports a problem on any machine or lease', () => {
   const moved = subnet('net', { cidr: '10.9.0.0/16' }, { ranges: ['10.1.0.0/16'] })
   assert.match(
-    said(planned([moved, lease(1)]), 'net'),
+    summarize(planned([moved, lease(1)]), 'net'),
     /^False LeasesOfBefore: 10.1.1.0-24 keep their previous ranges; delete them/,
   )
-  assert.match(said(planned([moved, lease(1)]), '10.1.1.0-24'), /^undefined|^True InUse/)
+  assert.match(summarize(planned([moved, lease(1)]), '10.1.1.0-24'), /^undefined|^True InUse/)
   const out = {
     type: 'NetworkReady',
     status: 'False',
@@ -92,7 +92,7 @@ test('the root Subnet reports a problem on any machine or lease', () => {
     lastTransitionTime: '',
   } as const
   const troubled: Machine = { ...machine('m7'), status: { conditions: [out] } }
-  assert.is(said(planned([ROOT], [troubled]), 'net'), 'False NotOnAllMachines: m7: no nft')
+  assert.is(summarize(planned([ROOT], [troubled]), 'net'), 'False NotOnAllMachines: m7: no nft')
 })
 
 test.run()

@@ -27,8 +27,8 @@ function child(mainPID: number, active: 'True' | 'False' = 'True'): Unit {
 test('healthy time is measured from when an instance is first seen healthy, and resets on restart', async () => {
   const clock = createFakeClock()
   const steady = createHealthTracker(clock)
-  const wellForMs = (now: Unit) => steady.observe('web@.service', [now])(now)
-  const seen = [wellForMs(child(1))]
+  const healthyForMs = (now: Unit) => steady.observe('web@.service', [now])(now)
+  const seen = [healthyForMs(child(1))]
   for (const [afterMs, now] of [
     [300, child(1)],
     [300, child(1)],
@@ -38,7 +38,7 @@ test('healthy time is measured from when an instance is first seen healthy, and 
     [100, child(2)],
   ] as const) {
     await clock.advance(afterMs)
-    seen.push(wellForMs(now))
+    seen.push(healthyForMs(now))
   }
   assert.equal(seen, [0, 300, 600, 0, 100, 0, 0])
 })

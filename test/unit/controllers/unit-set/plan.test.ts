@@ -22,13 +22,18 @@ const set = (spec: Spec, name = 'web@.service', more: Partial<Unit> = {}) => ({
   ...more,
 })
 
-interface Said {
+interface ReportedStatus {
   readonly active?: 'True' | 'False'
   readonly reason?: string
   readonly generation?: number
   readonly subState?: string
 }
-const status = ({ active = 'True', reason = 'Running', generation = GENERATION, subState }: Said): Unit['status'] => ({
+const status = ({
+  active = 'True',
+  reason = 'Running',
+  generation = GENERATION,
+  subState,
+}: ReportedStatus): Unit['status'] => ({
   currentState: 'launched',
   ...(subState === undefined ? {} : { systemd: { subState } }),
   conditions: [
@@ -43,28 +48,35 @@ const status = ({ active = 'True', reason = 'Running', generation = GENERATION, 
   ],
 })
 /** An instance that runs the newest content on m1, unless overridden. */
-function child(name: string, spec: Spec = {}, said: Said | null = {}, metadata: Partial<Unit['metadata']> = {}): Unit {
+function child(
+  name: string,
+  spec: Spec = {},
+  reported: ReportedStatus | null = {},
+  metadata: Partial<Unit['metadata']> = {},
+): Unit {
   const owner = { apiVersion: 'flotilla.dev/v1', kind: 'Unit', name: 'web@.service', uid: 'p', controller: true }
   const parent = name.startsWith('web@') ? 'web@.service' : 'web.service'
   const annotations = { ...metadata.annotations, [INSTANCE_OF]: parent }
   return unit(name, {
     spec: { content: NEW, machineName: 'm1', ...spec },
     metadata: { generation: GENERATION, ownerReferences: [owner], ...metadata, annotations },
-    ...(said === null ? {} : { status: status(said) }),
+    ...(reported === null ? {} : { status: status(reported) }),
   })
 }
-const web = (n: number | string, spec?: Spec, said?: Said | null) => child(`web@${n}.service`, spec, said)
-const old = (n: number, said?: Said | null, spec: Spec = {}) => web(n, { content: OLD, ...spec }, said)
+const web = (n: number | string, spec?: Spec, reported?: ReportedStatus | null) =>
+  child(`web@${n}.service`, spec, reported)
+const old = (n: number, reported?: ReportedStatus | null, spec: Spec = {}) =>
+  web(n, { content: OLD, ...spec }, reported)
 const failed = { active: 'False', reason: 'Failed' } as const
 const starting = { active: 'False', reason: 'Starting' } as const
 const skipped = { active: 'False', reason: 'Skipped' } as const
 const restedBefore = { annotations: { [PREVIOUSLY_EXITED_ANNOTATION]: 'true' } }
 const deleting = { deletionTimestamp: '2031-01-01T00:00:00Z' }
-const onMachine = (machine: string, spec: Spec = {}, said?: Said | null) =>
+const onMachine = (machine: string, spec: Spec = {}, reported?: ReportedStatus | null) =>
   child(
     `web.${machine}.service`,
     { content: GLOBAL, unitName: 'web.service', machineName: machine, failover: 'none', ...spec },
-    said,
+    reported,
   )
 const everywhere = (spec: Spec = {}) => set({ content: GLOBAL, ...spec }, 'web.service')
 
@@ -463,7 +475,7 @@ test('instance names follow the stable format that scripts rely on', () => {
 })
 
 test('maxUnavailable resolves to a number of instances', () => {
-  for (const [asked, desired, expect] of [
+  for (const [request, desired, expect] of [
     [undefined, 10, 1],
     [3, 10, 3],
     [0, 10, 0],
@@ -472,7 +484,7 @@ test('maxUnavailable resolves to a number of instances', () => {
     ['0%', 10, 0],
     ['100%', 10, 10],
   ] as const)
-    assert.is(maxUnavailableOf(asked, desired), expect, `${asked} of ${desired}`)
+    assert.is(maxUnavailableOf(request, desired), expect, `${request} of ${desired}`)
 })
 
 test('only a content update marks an instance as having been idle before the rollout', () => {

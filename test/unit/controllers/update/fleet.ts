@@ -64,10 +64,10 @@ export class Fleet {
       if (left-- <= 0) return written
       const current = this.policies.get(policy.metadata.name)
       if (current === undefined || isOther(current, policy)) continue
-      const isSo = preconditions.every(
+      const condition = preconditions.every(
         ({ name, resourceVersion }) => this.machines.get(name)?.metadata.resourceVersion === resourceVersion,
       )
-      if (!isSo) continue
+      if (!condition) continue
       this.policies.set(policy.metadata.name, { ...next(current), status })
       written++
     }
@@ -93,10 +93,12 @@ export class Fleet {
     this.change(name, (machine) => {
       const { conditions = [], ...status } = machine.status ?? {}
       const { generation } = machine.metadata
-      const said = conditions.find(({ type }) => type === 'Drained')
+      const reported = conditions.find(({ type }) => type === 'Drained')
       if (!isDraining(machine))
-        return said && { ...machine, status: { ...status, conditions: conditions.filter((each) => each !== said) } }
-      if (said?.observedGeneration === generation) return undefined
+        return (
+          reported && { ...machine, status: { ...status, conditions: conditions.filter((each) => each !== reported) } }
+        )
+      if (reported?.observedGeneration === generation) return undefined
       const drained = { type: 'Drained', status: 'True', reason: 'Drained', message: '' } as const
       const observed = generation === undefined ? drained : { ...drained, observedGeneration: generation }
       return { ...machine, status: { ...status, conditions: setCondition(conditions, observed, this.now) } }

@@ -22,7 +22,7 @@ function fleetOf(spec: Partial<UpdatePolicy['spec']>, machines: string[] | Machi
 const get = (fleet: Fleet, name: string): Machine => fleet.machines.get(name) as Machine
 const condition = (fleet: Fleet, type: string) => fleet.policy.status?.conditions?.find((each) => each.type === type)
 const lockHolders = (fleet: Fleet) => (fleet.policy.status?.grants ?? []).map(({ machine }) => machine)
-const says = (fleet: Fleet) => condition(fleet, 'Progressing')?.message ?? ''
+const progressMessage = (fleet: Fleet) => condition(fleet, 'Progressing')?.message ?? ''
 
 function edit(fleet: Fleet, spec: Partial<UpdatePolicy['spec']>): void {
   const { metadata, spec: before, ...rest } = fleet.policy
@@ -51,7 +51,7 @@ function allow(fleet: Fleet): string {
   fleet.control()
   fleet.drain(name)
   fleet.control()
-  assert.is(get(fleet, name).spec?.desiredUpdate?.allowReboot, true, says(fleet))
+  assert.is(get(fleet, name).spec?.desiredUpdate?.allowReboot, true, progressMessage(fleet))
   return name
 }
 
@@ -73,13 +73,13 @@ test('releases are staged at any time, but booted only in a window', () => {
 test('concurrent downloads are limited', () => {
   const fleet = fleetOf({ limits: { concurrentDownloads: 2 } }, ['a', 'b', 'c', 'd'])
   fleet.control()
-  const told = () => [...fleet.machines.values()].filter(({ spec }) => spec?.desiredUpdate).length
-  assert.is(told(), 2)
+  const reported = () => [...fleet.machines.values()].filter(({ spec }) => spec?.desiredUpdate).length
+  assert.is(reported(), 2)
   fleet.control()
-  assert.is(told(), 2)
+  assert.is(reported(), 2)
   for (const name of fleet.machines.keys()) fleet.play(name)
   fleet.control()
-  assert.is(told(), 4)
+  assert.is(reported(), 4)
 })
 
 test('a reboot lock covers one boot and one release, and expires with the window', () => {
@@ -121,7 +121,7 @@ test('no machine reboots too late to return before the window closes', () => {
   edit(fleet, { paused: false })
   fleet.settle()
   assert.equal([lockHolders(fleet), fleet.versions()], [[], { '1.0': 2, '2.0': 1 }])
-  assert.match(says(fleet), /closes before another machine would be back/)
+  assert.match(progressMessage(fleet), /closes before another machine would be back/)
   fleet.pass(24 * 60 * MINUTE_MS - 30 * MINUTE_MS)
   fleet.settle()
   assert.equal(fleet.versions(), { '2.0': 3 })
@@ -242,7 +242,7 @@ test('unplanned outages and lock holders without a Machine count as unavailable'
   full.policies.set('base', { ...full.policy, status })
   full.settle()
   assert.equal(full.versions(), { '1.0': 3 })
-  assert.match(says(full), /\w waits: 1 may be down and 1 is$/)
+  assert.match(progressMessage(full), /\w waits: 1 may be down and 1 is$/)
 })
 
 test('unused reboot locks are revoked when other machines go down', () => {
@@ -307,7 +307,7 @@ test('a rollout stage starts after the pause of the previous one and an approval
   const fleet = fleetOf({ stages, maxUnavailable: 4 }, machines)
   fleet.settle()
   assert.equal([fleet.versions(), fleet.policy.status?.stage], [{ '2.0': 1, '1.0': 3 }, 'lab'])
-  assert.match(says(fleet), /stage half opens at 2026-05-01T13:00:00/)
+  assert.match(progressMessage(fleet), /stage half opens at 2026-05-01T13:00:00/)
   fleet.pass(60 * MINUTE_MS)
   fleet.settle()
   const approval = stageApproval('2.0', 'half')
@@ -325,7 +325,7 @@ test('a stage that selects no machine blocks the rollout', () => {
   const fleet = fleetOf({ stages })
   fleet.settle()
   assert.equal(fleet.versions(), { '1.0': 3 })
-  assert.match(says(fleet), /stage canary selects no machine/)
+  assert.match(progressMessage(fleet), /stage canary selects no machine/)
 })
 
 test('failures within the budget are tolerated, and one more halts the rollout until it is approved', () => {
@@ -405,18 +405,18 @@ test('a failed package update halts the rollout until the machine is repaired or
     [policyOf(spec)],
     ['a', 'b'].map((name) => machineOf(name)),
   )
-  const say = (name: string, update: object) =>
+  const report = (name: string, update: object) =>
     fleet.change(name, (machine) => {
       const { bootID = '' } = machine.status ?? {}
-      const said = { phase: 'Staged', engine: 'packages', version: '6.1.1', bootID, ...update } as const
-      return { ...machine, status: { ...machine.status, update: said } }
+      const reported = { phase: 'Staged', engine: 'packages', version: '6.1.1', bootID, ...update } as const
+      return { ...machine, status: { ...machine.status, update: reported } }
     })
-  for (const name of ['a', 'b']) say(name, { staged: { version: '6.1.2' } })
+  for (const name of ['a', 'b']) report(name, { staged: { version: '6.1.2' } })
   fleet.control()
   const name = allow(fleet)
   fleet.play(name)
   fleet.play(name)
-  say(name, { phase: 'Failed', message: 'web.service has failed' })
+  report(name, { phase: 'Failed', message: 'web.service has failed' })
   fleet.control()
   assert.equal([fleet.policy.status?.phase, lockHolders(fleet)], ['Halted', [name]])
   assert.match(fleet.policy.status?.haltedReason ?? '', /its update failed: web\.service has failed$/)
@@ -424,7 +424,7 @@ test('a failed package update halts the rollout until the machine is repaired or
   fleet.control()
   assert.is(lockHolders(fleet).length, 2)
   edit(fleet, { maxUnavailable: 1, approvals: [] })
-  say(name, { phase: 'Confirmed' })
+  report(name, { phase: 'Confirmed' })
   fleet.settle()
   fleet.pass(MINUTE_MS)
   fleet.settle()
@@ -471,7 +471,7 @@ test('a machine follows the oldest policy that selects it, and the other policy 
   assert.equal([accepted?.reason, accepted?.message], ['Overlapping', 'a1 follows old'])
   fleet.machines.delete('b1')
   fleet.settle()
-  assert.is(says(fleet), 'a1 follows old')
+  assert.is(progressMessage(fleet), 'a1 follows old')
 })
 
 test('an invalid policy grants no reboot lock and reports why', () => {

@@ -14,10 +14,10 @@ const MOST = 20
 test('203 machines update to 2.0, canary first, within maxUnavailable', () => {
   const random = seeded(1)
   const fleet = new Fleet([policyOf({ release, maxUnavailable: MOST })], named(203))
-  let [heard, steps, most] = [fleet.look(), 0, 0]
+  let [received, steps, most] = [fleet.look(), 0, 0]
   while (fleet.policy.status?.phase !== 'Complete') {
     assert.ok(++steps < 5_000, `it does not end: ${JSON.stringify(fleet.policy.status?.conditions)}`)
-    heard = step(fleet, random, heard)
+    received = step(fleet, random, received)
     const { down } = fleet
     assert.ok(down.length <= MOST, `step ${steps}: ${down}`)
     for (const name of down)
@@ -33,12 +33,12 @@ test('203 machines update to 2.0, canary first, within maxUnavailable', () => {
 })
 
 /** Controllers crash between any two writes, and one has a stale view of machines, policies or both. */
-function step(fleet: Fleet, random: Random, heard: Snapshot): Snapshot {
+function step(fleet: Fleet, random: Random, received: Snapshot): Snapshot {
   fleet.pass(5_000)
   const now = fleet.look()
   const late = {
-    policies: (random.chance(0.2) ? heard : now).policies,
-    machines: (random.chance(0.9) ? heard : now).machines,
+    policies: (random.chance(0.2) ? received : now).policies,
+    machines: (random.chance(0.9) ? received : now).machines,
   }
   fleet.control(random.chance(0.3) ? late : now, random.chance(0.3) ? random.below(5) : undefined)
   for (const name of fleet.machines.keys()) {
@@ -48,11 +48,11 @@ function step(fleet: Fleet, random: Random, heard: Snapshot): Snapshot {
   const some = `m${random.below(fleet.machines.size)}`
   fleet.setReady(some, !random.chance(0.05))
   for (const [name, machine] of fleet.machines) if (isSilent(machine) && random.chance(0.2)) fleet.setReady(name, true)
-  return random.chance(0.05) ? fleet.look() : heard
+  return random.chance(0.05) ? fleet.look() : received
 }
 
 function isSilent({ status }: Snapshot['machines'][number]): boolean {
-  return status?.conditions?.some(({ type, status: said }) => type === 'Ready' && said !== 'True') ?? false
+  return status?.conditions?.some(({ type, status: reported }) => type === 'Ready' && reported !== 'True') ?? false
 }
 
 test('a bad release halts on the first machine, and no other gets a reboot lock', () => {

@@ -16,7 +16,7 @@ const test = suite('a release that fails on the second machine')
 const NAMES = ['m1', 'm2', 'm3']
 const RELEASE = { version: '2.0', url: 'http://images/2.0' }
 const HOURS = 4
-const LOOK_EVERY_MS = 300_000
+const POLL_INTERVAL_MS = 300_000
 const { signal } = new AbortController()
 
 class Reboot extends Error {}
@@ -97,8 +97,8 @@ class Agent {
       this.#news && updateState(this.#news, { engine: 'rauc', bootID: this.#bootID, unsupportedReason: undefined })
     this.#fleet.change(this.#name, (machine) => {
       const update = state ? updateStatus(machine.status?.update, state, this.#fleet.now) : machine.status?.update
-      const said = { ...(state && { updateSlots: state.slots }), ...(update && { update }), bootID: this.#bootID }
-      const status = { ...machine.status, ...said } as typeof machine.status
+      const reported = { ...(state && { updateSlots: state.slots }), ...(update && { update }), bootID: this.#bootID }
+      const status = { ...machine.status, ...reported } as typeof machine.status
       return isDeepStrictEqual(status, machine.status) ? undefined : { ...machine, status }
     })
   }
@@ -122,7 +122,7 @@ async function play(spec: Partial<UpdatePolicy['spec']>) {
     for (const name of NAMES) fleet.drain(name)
     for (const agent of agents) isBusy = (await agent.round()) || isBusy
     assert.ok(fleet.down.length <= 1, `${fleet.down} are down`)
-    if (!isBusy) fleet.pass(LOOK_EVERY_MS)
+    if (!isBusy) fleet.pass(POLL_INTERVAL_MS)
   }
   const { phase } = fleet.policy.status ?? {}
   return { phase, runs: tried.map((name) => fleet.machines.get(name)?.status?.update?.version) }

@@ -156,10 +156,10 @@ test('immutable fields of a workload cannot change', () => {
 
 test('a Job selects its pods by UID and keeps the selector on update', () => {
   const metadata = { name: 'x', uid: 'u1' }
-  const made = take(kindOf('Job'), { metadata, spec: job() })
-  assert.equal(specOf(made).selector, { matchLabels: { 'batch.kubernetes.io/controller-uid': 'u1' } })
-  assert.equal(take(kindOf('Job'), { metadata, spec: job() }, made.object).refused, [])
-  assert.equal(take(kindOf('Job'), { metadata, spec: job({ hostNetwork: true }) }, made.object).refused, [
+  const created = take(kindOf('Job'), { metadata, spec: job() })
+  assert.equal(specOf(created).selector, { matchLabels: { 'batch.kubernetes.io/controller-uid': 'u1' } })
+  assert.equal(take(kindOf('Job'), { metadata, spec: job() }, created.object).refused, [])
+  assert.equal(take(kindOf('Job'), { metadata, spec: job({ hostNetwork: true }) }, created.object).refused, [
     'spec.template FieldValueInvalid',
   ])
 })

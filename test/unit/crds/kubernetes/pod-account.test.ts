@@ -8,8 +8,8 @@ const test = suite('Pod: ServiceAccount admission')
 
 type Json = Record<string, unknown>
 
-const FOLDER = '/var/run/secrets/kubernetes.io/serviceaccount'
-const token = { name: 'kube-api-access-abcde', readOnly: true, mountPath: FOLDER }
+const DIRECTORY = '/var/run/secrets/kubernetes.io/serviceaccount'
+const token = { name: 'kube-api-access-abcde', readOnly: true, mountPath: DIRECTORY }
 const pod = (spec: Json = {}) =>
   ({
     metadata: { name: 'p', namespace: 'apps', uid: 'abcdefgh' },
@@ -40,7 +40,7 @@ const WITHOUT: readonly [what: string, spec: Json, account: Json][] = [
   ['the account disables it', {}, { automountServiceAccountToken: false }],
   [
     'another volume uses its mount path',
-    { containers: [{ name: 'c', volumeMounts: [{ name: 'v', mountPath: FOLDER }] }] },
+    { containers: [{ name: 'c', volumeMounts: [{ name: 'v', mountPath: DIRECTORY }] }] },
     {},
   ],
 ]

@@ -20,7 +20,7 @@ columns('the Ready column shows ready and total containers', () => {
   assert.is(cell(Pod, 'Ready', pod({})), '0/2')
 })
 
-const SAID: readonly [string, object, string][] = [
+const CASES: readonly [string, object, string][] = [
   ['the phase by default', pod({ phase: 'Pending' }), 'Pending'],
   ['the reason of the pod', pod({ phase: 'Failed', reason: 'Evicted' }), 'Evicted'],
   [
@@ -66,7 +66,7 @@ const SAID: readonly [string, object, string][] = [
   ],
 ]
 
-for (const [what, object, word] of SAID) columns(`the status says ${what}`, () => assert.is(status(object), word))
+for (const [what, object, word] of CASES) columns(`the status says ${what}`, () => assert.is(status(object), word))
 
 columns('restarts are counted, with the time of the last', () => {
   const lastState = { terminated: { finishedAt: '2026-01-01T00:55:00Z' } }

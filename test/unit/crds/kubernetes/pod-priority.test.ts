@@ -61,13 +61,13 @@ for (const [title, spec, expect, defaults = []] of ROWS)
   })
 
 test('only one class can be the default', () => {
-  const make = (globalDefault: boolean, defaults: readonly string[]) =>
+  const create = (globalDefault: boolean, defaults: readonly string[]) =>
     PriorityClass.resolveRelated?.({ metadata: { name: 'new' }, globalDefault } as unknown as ApiObject, {
       find: () => undefined,
       list: () => classes(defaults),
     })
-  assert.equal([make(true, []), make(false, ['high'])], [undefined, undefined])
-  assert.match(make(true, ['high']) ?? '', /^PriorityClass high is already marked as default/)
+  assert.equal([create(true, []), create(false, ['high'])], [undefined, undefined])
+  assert.match(create(true, ['high']) ?? '', /^PriorityClass high is already marked as default/)
 })
 
 test('replacing a pod with its original manifest keeps its priority', () => {

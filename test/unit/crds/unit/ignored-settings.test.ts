@@ -7,7 +7,7 @@ import { ignoredSettings } from '../../../../crds/unit/ignored-settings.ts'
 const test = suite('ignored settings in unit files')
 
 const RUN = '[Service]\nExecStart=/bin/true\n'
-const TABLE: readonly (readonly [content: string, told: readonly string[], name?: string])[] = [
+const TABLE: readonly (readonly [content: string, warnings: readonly string[], name?: string])[] = [
   [`[Unit]\nRequiers=a.service\n${RUN}`, ['line 2: systemd ignores Requiers= in [Unit]: did you mean Requires=?']],
   [`${RUN}Restrat=always`, ['line 3: systemd ignores Restrat= in [Service]: did you mean Restart=?']],
   [`${RUN}restart=always`, ['line 3: systemd ignores restart= in [Service]: did you mean Restart=?']],
@@ -61,25 +61,25 @@ const TABLE: readonly (readonly [content: string, told: readonly string[], name?
   ['[Timer]\nOnCalendar=daily\nUnit=a.service\n', [], 'a.timer'],
 ]
 
-for (const [content, told, name = 'a.service'] of TABLE)
-  test(JSON.stringify(content), () => assert.equal(ignoredSettings(name, content), told))
+for (const [content, warnings, name = 'a.service'] of TABLE)
+  test(JSON.stringify(content), () => assert.equal(ignoredSettings(name, content), warnings))
 
 test('the unit files of the host produce no warnings', () => {
-  const folder = '/usr/lib/systemd/system'
-  const files = (existsSync(folder) ? readdirSync(folder, { withFileTypes: true }) : []).filter(
+  const directory = '/usr/lib/systemd/system'
+  const files = (existsSync(directory) ? readdirSync(directory, { withFileTypes: true }) : []).filter(
     (file) => file.isFile() && !/\.(?:conf|wants)$/.test(file.name),
   )
-  const told = files.flatMap(({ name }) =>
-    ignoredSettings(name, readFileSync(join(folder, name), 'utf8')).map((line) => `${name} ${line}`),
+  const warnings = files.flatMap(({ name }) =>
+    ignoredSettings(name, readFileSync(join(directory, name), 'utf8')).map((line) => `${name} ${line}`),
   )
-  assert.equal(told, [])
+  assert.equal(warnings, [])
 })
 
 test('a cached result is not reused for the same file under another unit type', () => {
-  const told = (name: string) => ignoredSettings(name, RUN)
-  assert.equal(told('a.service'), [])
-  assert.equal(told('a.timer'), ['line 2: systemd ignores all of [Service] in a timer unit'])
-  assert.equal(told('b.service'), [])
+  const warnings = (name: string) => ignoredSettings(name, RUN)
+  assert.equal(warnings('a.service'), [])
+  assert.equal(warnings('a.timer'), ['line 2: systemd ignores all of [Service] in a timer unit'])
+  assert.equal(warnings('b.service'), [])
 })
 
 test.run()

@@ -9,7 +9,7 @@ const NOW = new Date('2026-01-01T00:10:00Z')
 
 /** Each condition as `Type=Status Reason`, one minute after the one before it. */
 function unitWith(conditions: readonly string[], status: object = {}, spec: object = {}): ApiObject {
-  const said = conditions.map((text, minute) => {
+  const reported = conditions.map((text, minute) => {
     const [, type, value, reason] = /^(\w+)=(\w+) (\w+)$/.exec(text) ?? []
     const lastTransitionTime = `2026-01-01T00:0${minute}:00Z`
     return { type, status: value, reason, message: '', lastTransitionTime, observedGeneration: 2 }
@@ -19,7 +19,7 @@ function unitWith(conditions: readonly string[], status: object = {}, spec: obje
     kind: 'Unit',
     metadata: { name: 'web.service', generation: 2 },
     spec: { machineName: 'm1', ...spec },
-    status: { ...status, conditions: said },
+    status: { ...status, conditions: reported },
   }
 }
 

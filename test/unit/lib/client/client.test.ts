@@ -13,7 +13,7 @@ import { within } from '../../../support/within.ts'
 
 const test = suite('client')
 
-interface Answer {
+interface TestResponse {
   readonly code?: number
   readonly body?: unknown
   readonly headers?: Record<string, string>
@@ -23,19 +23,19 @@ interface Answer {
 
 /** Replies in order, except to watches and `silent.service`, and records requests and connections. */
 async function withServer(
-  answers: Answer[],
-  use: (client: ApiClient, asked: string[], sockets: () => number) => Promise<void>,
+  responses: TestResponse[],
+  use: (client: ApiClient, requests: string[], sockets: () => number) => Promise<void>,
   options: { readonly silenceMs?: number; readonly maxConnections?: number } = {},
 ) {
-  const asked: string[] = []
+  const requested: string[] = []
   let sockets = 0
   const server = createServer(async (request, response) => {
     const chunks: Buffer[] = []
     for await (const chunk of request) chunks.push(chunk as Buffer)
     const type = request.headers['content-type'] ?? ''
-    asked.push(`${request.method} ${request.url} ${type} ${Buffer.concat(chunks)}`.trimEnd())
+    requested.push(`${request.method} ${request.url} ${type} ${Buffer.concat(chunks)}`.trimEnd())
     if (/watch=true|silent\.service/.test(request.url ?? '')) return
-    const { code = 200, body = {}, headers = {}, silent, cut } = answers.shift() ?? {}
+    const { code = 200, body = {}, headers = {}, silent, cut } = responses.shift() ?? {}
     if (silent) return
     if (cut) return void request.socket.destroy()
     response.writeHead(code, headers).end(typeof body === 'string' ? body : JSON.stringify(body))
@@ -47,7 +47,7 @@ async function withServer(
   kubeconfig.loadFromClusterAndUser({ name: 't', server: url, skipTLSVerify: true }, { name: 't', token: 'secret' })
   const client = connect({ kubeconfig, ...options })
   try {
-    await use(client, asked, () => sockets)
+    await use(client, requested, () => sockets)
   } finally {
     await client.close()
     server.closeAllConnections()
@@ -61,7 +61,7 @@ const rejection = (promise: Promise<unknown>) =>
   )
 
 test('request paths are built from the kind, its scope and the escaped name', () =>
-  withServer([], async (client, asked) => {
+  withServer([], async (client, requests) => {
     await client.get(Unit, 'web@a\\x2db.service')
     await client.get(Lease, 'm1', { namespace: 'flotilla-machines' })
     await client.list(Unit, { fieldSelector: 'spec.machineName=m1', resourceVersion: '0' })
@@ -69,7 +69,7 @@ test('request paths are built from the kind, its scope and the escaped name', ()
     await client.patch(Unit, 'a.service', { type: 'merge', subresource: 'status', body: { a: 1 } })
     await client.patch(Unit, 'a.service', { type: 'json', body: [] })
     await client.delete(Unit, 'a.service', { uid: 'u1', graceSeconds: 0 })
-    assert.equal(asked, [
+    assert.equal(requests, [
       'GET /prefix/apis/flotilla.dev/v1/units/web%40a%5Cx2db.service',
       'GET /prefix/apis/coordination.k8s.io/v1/namespaces/flotilla-machines/leases/m1',
       'GET /prefix/apis/flotilla.dev/v1/units?fieldSelector=spec.machineName%3Dm1&resourceVersion=0',
@@ -109,17 +109,17 @@ test('a call rejects at its deadline, or with the abort reason', () =>
 test('a call that is canceled while it waits for a connection is never sent', () =>
   withServer(
     [],
-    async (client, asked) => {
+    async (client, requests) => {
       const [holder, waiter] = [new AbortController(), new AbortController()]
       const holding = rejection(client.get(Unit, 'silent.service', { signal: holder.signal }))
       const waiting = rejection(client.delete(Unit, 'canceled.service', { signal: waiter.signal }))
-      await until(() => asked.length === 1, { what: 'the only connection is in use' })
+      await until(() => requests.length === 1, { what: 'the only connection is in use' })
       waiter.abort()
       await waiting
       holder.abort()
       await holding
       await client.get(Unit, 'last.service')
-      assert.not.match(asked.join(), 'canceled.service')
+      assert.not.match(requests.join(), 'canceled.service')
     },
     { maxConnections: 1 },
   ))
@@ -137,11 +137,11 @@ test('sequential calls reuse connections', () =>
   }))
 
 test('a read on a closed connection is retried once, and a write is not', () =>
-  withServer([{ cut: true }, {}, { cut: true }], async (client, asked) => {
+  withServer([{ cut: true }, {}, { cut: true }], async (client, requests) => {
     await client.get(Unit, 'a.service')
     const error = (await rejection(client.patch(Unit, 'a.service', { type: 'merge', body: {} }))) as Error
     assert.match(error.message, /^PATCH \/apis\/flotilla.dev\/v1\/units\/a.service: /)
-    assert.is(asked.length, 3)
+    assert.is(requests.length, 3)
   }))
 
 test('a response after a long outage reconnects open watches', () =>

@@ -34,21 +34,23 @@ test.after(() => {
 })
 
 /** Two proxies to one server, which the client sees as two servers. */
-async function withTwo(use: (client: ApiClient, ways: [FaultyNetwork, FaultyNetwork]) => Promise<void>): Promise<void> {
+async function withTwo(
+  use: (client: ApiClient, networks: [FaultyNetwork, FaultyNetwork]) => Promise<void>,
+): Promise<void> {
   const { port } = server.address() as AddressInfo
-  const ways: [FaultyNetwork, FaultyNetwork] = [await openFaultyNetwork(port), await openFaultyNetwork(port)]
+  const paths: [FaultyNetwork, FaultyNetwork] = [await openFaultyNetwork(port), await openFaultyNetwork(port)]
   const kubeconfig = new KubeConfig()
-  const url = `http://127.0.0.1:${ways[0].port}`
+  const url = `http://127.0.0.1:${paths[0].port}`
   kubeconfig.loadFromClusterAndUser({ name: 't', server: url, skipTLSVerify: true }, { name: 't' })
-  const servers = createServerList(ways.map((way) => ({ host: '127.0.0.1', port: way.port })))
+  const servers = createServerList(paths.map((network) => ({ host: '127.0.0.1', port: network.port })))
   const client = connect({ kubeconfig, servers })
   try {
     await client.get(Machine, 'm1')
-    assert.equal([ways[0].open > 0, ways[1].open], [true, 0], 'the first is asked while it answers')
-    await use(client, ways)
+    assert.equal([paths[0].open > 0, paths[1].open], [true, 0], 'the first is asked while it answers')
+    await use(client, paths)
   } finally {
     await client.close()
-    for (const way of ways) await way.shut()
+    for (const network of paths) await network.shut()
   }
 }
 

@@ -15,7 +15,7 @@ interface Setup {
   readonly server: ListWatchServer
   readonly informer: Informer<Machine>
   /** Keys in the order of their change notifications. */
-  readonly told: string[]
+  readonly received: string[]
 }
 
 async function withInformer(
@@ -26,14 +26,14 @@ async function withInformer(
   const server = await startListWatchServer()
   prepare(server)
   const client = connect({ kubeconfig: server.kubeconfig })
-  const told: string[] = []
+  const received: string[] = []
   const backoff = { firstMs: 1, maxMs: 5 }
-  const onChange = (key: string) => void told.push(key)
+  const onChange = (key: string) => void received.push(key)
   const informer = createInformer({ client, kind: Machine, log, onChange, backoff, ...options })
   const stop = new AbortController()
   const running = informer.start(stop.signal)
   try {
-    await use({ server, informer, told })
+    await use({ server, informer, received })
   } finally {
     stop.abort()
     await running
@@ -55,7 +55,7 @@ test('lists once, then follows the watch from the version of the list, with book
       server.items = [machine('m1', '4')]
       server.resourceVersion = '7'
     },
-    async ({ server, informer, told }) => {
+    async ({ server, informer, received }) => {
       await informer.ready
       const watch = await watches(server, 1)
       assert.is(watch.from, '7')
@@ -63,8 +63,8 @@ test('lists once, then follows the watch from the version of the list, with book
       watch.send('ADDED', machine('m2', '8'))
       watch.send('MODIFIED', machine('m1', '9', { zone: 'a' }))
       watch.send('DELETED', machine('m2', '10'))
-      await until(() => told.length === 4, { what: 'all changes' })
-      assert.equal(told, ['m1', 'm2', 'm1', 'm2'])
+      await until(() => received.length === 4, { what: 'all changes' })
+      assert.equal(received, ['m1', 'm2', 'm1', 'm2'])
       assert.equal(names(informer), ['m1'])
       assert.equal(informer.get('m1')?.metadata.labels, { zone: 'a' })
       assert.is(server.seen.lists, 1)
@@ -92,22 +92,22 @@ test('resumes from the last version after a close or disconnect, without relisti
     (server) => {
       server.items = [machine('m1', '4')]
     },
-    async ({ server, told }) => {
+    async ({ server, received }) => {
       const first = await watches(server, 1)
       first.send('MODIFIED', machine('m1', '5'))
       first.send('BOOKMARK', { kind: 'Machine', metadata: { resourceVersion: '20' } })
-      await until(() => told.length === 2, { what: 'the change' })
+      await until(() => received.length === 2, { what: 'the change' })
       first.end()
       const second = await watches(server, 2)
       assert.is(second.from, '20')
       second.send('MODIFIED', machine('m1', '21'))
-      await until(() => told.length === 3, { what: 'the next change' })
+      await until(() => received.length === 3, { what: 'the next change' })
       second.cut()
       const third = await watches(server, 3)
       assert.is(third.from, '21')
       third.send('MODIFIED', machine('m1', '21'))
       third.send('MODIFIED', machine('m1', '22'))
-      await until(() => told.length === 4, { what: 'the last change' })
+      await until(() => received.length === 4, { what: 'the last change' })
       assert.is(server.seen.lists, 1)
     },
   ))
@@ -130,15 +130,15 @@ for (const [how, expire] of [
       (server) => {
         server.items = [machine('m1', '1'), machine('m2', '2'), machine('m3', '3')]
       },
-      async ({ server, informer, told }) => {
+      async ({ server, informer, received }) => {
         await watches(server, 1)
-        told.length = 0
+        received.length = 0
         server.items = [machine('m1', '1'), machine('m2', '30'), machine('m4', '31')]
         server.resourceVersion = '40'
         expire(server)
         const watch = await watches(server, 2)
         assert.is(watch.from, '40')
-        assert.equal(told.toSorted(), ['m2', 'm3', 'm4'])
+        assert.equal(received.toSorted(), ['m2', 'm3', 'm4'])
         assert.equal(names(informer), ['m1', 'm2', 'm4'])
       },
     ))
@@ -189,7 +189,7 @@ test('a throwing handler does not affect others', () =>
     (server) => {
       server.items = [machine('m1', '4')]
     },
-    async ({ server, informer, told }) => {
+    async ({ server, informer, received }) => {
       informer.subscribe(() => {
         throw new Error('bug')
       })
@@ -200,7 +200,7 @@ test('a throwing handler does not affect others', () =>
       await until(() => later.includes('m2'), { what: 'the other handlers' })
       unsubscribe()
       watch.send('ADDED', machine('m3', '6'))
-      await until(() => told.includes('m3'), { what: 'the next change' })
+      await until(() => received.includes('m3'), { what: 'the next change' })
       assert.not.ok(later.includes('m3'))
     },
   ))

@@ -33,16 +33,16 @@ test('names cannot inject YAML', () => {
 })
 
 test('the file is replaced atomically and readable only by its owner', async () => {
-  const folder = await mkdtemp(join(tmpdir(), 'kubeconfig-'))
+  const directory = await mkdtemp(join(tmpdir(), 'kubeconfig-'))
   try {
-    const path = join(folder, 'kubeconfig')
+    const path = join(directory, 'kubeconfig')
     await writeKubeconfig(path, { ...CONTENT, user: 'first' })
     await writeKubeconfig(path, CONTENT)
     assert.is((await stat(path)).mode & 0o777, 0o600)
     assert.is(await readFile(path, 'utf8'), renderKubeconfig(CONTENT))
-    assert.equal(await readdir(folder), ['kubeconfig'])
+    assert.equal(await readdir(directory), ['kubeconfig'])
   } finally {
-    await rm(folder, { recursive: true, force: true })
+    await rm(directory, { recursive: true, force: true })
   }
 })
 

@@ -83,7 +83,7 @@ const REFUSED: readonly (readonly [string, JoinArguments, RegExp])[] = [
   ],
 ]
 
-for (const [what, given, said] of REFUSED)
-  test(`${what} is reported`, () => assert.throws(() => parseJoinCredentials(given), said))
+for (const [what, given, output] of REFUSED)
+  test(`${what} is reported`, () => assert.throws(() => parseJoinCredentials(given), output))
 
 test.run()

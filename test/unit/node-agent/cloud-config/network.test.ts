@@ -11,8 +11,8 @@ const test = suiteOf('network configurations of platforms', { needs: ['root'] })
 
 /** Returns each file on one line, and the warnings or the error. */
 async function applied(text: string, format: NetworkSource['format'] = 'cloud-init', root = tempDir()) {
-  const said: string[] = []
-  const print = async (line: string) => void said.push(line)
+  const logged: string[] = []
+  const print = async (line: string) => void logged.push(line)
   await applyNetwork({ name: 'N', format, bytes: Buffer.from(text) }, { root, print, isInactive: () => false }).catch(
     ({ message }) => print(`N: ${message}`),
   )
@@ -20,7 +20,7 @@ async function applied(text: string, format: NetworkSource['format'] = 'cloud-in
   const names = readdirSync(root).length === 0 ? [] : readdirSync(directory)
   const contentOf = (name: string) => readFileSync(join(directory, name), 'utf8').trim().replaceAll(/\n+/g, ' ')
   const files = Object.fromEntries(names.map((name) => [name.replace('zy-platform-', ''), contentOf(name)]))
-  return { files, problems: said.filter((line) => line.startsWith('N: ')) }
+  return { files, problems: logged.filter((line) => line.startsWith('N: ')) }
 }
 
 const MAC = '52:54:00:12:34:56'
@@ -90,7 +90,7 @@ test("OpenStack's bonds and VLANs become virtual devices", async () => {
 test('an invalid configuration leaves the earlier files, and a valid one replaces them', async () => {
   const root = tempDir()
   const { files } = await applied(VERSION_1, 'cloud-init', root)
-  for (const [text, says] of [
+  for (const [text, expected] of [
     [VERSION_1.replace('255.255.255.0', '255.0.255.0'), 'not a valid netmask'],
     [VERSION_2.replace('/255.255.255.0', ''), 'has no prefix length'],
     [VERSION_2.replace('192.0.2.1', 'router'), 'ethernets.eth0.gateway4: expected an IP address'],
@@ -99,7 +99,7 @@ test('an invalid configuration leaves the earlier files, and a valid one replace
   ] as const) {
     const result = await applied(text, 'cloud-init', root)
     assert.equal(result.files, files)
-    assert.match(result.problems.join(), says)
+    assert.match(result.problems.join(), expected)
   }
   assert.equal(
     await applied(

@@ -23,7 +23,8 @@ const FILES = {
 
 export function machine() {
   const root = tempDir()
-  for (let folder = root; folder !== '/tmp' && folder !== '/'; folder = dirname(folder)) chmodSync(folder, 0o755)
+  for (let directory = root; directory !== '/tmp' && directory !== '/'; directory = dirname(directory))
+    chmodSync(directory, 0o755)
   for (const [file, text] of Object.entries(FILES)) {
     mkdirSync(dirname(join(root, file)), { recursive: true })
     writeFileSync(join(root, file), text)
@@ -31,7 +32,7 @@ export function machine() {
   for (const path of ['home/old', 'home/old/.ssh', 'home/old/.ssh/authorized_keys'])
     chownSync(join(root, path), 1500, 1500)
   const apply = async (text: string | Buffer, warnings = 0): Promise<string[]> => {
-    const said: string[] = []
+    const logged: string[] = []
     const host = inspectHost(root)
     const history = await History.load(join(root, DATA_DIR))
     const isInactive = history.inactiveTest({ sha256: sha256Of(text), isBoot: false })
@@ -41,11 +42,11 @@ export function machine() {
       read.findings.map(({ severity }) => severity),
       Array(warnings).fill('warning'),
     )
-    if (!('config' in read)) return said
-    const print = async (line: string) => void said.push(line)
+    if (!('config' in read)) return logged
+    const print = async (line: string) => void logged.push(line)
     const steps = planCloudConfig(read.config, { hostname: 'm1', ...host })
     await applySteps(steps, { root, print, history })
-    return said
+    return logged
   }
   const at = (path: string) => join(root, path)
   return {

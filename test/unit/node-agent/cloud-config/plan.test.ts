@@ -10,10 +10,10 @@ const test = suite('plans of cloud-configs')
 function planned(text: string, known: Partial<Parameters<typeof planCloudConfig>[1]> = {}): string[] {
   const read = readUserData(Buffer.from(`#cloud-config\n${text}`))
   if (read.is !== 'cloud-config') throw new Error(read.findings.map(({ message }) => message).join('\n'))
-  return planCloudConfig(read.config, { hostname: 'm1', addresses: {}, environment: '', ...known }).map(told)
+  return planCloudConfig(read.config, { hostname: 'm1', addresses: {}, environment: '', ...known }).map(describe)
 }
 
-function told(step: Step): string {
+function describe(step: Step): string {
   if (step.do === 'hostname') return `hostname ${step.name}`
   if (step.do === 'user') return `user ${step.user.name}`
   if (step.do === 'keys') return `keys ${step.user}: ${step.keys}`

@@ -72,16 +72,16 @@ test('an unavailable URL is retryable, and a rejected one is not', async () => {
 test('drift is reported only after a cloud-config was applied', async () => {
   const root = treeOf({ 'etc/a': 'a', 'etc/b': 'b', 'etc/c': 'c', 'etc/d': 'd' })
   for (const name of 'abcd') chmodSync(join(root, 'etc', name), 0o644)
-  const look = cloudConfigWatch(root, { root, hostName: () => 'm1' })
-  assert.is(await look(), undefined)
+  const check = cloudConfigWatch(root, { root, hostName: () => 'm1' })
+  assert.is(await check(), undefined)
   const files = Object.fromEntries([...'abcd'].map((name) => [`/etc/${name}`, fingerprint(Buffer.from(name), 0o644)]))
   const record = { source: '-', sha256: '0', appliedAt: '2026-01-01T00:00:00Z', bootID: 'b', hostname: 'm1', files }
   await writeRecord(root, record)
-  assert.equal((await look())?.drifted, [])
+  assert.equal((await check())?.drifted, [])
   writeFileSync(join(root, 'etc/a'), 'other')
   chmodSync(join(root, 'etc/b'), 0o600)
   rmSync(join(root, 'etc/c'))
-  assert.equal((await look())?.drifted, ['/etc/a was changed', '/etc/b was changed', '/etc/c is gone'])
+  assert.equal((await check())?.drifted, ['/etc/a was changed', '/etc/b was changed', '/etc/c is gone'])
 })
 
 test.run()

@@ -56,7 +56,7 @@ const DB = 'db.default.svc.cluster.local'
 const WEB = 'web.default.svc.cluster.local'
 
 /** `CODE answers | additionals`, or `elsewhere` if the query is forwarded. */
-function told(name: string, type: string): string {
+function describe(name: string, type: string): string {
   const found = lookUp(NAMES, name, type)
   if (found === undefined) return 'elsewhere'
   const text = (record: dnsPacket.Answer) => {
@@ -104,7 +104,7 @@ const QUESTIONS: readonly (readonly [name: string, type: string, expected: strin
 ]
 
 test('Services, their endpoints and machines have the names that Kubernetes gives them', () => {
-  for (const [name, type, expected] of QUESTIONS) assert.is(told(name, type), expected, `${name} ${type}`)
+  for (const [name, type, expected] of QUESTIONS) assert.is(describe(name, type), expected, `${name} ${type}`)
 })
 
 test('answers are rotated', () => {
@@ -115,14 +115,14 @@ test('answers are rotated', () => {
   )
 })
 
-interface Asked {
+interface QueryOptions {
   readonly name?: string
   readonly transport?: Transport
   readonly ednsBytes?: number
   readonly flags?: number
 }
 
-function ask({ name = WEB, transport = 'udp', ednsBytes, flags = dnsPacket.RECURSION_DESIRED }: Asked) {
+function sendQuery({ name = WEB, transport = 'udp', ednsBytes, flags = dnsPacket.RECURSION_DESIRED }: QueryOptions) {
   const edns = {
     type: 'OPT',
     name: '.',
@@ -141,22 +141,22 @@ function ask({ name = WEB, transport = 'udp', ednsBytes, flags = dnsPacket.RECUR
 
 test('a response fits the size that the client accepts, and is marked if truncated', () => {
   const name = 'many.default.svc.cluster.local'
-  const cases: readonly (readonly [asked: Asked, count: number, isCut: boolean, maxBytes: number])[] = [
+  const cases: readonly (readonly [request: QueryOptions, count: number, isCut: boolean, maxBytes: number])[] = [
     [{}, 29, true, 512],
     [{ ednsBytes: 100 }, 28, true, 512],
     [{ ednsBytes: 1_232 }, 60, false, 1_232],
     [{ ednsBytes: 65_535 }, 60, false, 1_232],
     [{ transport: 'tcp' }, 60, false, 65_535],
   ]
-  for (const [asked, count, isCut, maxBytes] of cases) {
-    const { answers = [], flag_tc, bytes } = ask({ ...asked, name })
-    assert.equal([answers.length, flag_tc], [count, isCut], JSON.stringify(asked))
+  for (const [request, count, isCut, maxBytes] of cases) {
+    const { answers = [], flag_tc, bytes } = sendQuery({ ...request, name })
+    assert.equal([answers.length, flag_tc], [count, isCut], JSON.stringify(request))
     assert.ok(bytes.length <= maxBytes, `${bytes.length} bytes`)
   }
 })
 
 test('the question and ID are echoed unchanged', () => {
-  const { id, questions, answers = [] } = ask({ name: 'WeB.default.SVC.cluster.local' })
+  const { id, questions, answers = [] } = sendQuery({ name: 'WeB.default.SVC.cluster.local' })
   assert.equal([id, questions?.[0]?.name], [7, 'WeB.default.SVC.cluster.local'])
   assert.equal(
     answers.map((answer) => [answer.name, 'ttl' in answer && answer.ttl]),

@@ -25,8 +25,17 @@ test('hop-by-hop headers are not forwarded', () => {
 
 test('a client cannot remove Content-Length or set identity headers', () => {
   const raw = ['Host', 'a:4001', 'Connection', 'content-length, host', 'Content-Length', '5', 'Expect', '100-continue']
-  const said = ['Impersonate-User', 'admin', 'X-Forwarded-For', '10.0.0.1', 'X-Remote-User', 'admin', '__proto__', 'x']
-  const headers = requestHeaders([...raw, ...said])
+  const sentHeaders = [
+    'Impersonate-User',
+    'admin',
+    'X-Forwarded-For',
+    '10.0.0.1',
+    'X-Remote-User',
+    'admin',
+    '__proto__',
+    'x',
+  ]
+  const headers = requestHeaders([...raw, ...sentHeaders])
   assert.equal(Object.entries(headers), [
     ['host', ['a:4001']],
     ['content-length', ['5']],

@@ -89,13 +89,13 @@ for (const [name, docker, condition, pods] of DOCKER)
   })
 
 test('the DNS condition appears when a server loops back to the machine', () => {
-  const said = (dns: { isReady: boolean; message: string } | undefined, before = {}) =>
+  const reported = (dns: { isReady: boolean; message: string } | undefined, before = {}) =>
     statusChange({ ...bare, status: before }, { ...machineFacts, dns }, NOW) ?? {}
   const names = (status: Machine['status']) => conditionsOf(status).filter((one) => one.startsWith('Names'))
-  const broken = said({ isReady: false, message: 'x' })
+  const broken = reported({ isReady: false, message: 'x' })
   assert.equal(names(broken), ['NamesReady=False LeadsBack'])
-  assert.equal(names(said({ isReady: true, message: 'x' })), ['NamesReady=True PassedOver'])
-  assert.equal(names(said(undefined, broken)), [])
+  assert.equal(names(reported({ isReady: true, message: 'x' })), ['NamesReady=True PassedOver'])
+  assert.equal(names(reported(undefined, broken)), [])
 })
 
 test('allocatable pods are removed when Docker becomes unavailable', () => {

@@ -9,12 +9,12 @@ import { until } from '../../../support/until.ts'
 const test = suite('heartbeat')
 const LEASE_MS = 40
 
-/** Records every call and responds with the result of `answer` for its number, starting at 1. */
-function recorded(answer: (verb: string, count: number) => void) {
+/** Records every call and responds with the result of `respond` for its number, starting at 1. */
+function recorded(respond: (verb: string, count: number) => void) {
   const calls: string[] = []
   const verb = (name: string) => async () => {
     calls.push(name)
-    answer(name, calls.length)
+    respond(name, calls.length)
     return {}
   }
   const client = { get: verb('get'), patch: verb('patch'), create: verb('create') } as unknown as ApiClient

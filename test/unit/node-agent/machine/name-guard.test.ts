@@ -33,20 +33,20 @@ const cases: readonly Case[] = [
 
 /** Responds as the server would after `leases` lease durations. */
 function serverOf({ owner, livesFor = 0, isServerAway }: Case, leases: () => number): Pick<ApiClient, 'get'> {
-  const answer = (kind: unknown) => {
+  const respond = (kind: unknown) => {
     if (isServerAway) throw new Error('connect ECONNREFUSED')
     if (kind === Lease) return { metadata: { name: 'm1', resourceVersion: String(Math.min(leases(), livesFor)) } }
     if (owner === undefined) throw new ApiError(404, { message: 'not found' })
     return machine('m1', { machineID: owner })
   }
-  return { get: (async (kind: unknown) => answer(kind)) as ApiClient['get'] }
+  return { get: (async (kind: unknown) => respond(kind)) as ApiClient['get'] }
 }
 
 for (const row of cases)
   test(row.title, async () => {
     const clock = createFakeClock()
-    const [stop, said] = [new AbortController(), [] as string[]]
-    const log = { error: (_: object, text: string) => said.push(text), info: () => undefined } as never
+    const [stop, output] = [new AbortController(), [] as string[]]
+    const log = { error: (_: object, text: string) => output.push(text), info: () => undefined } as never
     const client = serverOf(row, () => Math.floor(clock.monotonicMs() / LEASE_MS))
     let isDone = false
     const options = { client, machineName: 'm1', machineID: row.own ?? 'mine', leaseDurationMs: LEASE_MS, log, clock }
@@ -59,7 +59,7 @@ for (const row of cases)
       await clock.advance(LEASE_MS)
     }
     await guard
-    assert.is(said.length, row.livesFor ?? 0)
+    assert.is(output.length, row.livesFor ?? 0)
   })
 
 test('the wait ends when the agent stops', async () => {

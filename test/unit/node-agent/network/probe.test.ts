@@ -38,8 +38,8 @@ async function verdictFor(behaviors: Readonly<Record<string, Behavior>>) {
   }
   const peers = createPeers({ get } as unknown as ApiReader)
   const all = Object.keys(behaviors).map((name) => ({ name, address: name }))
-  const answers = new Set(all.flatMap(({ name }) => behaviors[name]?.answers?.map((kind) => `${kind} ${name}`) ?? []))
-  const probe = () => peers.record(peers.sample(all), answers, new AbortController().signal)
+  const responses = new Set(all.flatMap(({ name }) => behaviors[name]?.answers?.map((kind) => `${kind} ${name}`) ?? []))
+  const probe = () => peers.record(peers.sample(all), responses, new AbortController().signal)
   for (; round < 5 * FAILURE_THRESHOLD; round++) await probe()
   return evaluateProbeResults({ ...LOCAL, peers: await probe() })
 }

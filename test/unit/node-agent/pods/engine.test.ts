@@ -10,14 +10,14 @@ import { until } from '../../../support/until.ts'
 /** Simulates Docker after it has sent an exit event, but before its list shows the exit. */
 async function dockerWithOldList() {
   const socketPath = join(tempDir(), 'docker.sock')
-  const asked: string[] = []
+  const requests: string[] = []
   let status = 'running'
   let events: ServerResponse | undefined
   const times = { StartedAt: '2026-01-01T00:00:00Z', FinishedAt: '0001-01-01T00:00:00Z' }
   const container = () => ({ Id: 'c1', Config: {}, State: { Status: status, ...times }, NetworkSettings: {} })
   const server = createServer(({ url = '' }, response) => {
     const path = url.replace(/\?.*/, '')
-    asked.push(path)
+    requests.push(path)
     if (path === '/events') {
       events = response
       response.write(' ')
@@ -26,7 +26,7 @@ async function dockerWithOldList() {
   await once(server.listen(socketPath), 'listening')
   return {
     socketPath,
-    asked,
+    asked: requests,
     async end() {
       await until(() => events, { what: 'somebody listens' })
       status = 'exited'

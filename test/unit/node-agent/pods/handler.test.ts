@@ -17,9 +17,9 @@ let secure: number
 let silent: number
 let grpc: GrpcHealth
 
-const answer: RequestListener = (request, response) => {
+const respond: RequestListener = (request, response) => {
   const { host, 'user-agent': agent } = request.headers
-  const answers: Record<string, readonly [status: number, location?: string]> = {
+  const responses: Record<string, readonly [status: number, location?: string]> = {
     '/ok?a=b': [204],
     '/bad': [500],
     '/round': [302, '/round'],
@@ -27,7 +27,7 @@ const answer: RequestListener = (request, response) => {
     '/away': [302, 'http://elsewhere.invalid/bad'],
     '/named': [host === 'web.example' && agent?.startsWith('kube-probe/') ? 200 : 400],
   }
-  const [status, location] = answers[request.url ?? ''] ?? [404]
+  const [status, location] = responses[request.url ?? ''] ?? [404]
   response.writeHead(status, location ? { location } : {}).end()
 }
 
@@ -38,9 +38,9 @@ async function listen(server: Server): Promise<number> {
 }
 
 test.before(async () => {
-  web = await listen(createServer(answer))
+  web = await listen(createServer(respond))
   const { certificate: cert, key } = await newAuthority(Date.now())
-  secure = await listen(createSecureServer({ cert, key }, answer))
+  secure = await listen(createSecureServer({ cert, key }, respond))
   silent = await listen(createPlainServer(() => undefined))
   grpc = await startGrpcHealth()
 })

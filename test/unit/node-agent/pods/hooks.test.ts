@@ -6,16 +6,16 @@ import { createHooks } from '../../../../node-agent/pods/hooks.ts'
 const test = suite('hooks of containers')
 
 test('the start is reported before the postStart hook finishes', async () => {
-  const told: string[] = []
+  const reported: string[] = []
   const run = async () => {
-    told.push('hook')
+    reported.push('hook')
     return { exitCode: 0, output: '' }
   }
-  const onStarted = () => void told.push('started')
+  const onStarted = () => void reported.push('started')
   const hooks = createHooks({ engine: { run, stop: async () => {} }, onStarted, signal: new AbortController().signal })
   const lifecycle = { postStart: { exec: { command: ['true'] } } }
   await hooks.postStart({} as Pod, { id: 'c1', container: { name: 'c', lifecycle }, address: '' })
-  assert.equal(told, ['started', 'hook'])
+  assert.equal(reported, ['started', 'hook'])
 })
 
 test.run()

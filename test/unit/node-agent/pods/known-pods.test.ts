@@ -14,9 +14,9 @@ const log = pino({ level: 'silent' })
 const pod = (image: string, phase: string) =>
   ({ metadata: { name: 'p', uid: 'u' }, spec: { containers: [{ name: 'c', image }] }, status: { phase } }) as Pod
 
-async function known(checkpoints: ObjectCache<Pod>, told: { pods: Pod[] } | undefined) {
-  const bound = { list: () => told?.pods ?? [] } as unknown as BoundObjects<Pod>
-  const ready = told ? Promise.resolve() : new Promise<void>(() => undefined)
+async function known(checkpoints: ObjectCache<Pod>, reported: { pods: Pod[] } | undefined) {
+  const bound = { list: () => reported?.pods ?? [] } as unknown as BoundObjects<Pod>
+  const ready = reported ? Promise.resolve() : new Promise<void>(() => undefined)
   const pods = await openPodManager({
     bound,
     ready,
@@ -31,10 +31,10 @@ async function known(checkpoints: ObjectCache<Pod>, told: { pods: Pod[] } | unde
 
 test('an agent without a server uses the last known specs', async () => {
   const checkpoints = openObjectCache<Pod>(tempDir(), 'Pod')
-  const told = { pods: [pod('web:1', 'Pending')] }
-  const before = await known(checkpoints, told)
+  const reported = { pods: [pod('web:1', 'Pending')] }
+  const before = await known(checkpoints, reported)
   await before.checkpoint(before.list())
-  told.pods = [pod('web:2', 'Running')]
+  reported.pods = [pod('web:2', 'Running')]
   await before.checkpoint(before.list())
   const after = await known(checkpoints, undefined)
   assert.equal(
@@ -46,10 +46,10 @@ test('an agent without a server uses the last known specs', async () => {
 test('a status change is not checkpointed', async () => {
   const written: string[] = []
   const save = async (pods: readonly Pod[]) => void written.push(...pods.map(({ status }) => status?.phase ?? ''))
-  const told = { pods: [pod('web:1', 'Pending')] }
-  const pods = await known({ ...openObjectCache<Pod>(tempDir(), 'Pod'), save }, told)
+  const reported = { pods: [pod('web:1', 'Pending')] }
+  const pods = await known({ ...openObjectCache<Pod>(tempDir(), 'Pod'), save }, reported)
   await pods.checkpoint(pods.list())
-  told.pods = [pod('web:1', 'Running')]
+  reported.pods = [pod('web:1', 'Running')]
   await pods.checkpoint(pods.list())
   assert.equal(written, ['Pending'])
 })

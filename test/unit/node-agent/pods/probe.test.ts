@@ -7,12 +7,12 @@ const test = suite('pods: probes')
 
 /** Returns the probe state after the results: `+` is a success, `-` a failure and `?` inconclusive. */
 async function after(
-  answers: string,
+  responses: string,
   settings: object,
   isFinalResult = (_: boolean) => false,
 ): Promise<(boolean | number)[]> {
-  const said: boolean[] = []
-  let asked = 0
+  const reported: boolean[] = []
+  let requestCount = 0
   await new Promise<void>((resolve) => {
     const probe = startProbe({
       periodSeconds: 0,
@@ -21,18 +21,18 @@ async function after(
       onFailure: () => undefined,
       isFinalResult,
       runProbe: async () => {
-        const answer = answers[asked++]
-        if (answer === undefined || asked > answers.length) probe.stop()
-        if (answer === undefined) resolve()
-        return answer === '?' || answer === undefined ? undefined : { isSuccess: answer === '+', message: '' }
+        const response = responses[requestCount++]
+        if (response === undefined || requestCount > responses.length) probe.stop()
+        if (response === undefined) resolve()
+        return response === '?' || response === undefined ? undefined : { isSuccess: response === '+', message: '' }
       },
       onResult: (isSuccess) => {
-        said.push(isSuccess)
+        reported.push(isSuccess)
         if (isFinalResult(isSuccess)) resolve()
       },
     })
   })
-  return said
+  return reported
 }
 
 test('the default thresholds are one success and three failures', async () => {

@@ -14,35 +14,35 @@ const test = suite('pods: the files of a volume')
 
 const files = (contents: Readonly<Record<string, string>>, mode = 0o644) =>
   new Map(Object.entries(contents).map(([path, text]) => [path, { content: Buffer.from(text), mode }]))
-const shown = (folder: string) => readdirSync(folder).filter((name) => !name.startsWith('..'))
+const shown = (directory: string) => readdirSync(directory).filter((name) => !name.startsWith('..'))
 
 test('links follow their files, and the contents are swapped atomically', async () => {
-  const folder = join(tempDir(), 'v')
-  await syncProjectedDirectory(folder, files({ a: '1', 'deep/b': '2' }))
-  const first = readlinkSync(join(folder, '..data'))
-  await syncProjectedDirectory(folder, files({ a: '1', 'deep/b': '2' }))
-  assert.is(readlinkSync(join(folder, '..data')), first, 'the same files are not written again')
-  await syncProjectedDirectory(folder, files({ a: 'new', c: '3' }, 0o600))
-  assert.equal(shown(folder), ['a', 'c'])
-  assert.is(readFileSync(join(folder, 'a'), 'utf8'), 'new')
-  assert.is(statSync(join(folder, 'c')).mode & 0o777, 0o600)
-  assert.is(readdirSync(folder).length, 4, 'the old files are gone')
+  const directory = join(tempDir(), 'v')
+  await syncProjectedDirectory(directory, files({ a: '1', 'deep/b': '2' }))
+  const first = readlinkSync(join(directory, '..data'))
+  await syncProjectedDirectory(directory, files({ a: '1', 'deep/b': '2' }))
+  assert.is(readlinkSync(join(directory, '..data')), first, 'the same files are not written again')
+  await syncProjectedDirectory(directory, files({ a: 'new', c: '3' }, 0o600))
+  assert.equal(shown(directory), ['a', 'c'])
+  assert.is(readFileSync(join(directory, 'a'), 'utf8'), 'new')
+  assert.is(statSync(join(directory, 'c')).mode & 0o777, 0o600)
+  assert.is(readdirSync(directory).length, 4, 'the old files are gone')
 })
 
 test('a more restrictive mode is applied', async () => {
-  const folder = join(tempDir(), 'v')
-  await syncProjectedDirectory(folder, files({ a: '1' }))
-  await syncProjectedDirectory(folder, files({ a: '1' }, 0o400))
-  assert.is(statSync(join(folder, 'a')).mode & 0o777, 0o400)
+  const directory = join(tempDir(), 'v')
+  await syncProjectedDirectory(directory, files({ a: '1' }))
+  await syncProjectedDirectory(directory, files({ a: '1' }, 0o400))
+  assert.is(statSync(join(directory, 'a')).mode & 0o777, 0o400)
 })
 
 test('the leftovers of a crash are repaired', async () => {
-  const folder = join(tempDir(), 'v')
-  mkdirSync(join(folder, '..half'), { recursive: true })
-  symlinkSync('..half', join(folder, '..data_tmp'))
-  await syncProjectedDirectory(folder, files({ a: '1' }))
-  assert.equal(shown(folder), ['a'])
-  assert.is(readdirSync(folder).length, 3)
+  const directory = join(tempDir(), 'v')
+  mkdirSync(join(directory, '..half'), { recursive: true })
+  symlinkSync('..half', join(directory, '..data_tmp'))
+  await syncProjectedDirectory(directory, files({ a: '1' }))
+  assert.equal(shown(directory), ['a'])
+  assert.is(readdirSync(directory).length, 3)
 })
 
 for (const path of ['../x', '/x', 'a/../../x', '..data', ''])
@@ -60,17 +60,20 @@ test('a subPath is a copy, and an empty directory if the volume lacks it', async
 })
 
 test('mount points keep their inodes over updates, and the files around them are updated', async () => {
-  const folder = join(tempDir(), 'v')
+  const directory = join(tempDir(), 'v')
   const options = { mountPoints: ['tls', 'deep/certs', 'hidden'] }
-  const update = (texts: Record<string, string>) => syncProjectedDirectory(folder, files(texts), options)
+  const update = (texts: Record<string, string>) => syncProjectedDirectory(directory, files(texts), options)
   await update({ 'deep/a': '1', 'deep/gone': '1', hidden: '1' })
-  for (const point of options.mountPoints) await createMountPoint(folder, point, point !== 'hidden')
-  const inodes = () => options.mountPoints.map((point) => lstatSync(join(folder, point)).ino)
+  for (const point of options.mountPoints) await createMountPoint(directory, point, point !== 'hidden')
+  const inodes = () => options.mountPoints.map((point) => lstatSync(join(directory, point)).ino)
   const before = inodes()
   await update({ 'deep/a': '2', 'deep/more/b': '3', hidden: '4' })
   assert.equal(inodes(), before)
-  assert.equal(readdirSync(join(folder, 'deep')), ['a', 'certs', 'more'])
-  assert.is(['deep/a', 'deep/more/b', 'hidden'].map((path) => readFileSync(join(folder, path), 'utf8')).join(), '2,3,4')
+  assert.equal(readdirSync(join(directory, 'deep')), ['a', 'certs', 'more'])
+  assert.is(
+    ['deep/a', 'deep/more/b', 'hidden'].map((path) => readFileSync(join(directory, path), 'utf8')).join(),
+    '2,3,4',
+  )
   await update({})
   assert.equal(inodes(), before)
 })

@@ -28,7 +28,7 @@ let apiServer: KeyPair
 let stranger: KeyPair
 let driver: FakeUnitDriver
 let endpoint: AgentEndpoint
-const told: ActionEvent[] = []
+const reported: ActionEvent[] = []
 
 test.before(async () => {
   const pki = await openPki(dir)
@@ -46,7 +46,7 @@ test.before(async () => {
     load: createMachineStats({ machineName: 'm1', driver, pods: () => [], dataDir: dir }),
     dockerSocket: '/nowhere/docker.sock',
     log,
-    onAction: (news) => told.push(news),
+    onAction: (news) => reported.push(news),
     signal: stopping.signal,
   })
 })
@@ -60,12 +60,12 @@ function tlsOf(who: KeyPair | undefined) {
   return { ca, servername: 'machine-m1', ...(who ? { cert: who.certificate, key: who.key } : {}) }
 }
 
-interface Answer {
+interface TestResponse {
   readonly code: number | undefined
   readonly body: string
 }
 
-async function get(path: string, who: KeyPair | undefined = apiServer): Promise<Answer> {
+async function get(path: string, who: KeyPair | undefined = apiServer): Promise<TestResponse> {
   const outgoing = httpsRequest({ ...tlsOf(who), host: '127.0.0.1', port: endpoint.port, path, agent: false }).end()
   const [incoming] = await once(outgoing, 'response')
   let body = ''
@@ -320,7 +320,7 @@ test('a manual restart responds with the new process and records the user', asyn
   assert.is(body.before.mainPID, before)
   assert.is(body.after.activeState, 'active')
   assert.is.not(body.after.mainPID, before)
-  const { subject, reason, message } = told.at(-1) as ActionEvent
+  const { subject, reason, message } = reported.at(-1) as ActionEvent
   assert.equal(subject, { unitName: 'a.service', name: 'a.service', uid: 'u-1', actor: 'Zoë' })
   assert.is(`${reason}: ${message}`, `RestartedByHand: restarted manually by "Zoë"; its PID was ${before}`)
 })
@@ -334,7 +334,7 @@ test('a failed restart reports the cause', async () => {
 
 test('a signal reaches the process, and an unknown signal is rejected', async () => {
   assert.equal((await act('do=kill&signal=USR1&who=main')).body, {})
-  assert.match(told.at(-1)?.message ?? '', 'SIGUSR1 sent to its main process manually by "Zoë"')
+  assert.match(reported.at(-1)?.message ?? '', 'SIGUSR1 sent to its main process manually by "Zoë"')
   assert.match((await act('do=kill', 'bad.service')).body.refused, /No main process/)
   assert.is((await act('do=kill&signal=LOUD')).code, 400)
   assert.is((await act('do=kill&who=nobody')).code, 400)

@@ -72,7 +72,7 @@ for (const [name, [files, usage]] of Object.entries(MACHINES))
   })
 
 test('units are found in every slice, but not inside other units', () => {
-  const folders = [
+  const directories = [
     'init.scope',
     'system.slice/system-web.slice/web@1.service/own.service',
     'a.slice/a-b.slice/b.service',
@@ -80,7 +80,7 @@ test('units are found in every slice, but not inside other units', () => {
   ]
   const root = treeOf({
     'cgroup.controllers': '',
-    ...Object.fromEntries(folders.map((folder) => [`${folder}/cgroup.procs`, ''])),
+    ...Object.fromEntries(directories.map((directory) => [`${directory}/cgroup.procs`, ''])),
   })
   const { units } = openCgroups(root)
   assert.equal([...units('/').keys()].sort(), ['b.service', 'init.scope', 'memory.service', 'web@1.service'])

@@ -14,7 +14,7 @@ const usage = (cpuNs: number, workingSetBytes = 0): Usage => ({
 })
 
 /** A sample `seconds` after the start: the machine uses half a core and writes 100 bytes per second. */
-function lookAt(seconds: number, units: Readonly<Record<string, Usage>> = {}): UsageSample {
+function inspect(seconds: number, units: Readonly<Record<string, Usage>> = {}): UsageSample {
   return {
     atMs: seconds * 1_000,
     time: new Date(START_MS + seconds * 1_000).toISOString(),
@@ -28,14 +28,14 @@ function lookAt(seconds: number, units: Readonly<Record<string, Usage>> = {}): U
 }
 
 /** A history of these samples, each compared with the previous one. */
-function remembered(looks: readonly UsageSample[]): LoadHistory {
+function remembered(samples: readonly UsageSample[]): LoadHistory {
   const history = new LoadHistory()
-  for (const [at, look] of looks.slice(1).entries()) history.record(looks[at] as UsageSample, look)
+  for (const [at, script] of samples.slice(1).entries()) history.record(samples[at] as UsageSample, script)
   return history
 }
 
 test('a point is the usage since the previous sample', () => {
-  const history = remembered([lookAt(0), lookAt(10), lookAt(20)])
+  const history = remembered([inspect(0), inspect(10), inspect(20)])
   assert.equal(history.read(''), {
     stepSeconds: 10,
     end: '2026-01-01T00:00:20Z',
@@ -53,13 +53,13 @@ test('a point is the usage since the previous sample', () => {
 
 test('no usage is reported for new or absent workloads, or after a counter reset', () => {
   const history = remembered([
-    lookAt(0),
-    lookAt(10, { 'a.service': usage(1e9, 7) }),
-    lookAt(20, { 'a.service': usage(2e9, 7) }),
-    lookAt(50, { 'a.service': usage(5e9, 8) }),
-    lookAt(60),
-    lookAt(70, { 'a.service': usage(1e9, 9) }),
-    lookAt(80, { 'a.service': usage(0, 9) }),
+    inspect(0),
+    inspect(10, { 'a.service': usage(1e9, 7) }),
+    inspect(20, { 'a.service': usage(2e9, 7) }),
+    inspect(50, { 'a.service': usage(5e9, 8) }),
+    inspect(60),
+    inspect(70, { 'a.service': usage(1e9, 9) }),
+    inspect(80, { 'a.service': usage(0, 9) }),
   ])
   const { cpu, memory } = history.read('unit/a.service').series
   assert.equal(cpu, [null, 0.1, null, null, 0.1, null, null, 0])
@@ -68,14 +68,14 @@ test('no usage is reported for new or absent workloads, or after a counter reset
 })
 
 test('a query can be limited to points after a given time', () => {
-  const history = remembered([lookAt(0), lookAt(10), lookAt(20), lookAt(30)])
+  const history = remembered([inspect(0), inspect(10), inspect(20), inspect(30)])
   const since = (seconds: number) => history.read('', START_MS + seconds * 1_000).series.cpu?.length
   assert.equal([0, 10, 19, 20, 30, 99].map(since), [3, 2, 2, 1, 0, 0])
 })
 
 test('15 minutes of history are kept, and workloads absent for longer are dropped', () => {
   const many = Array.from({ length: 200 }, (_, step) =>
-    lookAt(step * 10, step < 50 ? { 'a.service': usage(step) } : {}),
+    inspect(step * 10, step < 50 ? { 'a.service': usage(step) } : {}),
   )
   const history = remembered(many)
   assert.is(history.read('').series.cpu?.length, 90)
@@ -83,7 +83,7 @@ test('15 minutes of history are kept, and workloads absent for longer are droppe
 })
 
 test('setting the clock back clears the history', () => {
-  const history = remembered([lookAt(1_000), lookAt(1_010), lookAt(20), lookAt(30)])
+  const history = remembered([inspect(1_000), inspect(1_010), inspect(20), inspect(30)])
   assert.equal([history.read('').end, history.read('').series.memory], ['2026-01-01T00:00:30Z', [70, 70]])
 })
 

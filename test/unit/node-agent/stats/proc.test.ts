@@ -48,7 +48,7 @@ test('the CPU time of a process includes its reaped children, whatever its name'
   assert.is(processUsage(stat, ''), undefined)
 })
 
-const look = (atMs: number, units: Readonly<Record<string, number>>): UsageSample => ({
+const sample = (atMs: number, units: Readonly<Record<string, number>>): UsageSample => ({
   atMs,
   time: '2026-01-01T00:00:00.000Z',
   interfaces: [],
@@ -62,8 +62,8 @@ const look = (atMs: number, units: Readonly<Record<string, number>>): UsageSampl
 test('current usage is the difference of two samples', () => {
   const { node, units, windowMs } = summarize(
     'm1',
-    look(1000, { same: 5e8, anew: 9e9 }),
-    look(3000, { same: 15e8, anew: 1, fresh: 9e9 }),
+    sample(1000, { same: 5e8, anew: 9e9 }),
+    sample(3000, { same: 15e8, anew: 1, fresh: 9e9 }),
   )
   assert.is(windowMs, 2000)
   assert.is(node.cpu?.usageNanoCores, 1e9)

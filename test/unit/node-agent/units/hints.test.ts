@@ -7,24 +7,24 @@ const test = suite('agent: change notifications')
 
 /** A manager that reports its unit as changed whenever the unit is read. */
 function echo(isChanged: () => boolean) {
-  const looks: number[] = []
+  const polls: number[] = []
   const stop = new AbortController()
   const hints = createHints({
     signal: stop.signal,
     onDue: ([name = '']) => {
-      looks.push(performance.now())
+      polls.push(performance.now())
       hints.recordCheck(name, isChanged())
       if (!stop.signal.aborted) setImmediate(() => hints.notify([name]))
     },
   })
-  return { hints, looks, stop: () => stop.abort() }
+  return { hints, looks: polls, stop: () => stop.abort() }
 }
 
 test('a check that triggers a notification does not cause a loop', async () => {
   const { hints, looks, stop } = echo(() => false)
   hints.notify(['a.service'])
-  const begun = performance.now()
-  await until(() => performance.now() - begun > 400, { what: 'some time' })
+  const startMs = performance.now()
+  await until(() => performance.now() - startMs > 400, { what: 'some time' })
   stop()
   assert.ok(looks.length <= 12, `${looks.length} looks`)
 })
@@ -43,7 +43,7 @@ test('acting on a unit resets its backoff', () => {
     nowMs: () => 0,
     onDue: (names) => due.push(...names),
   })
-  for (let look = 0; look < 10; look++) hints.recordCheck('a.service', false)
+  for (let pollCount = 0; pollCount < 10; pollCount++) hints.recordCheck('a.service', false)
   hints.notify(['a.service', 'b.service'])
   assert.equal(due, ['b.service'])
   hints.resetBackoff('a.service')

@@ -74,7 +74,7 @@ const TREES: readonly {
 for (const { title, kind, files = {}, folders = [], has } of TREES)
   test(`available controllers: ${title}`, async () => {
     const root = tempDir()
-    for (const folder of ['u', ...folders]) mkdirSync(join(root, folder), { recursive: true })
+    for (const directory of ['u', ...folders]) mkdirSync(join(root, directory), { recursive: true })
     for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text)
     const available = await availableControllers({ managerProperty: async () => '/u' }, kind, root)
     assert.equal(

@@ -10,7 +10,7 @@ import { until } from '../../../support/until.ts'
 const test = suite('listening sockets')
 
 const ID = 'a'.repeat(64)
-const SAID = `udp UNCONN 0      0      127.0.0.53%lo:53    0.0.0.0:* cgroup:/system.slice/systemd-resolved.service
+const SS_OUTPUT = `udp UNCONN 0      0      127.0.0.53%lo:53    0.0.0.0:* cgroup:/system.slice/systemd-resolved.service
 tcp LISTEN 0      5            0.0.0.0:8080  0.0.0.0:* cgroup:/system.slice/system-web.slice/web@1.service/own
 tcp LISTEN 0      511                *:80          *:* cgroup:/system.slice/docker-${ID}.scope
 tcp LISTEN 0      511             [::]:81       [::]:* cgroup:/docker/${ID}
@@ -20,7 +20,7 @@ udp UNCONN 0      0            0.0.0.0:51820 0.0.0.0:* cgroup:/
 
 test('each socket belongs to the unit of its cgroup', () => {
   assert.equal(
-    parseSockets(SAID, '/').map(({ protocol, address, port, unit, container }) => [
+    parseSockets(SS_OUTPUT, '/').map(({ protocol, address, port, unit, container }) => [
       `${protocol} ${address} ${port}`,
       unit,
       container,
@@ -38,8 +38,11 @@ test('each socket belongs to the unit of its cgroup', () => {
 
 test('a user manager reports only its own units', () => {
   const own = '/user.slice/user-1.slice/user@1.service'
-  const said = (path: string) => parseSockets(`tcp LISTEN 0 5 0.0.0.0:1 0.0.0.0:* cgroup:${path}\n`, own)[0]?.unit
-  assert.equal([said(`${own}/app.slice/web.service`), said('/system.slice/web.service')], ['web.service', undefined])
+  const reported = (path: string) => parseSockets(`tcp LISTEN 0 5 0.0.0.0:1 0.0.0.0:* cgroup:${path}\n`, own)[0]?.unit
+  assert.equal(
+    [reported(`${own}/app.slice/web.service`), reported('/system.slice/web.service')],
+    ['web.service', undefined],
+  )
 })
 
 const socket = (port: number, unit?: string, more: Partial<ListeningSocket> = {}): ListeningSocket => ({
@@ -81,31 +84,31 @@ test('a transient UDP client socket is not reported', () => {
 
 test('an unavailable scan reports nothing and is not retried constantly', async () => {
   const stop = new AbortController()
-  const said: unknown[] = []
-  let looks = 0
+  const reported: unknown[] = []
+  let polls = 0
   const listens = createListenerTracker({
-    driver: { listening: async () => void looks++ },
+    driver: { listening: async () => void polls++ },
     machineName: 'm1',
     state: { observed: new Map() },
     isPodContainer: () => false,
     signal: stop.signal,
-    onHostSockets: (others) => said.push(others),
-    onChange: (uid) => said.push(uid),
+    onHostSockets: (others) => reported.push(others),
+    onChange: (uid) => reported.push(uid),
   })
   const desired = [{ uid: 'u1', unitName: 'web.service', holder: 'm1' }] as DesiredUnit[]
   listens.sync(desired)
-  await until(() => looks > 0, { what: 'a look' })
+  await until(() => polls > 0, { what: 'a look' })
   for (let round = 0; round < 100; round++) listens.sync(desired)
-  assert.equal([looks, said, listens.get('web.service')], [1, [], {}])
+  assert.equal([polls, reported, listens.get('web.service')], [1, [], {}])
   stop.abort()
 })
 
 test('a new listener is reported, and no scan runs while nothing changes', async () => {
   const stop = new AbortController()
   const changed: string[] = []
-  let looks = 0
+  let polls = 0
   const listens = createListenerTracker({
-    driver: { listening: async () => [socket(80, 'web.service'), socket(++looks, 'ssh.service')] },
+    driver: { listening: async () => [socket(80, 'web.service'), socket(++polls, 'ssh.service')] },
     machineName: 'm1',
     state: { observed: new Map() },
     isPodContainer: () => false,
@@ -117,7 +120,7 @@ test('a new listener is reported, and no scan runs while nothing changes', async
   assert.equal(listens.get('web.service'), {})
   for (let round = 0; round < 100; round++) listens.sync(desired)
   await until(() => changed.length > 0, { what: 'the port' })
-  assert.equal([changed, looks], [['u1'], 1])
+  assert.equal([changed, polls], [['u1'], 1])
   assert.equal(listens.get('web.service').listens?.[0]?.port, 80)
   stop.abort()
 })

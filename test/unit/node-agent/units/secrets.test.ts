@@ -26,10 +26,10 @@ test('no name escapes the directory, and unused encrypted credentials are remove
   const dataDir = tempDir()
   const blobs = await openCredentialBlobs(dataDir)
   await Promise.all([blobs.put(LOGIN, 'a'), blobs.put(OTHER, 'b')])
-  const folder = join(dataDir, 'agent/credentials')
-  assert.is(readdirSync(folder).length, 2)
+  const directory = join(dataDir, 'agent/credentials')
+  assert.is(readdirSync(directory).length, 2)
   await blobs.retainOnly([OTHER])
-  assert.equal(readdirSync(folder), [blobs.pathOf(OTHER).slice(folder.length + 1)])
+  assert.equal(readdirSync(directory), [blobs.pathOf(OTHER).slice(directory.length + 1)])
   assert.equal([blobs.has(LOGIN), blobs.has(OTHER)], [false, true])
 })
 

@@ -69,10 +69,10 @@ test('the changes of one pass cause one write', async () => {
   state.installed.set('web.service', { filesHash: 'h1', contentHash: 'h1' })
   state.observed.set('web.service', running)
   let object = unit
-  const told: unknown[] = []
+  const condition: unknown[] = []
   const patch = async (_kind: unknown, _name: string, { body }: { readonly body: unknown }) => {
     object = patched(object, body as readonly PatchOperation[])
-    told.push(object.status?.systemd?.mainPID)
+    condition.push(object.status?.systemd?.mainPID)
     return object
   }
   const writer = createStatusWriter({
@@ -88,25 +88,25 @@ test('the changes of one pass cause one write', async () => {
     log: pino({ level: 'silent' }),
   })
   writer.update([desired])
-  await until(() => told.length === 1, { what: 'the first report' })
+  await until(() => condition.length === 1, { what: 'the first report' })
   state.observed.set('web.service', { ...running, mainPID: 8 })
   writer.update([desired])
-  await until(() => told.includes(8), { what: 'the report on the new process' })
+  await until(() => condition.includes(8), { what: 'the report on the new process' })
   await writer.idle()
   stop.abort()
-  assert.equal(told, [7, 8])
+  assert.equal(condition, [7, 8])
 })
 
 test('no status is written for a unit that another machine holds', async () => {
   const stop = new AbortController()
   const state = createAgentState(new Map(), new Map(), { wake: () => undefined, signal: stop.signal })
-  const asked: string[] = []
+  const requests: string[] = []
   const units = createBoundUnits('m1', { list: () => [unit] }, { list: () => [] })
   const writer = createStatusWriter({
     client: { patch: () => Promise.reject(new Error('nothing is to be written')) },
     driver: { kind: 'fake', explain: async () => '' },
     machineName: 'm1',
-    units: { ...units, get: (uid) => void asked.push(uid) },
+    units: { ...units, get: (uid) => void requests.push(uid) },
     state,
     signal: stop.signal,
     onEvent: () => undefined,
@@ -118,10 +118,10 @@ test('no status is written for a unit that another machine holds', async () => {
     { ...desired, holder: 'm2' },
     { ...desired, uid: 'u2', name: 'other', unsupported: 'no sockets' },
   ])
-  await until(() => asked.length > 0, { what: 'a look at the unit held here' })
+  await until(() => requests.length > 0, { what: 'a look at the unit held here' })
   await writer.idle()
   stop.abort()
-  assert.equal([...new Set(asked)], ['u2'])
+  assert.equal([...new Set(requests)], ['u2'])
 })
 
 test.run()

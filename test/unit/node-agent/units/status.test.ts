@@ -183,7 +183,7 @@ test('an exclusive claim is conditional on the resourceVersion and uses it as th
 
 test('clearing the fencing token is conditional on the resourceVersion', () => {
   const freed: Unit = { ...unit, status: { machineName: 'm1', fencingToken: '5' } }
-  const said = report({
+  const reported = report({
     unit: desired,
     observed,
     record: undefined,
@@ -191,7 +191,7 @@ test('clearing the fencing token is conditional on the resourceVersion', () => {
     refusal: undefined,
     conflictingUnit: undefined,
   })
-  const [holder, seen, first] = statusPatch(freed, said, 'm1', NOW) ?? []
+  const [holder, seen, first] = statusPatch(freed, reported, 'm1', NOW) ?? []
   assert.equal(holder, { op: 'test', path: '/status/machineName', value: 'm1' })
   assert.equal(seen, { op: 'test', path: '/metadata/resourceVersion', value: '7' })
   assert.equal(first, { op: 'remove', path: '/status/fencingToken' })
@@ -224,16 +224,18 @@ test('a release clears the holder last, and only if it is this machine', () => {
 })
 
 test('an up-to-date status is not written again', () => {
-  const said = report(base)
+  const reported = report(base)
   const status: NonNullable<Unit['status']> = {
     machineName: 'm1',
     currentState: 'launched',
     hash: 'h1',
     observedGeneration: 3,
-    systemd: { ...said.systemd },
-    conditions: [{ type: 'Active', ...said.active, lastTransitionTime: '2025-01-01T00:00:00Z', observedGeneration: 3 }],
+    systemd: { ...reported.systemd },
+    conditions: [
+      { type: 'Active', ...reported.active, lastTransitionTime: '2025-01-01T00:00:00Z', observedGeneration: 3 },
+    ],
   }
-  assert.is(statusPatch({ ...unit, status }, said, 'm1', NOW), undefined)
+  assert.is(statusPatch({ ...unit, status }, reported, 'm1', NOW), undefined)
   const restarted = report({ ...base, observed: { ...observed, mainPID: 43, restarts: 1 } })
   const paths = statusPatch({ ...unit, status }, restarted, 'm1', NOW)?.map(({ op, path }) => `${op} ${path}`)
   assert.equal(paths, ['test /status/machineName', 'add /status/systemd', 'add /status/conditions'])
@@ -253,13 +255,13 @@ test('the reason for an inactive unit is kept after the agent and systemd lose i
       },
     ],
   }
-  const saidOf = (facts: UnitReportInput) => {
+  const reportedStatus = (facts: UnitReportInput) => {
     const patch = statusPatch({ ...unit, status }, report(facts), 'm1', NOW) ?? []
     const conditions = patch.find(({ path }) => path === '/status/conditions')?.value as typeof status.conditions
     return (conditions ?? status.conditions)?.[0]?.reason
   }
-  assert.is(saidOf(atRest({ how: 'stopped', isGuess: true })), 'Skipped')
-  assert.is(saidOf(atRest({ how: 'stopped' })), 'Stopped')
+  assert.is(reportedStatus(atRest({ how: 'stopped', isGuess: true })), 'Skipped')
+  assert.is(reportedStatus(atRest({ how: 'stopped' })), 'Stopped')
 })
 
 test('no status is written for a unit that another machine holds', () => {

@@ -23,7 +23,7 @@ function open(text?: string) {
   return {
     place,
     errors,
-    file: openJournal(dataDir, { error: (_: object, said?: string) => void errors.push(said ?? '') }),
+    file: openJournal(dataDir, { error: (_: object, reported?: string) => void errors.push(reported ?? '') }),
   }
 }
 

@@ -12,9 +12,9 @@ const test = suite('packages that require a reboot')
 const { signal } = new AbortController()
 
 /** As Debian's packages write it. */
-async function ask(folder: string, packages: string | undefined): Promise<void> {
-  await writeFile(join(folder, 'reboot-required'), '*** System restart required ***\n')
-  if (packages !== undefined) await writeFile(join(folder, 'reboot-required.pkgs'), packages)
+async function requestReboot(directory: string, packages: string | undefined): Promise<void> {
+  await writeFile(join(directory, 'reboot-required'), '*** System restart required ***\n')
+  if (packages !== undefined) await writeFile(join(directory, 'reboot-required.pkgs'), packages)
 }
 
 const CASES = [
@@ -26,24 +26,28 @@ const CASES = [
 
 for (const { title, packages, waiting } of CASES)
   test(`the reason for a required reboot with ${title}`, async () => {
-    const folder = tempDir()
-    if (packages !== null) await ask(folder, packages)
-    const facts = await packagesEngine({ folder, kernel: '6.1' }).inspect(signal)
+    const directory = tempDir()
+    if (packages !== null) await requestReboot(directory, packages)
+    const facts = await packagesEngine({ folder: directory, kernel: '6.1' }).inspect(signal)
     assert.equal([facts.version, facts.pendingPackages, facts.slots], ['6.1', waiting, []])
   })
 
 test('the appearance and removal of reboot-required are detected', async () => {
-  const folder = tempDir()
+  const directory = tempDir()
   const stopping = new AbortController()
   let changes = 0
   const onChange = (): void => {
     changes++
   }
-  const following = watchRebootRequired(onChange, { folder, log: pino({ level: 'silent' }), signal: stopping.signal })
-  await writeFile(join(folder, 'utmp'), '')
-  await ask(folder, 'libc6')
+  const following = watchRebootRequired(onChange, {
+    folder: directory,
+    log: pino({ level: 'silent' }),
+    signal: stopping.signal,
+  })
+  await writeFile(join(directory, 'utmp'), '')
+  await requestReboot(directory, 'libc6')
   const seen = await until(() => changes, { what: 'the request is seen' })
-  await rm(join(folder, 'reboot-required'))
+  await rm(join(directory, 'reboot-required'))
   await until(() => changes > seen, { what: 'its end is seen' })
   stopping.abort()
   await following

@@ -57,8 +57,8 @@ for (const { title, why, ...login } of CASES)
 
 test('logged-in users are warned once and get ten minutes', async () => {
   const clock = createFakeClock()
-  const told: string[] = []
-  const broadcast = async (text: string): Promise<void> => void told.push(text)
+  const reported: string[] = []
+  const broadcast = async (text: string): Promise<void> => void reported.push(text)
   const power = createLogindRebooter({
     callBus: logind({ sessions: [['ann', 'user', 'active']] }),
     log,
@@ -70,7 +70,7 @@ test('logged-in users are warned once and get ten minutes', async () => {
   assert.ok(await power.findInhibitor(signal))
   await clock.advance(MINUTE_MS)
   assert.is(await power.findInhibitor(signal), undefined)
-  assert.equal(told, ['This machine reboots for an update in 10 minutes.'])
+  assert.equal(reported, ['This machine reboots for an update in 10 minutes.'])
 })
 
 test('without logind nothing blocks the reboot, and systemd is called', async () => {

@@ -16,15 +16,15 @@ const MOST_ROUNDS = 100
 async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boolean; obstacle?: string } = {}) {
   const slots = new FakeTwoSlots({ refuses: () => (fails.refuses ? 'UnknownSigner' : undefined) })
   const clocks = { wallMs: 0, bootMs: 0 }
-  const told: UpdateReport[] = []
+  const reported: UpdateReport[] = []
   let saved: Journal = EMPTY_JOURNAL
   const save = async (journal: Journal): Promise<void> => {
     saved = journal
   }
   let fetches = 0
-  let looks = 0
+  let polls = 0
   const findInhibitor = async (): Promise<string | undefined> => {
-    looks++
+    polls++
     return fails.obstacle
   }
   const fetch = async (): Promise<string> => {
@@ -46,14 +46,14 @@ async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boo
     now: () => new Date(clocks.wallMs),
     bootMs: () => clocks.bootMs,
     log: { info: () => {} },
-    onReport: (news) => told.push(news),
+    onReport: (news) => reported.push(news),
   })
   const { signal } = new AbortController()
   return {
     clocks,
     fails,
     fetches: () => fetches,
-    looks: () => looks,
+    looks: () => polls,
     saved: () => saved,
     /** Runs the loop until it is idle. Resolves with the reported status and the requeue delay. */
     rest: async (desired: Desired | undefined, rules = evaluatePolicy(undefined, new Date(0))) => {
@@ -63,7 +63,7 @@ async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boo
           async () => rules,
           signal,
         )
-        if (againMs !== 0) return { ...(told.at(-1) as UpdateReport), againMs }
+        if (againMs !== 0) return { ...(reported.at(-1) as UpdateReport), againMs }
       }
       throw new Error('it never rests')
     },

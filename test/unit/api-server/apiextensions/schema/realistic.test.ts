@@ -8,11 +8,11 @@ import { checkSchema, compileSchema } from '../../../../../api-server/apiextensi
 import { kindOf, objectOf } from './fixture.ts'
 
 const test = suite('realistic schemas')
-const folder = join(import.meta.dirname, '../../../../../manifests/crds')
+const directory = join(import.meta.dirname, '../../../../../manifests/crds')
 
-for (const file of readdirSync(folder))
+for (const file of readdirSync(directory))
   test(`Flotilla's own CRD schema is accepted: ${file}`, () => {
-    const [version] = parse(readFileSync(join(folder, file), 'utf8')).spec.versions
+    const [version] = parse(readFileSync(join(directory, file), 'utf8')).spec.versions
     assert.equal(checkSchema(version.schema.openAPIV3Schema, ['crd']), [])
     compileSchema(version.schema.openAPIV3Schema)
   })

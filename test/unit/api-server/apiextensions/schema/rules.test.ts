@@ -134,7 +134,7 @@ const HOLDS = `
 
 for (const rule of lines(HOLDS)) test(`the rule passes: ${rule}`, () => assert.equal(checked({ rule }), []))
 
-const BREAKS: readonly (readonly [rule: string, said: string])[] = [
+const BREAKS: readonly (readonly [rule: string, message: string])[] = [
   ['self.n > 3', 'failed rule: self.n > 3'],
   ['self.m["zz"] == 1', 'no such key: zz evaluating rule: self.m["zz"] == 1'],
   ['self.l[5] == 1', 'index out of bounds: 5 evaluating rule: self.l[5] == 1'],
@@ -168,13 +168,13 @@ const BREAKS: readonly (readonly [rule: string, said: string])[] = [
   ],
 ]
 
-for (const [rule, said] of BREAKS)
+for (const [rule, reported] of BREAKS)
   test(`the rule fails: ${rule}`, () => {
-    const message = `Invalid value: "object": ${said}`
+    const message = `Invalid value: "object": ${reported}`
     assert.equal(checked({ rule }), [{ reason: 'FieldValueInvalid', message, field: 'spec' }])
   })
 
-const TOLD: readonly (readonly [what: string, rule: object, reason: string, message: string, field: string])[] = [
+const CASES: readonly (readonly [what: string, rule: object, reason: string, message: string, field: string])[] = [
   ['a message', { message: ' too small ' }, 'FieldValueInvalid', 'Invalid value: "object": too small', 'spec'],
   [
     'a messageExpression',
@@ -215,7 +215,7 @@ const TOLD: readonly (readonly [what: string, rule: object, reason: string, mess
   ],
 ]
 
-for (const [what, rule, reason, message, field] of TOLD)
+for (const [what, rule, reason, message, field] of CASES)
   test(`reports: ${what}`, () => assert.equal(checked({ rule: 'false', ...rule }), [{ reason, message, field }]))
 
 const rule = { rule: 'self < 2' }

@@ -20,7 +20,7 @@ const OPTIONS: LevelOptions = {
   holdMs: 60_000,
 }
 
-interface Run {
+interface Harness {
   readonly started: string[]
   readonly refused: Error[]
   /** Submits `user`'s request, and records its name in `started` when it starts. */
@@ -28,7 +28,7 @@ interface Run {
 }
 
 /** A request's user is the first letter of its name. */
-function run(options: Partial<LevelOptions> = {}): Run & { readonly level: PriorityLevel } {
+function run(options: Partial<LevelOptions> = {}): Harness & { readonly level: PriorityLevel } {
   const level = new PriorityLevel({ ...OPTIONS, ...options })
   const started: string[] = []
   const refused: Error[] = []

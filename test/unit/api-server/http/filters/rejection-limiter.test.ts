@@ -14,7 +14,7 @@ function lines(sources: readonly string[]) {
   return written.map(({ source, repeated = 0 }) => [source, repeated])
 }
 
-const times = <T>(count: number, make: (at: number) => T) => Array.from({ length: count }, (_, at) => make(at))
+const times = <T>(count: number, create: (at: number) => T) => Array.from({ length: count }, (_, at) => create(at))
 
 test('a few rejections are logged individually, without a summary', () => {
   assert.equal(lines(['a', 'b', 'a']), [
@@ -25,13 +25,13 @@ test('a few rejections are logged individually, without a summary', () => {
 })
 
 test('10,000 rejections from one address produce 11 lines that count them all', () => {
-  const told = lines(times(10_000, () => 'a'))
-  assert.equal([told.length, told.at(-1)], [11, ['a', 9_990]])
+  const logged = lines(times(10_000, () => 'a'))
+  assert.equal([logged.length, logged.at(-1)], [11, ['a', 9_990]])
 })
 
 test('the number of lines is bounded for 10,000 addresses', () => {
-  const told = lines(times(10_000, (at) => `a${at}`))
-  assert.equal([told.length, told.at(-1)], [101, [undefined, 9_900]])
+  const logged = lines(times(10_000, (at) => `a${at}`))
+  assert.equal([logged.length, logged.at(-1)], [101, [undefined, 9_900]])
 })
 
 test.run()

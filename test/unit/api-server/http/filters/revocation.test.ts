@@ -29,18 +29,18 @@ test('a credential is revoked only when its referenced object is deleted, and ca
   withRegistry(async ({ registry }) => {
     const grounds = new RevocationWatcher(registry)
     for (const namespace of ['default', 'kube-system']) await create(registry, namespace)
-    const told: string[] = []
+    const reported: string[] = []
     const ended = new Promise<unknown>((resolve) => grounds.watchCredential(holder(grounds), resolve))
-    grounds.watchCredential(holder(grounds), (why) => told.push((why as Error).message))
-    const forget = grounds.watchCredential(holder(grounds), () => told.push('somebody who has left'))
+    grounds.watchCredential(holder(grounds), (why) => reported.push((why as Error).message))
+    const forget = grounds.watchCredential(holder(grounds), () => reported.push('somebody who has left'))
     forget()
     await registry.delete(place('kube-system'), {})
-    assert.equal(told, [])
+    assert.equal(reported, [])
     await registry.delete(place('default'), {})
     assert.match(String(await within(5_000, ended, 'the end')), /it is gone/)
     await create(registry, 'default')
     await registry.delete(place('default'), {})
-    assert.equal(told, ['it is gone'], 'once')
+    assert.equal(reported, ['it is gone'], 'once')
     assert.is(registry.feed.cache(KIND).watchers.size, 0, 'nothing is left behind')
   }))
 

@@ -36,7 +36,7 @@ function grants(): Grants {
 
 const authorizer = createAuthorizer(grants(), { allows: () => false, isUsedByUnit: () => false })
 
-interface Answer {
+interface TestResponse {
   readonly kind: string
   readonly metadata: object
   readonly spec?: object
@@ -50,15 +50,15 @@ async function authenticateToken(token: string): Promise<TokenCredential> {
 }
 
 /** Returns the result of a review of `kind` that `user` requests. */
-async function review(kind: string, spec: object, user = 'ann'): Promise<Answer> {
+async function review(kind: string, spec: object, user = 'ann'): Promise<TestResponse> {
   const identity: Identity = { user, groups: ['system:authenticated'] }
   const access = { authorizer, authorizeVirtual: () => ({ identity }), authenticateToken } as unknown as Access
   const headers = { 'content-type': 'application/json' }
   const request = { method: 'POST', headers } as IncomingMessage
   const group = kind === 'TokenReview' ? 'authentication.k8s.io' : 'authorization.k8s.io'
-  const answer = planReview(access, `/apis/${group}/v1/${kind.toLowerCase()}s`, request)
+  const respond = planReview(access, `/apis/${group}/v1/${kind.toLowerCase()}s`, request)
   const body = Buffer.from(JSON.stringify({ kind, apiVersion: `${group}/v1`, spec }))
-  return JSON.parse(JSON.stringify(await answer?.(body))) as Answer
+  return JSON.parse(JSON.stringify(await respond?.(body))) as TestResponse
 }
 
 const configMaps = (rest: object) => ({ resourceAttributes: { resource: 'configmaps', verb: 'get', ...rest } })

@@ -20,7 +20,7 @@ interface PodFacts {
   readonly nodeName?: string
 }
 
-async function makePod(
+async function createPod(
   registry: Registry,
   name: string,
   { ready = true, phase = 'Running', nodeName = 'm1' }: PodFacts = {},
@@ -32,7 +32,7 @@ async function makePod(
   await registry.update(at(POD, name), (pod) => ({ ...pod, status }), 'status')
 }
 
-async function makeBudget(registry: Registry, spec: object, name = 'keep'): Promise<void> {
+async function createBudget(registry: Registry, spec: object, name = 'keep'): Promise<void> {
   const selector = { matchLabels: { app: 'web' } }
   const metadata = { name, namespace: 'default' }
   const budget = { apiVersion: 'policy/v1', kind: 'PodDisruptionBudget', metadata, spec: { selector, ...spec } }
@@ -54,14 +54,14 @@ const test = suite('evictions')
 
 test('a pod without a budget can be evicted', () =>
   withRegistry(async ({ registry }) => {
-    await makePod(registry, 'a')
+    await createPod(registry, 'a')
     assert.is(await evict(registry, 'a'), 201)
   }))
 
 test('of two concurrent evictions, only the one that the budget allows succeeds', () =>
   withRegistry(async ({ registry }) => {
-    for (const name of ['a', 'b']) await makePod(registry, name)
-    await makeBudget(registry, { minAvailable: 1 })
+    for (const name of ['a', 'b']) await createPod(registry, name)
+    await createBudget(registry, { minAvailable: 1 })
     const codes = await Promise.all([evict(registry, 'a'), evict(registry, 'b')])
     assert.equal(codes.sort(), [201, 429])
     assert.is(statusOf(registry).disruptionsAllowed, 0)
@@ -70,25 +70,25 @@ test('of two concurrent evictions, only the one that the budget allows succeeds'
 
 test('an empty selector matches all pods, and a missing one matches none', () =>
   withRegistry(async ({ registry }) => {
-    await makePod(registry, 'a')
-    await makeBudget(registry, { minAvailable: 1, selector: {} })
+    await createPod(registry, 'a')
+    await createBudget(registry, { minAvailable: 1, selector: {} })
     assert.is(await evict(registry, 'a'), 429)
     await registry.delete(at(BUDGET, 'keep'))
-    await makeBudget(registry, { minAvailable: 1, selector: undefined })
+    await createBudget(registry, { minAvailable: 1, selector: undefined })
     assert.is(await evict(registry, 'a'), 201)
   }))
 
 test('a budget without minAvailable or maxUnavailable allows no eviction', () =>
   withRegistry(async ({ registry }) => {
-    await makePod(registry, 'a')
-    await makeBudget(registry, {})
+    await createPod(registry, 'a')
+    await createBudget(registry, {})
     assert.is(await evict(registry, 'a'), 429)
   }))
 
 test('percentages round in favor of the pods', () =>
   withRegistry(async ({ registry }) => {
-    for (const name of ['a', 'b', 'c']) await makePod(registry, name)
-    await makeBudget(registry, { minAvailable: '50%' })
+    for (const name of ['a', 'b', 'c']) await createPod(registry, name)
+    await createBudget(registry, { minAvailable: '50%' })
     assert.is(await evict(registry, 'a'), 201)
     assert.is(await evict(registry, 'b'), 429)
     assert.is(statusOf(registry).desiredHealthy, 2)
@@ -96,8 +96,8 @@ test('percentages round in favor of the pods', () =>
 
 test('maxUnavailable counts all unavailable pods, regardless of the cause', () =>
   withRegistry(async ({ registry }) => {
-    for (const name of ['a', 'b', 'c']) await makePod(registry, name)
-    await makeBudget(registry, { maxUnavailable: 1 })
+    for (const name of ['a', 'b', 'c']) await createPod(registry, name)
+    await createBudget(registry, { maxUnavailable: 1 })
     await registry.delete(at(POD, 'a'))
     assert.is(await evict(registry, 'b'), 429)
   }))
@@ -107,8 +107,8 @@ test('a budget in the units namespace counts both units and pods', () =>
     const metadata = { name: 'web.service', labels: { app: 'web' } }
     const spec = { content: '[Service]\nExecStart=/bin/true\n', machineName: 'm1' }
     await registry.create(UNIT, undefined, { apiVersion: UNIT.apiVersion, kind: 'Unit', metadata, spec })
-    await makePod(registry, 'a')
-    await makeBudget(registry, { minAvailable: 1 })
+    await createPod(registry, 'a')
+    await createBudget(registry, { minAvailable: 1 })
     assert.is(await evict(registry, 'a'), 429, 'the unit does not run yet')
     const active = {
       type: 'Active',
@@ -129,36 +129,36 @@ test('a budget in the units namespace counts both units and pods', () =>
 
 test('evicting a finished or pending pod does not use the budget', () =>
   withRegistry(async ({ registry }) => {
-    await makePod(registry, 'done', { phase: 'Succeeded', ready: false })
-    await makePod(registry, 'waiting', { phase: 'Pending', ready: false })
-    await makeBudget(registry, { minAvailable: 5 })
+    await createPod(registry, 'done', { phase: 'Succeeded', ready: false })
+    await createPod(registry, 'waiting', { phase: 'Pending', ready: false })
+    await createBudget(registry, { minAvailable: 5 })
     assert.equal([await evict(registry, 'done'), await evict(registry, 'waiting')], [201, 201])
   }))
 
 test('an unready pod can be evicted if enough others are healthy or the policy allows it', () =>
   withRegistry(async ({ registry }) => {
-    await makePod(registry, 'sick', { ready: false })
-    await makeBudget(registry, { minAvailable: 1 })
+    await createPod(registry, 'sick', { ready: false })
+    await createBudget(registry, { minAvailable: 1 })
     assert.is(await evict(registry, 'sick'), 429)
-    await makePod(registry, 'well')
+    await createPod(registry, 'well')
     assert.is(await evict(registry, 'sick'), 201)
     await registry.delete(at(BUDGET, 'keep'))
     await registry.delete(at(POD, 'well'), { graceSeconds: 0 })
-    await makeBudget(registry, { minAvailable: 1, unhealthyPodEvictionPolicy: 'AlwaysAllow' })
+    await createBudget(registry, { minAvailable: 1, unhealthyPodEvictionPolicy: 'AlwaysAllow' })
     assert.is(await evict(registry, 'sick'), 201)
   }))
 
 test('a pod with two budgets cannot be evicted, as in Kubernetes', () =>
   withRegistry(async ({ registry }) => {
-    await makePod(registry, 'a')
-    await makeBudget(registry, { minAvailable: 0 })
-    await makeBudget(registry, { minAvailable: 0 }, 'other')
+    await createPod(registry, 'a')
+    await createBudget(registry, { minAvailable: 0 })
+    await createBudget(registry, { minAvailable: 0 }, 'other')
     assert.is(await evict(registry, 'a'), 500)
   }))
 
 test('a bound pod is deleted gracefully, and a repeated delete can shorten its grace period', () =>
   withRegistry(async ({ registry }) => {
-    await makePod(registry, 'a')
+    await createPod(registry, 'a')
     const marked = async (graceSeconds?: number) => {
       const { isRemoved, bytes } = await registry.delete(at(POD, 'a'), { graceSeconds })
       const { deletionGracePeriodSeconds, deletionTimestamp } = (JSON.parse(bytes.toString()) as ApiObject).metadata

@@ -24,7 +24,7 @@ const FALLS = podOf(['c'], { waiting: { reason: 'CrashLoopBackOff' } }, ended(ID
 const waits = (reason: string) => podOf(['c'], { waiting: { reason } })
 const NEW = { ...RUNS, status: { phase: 'Pending' } } as Pod
 
-type Row = [what: string, pod: Pod, request: string, answer: string]
+type Row = [what: string, pod: Pod, request: string, response: string]
 
 const ROWS: readonly Row[] = [
   ['the log of the only container', RUNS, 'log', `/containers/${ID.now}/log`],
@@ -55,8 +55,8 @@ const ROWS: readonly Row[] = [
   ['port forwarding without a running container', NEW, 'portforward', 'no container of pod "p" is running'],
 ]
 
-for (const [what, pod, request, answer] of ROWS)
-  test(`${what}: ${answer}`, () => {
+for (const [what, pod, request, response] of ROWS)
+  test(`${what}: ${response}`, () => {
     const [verb = '', query] = request.split('?')
     let got: string
     try {
@@ -64,7 +64,7 @@ for (const [what, pod, request, answer] of ROWS)
     } catch (error) {
       got = (error as Error).message
     }
-    assert.is(got, answer)
+    assert.is(got, response)
   })
 
 test.run()

@@ -20,11 +20,11 @@ test.after(() => {
   server.closeAllConnections()
 })
 
-async function ask(method: string, path: string, body: string, type = 'application/json') {
+async function query(method: string, path: string, body: string, type = 'application/json') {
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}${path}`
-  const answer = await fetch(url, { method, body, headers: { 'Content-Type': type } })
-  const { message } = (await answer.json()) as { message: string }
-  return [answer.status, message] as const
+  const response = await fetch(url, { method, body, headers: { 'Content-Type': type } })
+  const { message } = (await response.json()) as { message: string }
+  return [response.status, message] as const
 }
 
 const NOT_HERE = 'members cannot be changed through this API; add or remove Flotilla servers instead'
@@ -43,7 +43,7 @@ test('invalid JSON is a bad request', async () => {
       '{"é',
     ])
       assert.is(
-        (await ask(method, method === 'PUT' ? '/v2/members/12' : '/v2/members', body))[0],
+        (await query(method, method === 'PUT' ? '/v2/members/12' : '/v2/members', body))[0],
         400,
         `${method} ${body}`,
       )
@@ -61,21 +61,21 @@ const BAD_URLS: Readonly<Record<string, string>> = {
 
 test('a member with missing or invalid URLs is a bad request', async () => {
   for (const [body, message] of Object.entries(BAD_URLS))
-    assert.equal(await ask('POST', '/v2/members', body), [400, message])
+    assert.equal(await query('POST', '/v2/members', body), [400, message])
 })
 
 test("the ID, content type, body and member are checked in etcd's order", async () => {
   const refused = 'Bad Content-Type text/plain, accept application/json'
-  assert.equal(await ask('POST', '/v2/members', '{', 'text/plain; charset=utf-8'), [415, refused])
-  assert.equal(await ask('PUT', '/v2/members/12', GOOD), [404, 'No such member: 12'])
-  assert.equal(await ask('PUT', '/v2/members/zz', '{', 'text/plain'), [404, 'No such member: zz'])
+  assert.equal(await query('POST', '/v2/members', '{', 'text/plain; charset=utf-8'), [415, refused])
+  assert.equal(await query('PUT', '/v2/members/12', GOOD), [404, 'No such member: 12'])
+  assert.equal(await query('PUT', '/v2/members/zz', '{', 'text/plain'), [404, 'No such member: zz'])
 })
 
 test('a valid membership change is rejected with an explanation', async () => {
   for (const body of [GOOD, '{"PEERURLS":[" http://[::1]:2380 "]}'])
-    assert.equal(await ask('POST', '/v2/members', body), [403, NOT_HERE])
-  assert.equal(await ask('PUT', `/v2/members/${member.id}`, GOOD), [403, NOT_HERE])
-  assert.equal(await ask('DELETE', `/v2/members/${member.id}`, ''), [403, NOT_HERE])
+    assert.equal(await query('POST', '/v2/members', body), [403, NOT_HERE])
+  assert.equal(await query('PUT', `/v2/members/${member.id}`, GOOD), [403, NOT_HERE])
+  assert.equal(await query('DELETE', `/v2/members/${member.id}`, ''), [403, NOT_HERE])
 })
 
 test.run()

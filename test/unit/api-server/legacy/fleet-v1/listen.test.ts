@@ -18,18 +18,18 @@ const api: Parameters<typeof listenFleetV1>[0] = {
   },
 }
 
-async function answerTo(at: ListenAddress, sent: string, wanted: RegExp): Promise<void> {
+async function responseTo(at: ListenAddress, sent: string, wanted: RegExp): Promise<void> {
   const listener = await listenFleetV1(api, at)
   const { port, hostname } = new URL(listener.url)
   const socket = 'socket' in at ? connect(at.socket) : connect(Number(port), hostname)
-  let told = ''
+  let text = ''
   socket.on('data', (chunk) => {
-    told += chunk
+    text += chunk
   })
   await once(socket, 'connect')
   socket.write(sent)
-  await until(() => wanted.test(told) || socket.closed, { what: `the answer to ${JSON.stringify(sent)}` })
-  assert.match(told, wanted, sent)
+  await until(() => wanted.test(text) || socket.closed, { what: `the answer to ${JSON.stringify(sent)}` })
+  assert.match(text, wanted, sent)
   await listener.close()
 }
 
@@ -53,8 +53,8 @@ const SLOPPY: Readonly<Record<string, readonly [sent: string, wanted: RegExp]>> 
 
 for (const [what, [sent, wanted]] of Object.entries(SLOPPY))
   test(`legacy clients may send ${what}`, async () => {
-    await answerTo({ host: '127.0.0.1', port: 0 }, sent, wanted)
-    await answerTo({ socket: join(tempDir(), 'fleet.sock') }, sent, wanted)
+    await responseTo({ host: '127.0.0.1', port: 0 }, sent, wanted)
+    await responseTo({ socket: join(tempDir(), 'fleet.sock') }, sent, wanted)
   })
 
 test.run()

@@ -5,7 +5,7 @@ import { createStopTracker } from '../../../../../api-server/legacy/fleet-v1/sto
 const test = suite('recently stopped units')
 
 /** Each poll's time in milliseconds, and whether the unit is shown as running. */
-const LOOKS: readonly (readonly [title: string, looks: readonly (readonly [atMs: number, isRunning: boolean])[]])[] = [
+const POLLS: readonly (readonly [title: string, polls: readonly (readonly [atMs: number, isRunning: boolean])[]])[] = [
   ['fleetctl restart sees the unit running at its only poll', [[250, true]]],
   ['the unit is also shown as running on a busy machine', [[3_000, true]]],
   [
@@ -26,19 +26,19 @@ const LOOKS: readonly (readonly [title: string, looks: readonly (readonly [atMs:
   ['a later poll sees the actual state', [[6_000, false]]],
 ]
 
-for (const [title, looks] of LOOKS)
+for (const [title, polls] of POLLS)
   test(title, () => {
     let nowMs = 1_000
     const stops = createStopTracker(() => nowMs)
     assert.is(stops.isReportedAsLaunched('a.service'), false)
     stops.begin('a.service')
-    const seen = looks.map(([atMs]) => {
+    const seen = polls.map(([atMs]) => {
       nowMs = 1_000 + atMs
       return stops.isReportedAsLaunched('a.service')
     })
     assert.equal(
       seen,
-      looks.map(([, isRunning]) => isRunning),
+      polls.map(([, isRunning]) => isRunning),
     )
   })
 

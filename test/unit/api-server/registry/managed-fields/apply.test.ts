@@ -71,21 +71,21 @@ function refusal(run: () => unknown): StatusError['status'] {
 }
 
 test('an apply that creates an object owns exactly the fields of its configuration', () => {
-  const made = apply(NEW, 'm1', { image: 'a', labels: { x: '1' } })
-  assert.equal(made.object, { image: 'a', labels: { x: '1' } })
-  assert.equal(owners(made), ['Apply m1: .image .labels.x'])
+  const created = apply(NEW, 'm1', { image: 'a', labels: { x: '1' } })
+  assert.equal(created.object, { image: 'a', labels: { x: '1' } })
+  assert.equal(owners(created), ['Apply m1: .image .labels.x'])
 })
 
 test('applying the same configuration again changes nothing, including the timestamp', () => {
-  const made = apply(NEW, 'm1', { image: 'a', env: [{ name: 'x', value: '1' }] })
-  const again = apply(made, 'm1', { image: 'a', env: [{ name: 'x', value: '1' }] }, { second: 30 })
-  assert.equal(again, made)
-  assert.is(again.entries[0], made.entries[0])
+  const created = apply(NEW, 'm1', { image: 'a', env: [{ name: 'x', value: '1' }] })
+  const again = apply(created, 'm1', { image: 'a', env: [{ name: 'x', value: '1' }] }, { second: 30 })
+  assert.equal(again, created)
+  assert.is(again.entries[0], created.entries[0])
 })
 
 test('changing fields of other managers fails and lists all conflicts', () => {
-  const made = apply(NEW, 'm1', { image: 'a', replicas: 1, labels: { x: '1' } })
-  const status = refusal(() => apply(made, 'm2', { image: 'b', replicas: 2, labels: { y: '1' } }))
+  const created = apply(NEW, 'm1', { image: 'a', replicas: 1, labels: { x: '1' } })
+  const status = refusal(() => apply(created, 'm2', { image: 'b', replicas: 2, labels: { y: '1' } }))
   assert.equal([status.code, status.reason], [409, 'Conflict'])
   assert.is(status.message, 'Apply failed with 2 conflicts: conflicts with "m1":\n- .image\n- .replicas')
   assert.equal(status.details, {
@@ -97,21 +97,21 @@ test('changing fields of other managers fails and lists all conflicts', () => {
 })
 
 test('a single conflict is reported in one line, with the API version of an updater', () => {
-  const made = update(NEW, 'kubectl-edit', { image: 'a' })
-  const status = refusal(() => apply(made, 'm2', { image: 'b' }))
+  const created = update(NEW, 'kubectl-edit', { image: 'a' })
+  const status = refusal(() => apply(created, 'm2', { image: 'b' }))
   assert.is(status.message, 'Apply failed with 1 conflict: conflict with "kubectl-edit" using x/v1: .image')
 })
 
 test('conflicts with several managers are listed by manager', () => {
-  const made = apply(apply(NEW, 'm2', { image: 'a' }), 'm1', { replicas: 1 })
-  const status = refusal(() => apply(made, 'm3', { image: 'b', replicas: 2 }))
+  const created = apply(apply(NEW, 'm2', { image: 'a' }), 'm1', { replicas: 1 })
+  const status = refusal(() => apply(created, 'm3', { image: 'b', replicas: 2 }))
   const text = 'Apply failed with 2 conflicts: conflicts with "m1":\n- .replicas\nconflicts with "m2":\n- .image'
   assert.is(status.message, text)
 })
 
 test('force takes ownership from other managers', () => {
-  const made = apply(NEW, 'm1', { image: 'a', replicas: 1 })
-  const taken = apply(made, 'm2', { image: 'b' }, { force: true })
+  const created = apply(NEW, 'm1', { image: 'a', replicas: 1 })
+  const taken = apply(created, 'm2', { image: 'b' }, { force: true })
   assert.equal(taken.object, { image: 'b', replicas: 1 })
   assert.equal(owners(taken), ['Apply m1: .replicas', 'Apply m2: .image'])
 })
@@ -127,13 +127,13 @@ test('equal values are co-owned and remain until the last owner drops them', () 
 })
 
 test('a field dropped from the configuration is removed, with its unused parent', () => {
-  const made = apply(NEW, 'm1', {
+  const created = apply(NEW, 'm1', {
     image: 'a',
     labels: { x: '1' },
     env: [{ name: 'x' }, { name: 'y' }],
     set: ['p', 'q'],
   })
-  const less = apply(made, 'm1', { image: 'a', env: [{ name: 'y' }], set: ['q'] })
+  const less = apply(created, 'm1', { image: 'a', env: [{ name: 'y' }], set: ['q'] })
   assert.equal(less.object, { image: 'a', env: [{ name: 'y' }], set: ['q'] })
   assert.equal(owners(less), ['Apply m1: .image .env[name="y"] .env[name="y"].name .set[="q"]'])
 })
@@ -150,8 +150,8 @@ test('a shared list element is kept without the dropped fields', () => {
 })
 
 test('a dropped struct is removed together with its defaults', () => {
-  const made = apply(NEW, 'm1', { rolling: { surge: '1' } })
-  const withDefault: State = { ...made, object: { rolling: { surge: '1', skew: 'default' } } }
+  const created = apply(NEW, 'm1', { rolling: { surge: '1' } })
+  const withDefault: State = { ...created, object: { rolling: { surge: '1', skew: 'default' } } }
   assert.equal(apply(withDefault, 'm1', { image: 'a' }).object, { image: 'a' })
 })
 
@@ -162,19 +162,19 @@ test('an update takes ownership of only the fields that it changes', () => {
 })
 
 test('a manager without fields is removed', () => {
-  const made = apply(NEW, 'm1', { image: 'a' })
-  assert.equal(owners(update(made, 'editor', { image: 'b' })), ['Update editor: .image'])
+  const created = apply(NEW, 'm1', { image: 'a' })
+  assert.equal(owners(update(created, 'editor', { image: 'b' })), ['Update editor: .image'])
 })
 
 test('fields removed by an update have no owner', () => {
-  const made = apply(NEW, 'm1', { image: 'a', labels: { x: '1', y: '2' } })
-  assert.equal(owners(update(made, 'editor', { image: 'a', labels: { y: '2' } })), ['Apply m1: .image .labels.y'])
-  assert.equal(owners(update(made, 'editor', {})), [])
+  const created = apply(NEW, 'm1', { image: 'a', labels: { x: '1', y: '2' } })
+  assert.equal(owners(update(created, 'editor', { image: 'a', labels: { y: '2' } })), ['Apply m1: .image .labels.y'])
+  assert.equal(owners(update(created, 'editor', {})), [])
 })
 
 test('a no-op update returns the same entries', () => {
-  const made = apply(NEW, 'm1', { image: 'a' })
-  assert.is(update(made, 'editor', { image: 'a' }, 50).entries, made.entries)
+  const created = apply(NEW, 'm1', { image: 'a' })
+  assert.is(update(created, 'editor', { image: 'a' }, 50).entries, created.entries)
 })
 
 test('the timestamp changes only with the manager’s own changes', () => {
@@ -195,8 +195,8 @@ test('the timestamp changes only with the manager’s own changes', () => {
 })
 
 test('an update that creates an object also owns its maps', () => {
-  const made = update(NEW, 'creator', { labels: { x: '1' }, env: [{ name: 'a' }] })
-  assert.equal(JSON.parse(JSON.stringify(made.entries[0]?.fieldsV1)), {
+  const created = update(NEW, 'creator', { labels: { x: '1' }, env: [{ name: 'a' }] })
+  assert.equal(JSON.parse(JSON.stringify(created.entries[0]?.fieldsV1)), {
     'f:env': { '.': {}, 'k:{"name":"a"}': { '.': {}, 'f:name': {} } },
     'f:labels': { '.': {}, 'f:x': {} },
   })
@@ -235,10 +235,10 @@ test('duplicate keys in a configuration are rejected by name', () => {
 })
 
 test('applies by one manager in several API versions share one entry', () => {
-  const made = apply(NEW, 'm1', { image: 'a' })
+  const created = apply(NEW, 'm1', { image: 'a' })
   const owner: Owner = { manager: 'm1', operation: 'Apply', apiVersion: 'x/v2' }
-  const common = { type: TOY, live: made.object, config: { image: 'b' }, force: false, time: at(2), title: '' }
-  const { entries } = applyConfiguration({ ...common, entries: made.entries, owner })
+  const common = { type: TOY, live: created.object, config: { image: 'b' }, force: false, time: at(2), title: '' }
+  const { entries } = applyConfiguration({ ...common, entries: created.entries, owner })
   assert.equal(
     entries.map(({ apiVersion }) => apiVersion),
     ['x/v2'],

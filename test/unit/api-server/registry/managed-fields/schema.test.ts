@@ -16,7 +16,7 @@ function kindOf(name: string): Kind {
 
 const applied = (kind: string, object: object) =>
   [...pathsOf(fieldsOf(objectType(kindOf(kind)), object).set)].map(formatFieldPath)
-const made = (kind: string, object: object) =>
+const fieldPaths = (kind: string, object: object) =>
   [...pathsOf(allFields(objectType(kindOf(kind)), object))].map(formatFieldPath)
 
 const METADATA = {
@@ -131,9 +131,9 @@ for (const { title, kind, object, fields } of APPLIED)
   })
 
 test('the creator of a Unit owns its spec, but the spec of a built-in kind has no owner', () => {
-  assert.equal(made('Unit', { spec: { content: 'x' } }), ['.spec', '.spec.content'])
-  assert.equal(made('Lease', { spec: { holderIdentity: 'x' } }), ['.spec.holderIdentity'])
-  assert.equal(made('ConfigMap', { data: { a: 'b' }, metadata: { labels: { x: '1' } } }), [
+  assert.equal(fieldPaths('Unit', { spec: { content: 'x' } }), ['.spec', '.spec.content'])
+  assert.equal(fieldPaths('Lease', { spec: { holderIdentity: 'x' } }), ['.spec.holderIdentity'])
+  assert.equal(fieldPaths('ConfigMap', { data: { a: 'b' }, metadata: { labels: { x: '1' } } }), [
     '.data',
     '.data.a',
     '.metadata.labels',
@@ -143,7 +143,7 @@ test('the creator of a Unit owns its spec, but the spec of a built-in kind has n
 
 for (const kind of KINDS)
   test(`${kind.kind} has a merge topology, and its metadata has no owner`, () => {
-    const all = made(kind.kind, { apiVersion: kind.apiVersion, kind: kind.kind, metadata: METADATA })
+    const all = fieldPaths(kind.kind, { apiVersion: kind.apiVersion, kind: kind.kind, metadata: METADATA })
     assert.not.ok(all.some((path) => path === '.metadata' || path === '.kind' || path === '.metadata.name'))
     assert.ok(all.includes('.metadata.labels.a'))
   })

@@ -14,12 +14,12 @@ test('each certificate is listed with its subject and remaining lifetime', async
   const dataDir = tempDir()
   const pki = await openPki(dataDir)
   await pki.adminCredentials()
-  const folders = { dataDir, configDir: tempDir() }
-  const lines = (await certificateTable(folders)).split('\n')
+  const directories = { dataDir, configDir: tempDir() }
+  const lines = (await certificateTable(directories)).split('\n')
   assert.match(lines[0] ?? '', /^CERTIFICATE +FOR +LEFT +ENDS/)
   assert.match(lines[1] ?? '', new RegExp(`^${join(dataDir, 'pki/admin.crt')} +admin +364d +20`))
   assert.match(lines[2] ?? '', /ca\.crt +.* +(?:9y\S*|10y|\d{4}d) +20/)
-  assert.match(await certificateTable(folders, Date.now() + 366 * DAY_MS), /admin +ended /)
+  assert.match(await certificateTable(directories, Date.now() + 366 * DAY_MS), /admin +ended /)
 })
 
 test('both CAs are listed during a rotation', async () => {
@@ -31,8 +31,8 @@ test('both CAs are listed during a rotation', async () => {
 })
 
 test('a host without certificates gets a hint', async () => {
-  const folders = { dataDir: tempDir(), configDir: tempDir() }
-  const failure = await certificateTable(folders).catch((error: unknown) => String(error))
+  const directories = { dataDir: tempDir(), configDir: tempDir() }
+  const failure = await certificateTable(directories).catch((error: unknown) => String(error))
   assert.match(failure, /there are no certificates in .*: run this as root on a server or machine/)
 })
 

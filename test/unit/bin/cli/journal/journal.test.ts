@@ -65,14 +65,14 @@ test('lines that arrive together are sorted, with backpressure', async () => {
 
 test('lines are batched, and an oversized line is skipped and reported', async () => {
   const pieces = ['one\ntw', 'o\n', 'x'.repeat(60), 'x\nthree\nfo', 'ur\n', 'cut off'].map((text) => Buffer.from(text))
-  const told: string[] = []
+  const reported: string[] = []
   const found: string[] = []
   async function* source() {
     yield* pieces
   }
-  for await (const batch of lineBatches(source(), 50, () => told.push('too long'))) found.push(...batch)
+  for await (const batch of lineBatches(source(), 50, () => reported.push('too long'))) found.push(...batch)
   assert.equal(found, ['one', 'two', 'three', 'four'])
-  assert.equal(told, ['too long'])
+  assert.equal(reported, ['too long'])
 })
 
 test('an entry survives a round trip, and invalid input is ignored', () => {

@@ -26,16 +26,16 @@ test('the items of a typed list may omit their kind', async () => {
 })
 
 test('a directory is read with its symlinks, and a unit file with its drop-ins', async () => {
-  const folder = tempDir()
-  const dropIns = join(folder, 'web.service.d')
+  const directory = tempDir()
+  const dropIns = join(directory, 'web.service.d')
   mkdirSync(dropIns)
-  writeFileSync(join(folder, 'web.service'), '[Service]\nExecStart=sleep 9')
+  writeFileSync(join(directory, 'web.service'), '[Service]\nExecStart=sleep 9')
   writeFileSync(join(dropIns, '20-b.conf'), '[Service]\r\nNice=1\r\n')
   writeFileSync(join(dropIns, '10-a.conf'), '[Service]\nNice=2\n')
   writeFileSync(join(dropIns, 'README'), 'not read')
-  writeFileSync(join(folder, 'data'), 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n')
-  symlinkSync('data', join(folder, 'map.yaml'))
-  const [map, unit] = await readManifests([folder], { stdin: Readable.from([]) })
+  writeFileSync(join(directory, 'data'), 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n')
+  symlinkSync('data', join(directory, 'map.yaml'))
+  const [map, unit] = await readManifests([directory], { stdin: Readable.from([]) })
   assert.is(map && 'object' in map && map.object.kind, 'ConfigMap')
   assert.equal(unit && 'object' in unit && unit.object.spec, {
     content: '[Service]\nExecStart=sleep 9\n',

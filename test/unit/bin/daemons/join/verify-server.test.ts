@@ -6,7 +6,7 @@ import { checkClockSkew } from '../../../../../bin/daemons/join/verify-server.ts
 const test = suite("a joining host's clock")
 const SERVER = '2030-01-01T12:00:00Z'
 
-const CASES: readonly (readonly [here: string, said: RegExp | undefined])[] = [
+const CASES: readonly (readonly [here: string, message: RegExp | undefined])[] = [
   ['2030-01-01T12:04:00Z', undefined],
   ['2030-01-01T11:56:00Z', undefined],
   [
@@ -19,10 +19,10 @@ const CASES: readonly (readonly [here: string, said: RegExp | undefined])[] = [
   ],
 ]
 
-for (const [here, said] of CASES)
-  test(`a host clock at ${here} ${said ? 'is reported as skewed' : 'is accepted'}`, () => {
+for (const [here, message] of CASES)
+  test(`a host clock at ${here} ${message ? 'is reported as skewed' : 'is accepted'}`, () => {
     const check = () => checkClockSkew(Date.parse(SERVER), Date.parse(here))
-    if (said) assert.throws(check, said)
+    if (message) assert.throws(check, message)
     else assert.not.throws(check)
   })
 

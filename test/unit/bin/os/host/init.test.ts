@@ -11,9 +11,9 @@ import { tempDir } from '../../../../support/temp-dir.ts'
 const test = suiteOf('update init', { needs: [] })
 
 async function init(dir: string): Promise<string[]> {
-  const said: string[] = []
-  await initHost({ dir, compatible: 'edge' }, async (text) => void said.push(text))
-  return said
+  const output: string[] = []
+  await initHost({ dir, compatible: 'edge' }, async (text) => void output.push(text))
+  return output
 }
 
 function put(dir: string, path: string, text: string): void {
@@ -24,9 +24,9 @@ function put(dir: string, path: string, text: string): void {
 test('init writes missing files, and keeps and reports edited ones', async () => {
   const dir = tempDir()
   put(dir, 'etc/rauc/system.conf', 'my own')
-  const said = await init(dir)
-  assert.ok(said[0]?.endsWith('/etc/rauc/system.conf kept, but differs from the default'), said[0])
-  assert.match(said.at(-1) ?? '', 'Edited files were kept')
+  const output = await init(dir)
+  assert.ok(output[0]?.endsWith('/etc/rauc/system.conf kept, but differs from the default'), output[0])
+  assert.match(output.at(-1) ?? '', 'Edited files were kept')
   assert.is(readFileSync(join(dir, 'etc/rauc/system.conf'), 'utf8'), 'my own')
   assert.is(
     readlinkSync(join(dir, 'etc/systemd/system/sysinit.target.wants/flotilla-trial.timer')),

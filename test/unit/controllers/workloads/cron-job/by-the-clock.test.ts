@@ -14,18 +14,18 @@ const MINUTE_MS = 60_000
 /** A fake informer whose contents the test sets. */
 function objects<T extends ApiObject>() {
   const all = new Map<string, T>()
-  const told = new Set<(key: string) => void>()
+  const reported = new Set<(key: string) => void>()
   return {
     get: (key: string) => all.get(key),
     list: () => [...all.values()],
     inGroup: () => [...all.values()],
     subscribe: (listener: (key: string) => void) => {
-      told.add(listener)
-      return () => told.delete(listener)
+      reported.add(listener)
+      return () => reported.delete(listener)
     },
     put: (object: T) => {
       all.set(keyOf(object), object)
-      for (const listener of told) listener(keyOf(object))
+      for (const listener of reported) listener(keyOf(object))
     },
   }
 }
@@ -33,7 +33,7 @@ function objects<T extends ApiObject>() {
 test('each run starts once, from one timer, even when the status cannot be stored', async () => {
   const clock = createFakeClock()
   const [cronJobs, jobs] = [objects<CronJob>(), objects<Job>()]
-  const made: string[] = []
+  const created: string[] = []
   let version = 1
   let failures = 3
   const metadata = { name: 'tick', namespace: 'default', uid: 'c', creationTimestamp: clock.now().toISOString() }
@@ -41,8 +41,8 @@ test('each run starts once, from one timer, even when the status cannot be store
   cronJobs.put({ metadata: { ...metadata, resourceVersion: '1' }, spec } as unknown as CronJob)
   const client = {
     create: async (_: unknown, draft: Job) => {
-      if (made.includes(draft.metadata.name)) throw new ApiError(409, { reason: 'AlreadyExists' })
-      made.push(draft.metadata.name)
+      if (created.includes(draft.metadata.name)) throw new ApiError(409, { reason: 'AlreadyExists' })
+      created.push(draft.metadata.name)
       return { ...draft, metadata: { ...draft.metadata, namespace: 'default', resourceVersion: String(++version) } }
     },
     update: async (_: unknown, next: CronJob) => {
@@ -56,11 +56,11 @@ test('each run starts once, from one timer, even when the status cannot be store
   const options = { client, cronJobs, jobs, clock, events: { record: () => undefined }, log: pino({ level: 'silent' }) }
   const running = createCronJobs(options).start(stop.signal)
   await clock.advance(9 * MINUTE_MS)
-  assert.equal([made.length, clock.pending], [0, 1])
+  assert.equal([created.length, clock.pending], [0, 1])
   await clock.advance(22 * MINUTE_MS)
   const minute = Math.floor(Date.UTC(2026, 0, 1) / MINUTE_MS)
   assert.equal(
-    made,
+    created,
     [10, 20, 30].map((after) => `tick-${minute + after}`),
   )
   assert.is(clock.pending, 1)

@@ -9,7 +9,7 @@ const test = suite('Job plan')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')
 const before = (seconds: number) => new Date(NOW_MS - seconds * 1_000).toISOString()
 
-let made = 0
+let created = 0
 interface Facts {
   readonly index?: number
   readonly exitCode?: number
@@ -19,7 +19,7 @@ interface Facts {
 }
 
 function pod(phase: string, { index, exitCode, endedAgo = 3_600, restarts = 0, metadata }: Facts = {}): Pod {
-  const name = `p${++made}`
+  const name = `p${++created}`
   const terminated = { exitCode: exitCode ?? (phase === 'Failed' ? 1 : 0), finishedAt: before(endedAgo) }
   const state = phase === 'Running' ? {} : { state: { terminated } }
   return {
@@ -36,7 +36,7 @@ function pod(phase: string, { index, exitCode, endedAgo = 3_600, restarts = 0, m
   } as unknown as Pod
 }
 
-const said = (type: string, reason: string, ago = 0) => ({
+const condition = (type: string, reason: string, ago = 0) => ({
   type,
   status: 'True',
   reason,
@@ -132,12 +132,12 @@ const rows: readonly Row[] = [
   },
   {
     title: 'reports failure when no pod is running anymore',
-    status: { conditions: [said('FailureTarget', 'Why', 9)] },
+    status: { conditions: [condition('FailureTarget', 'Why', 9)] },
     expect: ['status Failed=Why'],
   },
   {
     title: 'does not report failure while a pod is terminating',
-    status: { conditions: [said('FailureTarget', 'Why', 9)], failed: 1 },
+    status: { conditions: [condition('FailureTarget', 'Why', 9)], failed: 1 },
     pods: [pod('Running', { metadata: { ...GOING.metadata, finalizers: [] } })],
     expect: ['status'],
   },
@@ -166,13 +166,13 @@ const rows: readonly Row[] = [
   {
     title: 'is deleted after its TTL',
     spec: { ttlSecondsAfterFinished: 10 },
-    status: { conditions: [said('Complete', 'Done', 10)] },
+    status: { conditions: [condition('Complete', 'Done', 10)] },
     expect: ['expire'],
   },
   {
     title: 'is kept until its TTL expires',
     spec: { ttlSecondsAfterFinished: 10 },
-    status: { conditions: [said('Complete', 'Done', 8)] },
+    status: { conditions: [condition('Complete', 'Done', 8)] },
     expect: [],
     requeueAfterMs: 2_000,
   },

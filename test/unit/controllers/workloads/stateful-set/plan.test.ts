@@ -150,9 +150,9 @@ const rows: readonly Row[] = [
 for (const { title, spec, pods: given, expect, requeueAfterMs } of rows)
   test(title, () => {
     const next = plan({ set: setOf(spec), pods: given, update: 'db-new', nowMs: NOW_MS })
-    const made = next.create.map(({ ordinal, revision }) => `+${ordinal} ${revision.slice(3)}`)
+    const created = next.create.map(({ ordinal, revision }) => `+${ordinal} ${revision.slice(3)}`)
     const gone = [...next.remove, ...next.surplus].map(({ metadata }) => `-${metadata.name}`)
-    assert.is([...made, ...gone].join(' '), expect)
+    assert.is([...created, ...gone].join(' '), expect)
     assert.is(next.requeueAfterMs, requeueAfterMs)
   })
 

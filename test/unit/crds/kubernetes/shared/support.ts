@@ -23,10 +23,10 @@ export function take(kind: Kind, input: object, previous?: ApiObject, by?: strin
   if (!parsed.success)
     return { object, refused: parsed.error.issues.map(({ path, code }) => `${path.join('.')} ${code}`) }
   const taken = parsed.data as unknown as ApiObject
-  return { object: taken, refused: (kind.check?.(taken, previous, by) ?? []).map(say) }
+  return { object: taken, refused: (kind.check?.(taken, previous, by) ?? []).map(describe) }
 }
 
-function say({ path, reason = 'FieldValueInvalid' }: Violation): string {
+function describe({ path, reason = 'FieldValueInvalid' }: Violation): string {
   const field = path.reduce<string>(
     (text, part) => (typeof part === 'number' ? `${text}[${part}]` : text === '' ? part : `${text}.${part}`),
     '',

@@ -29,7 +29,7 @@ async function serve(max: number, idleMs: number) {
   return { open, [Symbol.asyncDispose]: dispose }
 }
 
-async function ask(socket: Socket, path: string): Promise<string> {
+async function request(socket: Socket, path: string): Promise<string> {
   socket.write(`GET ${path} HTTP/1.1\r\nHost: x\r\n\r\n`)
   const [chunk] = await once(socket, 'data')
   return String(chunk)
@@ -42,22 +42,22 @@ test('idle connections stay open below the limit', () => {
 test('at the limit, idle connections are evicted and active responses are kept', async () => {
   await using it = await serve(3, 0)
   const [waiting, silent] = [await it.open(), await it.open()]
-  assert.match(await ask(waiting, '/wait'), /^HTTP\/1.1 200 /)
+  assert.match(await request(waiting, '/wait'), /^HTTP\/1.1 200 /)
   const third = await it.open()
   await until(() => silent.closed, { what: 'the silent one closed' })
   third.destroy()
   const fourth = await it.open()
-  assert.match(await ask(fourth, '/'), /^HTTP\/1.1 200 /)
+  assert.match(await request(fourth, '/'), /^HTTP\/1.1 200 /)
   assert.not(waiting.closed)
 })
 
 test('a recently active connection is not evicted', async () => {
   await using it = await serve(1, 60_000)
   const first = await it.open()
-  assert.match(await ask(first, '/'), /^HTTP\/1.1 200 /)
+  assert.match(await request(first, '/'), /^HTTP\/1.1 200 /)
   const second = await it.open()
   await once(second.resume(), 'close')
-  assert.match(await ask(first, '/'), /^HTTP\/1.1 200 /)
+  assert.match(await request(first, '/'), /^HTTP\/1.1 200 /)
 })
 
 test.run()

@@ -4,7 +4,7 @@ import { RequestReader } from '../../../../../lib/http/legacy-parser/reader.ts'
 
 const test = suite('requests rewritten for node:http')
 
-const ASKED =
+const REQUESTS =
   'PUT /\xc3\xa9 HTTP/1.1\nHost: x\nContent-Length: 4\n\n\n\na\xe9' +
   '\r\nPOST /b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n3 ;x\r\n\r\n\xff\r\n0\r\nT: u\r\n\r\n' +
   'frob /c HTTP/1.0\r\nX: a\r\n  b \xa0\r\n\r\n'
@@ -22,8 +22,8 @@ function rewritten(text: string, pieceBytes: number): string {
 }
 
 test('the output does not depend on chunk boundaries', () => {
-  for (let bytes = 1; bytes <= ASKED.length; bytes += 1)
-    assert.is(rewritten(ASKED, bytes), READ, `in pieces of ${bytes}`)
+  for (let bytes = 1; bytes <= REQUESTS.length; bytes += 1)
+    assert.is(rewritten(REQUESTS, bytes), READ, `in pieces of ${bytes}`)
 })
 
 test('nothing is read after invalid input', () => {
@@ -31,7 +31,7 @@ test('nothing is read after invalid input', () => {
     'GET / HTTP/1.1\r\nHost: x\nY: z\r\n\r\n',
     'POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nx\r\n',
   ])
-    for (const bytes of [1, 7, 1_000]) assert.match(rewritten(text + ASKED, bytes), /^[^\0]*\0$/)
+    for (const bytes of [1, 7, 1_000]) assert.match(rewritten(text + REQUESTS, bytes), /^[^\0]*\0$/)
 })
 
 test.run()

@@ -5,7 +5,7 @@ import { ignoredLines, parseLoadErrors } from '../../../../../node-agent/units/s
 const test = suite('output of systemd-analyze verify')
 
 /** Output of systemd 252, without the directory of the candidate files. */
-const SAID: readonly (readonly [title: string, said: string, refused: Readonly<Record<string, string>>])[] = [
+const CASES: readonly (readonly [title: string, output: string, refused: Readonly<Record<string, string>>])[] = [
   ['empty output rejects nothing', '', {}],
   [
     'a load failure is reported with all its messages',
@@ -46,19 +46,19 @@ const SAID: readonly (readonly [title: string, said: string, refused: Readonly<R
   ['a type that cannot be loaded from a file', 'Unit b.scope not found.\n', { 'b.scope': 'Unit b.scope not found.' }],
 ]
 
-for (const [title, said, refused] of SAID)
+for (const [title, output, refused] of CASES)
   test(title, () => {
-    assert.equal(Object.fromEntries(parseLoadErrors(said, ['a.service', 'a.socket', 'b.scope'])), refused)
+    assert.equal(Object.fromEntries(parseLoadErrors(output, ['a.service', 'a.socket', 'b.scope'])), refused)
   })
 
 test("ignored settings are reported with their line and systemd's message", () => {
-  const said = [
+  const output = [
     "a.service:4: Invalid memory limit '1 GB', ignoring: Invalid argument",
     "a.service.d/x.conf:2: Unknown key 'Restrat' in section [Service], ignoring.",
     'a.service: Command /no/such is not executable: No such file or directory',
     "b@1.service:11: Unknown section 'Bogus'. Ignoring.",
   ]
-  assert.equal(Object.fromEntries(ignoredLines(said.join('\n'))), {
+  assert.equal(Object.fromEntries(ignoredLines(output.join('\n'))), {
     'a.service': [
       "line 4: Invalid memory limit '1 GB', ignoring: Invalid argument",
       "drop-in x.conf line 2: Unknown key 'Restrat' in section [Service], ignoring.",

@@ -25,9 +25,9 @@ function entry(name: string, { cidr = '10.1.5.0/24', year = 2020, deletionTimest
 }
 
 function claims() {
-  const said: string[] = []
-  const held = new Claims(FLANNEL, ({ entry: { name } }, why) => void said.push(`${name}: ${why}`))
-  return { held, said, ownerOf: (key: string) => held.at(key)?.entry.name }
+  const logged: string[] = []
+  const held = new Claims(FLANNEL, ({ entry: { name } }, why) => void logged.push(`${name}: ${why}`))
+  return { held, said: logged, ownerOf: (key: string) => held.at(key)?.entry.name }
 }
 
 test('the oldest object owns a key regardless of arrival order, and the others are reported', () => {

@@ -15,14 +15,14 @@ const test = suite('acquiring a contended key')
 
 const refusal = (errorCode: number) => new KeysError({ errorCode, message: 'no', index: 9 })
 const away = () => new UnavailableError('http://a', 'does not answer')
-const answer = (createdIndex: number, value: string, more: Partial<KeyNode> = {}): KeysResponse => ({
+const respond = (createdIndex: number, value: string, more: Partial<KeyNode> = {}): KeysResponse => ({
   action: 'get',
   node: { key: '/k', value, createdIndex, modifiedIndex: createdIndex, ...more },
   etcdIndex: 20,
 })
 
 type Reply = (clock: FakeClock) => Promise<KeysResponse | undefined>
-const says =
+const replyWith =
   (value: KeysResponse | undefined): Reply =>
   async () =>
     value
@@ -73,19 +73,19 @@ async function campaign(replies: readonly Reply[], { isValueUnique = true } = {}
 }
 
 test('a free lock key is acquired, and its TTL is measured from when the request was sent', async () => {
-  const { held, calls } = await campaign([after(2_000, says(answer(7, 'me')))])
+  const { held, calls } = await campaign([after(2_000, replyWith(respond(7, 'me')))])
   assert.equal(calls, ['create'])
   assert.equal(held, { key: '/k', value: 'me', ttlSeconds: 30, createdIndex: 7, sentMs: 0 })
 })
 
 test('a key whose creation was acknowledged late is renewed before use', async () => {
-  const { held, calls } = await campaign([after(12_000, says(answer(7, 'me'))), says(answer(7, 'me'))])
+  const { held, calls } = await campaign([after(12_000, replyWith(respond(7, 'me'))), replyWith(respond(7, 'me'))])
   assert.equal(calls, ['create', 'refresh'])
   assert.is(held?.sentMs, 12_000)
 })
 
 test('a key that expired before its late response is requested again', async () => {
-  const late = [after(31_000, says(answer(7, 'me'))), fails(refusal(100)), says(answer(9, 'me'))]
+  const late = [after(31_000, replyWith(respond(7, 'me'))), fails(refusal(100)), replyWith(respond(9, 'me'))]
   const { held, calls } = await campaign(late)
   assert.equal(calls, ['create', 'refresh', 'create'])
   assert.is(held?.createdIndex, 9)
@@ -93,35 +93,42 @@ test('a key that expired before its late response is requested again', async () 
 
 test("a lock key with the caller's unique value is acquired even if the response was lost", async () => {
   const { held, calls } = await campaign([
-    ...[fails(away()), fails(refusal(105)), says(answer(7, 'me')), says(answer(7, 'me'))],
+    ...[fails(away()), fails(refusal(105)), replyWith(respond(7, 'me')), replyWith(respond(7, 'me'))],
   ])
   assert.equal(calls, ['create', 'create', 'get', 'refresh'])
   assert.is(held?.createdIndex, 7)
 })
 
 test('with a shared value, only an acknowledged creation acquires the key', async () => {
-  const replies = [fails(refusal(105)), says(answer(7, 'me')), says(answer(8, '')), says(answer(9, 'me'))]
+  const replies = [
+    fails(refusal(105)),
+    replyWith(respond(7, 'me')),
+    replyWith(respond(8, '')),
+    replyWith(respond(9, 'me')),
+  ]
   const { held, calls } = await campaign(replies, { isValueUnique: false })
   assert.equal(calls, ['create', 'get', 'nextEvent 21', 'create'])
   assert.is(held?.createdIndex, 9)
 })
 
 test('a cleared history, a cleared watcher and an empty response each cause a reread', async () => {
-  for (const end of [fails(refusal(401)), fails(refusal(400)), says(undefined)]) {
-    const { calls } = await campaign([...[fails(refusal(105)), says(answer(7, 'other')), end, says(answer(9, 'me'))]])
+  for (const end of [fails(refusal(401)), fails(refusal(400)), replyWith(undefined)]) {
+    const { calls } = await campaign([
+      ...[fails(refusal(105)), replyWith(respond(7, 'other')), end, replyWith(respond(9, 'me'))],
+    ])
     assert.equal(calls, ['create', 'get', 'nextEvent 21', 'create'])
   }
 })
 
 test('a key deleted between the conflict and the read is requested immediately', async () => {
-  const { calls } = await campaign([fails(refusal(105)), fails(refusal(100)), says(answer(9, 'me'))])
+  const { calls } = await campaign([fails(refusal(105)), fails(refusal(100)), replyWith(respond(9, 'me'))])
   assert.equal(calls, ['create', 'get', 'create'])
 })
 
 test('a permanent error ends the attempt to acquire the lock', async () => {
   assert.is(((await campaign([fails(refusal(110))])).error as KeysError).code, 110)
-  const folder = await campaign([fails(refusal(105)), says(answer(7, '', { dir: true }))])
-  assert.match(String(folder.error), /is a directory/)
+  const directory = await campaign([fails(refusal(105)), replyWith(respond(7, '', { dir: true }))])
+  assert.match(String(directory.error), /is a directory/)
 })
 
 test.run()

@@ -159,8 +159,8 @@ for (const { promise, inputs, effects } of SCENES) test(promise, () => assert.eq
 
 test('a lock lease requests a timer only while a deadline is pending', () => {
   assert.is(wakeAtMs(TERMS, held(TERMS, 0)), 10_000)
-  const asked = play([[10_000, time]]).state
-  assert.is(wakeAtMs(TERMS, asked), 22_500)
+  const requested = play([[10_000, time]]).state
+  assert.is(wakeAtMs(TERMS, requested), 22_500)
   assert.is(wakeAtMs(TERMS, play([[10_100, gone]]).state), 16_100)
   assert.is(wakeAtMs(TERMS, play([[40_000, time]]).state), undefined)
 })

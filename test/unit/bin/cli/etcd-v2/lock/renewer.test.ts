@@ -12,7 +12,7 @@ import { createFakeClock } from '../../../../../support/fakes/fake-clock.ts'
 const test = suite('keeping a held key')
 const HELD = { key: '/k', value: 'me', ttlSeconds: 30, createdIndex: 7, sentMs: 0 }
 
-const answer = (createdIndex: number): KeysResponse => ({
+const respond = (createdIndex: number): KeysResponse => ({
   action: 'compareAndSwap',
   node: { key: '/k', value: 'me', createdIndex, modifiedIndex: createdIndex + 1 },
   etcdIndex: createdIndex + 1,
@@ -40,7 +40,7 @@ function scene(refresh: () => Promise<KeysResponse>) {
 }
 
 test('a lock key is renewed three times per TTL for as long as renewals succeed', async () => {
-  const { clock, happened, keeper } = scene(async () => answer(7))
+  const { clock, happened, keeper } = scene(async () => respond(7))
   await clock.advance(60_000)
   assert.equal(happened, ['10000 renew', '20000 renew', '30000 renew', '40000 renew', '50000 renew', '60000 renew'])
   assert.is(keeper.lost(), undefined)
@@ -62,7 +62,7 @@ test('renewals are retried until the deadline, and the command stops before the 
 const LOSSES: readonly (readonly [string, string, () => Promise<KeysResponse>])[] = [
   ['gone', 'is gone', async () => Promise.reject(refusal(100))],
   ["another's", 'was taken by another', async () => Promise.reject(refusal(101))],
-  ['recreated with the same value', 'was recreated by another holder', async () => answer(9)],
+  ['recreated with the same value', 'was recreated by another holder', async () => respond(9)],
 ]
 
 function refusal(errorCode: number): KeysError {
@@ -82,7 +82,7 @@ test('an unrelated error does not lose the key before its TTL', async () => {
   let refused = true
   const { clock, happened, keeper } = scene(async () => {
     if (refused) throw refusal(110)
-    return answer(7)
+    return respond(7)
   })
   await clock.advance(12_000)
   refused = false
@@ -93,7 +93,7 @@ test('an unrelated error does not lose the key before its TTL', async () => {
 })
 
 test('a stopped renewer does nothing', async () => {
-  const { clock, happened, keeper } = scene(async () => answer(7))
+  const { clock, happened, keeper } = scene(async () => respond(7))
   await keeper.stop()
   await clock.advance(60_000)
   assert.equal(happened, [])
