@@ -1,7 +1,7 @@
 /** Rebalances the fleet when a rollout has ended. `status.rebalancePending` lets a new leader resume the work. */
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
-import type { Move } from '../rebalance/plan.ts'
+import type { Move } from '../rebalance/move.ts'
 import { RebalanceError, rebalance } from '../rebalance/run.ts'
 import type { UpdateOptions } from './options.ts'
 
@@ -17,12 +17,14 @@ export function createRebalancer(
   const reconcile: Reconcile = async (_, { signal }) => {
     const policy = findDue()
     if (policy === undefined) return DONE
-    const onMove = ({ group, from }: Move, to?: string): void => {
-      const message = `moved ${group[0]?.name} from ${from} to ${to}`
-      if (to) events.record(policy, { type: 'Normal', reason: 'Rebalanced', message })
-      else if (!findDue()) throw new Error('a reboot or a change to the policy has interrupted the rebalance')
+    const beforeMove = (): void => {
+      if (!findDue()) throw new Error('a reboot or a change to the policy has interrupted the rebalance')
     }
-    await rebalance({ client, signal, onMove, timeoutMs: 300_000 }).catch((error: unknown) => {
+    const afterMove = ({ group, from }: Move, machine: string): void => {
+      const message = `moved ${group[0]?.name} from ${from} to ${machine}`
+      events.record(policy, { type: 'Normal', reason: 'Rebalanced', message })
+    }
+    await rebalance({ client, signal, beforeMove, afterMove, timeoutMs: 300_000 }).catch((error: unknown) => {
       if (!(error instanceof RebalanceError)) throw error
       events.record(policy, { type: 'Warning', reason: 'RebalanceFailed', message: error.message })
     })

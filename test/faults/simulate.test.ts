@@ -4,7 +4,7 @@
  * cuts the power of one. SEEDS=3,7 selects seeds.
  */
 import * as assert from 'uvu/assert'
-import { isWorkloadReady } from '../../controllers/rebalance/plan.ts'
+import { isWorkloadReady } from '../../controllers/simulated-fleet.ts'
 import { EndpointSlice, Machine, Pod, Unit } from '../../crds/index.ts'
 import { listReadyEndpoints } from '../../lib/diagnosis/report.ts'
 import { isReady as isMachineReady } from '../../lib/update/reboot-membership.ts'

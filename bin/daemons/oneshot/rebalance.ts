@@ -1,5 +1,6 @@
 /** `flotilla rebalance`. */
-import type { Move } from '../../../controllers/rebalance/plan.ts'
+
+import { type Move, type MoveReason, moveReason } from '../../../controllers/rebalance/move.ts'
 import { rebalance as run } from '../../../controllers/rebalance/run.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import { connect } from '../../../lib/client/client.ts'
@@ -9,22 +10,34 @@ import type { Session } from '../../cli/client/session.ts'
 
 type Options = KubeconfigChoice & Readonly<{ dryRun?: boolean; timeout: string; output?: string }>
 
+/** An entry of `moves` in the JSON output. */
+interface MovedWorkload {
+  readonly name: string
+  readonly from: string
+  readonly to: string
+  readonly reason: MoveReason
+}
+
 export async function rebalance({ api, io, out, signal }: Session, options: Options): Promise<void> {
   const { dryRun, output } = options
   const timeoutMs = parseDurationMs(options.timeout) || Number.POSITIVE_INFINITY
   // Reports an unreachable server as other commands do.
   await api.request('GET', '/version', { signal })
-  const moves: object[] = []
-  const onMove = async ({ group, from, to, gain: [required, preferred] }: Move, landedOn?: string): Promise<void> => {
-    const names = group.map(({ name }) => name)
-    const reason = required || preferred ? 'spread' : 'load'
-    if (landedOn) moves.push(...names.map((name) => ({ name, from, to: landedOn, reason })))
-    const plan = `${dryRun ? 'would move' : 'moving'} ${names.join(', ')} from ${from} to ${to} (${reason})`
-    if (!output && !(landedOn && dryRun)) await out.line(landedOn ? `  ready on ${landedOn}` : plan)
+  const moves: MovedWorkload[] = []
+  const beforeMove = async (move: Move): Promise<void> => {
+    if (output) return
+    const verb = dryRun ? 'would move' : 'moving'
+    const names = move.group.map(({ name }) => name).join(', ')
+    await out.line(`${verb} ${names} from ${move.from} to ${move.to} (${moveReason(move)})`)
+  }
+  const afterMove = async (move: Move, machine: string): Promise<void> => {
+    for (const { name } of move.group) moves.push({ name, from: move.from, to: machine, reason: moveReason(move) })
+    if (!output && !dryRun) await out.line(`  ready on ${machine}`)
   }
   const client = connect({ kubeconfig: readKubeconfigs(kubeconfigPaths(options, io.env)) })
-  const kept = await run({ client, signal, dryRun, timeoutMs, onMove }).finally(() => client.close())
-  const lines = Object.entries(kept).map(([name, reason]) => `${name} stays: ${reason}\n`)
-  const summary = moves.length === 0 ? 'nothing to move' : `${moves.length} ${dryRun ? 'would move' : 'moved'}`
-  await out.line(output ? JSON.stringify({ moves, kept }, null, 4) : lines.join('') + summary)
+  const kept = await run({ client, signal, dryRun, timeoutMs, beforeMove, afterMove }).finally(() => client.close())
+  if (output) return out.line(JSON.stringify({ moves, kept }, null, 4))
+  for (const [name, reason] of Object.entries(kept)) await out.line(`${name} stays: ${reason}`)
+  const outcome = dryRun ? 'would move' : 'moved'
+  await out.line(moves.length === 0 ? 'nothing to move' : `${moves.length} ${outcome}`)
 }

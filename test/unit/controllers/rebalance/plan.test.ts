@@ -28,7 +28,7 @@ async function plan(objects: readonly object[]) {
     dryRun: true,
     timeoutMs: 0,
     signal: new AbortController().signal,
-    onMove: ({ group, from }, to) => to && moves.push(...group.map(({ name }) => ({ name, from, to }))),
+    afterMove: ({ group, from }, to) => moves.push(...group.map(({ name }) => ({ name, from, to }))),
   })
   return {
     moves,
