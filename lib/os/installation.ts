@@ -1,7 +1,7 @@
 /** Flotilla's directories on a host, and whether its systemd services are installed. */
 import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 
 /** The data directory of the services. */
 export const DATA_DIR = '/var/lib/flotilla'
@@ -17,4 +17,11 @@ export function isInstalled(): boolean {
   return ['/usr/lib/systemd/system', '/etc/systemd/system'].some((directory) =>
     ['server', 'agent'].some((component) => existsSync(`${directory}/flotilla-${component}.service`)),
   )
+}
+
+/** The checkout or installation that this code runs from. */
+export function installationRoot(): string {
+  for (let directory = import.meta.dirname; directory !== '/'; directory = dirname(directory))
+    if (existsSync(join(directory, 'manifests/os'))) return directory
+  throw new Error('this installation of Flotilla has no manifests/os directory: reinstall it')
 }

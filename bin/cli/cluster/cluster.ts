@@ -3,6 +3,7 @@
 import { CONTROL_PLANE_PATH, type Condition, type MemberReport } from '../../../lib/server-api/control-plane.ts'
 import type { Session } from '../client/session.ts'
 import { checkFormat } from '../status/assessment-text.ts'
+import { formatCondition } from '../terminal/condition.ts'
 import { printable } from '../terminal/output.ts'
 import { tablePrinter } from '../terminal/table.ts'
 
@@ -52,10 +53,7 @@ export async function clusterStatus(session: Session, { output }: ClusterOptions
   const cluster = (await requestControlPlane(session, 'GET', 'members')) as Cluster
   if (output === 'json') await out.line(JSON.stringify(cluster, null, 2))
   else {
-    for (const { type, status, message } of cluster.conditions) {
-      const tone = status === 'True' ? 'good' : 'bad'
-      await out.line(`${type.padEnd(14)} ${out.paint(tone, status.padEnd(5))}  ${printable(message)}`)
-    }
+    for (const condition of cluster.conditions) await out.line(formatCondition(condition, out.paint))
     await out.write(`\n${tableOf(cluster.members, out.paint)}`)
     for (const { name, problem } of cluster.members) if (problem) await out.line(`\n${name}: ${printable(problem)}`)
   }

@@ -1,90 +1,97 @@
 /** Access to the fleet that hosts are added to: with the local kubeconfig, or through SSH to one of its servers. */
 import { existsSync } from 'node:fs'
-import { isIPv6 } from 'node:net'
-import { setTimeout as delay } from 'node:timers/promises'
+import * as z from 'zod'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { run } from '../../../lib/os/command.ts'
-import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { splitPemCertificates } from '../../../lib/pki/certificates.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
 import { openApi } from '../../cli/client/api.ts'
 import { ADMIN_KUBECONFIG, type Host } from './host.ts'
+import { fetchKubeconfig } from './kubeconfig.ts'
 import { compareReleases } from './packages.ts'
-import { runSshOption, type SshContext } from './ssh.ts'
+import { shellCommand } from './scripts.ts'
+import type { SshContext } from './ssh.ts'
+
+/** Runs a flotilla command as the fleet's administrator. Resolves with stdout, and rejects if the command fails. */
+export type RunFlotilla = (...args: string[]) => Promise<string>
 
 export interface Fleet {
   /** The CA bundle in Base64. */
   readonly ca: string | undefined
+  /** The version that new hosts must get. */
   readonly version: string | undefined
-  /** Runs a flotilla command against the fleet, and resolves with stdout. */
-  flotilla(...args: string[]): Promise<string>
+  readonly flotilla: RunFlotilla
 }
 
-const STATUS_ATTEMPTS = 10
-const STATUS_INTERVAL_MS = 3_000
+const MachineList = z.object({
+  items: z.array(z.object({ status: z.object({ agentVersion: z.string().optional() }).optional() })),
+})
 
-export const quote = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
-const certificatesOf = (bundle = ''): string[] => splitPemCertificates(Buffer.from(bundle, 'base64').toString())
-/** During a CA rotation, two bundles of one fleet may have only one certificate in common. */
-export const isSameFleet = (one?: string, other?: string): boolean =>
-  certificatesOf(one).some((certificate) => certificatesOf(other).includes(certificate))
+const LOCAL_COMMAND_TIMEOUT_MS = 120_000
 
-export function fleetOfServer({ ca, version, run: runScript }: Host): Fleet {
-  const prefix = `flotilla --kubeconfig ${ADMIN_KUBECONFIG}`
+/**
+ * Resolves with undefined only if neither the kubeconfig nor a host shows that a fleet exists. A missing kubeconfig is
+ * copied from a server among `hosts`.
+ */
+export async function findFleet(
+  kubeconfig: string,
+  hosts: readonly Host[],
+  context: SshContext,
+): Promise<Fleet | undefined> {
+  if (existsSync(kubeconfig)) return openWithKubeconfig(kubeconfig, hosts, context)
+  const server = hosts.find((host) => host.hasAdminKubeconfig)
+  if (server) {
+    await fetchKubeconfig(server, kubeconfig, context)
+    return openThroughServer(server)
+  }
+  const member = hosts.find((host) => host.ca !== undefined)
+  if (member) throw new Error(`${member.target} belongs to a fleet: pass its --kubeconfig, or list a server of it`)
+  return undefined
+}
+
+export function openThroughServer(server: Host): Fleet {
   const oneAtATime = limiter(1) // sshd limits the sessions of a connection
-  return { ca, version, flotilla: (...args) => oneAtATime(() => runScript(`${prefix} ${args.map(quote).join(' ')}`)) }
+  const flotilla: RunFlotilla = (...args) =>
+    oneAtATime(() => server.run(shellCommand(['flotilla', '--kubeconfig', ADMIN_KUBECONFIG, ...args])))
+  return { ca: server.ca, version: server.version, flotilla }
+}
+
+/** During a CA rotation, two bundles of one fleet may have only one certificate in common. */
+export function isSameFleet(ca: string | undefined, otherCa: string | undefined): boolean {
+  const others = decodeBundle(otherCa)
+  return decodeBundle(ca).some((certificate) => others.includes(certificate))
+}
+
+function decodeBundle(base64 = ''): string[] {
+  return splitPemCertificates(Buffer.from(base64, 'base64').toString())
 }
 
 /** Falls back to a server among `hosts`. Rejects, without a write, if the kubeconfig is for another kind of cluster. */
-export async function fleetOfKubeconfig(path: string, hosts: readonly Host[], { env, signal }: SshContext) {
-  const flotilla = async (...args: string[]): Promise<string> => {
-    const argv = [...process.execArgv, process.argv[1] ?? '', '--kubeconfig', path, ...args]
-    const { code, stdout, stderr } = await run(process.execPath, argv, { env, signal, cwd: '.', timeoutMs: 120_000 })
-    if (code !== 0) throw new Error(stderr.trim() || stdout.trim())
-    return stdout
-  }
+async function openWithKubeconfig(path: string, hosts: readonly Host[], context: SshContext): Promise<Fleet> {
+  const flotilla: RunFlotilla = (...args) => runThisProgram(['--kubeconfig', path, ...args], context)
   let ca: string | undefined
   try {
-    ca = btoa(openApi({ kubeconfig: path }, env).caCertificate ?? '')
-    const machines = await flotilla('get', 'machines.flotilla.dev', '-o', 'json')
-    const versions = [...machines.matchAll(/"agentVersion": "([^"]+)"/g)].map(([, version]) => version)
-    return { ca, version: versions.toSorted(compareReleases).at(-1), flotilla }
+    ca = btoa(openApi({ kubeconfig: path }, context.env).caCertificate ?? '')
+    return { ca, version: await readNewestAgentVersion(flotilla), flotilla }
   } catch (cause) {
-    const server = hosts.find((host) => host.admin && isSameFleet(host.ca, ca))
-    if (server) return fleetOfServer(server)
+    const server = hosts.find((host) => host.hasAdminKubeconfig && isSameFleet(host.ca, ca))
+    if (server) return openThroughServer(server)
     const next = 'List one of its servers too, or pass --kubeconfig with a new file name to create a fleet.'
-    throw new Error(`cannot add hosts to the fleet in ${path}:\n${(cause as Error).message}\n${next}`, { cause })
+    throw new Error(`cannot add hosts to the fleet in ${path}:\n${errorMessage(cause)}\n${next}`, { cause })
   }
 }
 
-/** Resolves with etcd's conditions, or rejects if it stays unhealthy. A busy member may miss a single probe. */
-export async function waitForMembers(fleet: Fleet, signal: AbortSignal): Promise<string> {
-  for (let attempt = 1; ; attempt++) {
-    const isLast = attempt === STATUS_ATTEMPTS
-    const status = await fleet.flotilla('cluster', 'status').catch((cause: Error) => {
-      if (isLast)
-        throw new Error(`the servers are unhealthy: run "flotilla cluster status"\n${cause.message}`, { cause })
-    })
-    const [conditions = ''] = (status ?? '').split('\n\n')
-    if (isLast || /\b(\d+) of \1 members/.test(conditions)) return conditions
-    await delay(STATUS_INTERVAL_MS, undefined, { signal })
-  }
+async function runThisProgram(args: readonly string[], { env, signal }: SshContext): Promise<string> {
+  const entryPoint = process.argv[1] ?? ''
+  const options = { env, signal, cwd: '.', timeoutMs: LOCAL_COMMAND_TIMEOUT_MS }
+  const { code, stdout, stderr } = await run(process.execPath, [...process.execArgv, entryPoint, ...args], options)
+  if (code !== 0) throw new Error(stderr.trim() || stdout.trim())
+  return stdout
 }
 
-/** Copies a server's admin kubeconfig. Its advertised address may be private, so the one from ssh is tried first. */
-export async function fetchKubeconfig(server: Host, path: string, context: SshContext): Promise<void> {
-  if (existsSync(path)) return // this command runs on the server
-  const text = (await server.run(`cat ${ADMIN_KUBECONFIG}`)).replace(
-    /^ +server: .*/m,
-    '$&\n    tls-server-name: flotilla',
-  )
-  const name = /^hostname (.+)$/m.exec(await runSshOption(context, '-G', server.target))?.[1] ?? server.address
-  context.note(`writing the administrator's kubeconfig to ${path}`)
-  for (const content of [text.replace(/(?<=https:\/\/).*(?=:\d)/, isIPv6(name) ? `[${name}]` : name), text]) {
-    await writeDurable(path, content, 0o600)
-    const api = openApi({ kubeconfig: path }, context.env)
-    const response = await api.request('GET', '/version', { signal: context.signal }).catch(() => undefined)
-    await api.close()
-    if (response) return
-  }
-  context.note(`warning: the server in ${path} is not reachable from here: open its port, or forward it with ssh -L`)
+async function readNewestAgentVersion(flotilla: RunFlotilla): Promise<string | undefined> {
+  const output = await flotilla('get', 'machines.flotilla.dev', '-o', 'json')
+  const { items } = MachineList.parse(JSON.parse(output))
+  const versions = items.flatMap(({ status }) => status?.agentVersion || [])
+  return versions.toSorted(compareReleases).at(-1)
 }

@@ -5,32 +5,57 @@ import { listIfExists } from '../../../lib/os/files.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
 import type { Host } from './host.ts'
 
-const releaseOf = (version = ''): string => /^[\d.]*/.exec(version)?.[0] ?? ''
-export const compareReleases = (one?: string, other?: string): number =>
-  releaseOf(one).localeCompare(releaseOf(other), 'en', { numeric: true })
+const OWN_VERSION = packageFile.version
 
-/** The default is this version's packages in a clone's dist/package. */
-export async function readPackages(files: readonly string[] | undefined, signal: AbortSignal) {
-  const directory = join(import.meta.dirname, 'package')
-  const built = (await listIfExists(directory)).filter((name) => name.startsWith(`flotilla_${packageFile.version}_`))
-  const paths = files ?? built.map((name) => join(directory, name))
+/** Negative if `a` is older. Ignores suffixes such as a Debian revision. */
+export function compareReleases(a: string, b: string): number {
+  return withoutSuffix(a).localeCompare(withoutSuffix(b), 'en', { numeric: true })
+}
+
+function withoutSuffix(version: string): string {
+  return /^[\d.]*/.exec(version)?.[0] ?? ''
+}
+
+/** Reads `files`, or else the built packages. Rejects if one is older than this program. */
+export async function readPackages(
+  files: readonly string[] | undefined,
+  signal: AbortSignal,
+): Promise<DebianPackage[]> {
+  const paths = files ?? (await listBuiltPackages())
   const packages = await Promise.all(paths.map((path) => readPackage(path, signal)))
-  const old = packages.find(({ version }) => compareReleases(version, packageFile.version) < 0)
-  if (old) throw new Error(`${old.path} has version ${old.version}: pass a package of ${packageFile.version} or newer`)
+  const old = packages.find(({ version }) => compareReleases(version, OWN_VERSION) < 0)
+  if (old) throw new Error(`${old.path} has version ${old.version}: pass a package of ${OWN_VERSION} or newer`)
   return packages
 }
 
-/** Returns undefined if the host needs none. A member is never upgraded, because that requires a rollout. */
-export function choosePackage({ arch, version, ca }: Host, packages: readonly DebianPackage[], fleetVersion?: string) {
-  const deb = packages.find(({ architecture }) => architecture === arch)
-  const wanted = fleetVersion ?? deb?.version ?? packageFile.version
-  if (compareReleases(wanted, packageFile.version) < 0)
-    throw new Error(`the fleet runs ${wanted}: upgrade it to ${packageFile.version} first, or use "flotilla join"`)
-  if (version && (ca || compareReleases(version, wanted) === 0)) return undefined
-  if (!deb) throw new Error(`no package for its architecture, ${arch}: pass --package FILE; see "npm run package"`)
+/** This version's packages in a clone's dist/package, next to the bundle. */
+async function listBuiltPackages(): Promise<string[]> {
+  const directory = join(import.meta.dirname, 'package')
+  const names = await listIfExists(directory)
+  return names.filter((name) => name.startsWith(`flotilla_${OWN_VERSION}_`)).map((name) => join(directory, name))
+}
+
+/** Returns undefined if the host needs no package. Throws if it cannot get the fleet's version. */
+export function choosePackage(
+  host: Host,
+  packages: readonly DebianPackage[],
+  fleetVersion?: string,
+): DebianPackage | undefined {
+  const { architecture, version: installed } = host
+  const deb = packages.find((candidate) => candidate.architecture === architecture)
+  const wanted = fleetVersion ?? deb?.version ?? OWN_VERSION
+  if (compareReleases(wanted, OWN_VERSION) < 0)
+    throw new Error(`the fleet runs ${wanted}: upgrade it to ${OWN_VERSION} first, or use "flotilla join"`)
+
+  // A member is never upgraded here, because that requires a rollout.
+  const isMember = host.ca !== undefined
+  if (installed && (isMember || compareReleases(installed, wanted) === 0)) return undefined
+
+  if (deb === undefined)
+    throw new Error(`no package for its architecture, ${architecture}: pass --package FILE; see "npm run package"`)
   if (compareReleases(deb.version, wanted) !== 0)
     throw new Error(`the fleet runs ${wanted}, not ${deb.version}: pass a package of the fleet's version`)
-  if (compareReleases(version, wanted) > 0)
-    throw new Error(`it has the newer ${version}: run "apt remove flotilla" on it`)
+  if (installed && compareReleases(installed, wanted) > 0)
+    throw new Error(`it has the newer ${installed}: run "apt remove flotilla" on it`)
   return deb
 }

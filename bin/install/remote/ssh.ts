@@ -1,115 +1,134 @@
-/** Runs shell scripts as root on a host, through the system's ssh with the user's configuration. */
-import { spawn } from 'node:child_process'
+/** Runs shell scripts on a host, through the system's ssh with the user's configuration. */
+import { type ChildProcess, spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
+import type { Readable } from 'node:stream'
 import { run } from '../../../lib/os/command.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { printable } from '../../cli/terminal/output.ts'
-import type { Prompts } from './prompts.ts'
+import { loadScript } from './scripts.ts'
+import { toLoginError, toScriptError } from './ssh-errors.ts'
 
-export interface SshContext extends CommandContext, Prompts {
+export interface SshContext extends CommandContext {
   /** The user's options. */
   readonly sshArgs: readonly string[]
+  /** Holds the control sockets through which the scripts for one host share a connection. */
   readonly socketDirectory: string
 }
 
-/** Resolves with stdout, or rejects with the end of stderr. Unlike an argument, `input` is in no process list. */
-export type RunScript = (script: string, input?: string | Buffer) => Promise<string>
-
-/** Separates a script's output from login banners and the output of shell startup files. */
-const MARKER = 'flotilla-script-started\n'
-const PRELUDE = `printf '${MARKER}'; printf '${MARKER}' >&2; set -e; cd /; umask 022
-export LC_ALL=C.UTF-8 PATH=/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin
-progress() { echo "progress: $*" >&2; }; fail() { printf '%s\\n' "$@" >&2; exit 1; }\n`
-const PROBE = `if [ "$(id -u)" = 0 ]; then access=root
-elif ! command -v sudo >/dev/null; then fail "$(id -un) is not root, and sudo is not installed: log in as root"
-elif sudo -k -n sh -c true 2>/dev/null; then access=sudo
-else access=password; fi; echo $access $SSH_CONNECTION`
-/** Runs on its own, because after a wrong password sudo would take a script for the next attempt. */
-const CHECK_PASSWORD = `text=$(sudo -k -S -p '' sh -c true 2>&1) && echo accepted ||
-case $text in *'incorrect password'* | *'try again'*) ;; *) fail "sudo failed: $text" ;; esac`
-const TIMEOUT_MS = 3_600_000
-const MAX_OUTPUT = 1 << 20
-/** ssh uses the first value of an option, so the user's -o options take precedence over these. */
-const SHARING = ['-oControlMaster=auto', '-oControlPersist=30m', '-oServerAliveInterval=15']
-const SCRIPTING = ['-T', '-oRemoteCommand=none', '-oClearAllForwardings=yes', '-oLogLevel=INFO']
-/** With a jump host, the timeout would include the time that the user spends at its prompts. */
-const UNATTENDED = ['-oBatchMode=yes', '-oConnectTimeout=15']
-/** `$&` is the matched text. */
-const LOGIN_ERRORS: readonly (readonly [RegExp, string])[] = [
-  [/IDENTIFICATION HAS CHANGED/, 'its host key has changed: if it was reinstalled, remove the old key (ssh-keygen -R)'],
-  [/Host key verification failed/, 'unknown host key: use a terminal, or pass -o StrictHostKeyChecking=accept-new'],
-  [/Permission denied \([\w,@.-]{1,200}\)/, 'cannot log in: $&; check the user name and your key'],
-  [/^ssh: .*/m, 'unreachable: $&; check the address (a port is given as ssh://HOST:PORT)'],
-  [/timed out during banner exchange/, 'unreachable: no response from sshd; check the address and any jump host'],
-  // ssh discards the messages of a jump host when it shares the connection.
-  [/closed by UNKNOWN/, 'cannot log in through the jump host or proxy: run "ssh" with this host to see why'],
-]
-
-/** Logs in once, with prompts if necessary; scripts share that connection. `address` is the host's end of it. */
-export async function connect(target: string, context: SshContext): Promise<{ address: string; run: RunScript }> {
-  const output = await runScript(context, target, PROBE).catch((error: Error) => {
-    if (!context.withTerminal || !/^(?:unknown host key|cannot log in)/.test(error.message)) throw error
-    return context.withTerminal(() => runScript(context, target, PROBE, { isInteractive: true }))
-  })
-  const [access, , , address = ''] = output.split(/\s/)
-  const isAccepted = async (password: string) =>
-    (await runScript(context, target, CHECK_PASSWORD, { input: `${password}\n` })).startsWith('accepted')
-  const password = access === 'password' ? `${await context.sudoPassword(target, isAccepted)}\n` : ''
-  const sudo = access === 'root' ? '' : `sudo -k ${password ? "-S -p ''" : '-n'} `
-  return { address, run: (script, input = '') => runScript(context, target, script, { input, sudo, password }) }
+export interface Sudo {
+  /** Absent if sudo requires none. */
+  readonly password?: string
 }
 
-async function runScript(
+interface ScriptOptions {
+  /** The script's standard input. Unlike an argument, it appears in no process list. */
+  readonly input?: string | Buffer | undefined
+  /** Without it, the script runs as the login user. */
+  readonly sudo?: Sudo | undefined
+  /** Lets ssh prompt on the terminal. */
+  readonly isInteractive?: boolean
+}
+
+/** prelude.sh prints this on both streams before the script starts. */
+const START_MARKER = 'flotilla-script-started\n'
+/** Begins the lines that `progress` in prelude.sh prints. */
+const PROGRESS_PREFIX = 'progress: '
+const TIMEOUT_MS = 3_600_000
+const MAX_OUTPUT_LENGTH = 1024 * 1024
+
+/** ssh uses the first value of an option, so the user's -o options take precedence over these. */
+const SHARING_ARGS = ['-oControlMaster=auto', '-oControlPersist=30m', '-oServerAliveInterval=15']
+const SCRIPTING_ARGS = ['-T', '-oRemoteCommand=none', '-oClearAllForwardings=yes', '-oLogLevel=INFO']
+/** An interactive login has no timeout, because it would include the time spent at the prompts of a jump host. */
+const UNATTENDED_ARGS = ['-oBatchMode=yes', '-oConnectTimeout=15']
+
+/** Resolves with stdout. Rejects with a `LoginError` if the script did not start, or with the end of its output. */
+export async function runScript(
   context: SshContext,
   target: string,
   body: string,
-  { input = '' as string | Buffer, sudo = '', password = '', isInteractive = false } = {},
+  { input = '', sudo, isInteractive = false }: ScriptOptions = {},
 ): Promise<string> {
   const { env, signal, note } = context
   signal.throwIfAborted()
-  const script = Buffer.from(PRELUDE + body)
-  // Valid in every login shell, including csh and fish. dd reads the script and leaves the input that follows it.
-  const command = `${sudo}sh -c 'eval "$(dd bs=1 count=${script.length} 2>/dev/null)"'`
-  const args = [...argsFor(context, target), ...SHARING, ...SCRIPTING, ...(isInteractive ? [] : UNATTENDED)]
+  const script = Buffer.from(loadScript('prelude') + body)
+  const args = [...baseArgs(context, target), ...SHARING_ARGS, ...SCRIPTING_ARGS]
+  if (!isInteractive) args.push(...UNATTENDED_ARGS)
+  args.push('--', target, remoteCommand(script.length, sudo))
+
   // A jump host ignores BatchMode, but a detached process has no terminal to prompt on.
-  const child = spawn('ssh', [...args, '--', target, command], { env, detached: !isInteractive })
-  const output = { stdout: '', stderr: '' }
-  for (const stream of ['stdout', 'stderr'] as const)
-    createInterface(child[stream]).on('line', (line) => {
-      if (line.startsWith('progress: ')) note(`${target}: ${printable(line.replace('progress: ', ''))}`)
-      else if (output[stream].length < MAX_OUTPUT) output[stream] += `${line}\n`
-    })
+  const child = spawn('ssh', args, { env, detached: !isInteractive })
+  const showProgress = (text: string): void => note(`${target}: ${printable(text)}`)
+  const stdout = collectOutput(child.stdout, showProgress)
+  const stderr = collectOutput(child.stderr, showProgress)
+
   child.stdin.on('error', () => undefined) // EPIPE: the exit status reports the cause
-  for (const part of [password, script]) child.stdin.write(part)
+  if (sudo?.password !== undefined) child.stdin.write(`${sudo.password}\n`)
+  child.stdin.write(script)
   child.stdin.end(input)
-  const [code] = await withDeadline(signal, TIMEOUT_MS, () => once(child, 'close')).catch((error) => {
-    child.kill()
-    throw error.code === 'ENOENT' ? new Error('ssh is not installed here: apt install openssh-client') : error
-  })
-  const [stdout, stderr = ''] = [output.stdout, output.stderr].map((text) => text.split(MARKER)[1])
-  if (stdout === undefined) throw new Error(describeLoginFailure(output.stdout + output.stderr))
-  if (code === 0) return stdout
-  throw new Error(code === 255 ? 'the SSH connection was lost' : lastLines(stderr || stdout) || `exit status ${code}`)
+  const code = await waitForExit(child, signal)
+
+  const scriptOutput = afterStartMarker(stdout.text)
+  if (scriptOutput === undefined) throw toLoginError(stdout.text + stderr.text)
+  if (code !== 0) throw toScriptError(code, afterStartMarker(stderr.text) || scriptOutput)
+  return scriptOutput
+}
+
+/** The name or address that ssh connects to, after it has applied the user's configuration. */
+export async function resolveHostname(context: SshContext, target: string): Promise<string | undefined> {
+  const configuration = await runLocally(context, target, '-G')
+  return /^hostname (.+)$/m.exec(configuration)?.[1]
+}
+
+/** Closes the shared connection, if there is one. Never rejects. */
+export async function disconnect(context: SshContext, target: string): Promise<void> {
+  await runLocally(context, target, '-Oexit')
 }
 
 /** One socket per target. ssh's %C would be equal for hosts that have the same address behind different jump hosts. */
-function argsFor({ sshArgs, socketDirectory }: SshContext, target: string): string[] {
-  return [`-S${socketDirectory}/${hash('sha256', target).slice(0, 16)}`, ...sshArgs]
+function baseArgs({ sshArgs, socketDirectory }: SshContext, target: string): string[] {
+  const socketName = hash('sha256', target).slice(0, 16)
+  return [`-S${socketDirectory}/${socketName}`, ...sshArgs]
 }
 
-function describeLoginFailure(output: string): string {
-  const [known] = LOGIN_ERRORS.flatMap(([pattern, text]) => pattern.exec(output)?.[0].replace(pattern, text) ?? [])
-  return known ?? `cannot run commands over SSH: ${lastLines(output)}`
+/** Valid in every login shell, including csh and fish. dd reads the script and leaves the input that follows it. */
+function remoteCommand(scriptBytes: number, sudo: Sudo | undefined): string {
+  const shell = `sh -c 'eval "$(dd bs=1 count=${scriptBytes} 2>/dev/null)"'`
+  if (sudo === undefined) return shell
+  return sudo.password === undefined ? `sudo -k -n ${shell}` : `sudo -k -S -p '' ${shell}`
 }
 
-const lastLines = (text: string): string => text.trim().split('\n').slice(-8).join('\n')
+/** Passes progress lines to `onProgress`, and appends the others to `text`. */
+function collectOutput(stream: Readable, onProgress: (text: string) => void): { readonly text: string } {
+  const output = { text: '' }
+  createInterface(stream).on('line', (line) => {
+    if (line.startsWith(PROGRESS_PREFIX)) onProgress(line.slice(PROGRESS_PREFIX.length))
+    else if (output.text.length < MAX_OUTPUT_LENGTH) output.text += `${line}\n`
+  })
+  return output
+}
+
+async function waitForExit(child: ChildProcess, signal: AbortSignal): Promise<number | null> {
+  try {
+    const [code] = await withDeadline(signal, TIMEOUT_MS, () => once(child, 'close'))
+    return code
+  } catch (error) {
+    child.kill()
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+    throw new Error('ssh is not installed here: apt install openssh-client')
+  }
+}
+
+function afterStartMarker(output: string): string | undefined {
+  return output.split(START_MARKER)[1]
+}
 
 /** Runs ssh with an option that opens no connection. Resolves with its output, which is empty if it fails. */
-export async function runSshOption(context: SshContext, option: string, target: string): Promise<string> {
-  const args = [...argsFor(context, target), option, '--', target]
+async function runLocally(context: SshContext, target: string, option: string): Promise<string> {
+  const args = [...baseArgs(context, target), option, '--', target]
   const result = await run('ssh', args, { env: context.env, cwd: '.' }).catch(() => undefined)
   return result?.stdout ?? ''
 }

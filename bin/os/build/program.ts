@@ -1,17 +1,11 @@
 /** Copies Flotilla itself into an image. */
 import { existsSync } from 'node:fs'
 import { cp, mkdir, readdir, symlink } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { join, resolve } from 'node:path'
+import { installationRoot } from '../../../lib/os/installation.ts'
 import { runTool, type ToolContext } from '../tools.ts'
 
 const LIB = 'usr/lib/flotilla'
-
-/** The checkout or installation that this code runs from. */
-export function installationRoot(): string {
-  for (let directory = import.meta.dirname; directory !== '/'; directory = dirname(directory))
-    if (existsSync(join(directory, 'manifests/os'))) return directory
-  throw new Error('this installation of Flotilla has no manifests/os directory: reinstall it')
-}
 
 export type ProgramSource = { readonly kind: 'deb' | 'installed' | 'checkout'; readonly path: string }
 

@@ -2,12 +2,12 @@
 import { randomUUID } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
+import { installationRoot } from '../../../lib/os/installation.ts'
 import { KERNEL_ARGS_FILE, kernelArgsFile } from '../host/grub-menu.ts'
 import { initHost } from '../host/init.ts'
 import { KEYRING } from '../host/system-conf.ts'
 import { runAsRoot, type ToolContext } from '../tools.ts'
 import type { ImageConfig } from './config.ts'
-import { installationRoot } from './program.ts'
 import { putFile } from './tree-files.ts'
 
 /** RAUC installs only releases with the machine's compatible string. */

@@ -7,12 +7,12 @@ import type { DebianPackage } from '../../../../lib/os/debian-package.ts'
 const test = suite('the package for a host')
 const PACKAGES = ['amd64', 'arm64'].map((architecture) => ({ architecture, version: '9.10.0' }) as DebianPackage)
 const choose = (host: Partial<Host>, fleetVersion?: string) =>
-  choosePackage({ arch: 'arm64', ...host } as Host, PACKAGES, fleetVersion)
+  choosePackage({ architecture: 'arm64', ...host } as Host, PACKAGES, fleetVersion)
 
 test('a host without Flotilla, or with an older unused one, gets the package of its architecture', () => {
   assert.is(choose({}), PACKAGES[1])
   assert.is(choose({ version: '9.9.0' }, '9.10.0'), PACKAGES[1])
-  assert.throws(() => choose({ arch: 's390x' }), /no package for its architecture, s390x/)
+  assert.throws(() => choose({ architecture: 's390x' }), /no package for its architecture, s390x/)
 })
 
 test('a host with the right version needs no package, and a member is not upgraded', () => {
