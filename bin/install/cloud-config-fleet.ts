@@ -145,9 +145,9 @@ async function joinAsServer(
 /** Suppresses the output of an installation that changed nothing. */
 function reportOnlyChanges({ print }: InstallContext): InstallContext['print'] {
   let hasChanged = false
-  return async (text) => {
-    if (text.endsWith(': already running')) return
-    hasChanged ||= !text.startsWith('ready: ')
+  return async (text, kind) => {
+    if (kind === 'service-unchanged') return
+    hasChanged ||= kind !== 'ready'
     if (hasChanged) await print(text)
   }
 }

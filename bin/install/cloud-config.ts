@@ -11,9 +11,13 @@ import { type ApplyFlags, applySource, formatFinding, formatFindingCount, throwO
 import { applyAtBoot, configureNetwork } from './cloud-config-boot.ts'
 import { FleetUnavailableError, validateDiscoveryUrl } from './cloud-config-fleet.ts'
 
-/** Rejects on errors. Warnings are only printed. */
 export async function validateCloudConfig(file: string, io: Io, { print }: CommandContext): Promise<void> {
-  const read = readUserData(await readUserDataFile(file, io), { validateDiscovery: validateDiscoveryUrl })
+  await validateUserData(file, await readUserDataFile(file, io), print)
+}
+
+/** Rejects on errors. Warnings are only printed. `file` is the name to report them under. */
+export async function validateUserData(file: string, bytes: Buffer, print: CommandContext['print']): Promise<void> {
+  const read = readUserData(bytes, { validateDiscovery: validateDiscoveryUrl })
   const { findings } = read
   for (const finding of findings) await print(formatFinding(file, finding))
   throwOnErrors(file, read)

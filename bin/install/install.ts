@@ -32,8 +32,11 @@ import { installedSchedule, prepareBackups, removeBackupDropIn, savedSetting } f
 /** Option values by environment variable name (FLOTILLA_*). */
 export type Settings = ReadonlyMap<string, string>
 
+/** Lets a caller filter the output. `ready` and `next` are the closing lines of a command. */
+export type LineKind = 'service-changed' | 'service-unchanged' | 'ready' | 'next'
+
 export interface InstallContext {
-  readonly print: (text: string) => Promise<void>
+  readonly print: (text: string, kind?: LineKind) => Promise<void>
   readonly signal: AbortSignal
 }
 
@@ -87,8 +90,8 @@ export async function installServer(settings: Settings, { print, signal }: Insta
   const lease = new Map([...settings].filter(([name]) => name === 'FLOTILLA_LEASE_DURATION'))
   await install('controllers', { settings: lease }, print)
   if (backups) await print(describeBackups(backups, DATA_DIR))
-  await print(`ready: kubeconfig ${kubeconfig}`)
-  await print('next: run "flotilla token create" to get the command that joins a machine to this fleet')
+  await print(`ready: kubeconfig ${kubeconfig}`, 'ready')
+  await print('next: run "flotilla token create" to get the command that joins a machine to this fleet', 'next')
 }
 
 /** Settings that failed would otherwise be merged into the corrected command's. */
@@ -158,7 +161,7 @@ export async function installAgent(
     const { status } = await typedClient(api).get(Machine, name, { signal })
     return findCondition(status?.conditions, 'Ready')?.status === 'True'
   }).finally(() => api.close())
-  await print(`ready: this host is machine ${name}`)
+  await print(`ready: this host is machine ${name}`, 'ready')
 }
 
 /** Enables the service that applies the cloud-config at every boot. */
@@ -239,7 +242,8 @@ async function install(
   const isActive = (await property(part, 'ActiveState')) === 'active'
   const mustStart = !isActive || hasNewUnit || hasNewSettings || isOutdated
   await Promise.all([mustStart && systemctl('restart', service), systemctl('enable', service)])
-  await print(`${service}: ${mustStart ? (isActive ? 'restarted' : 'started') : 'already running'}`)
+  if (mustStart) await print(`${service}: ${isActive ? 'restarted' : 'started'}`, 'service-changed')
+  else await print(`${service}: already running`, 'service-unchanged')
 }
 
 const unitPath = (part: Component) => joinPath(LOCAL_UNITS, serviceOf(part))

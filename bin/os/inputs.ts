@@ -1,12 +1,11 @@
 /** Reads the image and the user data that `os run` and `os install` are given. */
 import { open, readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import type { CommandContext } from '../cli/client/session.ts'
 import { describeFileError } from '../cli/terminal/failure.ts'
 import type { Io } from '../cli/terminal/io.ts'
-import { validateCloudConfig } from '../install/cloud-config.ts'
+import { validateUserData } from '../install/cloud-config.ts'
 import { SECTOR } from './layout.ts'
 
 export interface DiskImage {
@@ -38,11 +37,6 @@ export async function readValidUserData(file: string, io: Io, context: CommandCo
   const bytes = await (file === '-' ? buffer(io.stdin) : readFile(file)).catch((error) => {
     throw new Error(`cannot read ${file}: ${describeFileError(error)}`)
   })
-  const print = async (line: string) => context.note(line.replace(/^-(?=[: ])/, () => file))
-  await validateCloudConfig('-', { ...io, stdin: Readable.from([bytes]) }, { ...context, print }).catch(
-    (error: Error) => {
-      throw new Error(error.message.replace(/^-(?= )/, () => file))
-    },
-  )
+  await validateUserData(file, bytes, async (line) => context.note(line))
   return bytes
 }

@@ -15,19 +15,23 @@ let last: { readonly type: string; readonly content: string; readonly lines: rea
 /** Returns warnings in line order, such as `line 2: systemd ignores Requiers= in [Unit]: did you mean Requires=?`. */
 export function ignoredSettings(unitName: string, content: string): readonly string[] {
   const { type } = parseUnitName(unitName)
-  if (last?.content !== content || last.type !== type) last = { type, content, lines: ignoredLines(type, content) }
+  if (last?.content !== content || last.type !== type) {
+    const lines = findIgnoredSettings(unitName, content).map(({ line, message }) => `line ${line}: ${message}`)
+    last = { type, content, lines }
+  }
   return last.lines
 }
 
-function ignoredLines(type: string, content: string): readonly string[] {
+/** Like `ignoredSettings`, with the line number as a field. */
+export function findIgnoredSettings(unitName: string, content: string): UnitFileWarning[] {
+  const { type } = parseUnitName(unitName)
   try {
     const { entries, warnings } = parseUnitFile(content)
     const found = [...warnings, ...bySection(entries).flatMap(([section, each]) => checkSection(type, section, each))]
-    const lines = found.toSorted((a, b) => a.line - b.line).map(({ line, message }) => `line ${line}: ${message}`)
-    return lines.slice(0, MAX_WARNINGS)
+    return found.toSorted((a, b) => a.line - b.line).slice(0, MAX_WARNINGS)
   } catch (error) {
     // systemd would reject the whole file.
-    if (error instanceof UnitFileError) return [error.message]
+    if (error instanceof UnitFileError) return [{ line: error.line, message: error.detail }]
     throw error
   }
 }

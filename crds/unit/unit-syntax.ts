@@ -35,16 +35,18 @@ export interface UnitSections {
 /** A syntax error that invalidates the whole file. `line` starts at 1. */
 export class UnitFileError extends Error {
   readonly line: number
+  /** The message without the position. */
+  readonly detail: string
+
   constructor(line: number, message: string, where = '') {
     super(`${where}line ${line}: ${message}`)
     this.line = line
-    this.#message = message
+    this.detail = message
   }
-  readonly #message: string
 
   /** Returns a copy whose message names the file. */
   withFileName(file: string): UnitFileError {
-    return new UnitFileError(this.line, this.#message, `${file}, `)
+    return new UnitFileError(this.line, this.detail, `${file}, `)
   }
 }
 

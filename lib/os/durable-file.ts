@@ -6,6 +6,16 @@ import { dirname, join } from 'node:path'
 const TEMPORARY = /\.[0-9a-f]{12}\.tmp$/
 const ABANDONED_AFTER_MS = 60_000
 
+/** Like a system error, it has a `path`: that of the destination, whereas its cause names the temporary file. */
+class FileWriteError extends Error {
+  readonly path: string
+
+  constructor(path: string, cause: unknown) {
+    super(`writing ${path}`, { cause })
+    this.path = path
+  }
+}
+
 /**
  * Replaces a file atomically: a crash leaves either the old or the new content. The new content is on disk when the
  * promise resolves. `mode` applies from the file's creation, so secrets are never briefly readable by others.
@@ -22,7 +32,7 @@ export async function writeDurable(
     await rename(temporary, path)
   } catch (cause) {
     await unlink(temporary).catch(() => undefined) // it may not exist
-    throw new Error(`writing ${path}`, { cause })
+    throw new FileWriteError(path, cause)
   }
   await syncDirectory(dirname(path))
 }

@@ -1,5 +1,5 @@
 /** Checks a cloud-config across fields and against its target machine. */
-import { ignoredSettings } from '../../crds/unit/ignored-settings.ts'
+import { findIgnoredSettings } from '../../crds/unit/ignored-settings.ts'
 import { type Account, CORE, groupOnHost, needsCore, unappliedKeys } from './accounts.ts'
 import { decodeContent } from './content.ts'
 import { ignoredParts, isReplaced } from './daemon-units.ts'
@@ -195,8 +195,5 @@ function checkDropIns(unit: string, dropIns: Unit['drop_ins'], place: OffsetLook
 /** Warns about the lines that systemd would ignore. */
 function checkUnitText(name: string, { text, block, at }: SourceScalar, { findings }: CheckContext): void {
   if (isNetworkFile(name)) return
-  for (const message of ignoredSettings(name, text)) {
-    const [, line = '1', detail = message] = /^line (\d+): (.*)$/s.exec(message) ?? []
-    findings.warn(at, detail, block === '|' ? Number(line) : 0)
-  }
+  for (const { line, message } of findIgnoredSettings(name, text)) findings.warn(at, message, block === '|' ? line : 0)
 }

@@ -185,13 +185,14 @@ const Flannel = mappingOf(
 
 const Locksmith = mappingOf({
   ...settings({ text: 'endpoint etcd_cafile etcd_certfile etcd_keyfile etcd_username etcd_password group' }),
-  window_start: checked((start) => checkRebootWindow({ start, length: '1h' })).optional(),
-  window_length: checked((length) => checkRebootWindow({ start: '00:00', length })).optional(),
+  window_start: checked(checkWindowStart).optional(),
+  window_length: checked((length) => validateWindow({ start: '00:00', length })).optional(),
 })
 
-function checkRebootWindow(window: { readonly start: string; readonly length: string }): string | undefined {
-  const why = validateWindow(window)
-  return why && (/:\d/.test(window.start) && / is not a valid time/.test(why) ? `${why}; hours go from 0 to 23` : why)
+function checkWindowStart(start: string): string | undefined {
+  const problem = validateWindow({ start, length: '1h' })
+  const resemblesTime = /:\d/.test(start)
+  return problem && resemblesTime ? `${problem}; hours go from 0 to 23` : problem
 }
 
 const STRATEGIES = ['reboot', 'etcd-lock', 'off'] as const

@@ -29,8 +29,16 @@ export interface CertificateOptions {
   readonly signal: AbortSignal
 }
 
-/** The request was denied. The message gives the reason and the next step. */
-export class RequestDenied extends Error {}
+/** The request was denied. The message gives the cause and the next step. */
+export class RequestDenied extends Error {
+  /** The reason of the request's condition, such as NameTaken. */
+  readonly reason: string | undefined
+
+  constructor(message: string, reason: string | undefined) {
+    super(message)
+    this.reason = reason
+  }
+}
 
 const POLL_MS = 50
 const SLOW_POLL_MS = 1_000
@@ -56,7 +64,7 @@ export async function requestCertificate(options: CertificateOptions): Promise<s
     const { status } = await client.get(CertificateSigningRequest, metadata.name, { signal })
     if (status?.certificate) return Buffer.from(status.certificate, 'base64').toString()
     const denied = status?.conditions?.find(({ type }) => type === 'Denied' || type === 'Failed')
-    if (denied) throw new RequestDenied(denied.message || `the request ${metadata.name} was denied`)
+    if (denied) throw new RequestDenied(denied.message || `the request ${metadata.name} was denied`, denied.reason)
     if (!isSlow && performance.now() - begun > AUTO_APPROVAL_MS) {
       isSlow = true
       onWaiting?.(metadata.name)

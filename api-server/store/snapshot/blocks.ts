@@ -46,7 +46,7 @@ function headOf(header: Header): Buffer {
 
 async function sealOf(head: Buffer, { salt }: Header, secret: Uint8Array | undefined): Promise<BlockAuthenticator> {
   if (salt === undefined) return createChecksumSeal(head)
-  if (secret === undefined) throw new SnapshotError('the backup is encrypted: a key is needed to read it')
+  if (secret === undefined) throw new KeyRequiredError('the backup is encrypted: a key is needed to read it')
   return createEncryptionSeal(head, secret, Buffer.from(salt, 'hex'))
 }
 
@@ -266,6 +266,9 @@ function deriveKey(secret: Uint8Array, salt: Uint8Array): Promise<Buffer> {
 
 /** The file is corrupt, truncated, not a backup, or from a newer release. */
 export class SnapshotError extends Error {}
+
+/** The backup is encrypted, and no key was given. */
+export class KeyRequiredError extends SnapshotError {}
 
 export class WrongKeyError extends SnapshotError {}
 

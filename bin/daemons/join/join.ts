@@ -193,7 +193,7 @@ function nameOfHost({ asServer }: JoinCredentials): string {
 async function explainWriteErrors(write: () => Promise<void>): Promise<void> {
   await write().catch((error: Error) => {
     const cause = error.cause ?? error
-    const path = /^writing (.+)$/.exec(error.message)?.[1] ?? (error as NodeJS.ErrnoException).path
+    const { path } = error as NodeJS.ErrnoException
     throw new Error(`${path} cannot be written: ${describeFileError(cause)}. Fix that and run the same command again`, {
       cause,
     })

@@ -10,7 +10,7 @@ import {
   managedEtcdTarget,
   type Target,
 } from '../../../api-server/backups/offline/targets.ts'
-import { WrongKeyError } from '../../../api-server/store/snapshot/blocks.ts'
+import { KeyRequiredError, WrongKeyError } from '../../../api-server/store/snapshot/blocks.ts'
 import {
   type Progress,
   type RestoreOptions,
@@ -90,8 +90,7 @@ async function verify(file: string, options: RestoreOptions): Promise<VerifiedSn
     if (!(error instanceof Error)) throw error
     const scheduled = "A scheduled backup needs your copy of the server's pki/backup.key, or of its --backup-key-file"
     const hint = `pass --decrypt-with KEYFILE, or set the passphrase in ${PASSPHRASE_VARIABLE}`
-    if (error.message.includes('is encrypted'))
-      throw new Error(`${error.message}: ${hint}. ${scheduled}`, { cause: error })
+    if (error instanceof KeyRequiredError) throw new Error(`${error.message}: ${hint}. ${scheduled}`, { cause: error })
     if (error instanceof WrongKeyError) throw new Error(`${error.message}. ${scheduled}`, { cause: error })
     throw error
   }

@@ -16,7 +16,7 @@ import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { RequestDenied } from '../../../node-agent/machine/certificate.ts'
 import { join } from '../../daemons/join/join.ts'
 import { machineNameOfHost } from '../../daemons/machine-name.ts'
-import { installAgent, installServer, removeSetting } from '../install.ts'
+import { type InstallContext, installAgent, installServer, removeSetting } from '../install.ts'
 import { chooseOwnAddress, type Host, isLoopback, JOIN_HINT, requireUnexpired, roleOf, serversOf } from './host.ts'
 import { type Fleet, queryPeers, requestAdmission } from './messages.ts'
 import { BootstrapFailedError, type StepName } from './state.ts'
@@ -143,10 +143,10 @@ async function joinAsMachine(host: Host): Promise<string | undefined> {
     return `joined as machine ${machineName(host)}`
   } catch (error) {
     const { cause, message } = error as Error
-    const isDenied = (text: string) => cause instanceof RequestDenied && cause.message.includes(text)
-    if (isApiError(cause, 401) || isDenied('revoked'))
+    const denial = cause instanceof RequestDenied ? cause.reason : undefined
+    if (isApiError(cause, 401) || denial === 'TokenRevoked')
       throw new BootstrapFailedError(`${message}; ${JOIN_HINT}`, { cause })
-    if (!isDenied('already exists') || host.state.current.name !== undefined) throw error
+    if (denial !== 'NameTaken' || host.state.current.name !== undefined) throw error
     await rename(host, machineName(host))
     return undefined
   }
@@ -185,6 +185,8 @@ async function startAgent(host: Host): Promise<string> {
 }
 
 /** The installer's closing lines are meant for an interactive user. */
-const serviceReporter = (host: Host) => async (text: string) => {
-  if (!/^(?:ready|next): /.test(text)) await host.report(text)
+function serviceReporter(host: Host): InstallContext['print'] {
+  return async (text, kind) => {
+    if (kind !== 'ready' && kind !== 'next') await host.report(text)
+  }
 }

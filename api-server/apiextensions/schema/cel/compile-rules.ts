@@ -134,16 +134,11 @@ function compileMessage(scope: Environment, { messageExpression }: Rule, meter: 
   if (messageExpression === undefined || messageExpression === '') return undefined
   try {
     const program = compileExpression(scope, messageExpression, meter)
-    assertResultType(program, 'string', 'messageExpression must evaluate to a string')
+    assertResultType(program, 'string', 'must evaluate to a string')
     return program
   } catch (cause) {
     if (!(cause instanceof CelCompileError)) throw cause
-    throw new MessageCompileError(
-      cause.message.replace(/^compilation failed/, 'messageExpression compilation failed'),
-      {
-        cause,
-      },
-    )
+    throw new MessageCompileError(`messageExpression ${cause.message}`, { cause })
   }
 }
 
