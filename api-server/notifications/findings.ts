@@ -1,4 +1,6 @@
 /** Reduces a report to one finding per root cause. Pure. */
+
+import { listsFailedMachine } from '../../lib/diagnosis/message-compat.ts'
 import {
   CONTROL_PLANE,
   type FleetReport,
@@ -60,7 +62,7 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
 /** Whether the second problem follows from the first, although the diagnosis lists it with a cause of its own. */
 function explains({ object: { kind, name }, cause: root }: Problem, { cause }: Problem, creationTime: () => string) {
   if (root.reason === 'UpdateHalted')
-    return /^Update(?:Failed|FellBack)$/.test(cause.reason) && ` ${root.message}`.includes(` ${cause.object.name}: `)
+    return /^Update(?:Failed|FellBack)$/.test(cause.reason) && listsFailedMachine(root.message, cause.object.name)
   if (kind === CONTROL_PLANE) return root.reason === 'NoLeader' && cause.reason === 'NotScheduled'
   if (cause.reason === 'MemberUnreachable' && OUTAGES.includes(root.reason))
     return cause.message.split(/,? /).some((word) => hostOfMemberName(word) === name)

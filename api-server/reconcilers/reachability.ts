@@ -13,6 +13,7 @@ import { backoffMs } from '../../lib/async/backoff.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { findCondition, hasSameCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { findReportingServer } from '../../lib/diagnosis/message-compat.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { addressText } from '../address.ts'
 import type { ReverseTunnels } from '../backends/reverse-tunnels.ts'
@@ -150,7 +151,7 @@ export function shouldReplace(
 ): boolean {
   if (severity(own) > severity(stored)) return true
   if (stored === undefined) return false
-  const author = /^server (\S+) /.exec(stored.message)?.[1]
+  const author = findReportingServer(stored.message)
   // A server of 0.2.0 does not name itself, and repeats its report every minute.
   return author === undefined ? isNew || otherServers().length === 0 : !otherServers().includes(author)
 }

@@ -1,5 +1,6 @@
 /** Explains failures that a full disk causes. The system's own error often names no file. */
 import { constants } from 'node:os'
+import { isStoreDiskFull } from '../../lib/client/message-compat.ts'
 
 /** lmdb reports the number, Node.js the name. */
 const CODES: readonly unknown[] = ['ENOSPC', 'EDQUOT', constants.errno.ENOSPC, constants.errno.EDQUOT]
@@ -7,7 +8,7 @@ const CODES: readonly unknown[] = ['ENOSPC', 'EDQUOT', constants.errno.ENOSPC, c
 export function isDiskFull(error: unknown): boolean {
   if (!(error instanceof Error)) return false
   const { code } = error as NodeJS.ErrnoException
-  return CODES.includes(code) || error.message.includes('the disk of the store is full') || isDiskFull(error.cause)
+  return CODES.includes(code) || isStoreDiskFull(error) || isDiskFull(error.cause)
 }
 
 /** Rethrows a server's startup error, with the directory and the next step if the disk is full. */

@@ -2,6 +2,7 @@
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { AutoscalerMetric, MetricStatus } from '../../crds/kubernetes/autoscaling.ts'
 import { formatUsage } from '../../crds/machine/resource-metrics.ts'
+import { NO_USAGE } from '../../lib/diagnosis/message-compat.ts'
 
 export type Resource = 'cpu' | 'memory'
 /** In cores and bytes. */
@@ -43,9 +44,6 @@ interface Sample {
   readonly request: number
   readonly usage: number
 }
-
-/** Begins the message of the one failure that usually resolves itself. */
-export const NO_USAGE = 'no ready replica has reported'
 
 export function recommend(
   metric: AutoscalerMetric,

@@ -10,6 +10,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { SCHEDULED, type ScheduledReason } from '../../crds/unit/unit-conditions.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
+import { reportsNoMachines } from '../../lib/diagnosis/message-compat.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
 import { bindingOf, claimKeyOf, isUnclaimed } from '../persistent-volumes/matching.ts'
 import { buildPodConstraints } from './pod-placement.ts'
@@ -130,7 +131,7 @@ type PodCondition = NonNullable<NonNullable<Pod['status']>['conditions']>[number
 
 /** A Pod's reason is always Unschedulable, so the Unit reason is derived from the message. */
 function asScheduled({ message = '', lastTransitionTime }: PodCondition): Condition {
-  const reason: ScheduledReason = message.startsWith('0 of 0 ') ? 'NoMachines' : 'NoMachineFits'
+  const reason: ScheduledReason = reportsNoMachines(message) ? 'NoMachines' : 'NoMachineFits'
   return { type: SCHEDULED, status: 'False', reason, message, lastTransitionTime: lastTransitionTime ?? '' }
 }
 

@@ -1,6 +1,7 @@
 /** API errors and their user-facing explanations. */
 import { checkClock } from '../time/clock.ts'
 import { DeadlineError } from '../time/deadline.ts'
+import { includesNextStep } from './message-compat.ts'
 
 /** An error response, normally a Kubernetes `Status`. Branch on `code` or `reason`. */
 export class ApiError extends Error {
@@ -52,11 +53,7 @@ export async function writeUnlessChanged(write: () => Promise<void>): Promise<bo
 /** Explains why a request to `server` (a URL or address) failed, with the next step. */
 export function explainApiFailure(server: string, error: unknown): string {
   // A machine gets its instructions from the server; it must not use the admin kubeconfig.
-  if (
-    error instanceof ApiError &&
-    error.code === 401 &&
-    !/flotilla token create|not valid at this time/.test(error.message)
-  )
+  if (error instanceof ApiError && error.code === 401 && !includesNextStep(error))
     return `The API server at ${server} does not accept the certificate of this kubeconfig (${error.message}). Use a new kubeconfig from the server's data directory; for a machine, join again with "flotilla token create".`
   if (error instanceof ApiError) return `The API server at ${server} rejected the request: ${error.message}`
   if (error instanceof DeadlineError)

@@ -7,6 +7,7 @@ import type { Settings } from '../acme/settings.ts'
 import { findZone, isOrderable } from '../acme/zones.ts'
 import { isIssuedByFlotilla } from '../ingress/acme.ts'
 import { readCertificate } from '../ingress/secrets.ts'
+import { isChallengeFailure } from './message-compat.ts'
 
 /** Stands for objects that the caller may not read. */
 export const FORBIDDEN = 'forbidden'
@@ -110,10 +111,8 @@ function describeOrder({ attempt, settings, hosts }: CertificateSnapshot): Order
   const nextMs = Math.max(Date.parse(attempt.retryAt), Date.parse(attempt.retryAfter ?? attempt.retryAt))
   const description = `attempt ${attempt.count} failed, and the next is at ${timeOf(new Date(nextMs))}: ${attempt.error}`
   const isDns = settings !== FORBIDDEN && hosts.every((host) => findZone(settings.zones, host))
-  return {
-    description,
-    next: attempt.error.includes('could not validate') ? (isDns ? CHECK_ZONE : CHECK_DNS) : undefined,
-  }
+  if (!isChallengeFailure(attempt.error)) return { description }
+  return { description, next: isDns ? CHECK_ZONE : CHECK_DNS }
 }
 
 function timeOf(date: Date): string {

@@ -12,6 +12,7 @@ import { REACHABLE, REACHABLE_REASONS } from '../../../crds/machine/reachable.ts
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { isHeldByBudget } from '../../../lib/diagnosis/message-compat.ts'
 import type { Explanation } from '../../../lib/diagnosis/report.ts'
 import { explainUpdate, suggestUpdateSteps } from '../../../lib/diagnosis/update.ts'
 import { isActive } from '../../../lib/workloads/unit-state.ts'
@@ -58,7 +59,7 @@ function availability({ metadata, spec, status }: Readonly<Machine>): Omit<Expla
   const uncordon = `flotilla uncordon ${metadata.name}`
   const drained = findCondition(status?.conditions, DRAINED)
   const drain = drained?.status === 'True' ? 'is ready, and drained' : 'is ready, and being drained'
-  const isBudgetShort = drained?.status !== 'True' && drained?.message.includes('disruption budget')
+  const isBudgetShort = drained?.status !== 'True' && isHeldByBudget(drained?.message ?? '')
   const ofBudget = isBudgetShort ? ['scale up the workload or relax its disruption budget: kubectl edit pdb'] : []
   const isForUpdate = metadata.annotations?.[REBOOT_LOCK_ANNOTATION] !== undefined
   if (isDraining({ spec }) && isForUpdate) return { verdict: `${drain} for its update`, tone: 'warn', next: ofBudget }

@@ -11,6 +11,12 @@ import type { Unit } from '../../../crds/unit/unit.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { isBoundByOwner, isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import {
+  findUnreadyMachine,
+  parseIgnoredSettings,
+  parseRefusal,
+  parseSchedulingFailure,
+} from '../../../lib/diagnosis/message-compat.ts'
 import type { Explanation } from '../../../lib/diagnosis/report.ts'
 
 export interface UnitSnapshot {
@@ -114,7 +120,7 @@ function notPlaced(snapshot: UnitSnapshot): Explanation | undefined {
 function nextForPlacement({ reason, message }: Condition): string[] {
   if (reason === 'NoMachines')
     return ['start an agent: "flotilla token create" prints the command that joins a machine']
-  const [machine] = /[a-z0-9][-a-z0-9.]{0,252}(?=: not ready)/.exec(message) ?? []
+  const machine = findUnreadyMachine(message)
   return machine === undefined ? ['flotilla get machines -o wide'] : [`flotilla why machine/${machine}`]
 }
 
@@ -236,23 +242,30 @@ function nextFor(reason: string, { unit }: UnitSnapshot): string[] {
   }
 }
 
-/** Chooses a remedy from the error message, since the unit's content is not always at fault. */
+/** Chooses a remedy by the cause, since the unit's content is not always at fault. */
 function afterRefusal(unit: Readonly<Unit>): string[] {
   const { name } = unit.metadata
   const machine = unit.status?.machineName
   const { message = '' } = findCondition(unit.status?.conditions, 'Active') ?? {}
-  const [, older] = /belongs to the older Unit (\S+)/.exec(message) ?? []
-  if (older) return [`delete one of the two: flotilla delete unit ${older}, or flotilla delete unit ${name}`]
-  const [, needed] = /^Unit (\S+) not found here/.exec(message) ?? []
-  if (needed)
-    return [
-      `put MachineOf=${needed} under [X-Fleet] in spec.content, and apply ${needed} too if the fleet does not have it`,
-    ]
-  if (/ masked/.test(message)) return [`flotilla exec ${machine} -- systemctl unmask ${unit.spec.unitName ?? name}`]
-  if (/cannot keep a copy/.test(message)) return [`free disk space on ${machine}: flotilla exec ${machine} -- df -h`]
-  if (/outranks any link/.test(message)) return [`apply it under another name, or remove that file from ${machine}`]
-  if (/could not be verified/.test(message)) return [`no action needed: ${machine} retries automatically`]
-  return ['fix the reported error in spec.content and apply it again']
+  const refusal = parseRefusal(message)
+  switch (refusal.cause) {
+    case 'NameConflict':
+      return [`delete one of the two: flotilla delete unit ${refusal.unit}, or flotilla delete unit ${name}`]
+    case 'MissingDependency':
+      return [
+        `put MachineOf=${refusal.unit} under [X-Fleet] in spec.content, and apply ${refusal.unit} too if the fleet does not have it`,
+      ]
+    case 'Masked':
+      return [`flotilla exec ${machine} -- systemctl unmask ${unit.spec.unitName ?? name}`]
+    case 'DiskFull':
+      return [`free disk space on ${machine}: flotilla exec ${machine} -- df -h`]
+    case 'ShadowedByFile':
+      return [`apply it under another name, or remove that file from ${machine}`]
+    case 'NotVerified':
+      return [`no action needed: ${machine} retries automatically`]
+    case 'InvalidContent':
+      return ['fix the reported error in spec.content and apply it again']
+  }
 }
 
 function withIgnoredSettings(explanation: Explanation, unit: Readonly<Unit>): Explanation {
@@ -266,7 +279,7 @@ function withIgnoredSettings(explanation: Explanation, unit: Readonly<Unit>): Ex
 function ignoredIn({ metadata, spec, status }: Readonly<Unit>): readonly string[] {
   const contentCondition = findCondition(status?.conditions, 'ContentUnderstood')
   if (contentCondition?.observedGeneration === metadata.generation && contentCondition !== undefined)
-    return contentCondition.status === 'False' ? contentCondition.message.split('; ') : []
+    return contentCondition.status === 'False' ? parseIgnoredSettings(contentCondition.message) : []
   return ignoredSettings(spec.unitName ?? metadata.name, spec.content)
 }
 
@@ -358,10 +371,8 @@ function parseEntry(entry: unknown): Entry[] {
   return subresource ? [] : [{ manager, time, fields: fields as Readonly<Record<string, unknown>> }]
 }
 
-/** `0 of 2 machines are available: m1: not ready (X); m2: tainted Y` becomes a headline and one line per machine. */
+/** A headline and one line per machine. */
 function splitReasons(message: string): string[] {
-  const [, head, details] = /^(\d+ of \d+ machines [^:]*): (.*)$/s.exec(message) ?? []
-  return head === undefined || details === undefined
-    ? [message]
-    : [head, ...details.split('; ').map((each) => `  ${each}`)]
+  const { headline, rejections } = parseSchedulingFailure(message)
+  return [headline, ...rejections.map((rejection) => `  ${rejection}`)]
 }

@@ -1,8 +1,8 @@
 /** The health of a HorizontalPodAutoscaler: whether it can compute a replica count and apply it. */
-import { NO_USAGE } from '../../../controllers/autoscaler/recommend.ts'
 import { Unit } from '../../../crds/index.ts'
 import type { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
 import type { Deployment } from '../../../crds/kubernetes/index.ts'
+import { parseMetricFailure } from '../../../lib/diagnosis/message-compat.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { WORKLOADS } from '../owners.ts'
 import type { View } from '../view.ts'
@@ -56,7 +56,7 @@ async function assessObstacle(autoscaler: Autoscaler, condition: Condition, view
   const since = lastTransitionTime ?? undefined
   const isPartial = condition.status === 'True'
   const target = await checkScaleTarget(autoscaler, view)
-  if (message.includes(NO_USAGE)) {
+  if (parseMetricFailure(message) === 'NoUsage') {
     // The condition may have been False before for another reason, so the Event tells when this one began.
     const isNew = await view.findLatestWarning(
       autoscaler,
@@ -81,8 +81,9 @@ function nextSteps(autoscaler: Autoscaler, message: string): string[] {
   const { metadata, spec } = autoscaler
   const { kind, name } = spec.scaleTargetRef
   const target = `${kind.toLowerCase()} ${name}${kind === Unit.kind ? '' : ` -n ${metadata.namespace}`}`
-  if (message.includes(NO_USAGE)) return ['check that the machines report usage: flotilla top machines']
-  return [message.includes('missing request') ? `set the request: kubectl edit ${target}` : editCommand(autoscaler)]
+  const failure = parseMetricFailure(message)
+  if (failure === 'NoUsage') return ['check that the machines report usage: flotilla top machines']
+  return [failure === 'MissingRequest' ? `set the request: kubectl edit ${target}` : editCommand(autoscaler)]
 }
 
 /** Healthy if the target is missing, hidden or of a custom kind. */

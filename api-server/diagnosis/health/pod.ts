@@ -4,6 +4,7 @@ import { claimNames } from '../../../controllers/scheduler/volume-claims.ts'
 import { ConfigMap, Machine, NetworkPolicy, PersistentVolumeClaim, type Pod, Secret } from '../../../crds/index.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { DEFAULT_SERVICE_RANGE } from '../../../crds/subnet/service-range.ts'
+import { isRestartingProbeFailure } from '../../../lib/diagnosis/message-compat.ts'
 import { explainEgress, type Policy } from '../../../lib/diagnosis/network-policy.ts'
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { isReady } from '../../../lib/workloads/pod-state.ts'
@@ -187,7 +188,7 @@ async function checkCrashLoop(
     ? state.waiting.reason === 'CrashLoopBackOff' && (restartCount > 0 || exit.reason === 'StartError')
     : restartCount >= CRASH_LOOP_RESTARTS && ranMs < SHORT_RUN_MS && !hasRecovered && !isFinished
   if (!isLooping) return undefined
-  const probe = await view.findLatestWarning(pod, ({ message = '' }) => /^(?:Liveness|Startup) probe/.test(message))
+  const probe = await view.findLatestWarning(pod, ({ message = '' }) => isRestartingProbeFailure(message))
   const restarts = `${restartCount} restart${restartCount === 1 ? '' : 's'}`
   const message = `${describeExit(containerLabel(pod, name), exit)} (CrashLoopBackOff, ${restarts})${probe ? `; ${probe}` : ''}`
   const since = pod.status?.conditions?.find(({ type }) => type === 'Ready')?.lastTransitionTime ?? undefined

@@ -5,6 +5,7 @@ import { type Diagnosis, diagnose } from '../../../controllers/scheduler/simulat
 import type { Storage } from '../../../controllers/scheduler/volume-claims.ts'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
+import { mentionsAnyMachine } from '../../../lib/diagnosis/message-compat.ts'
 import type { PartialObject, View } from '../view.ts'
 import { isRebooting } from './machine.ts'
 import { APPLY_GRACE_MS, afterGrace, CONTROLLER_GRACE_MS, failed, type HealthResult, PROGRESSING } from './result.ts'
@@ -25,8 +26,8 @@ export function checkUnscheduled(object: PartialObject, refusal: Refusal | undef
   const message = refusal.message ?? ''
   // It may be tied to a machine that is rebooting for an update.
   const rebooting = view.memoize('rebooting', () => view.list<Machine>(Machine).filter((one) => isRebooting(one, view)))
-  const words = new Set(rebooting.length > 0 ? message.split(/[ ,:;]/) : [])
-  if (rebooting.some(({ metadata }) => words.has(metadata.name))) return PROGRESSING
+  const rebootingNames = rebooting.map(({ metadata }) => metadata.name)
+  if (mentionsAnyMachine(message, rebootingNames)) return PROGRESSING
   const since = refusal.lastTransitionTime ?? undefined
   return afterGrace(failed(object, UNSCHEDULABLE, `not scheduled: ${message}`, { since }), APPLY_GRACE_MS, view)
 }

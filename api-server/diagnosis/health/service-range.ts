@@ -9,6 +9,7 @@ import {
   type ServiceRange,
 } from '../../../crds/subnet/service-range.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { parseNetworkProblem } from '../../../lib/diagnosis/message-compat.ts'
 import type { View } from '../view.ts'
 import { afterGrace, CONTROLLER_GRACE_MS, failed, HEALTHY, type HealthResult } from './result.ts'
 
@@ -36,7 +37,7 @@ export function checkServiceRange(machine: Readonly<Machine>, view: View): Healt
   const isReported = network?.reason === SERVICE_RANGE_OVERLAP
   if (!isReported && shared.length === 0) return HEALTHY
   const cause = isReported
-    ? network.message.replace(/^has [^;]*; /, '')
+    ? parseNetworkProblem(network.message)
     : `the Service range ${services?.cidr} overlaps ${shared.join(', ')}`
   const remedy = `renumber that network, or accept the overlap with "kubectl annotate machine ${metadata.name} ${ALLOW_OVERLAP_ANNOTATION}=true"`
   return failed(machine, SERVICE_RANGE_OVERLAP, `${cause}; ${remedy}`, details)

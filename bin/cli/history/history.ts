@@ -1,6 +1,7 @@
 /** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
 import { age } from '../../../crds/kind/age.ts'
 import { ApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
 import { objectPath } from '../../../lib/client/resources.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { toYaml } from '../../../lib/encoding/yaml.ts'
@@ -47,7 +48,7 @@ export async function undo(
   const { path, subject } = await locate(session, word, options)
   const request = { body: { to: options.to }, query: { dryRun: options.dryRun ? 'All' : undefined }, signal }
   const { value } = await api.request('POST', `${path}/${UNDO}`, request).catch((error: unknown) => {
-    if (!isApiError(error, 422) || !/immutable/.test(error.message)) return explainUnsupported(error)
+    if (!isApiError(error, 422) || !isImmutableFieldChange(error)) return explainUnsupported(error)
     throw new Error(
       `nothing was changed: ${error.message}\nOnly a new object can have the earlier value. To find it, run: flotilla history ${subject}`,
     )
@@ -75,7 +76,7 @@ async function locate({ api, signal }: Session, word: string, { namespace = api.
 
 /** Release 0.1.0 and aggregated APIs do not have these subresources. */
 function explainUnsupported(error: unknown): never {
-  if (error instanceof ApiError && error.code === 404 && /could not find the requested resource/.test(error.message))
+  if (error instanceof ApiError && error.code === 404 && isUnknownPath(error))
     throw new Error(
       'the server keeps no history of this kind; history needs a Flotilla server of release 0.2.0 or later',
     )

@@ -1,5 +1,6 @@
 /** Waits until objects are healthy and stay so, and shows their progress on standard error. */
 
+import { isFailedJobVerdict } from '../../../lib/client/message-compat.ts'
 import { knownType, PODS, UNITS } from '../../../lib/client/resources.ts'
 import type { Assessment, Cause } from '../../../lib/diagnosis/report.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
@@ -148,7 +149,7 @@ function hasWork(targets: readonly WaitTarget[], { findRegressions }: WaitOption
 
 function isFinal({ target, assessment: { cause, verdict } }: Checked): boolean {
   // The cause of a failed Job is the pod that it gave up on.
-  if (target.type.kind === 'Job' && verdict.startsWith('has failed')) return true
+  if (target.type.kind === 'Job' && isFailedJobVerdict(verdict)) return true
   if (cause === undefined || !FINAL_REASONS.has(cause.reason)) return false
   return cause.object.kind === 'Unit' || isOwnCause(target, cause)
 }

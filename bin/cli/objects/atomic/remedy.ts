@@ -1,5 +1,6 @@
 /** Tells the user how to take back a change that the revert could not. */
 import { isApiError } from '../../../../lib/client/api-error.ts'
+import { isPermissionDenied } from '../../../../lib/client/message-compat.ts'
 import { knownType, objectPath, qualifiedName } from '../../../../lib/client/resources.ts'
 import { type History, REVISIONS } from '../../../../lib/history/api.ts'
 import { isTransientError } from '../../client/watch.ts'
@@ -34,10 +35,7 @@ export function describeRemedy(
   if (before && revision === undefined) return undefined
   const command = before ? `flotilla undo ${object} --to ${revision}` : `flotilla delete ${object} --ignore-not-found`
   if (isTransientError(error)) return `once this is resolved, run: ${command}`
-  if (
-    isApiError(error, 401) ||
-    (isApiError(error, 403) && / cannot \w+ resource |attempting to grant/.test(error.message))
-  )
+  if (isApiError(error, 401) || (isApiError(error, 403) && isPermissionDenied(error)))
     return `as a user with the permission, run: ${command}`
   return before && `to see the previous version, run: flotilla history ${object} --revision ${revision}`
 }

@@ -1,4 +1,6 @@
 /** Client for the exec subresource, using the v5.channel.k8s.io protocol like kubectl and `flotilla exec`. */
+
+import { isUpgradeRequired } from '../../../../lib/client/message-compat.ts'
 import { authorization, authSubprotocols } from '../data/session.ts'
 
 const PROTOCOL = 'v5.channel.k8s.io'
@@ -71,7 +73,7 @@ async function fetchHandshakeError(path: string): Promise<string> {
   try {
     const answer = await fetch(path, { headers: authorization() })
     const { message = '' } = (await answer.json()) as { readonly message?: string }
-    return /upgrade/i.test(message) ? 'The connection was refused.' : `Cannot start a shell: ${message}`
+    return isUpgradeRequired({ message }) ? 'The connection was refused.' : `Cannot start a shell: ${message}`
   } catch {
     return 'The console is unreachable.'
   }
