@@ -42,6 +42,12 @@ const RULES: readonly TextRule[] = [
     forbidden: /^import \{[^}]*\bcreateServer\b[^}]*\} from 'node:http'/,
     why: 'web pages reach what has no TLS: serve it with createPlaintextServer of lib/http/serve.ts',
   },
+  {
+    applies: isScript,
+    // An unindented comment between two empty lines, or a doc comment that another one follows.
+    forbidden: /(?<=\n\n)(?:(?:\/\/.*\n)+(?=\n)|\/\*\*.*\n(?: \*.*\n)*(?=\n|\/\*\*|import ))/,
+    why: 'this comment documents no declaration: attach it to one, or move it to the top of the file',
+  },
   { applies: isScript, forbidden: /^ *\.\.\.\{ /, why: 'write the properties into the enclosing object' },
   { applies: (path) => !isProse(path), forbidden: /(?:^|[^a-z])\/(?:work|root)\/[\w.]/, why: 'a path of one machine' },
   {

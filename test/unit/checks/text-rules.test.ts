@@ -20,6 +20,9 @@ const refused: readonly [string, string, string][] = [
   ['a registry in the lock file', 'package-lock.json', '"resolved": "htt' + 'ps://r.example/a.tgz"'],
   ['a host in a set-up script', 'bin/a.sh', 'curl htt' + 'ps://example.com'],
   ['a plain listener without its guard', 'node-agent/a.ts', "import { createServer } from 'node:http'"],
+  ['a file header in mid-file', 'crds/a.ts', 'const a = 1\n\n/**\n * Header.\n */\n\nconst b = 2\n'],
+  ['a file header above a doc comment', 'crds/a.ts', 'const a = 1\n\n/** Header. */\n/** B. */\nconst b = 2\n'],
+  ['a section comment', 'crds/a.ts', 'const a = 1\n\n// Section\n\nconst b = 2\n'],
   ['a long file', 'crds/a.ts', long],
 ]
 for (const [what, path, text] of refused) {
@@ -29,6 +32,7 @@ for (const [what, path, text] of refused) {
 const fine: readonly [string, string, string][] = [
   ['a long file with its reason', 'crds/a.ts', `/** Longer than most: one table. */\n${long}`],
   ['network, framework and other words', 'crds/a.ts', "const a = 'x/network/framework/y'"],
+  ['a header and attached comments', 'crds/a.ts', '/** Header. */\n\n/**\n * A.\n */\nconst a = 1\n\n// B.\nb()\n'],
   ['loopback in a script', '.ci/run', 'http://127.0.0.1:4001'],
   ['prose about sleeping', 'docs/a.md', 'never await delay' + '(5)'],
 ]
