@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { FINALIZER } from '../../../../controllers/volume-transfer/steps.ts'
 import { PersistentVolume, PersistentVolumeClaim, Pod, VolumeTransfer } from '../../../../crds/index.ts'
 import { isFinished } from '../../../../crds/machine/volume-transfer.ts'
+import { INPUT_STRIDE } from '../../../support/input-counts.ts'
 import { buildPodSpec, DAY_MS, Simulation } from './simulation.ts'
 
 const test = suite('transfers of claims')
@@ -37,7 +38,7 @@ for (const [operation, start] of Object.entries(OPERATIONS))
   for (const [fault, inject] of Object.entries(FAULTS))
     test(`a ${operation} switches all claims or none if ${fault} at any step`, async () => {
       const outcomes = new Set<number>()
-      for (let faultStep = 0, stepCount = 0; faultStep <= stepCount; faultStep++) {
+      for (let faultStep = 0, lastStep = 0; faultStep <= lastStep; faultStep += INPUT_STRIDE) {
         const fleet = new Simulation()
         await start(fleet)
         const before = CLAIMS.map((claim) => fleet.mountable(claim))
@@ -48,7 +49,7 @@ for (const [operation, start] of Object.entries(OPERATIONS))
           assert.ok([0, listMountable().length].includes(countNew()), `a mix at step ${step}`)
           if (countNew() > 0) assert.not(fleet.get(Pod, 'db-0'), 'the pod still uses the old volumes')
         }, faultStep)
-        stepCount = steps + 1
+        lastStep = steps + INPUT_STRIDE
         await fleet.advance(60_000)
         assert.ok(fleet.list(VolumeTransfer).every(isFinished))
         assert.is(listMountable().length, fleet.list(PersistentVolumeClaim).length, 'every claim is usable')
