@@ -2,6 +2,7 @@
 
 import { once } from 'node:events'
 import type { ClientRequest, IncomingMessage, OutgoingHttpHeaders } from 'node:http'
+// biome-ignore lint/style/noRestrictedImports: proxies streams, including watches and upgrades
 import { type Agent, request } from 'node:https'
 import { type Identity, MASTERS_GROUP } from '../../crds/access/identity.ts'
 import type { APIService } from '../../crds/kubernetes/api-service.ts'

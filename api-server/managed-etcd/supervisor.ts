@@ -6,6 +6,7 @@
  * etcd must not outlive the server. Where setpriv (util-linux) exists, it sets PR_SET_PDEATHSIG, which Node cannot do.
  * In addition, a pid file lets the next server kill an orphan. etcd itself locks its data directory.
  */
+// biome-ignore lint/style/noRestrictedImports: supervises a daemon
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFile, rm, writeFile } from 'node:fs/promises'

@@ -1,4 +1,5 @@
 /** One boot of a lab machine, from spawning its first process until it exits. */
+// biome-ignore lint/style/noRestrictedImports: supervises a machine's init process
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { mkdir, open, readFile, writeFile } from 'node:fs/promises'

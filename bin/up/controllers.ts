@@ -2,6 +2,7 @@
  * Runs the controllers of `up` as a `flotilla controllers` child process, so that they can use a second core. The child
  * exits when its IPC channel closes, even if `up` is killed.
  */
+// biome-ignore lint/style/noRestrictedImports: supervises a daemon
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readdirSync } from 'node:fs'

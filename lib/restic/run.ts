@@ -2,6 +2,7 @@
  * Runs restic 0.14 or newer. The versions differ in exit codes and in how long they retry, so failures are recognized by
  * their text, and a command that makes no progress is stopped within a minute.
  */
+// biome-ignore lint/style/noRestrictedImports: streams data and progress, and stops restic gracefully
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { constants, existsSync } from 'node:fs'
 import { mkdtemp, open, rm } from 'node:fs/promises'

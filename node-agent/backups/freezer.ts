@@ -2,6 +2,7 @@
  * Freezes cgroups for a limited time. A small watchdog process freezes and thaws them, so they are also thawed if the agent
  * crashes or hangs. A file lists them for the case that both are killed.
  */
+// biome-ignore lint/style/noRestrictedImports: the watchdog must outlive the agent
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { rm, writeFile } from 'node:fs/promises'

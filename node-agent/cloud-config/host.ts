@@ -1,4 +1,5 @@
 /** Inspects the users, groups, units and addresses of the target machine or root filesystem. */
+// biome-ignore lint/style/noRestrictedImports: validation is synchronous
 import { spawnSync } from 'node:child_process'
 import { accessSync, constants, existsSync, lstatSync, readFileSync, readlinkSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'

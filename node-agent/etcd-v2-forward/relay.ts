@@ -5,6 +5,7 @@
  * never sent twice: the client gets a 503 because its outcome is unknown.
  */
 import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http'
+// biome-ignore lint/style/noRestrictedImports: a streaming proxy
 import { type Agent, request as open } from 'node:https'
 import { isIP } from 'node:net'
 import type { TLSSocket } from 'node:tls'

@@ -1,5 +1,6 @@
 /** Reads and writes the kernel's network state with iproute2, since Node.js has no netlink support. */
 
+// biome-ignore lint/style/noRestrictedImports: follows a monitor's output
 import { spawn } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'

@@ -4,6 +4,7 @@
  * Under systemd it runs as a transient service, so it has its own cgroup, is outside the agent's memory limit, and
  * leaves no processes behind. Elsewhere it is a child in its own process group, which is killed as a whole.
  */
+// biome-ignore lint/style/noRestrictedImports: streams an interactive command
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { homedir } from 'node:os'

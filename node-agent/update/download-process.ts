@@ -2,6 +2,7 @@
  * Runs a download in a child process, inside a systemd scope with its own CPU and I/O weight. In the agent's process,
  * TLS and hashing would compete with workloads at the agent's weight, and delay its heartbeat.
  */
+// biome-ignore lint/style/noRestrictedImports: streams the download's progress
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'

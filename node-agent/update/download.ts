@@ -7,6 +7,7 @@ import { createReadStream } from 'node:fs'
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
+// biome-ignore lint/style/noRestrictedImports: streams to disk, with a stall timeout instead of a deadline
 import { type Dispatcher, request } from 'undici'
 import { retry } from '../../lib/async/retry.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'

@@ -1,4 +1,5 @@
 /** The `proxy` subresources of pods, Services and nodes: `…/[SCHEME:]NAME[:PORT]/proxy/PATH`. */
+// biome-ignore lint/style/noRestrictedImports: a streaming proxy
 import { type ClientRequest, request as httpRequest, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http'
 import { Machine, Node, Pod } from '../../../crds/index.ts'
 import { MONITORING_PATHS } from '../../../lib/agent-api/stats-summary.ts'

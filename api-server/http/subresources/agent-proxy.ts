@@ -5,6 +5,7 @@
  * Bytes are copied without parsing, so the sockets provide backpressure and half-close.
  */
 import type { IncomingMessage } from 'node:http'
+// biome-ignore lint/style/noRestrictedImports: a streaming proxy
 import { Agent, request as httpsRequest } from 'node:https'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'

@@ -5,6 +5,7 @@
  * Each call goes to one server; after a failure, the next call goes to the next server. Retrying is left to callers,
  * which know whether a write is idempotent.
  */
+// biome-ignore lint/style/noRestrictedImports: failover during a long poll needs a separate connect timeout
 import { Agent, type Dispatcher, request } from 'undici'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { DeadlineError, withDeadline } from '../../../lib/time/deadline.ts'

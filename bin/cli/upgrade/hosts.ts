@@ -1,4 +1,5 @@
 /** Runs upgrade-host.sh on the fleet's hosts: through their agents, or directly on a server that has none. */
+// biome-ignore lint/style/noRestrictedImports: the script must clean up after SIGTERM, and run() sends SIGKILL
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'

@@ -1,4 +1,5 @@
 /** The commands that configure the backup repository and its key, or access it directly. */
+// biome-ignore lint/style/noRestrictedImports: the user's restic command is interactive
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { BackupPolicy, DEFAULT_POLICY } from '../../../crds/backup/backup-policy.ts'

@@ -4,6 +4,7 @@
  */
 import type { FastifyInstance, FastifyReply } from 'fastify'
 import * as oidc from 'openid-client'
+// biome-ignore lint/style/noRestrictedImports: openid-client requires the fetch interface
 import { Agent, fetch } from 'undici'
 import type { Guard } from './origin-guard.ts'
 import { HttpError, unavailable } from './responses.ts'

@@ -1,5 +1,7 @@
 /** Proxies requests to the API server with the user's credentials, applying backpressure in both directions. */
+// biome-ignore lint/style/noRestrictedImports: a streaming proxy
 import { request as httpRequest, type IncomingHttpHeaders, type IncomingMessage, type ServerResponse } from 'node:http'
+// biome-ignore lint/style/noRestrictedImports: a streaming proxy
 import { request as httpsRequest } from 'node:https'
 import type { Duplex } from 'node:stream'
 import { pipeline } from 'node:stream/promises'

@@ -1,6 +1,7 @@
 /** Verifies a server against a CA key hash and checks the clock skew, before any secret is sent. */
 import { X509Certificate } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
+// biome-ignore lint/style/noRestrictedImports: reads the certificate chain from the socket
 import { request } from 'node:https'
 import type { TLSSocket } from 'node:tls'
 import type { JoinCredentials } from '../../../lib/join/credentials.ts'

@@ -1,4 +1,5 @@
 /** Runs shell scripts on a host, through the system's ssh with the user's configuration. */
+// biome-ignore lint/style/noRestrictedImports: ssh may prompt, and its progress is streamed
 import { type ChildProcess, spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'

@@ -1,4 +1,5 @@
 /** Starts and stops QEMU. */
+// biome-ignore lint/style/noRestrictedImports: supervises a virtual machine
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'

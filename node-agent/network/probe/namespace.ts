@@ -2,6 +2,7 @@
  * A network namespace that is wired like a pod's, and UDP sockets inside it. A helper process creates both, passes the sockets
  * to the agent and exits. The sockets alone keep the namespace alive, so it costs no process and disappears with the agent.
  */
+// biome-ignore lint/style/noRestrictedImports: keeps a helper process in a network namespace
 import { type ChildProcess, spawn } from 'node:child_process'
 import type { Socket } from 'node:dgram'
 import { existsSync } from 'node:fs'

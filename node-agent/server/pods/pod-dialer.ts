@@ -2,6 +2,7 @@
  * Connects to ports on a pod's localhost. A helper process in the pod's network namespace opens each connection and
  * passes the socket to the agent, so no data flows through the helper.
  */
+// biome-ignore lint/style/noRestrictedImports: keeps a helper process in a network namespace
 import { spawn } from 'node:child_process'
 import type { Socket } from 'node:net'
 

@@ -2,6 +2,7 @@
  * Runs commands as child processes in their own sessions. Output goes directly to the unit's log file, because a pipe
  * would fill up or break when the agent dies.
  */
+// biome-ignore lint/style/noRestrictedImports: supervises a unit's processes
 import { spawn } from 'node:child_process'
 import { accessSync, closeSync, constants, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'

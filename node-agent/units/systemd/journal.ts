@@ -1,4 +1,5 @@
 /** Reads the journal through journalctl, whose output format is stable, unlike that of the journal files. */
+// biome-ignore lint/style/noRestrictedImports: streams the journal
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { formatJournalEntry, type JournalEntry, parseEntry } from '../../../lib/agent-api/journal-entry.ts'

@@ -1,4 +1,5 @@
 /** Reads a tree in a separate process. */
+// biome-ignore lint/style/noRestrictedImports: streams a listing of any size
 import { spawn } from 'node:child_process'
 import { decodeListing } from './listing.ts'
 import type { ManifestEntry, ManifestOptions } from './manifest.ts'

@@ -2,6 +2,7 @@
  * Copies a volume between two machines with rsync, over a connection through the API server. The source runs a
  * read-only rsync daemon that is confined to the volume, so neither a symlink nor the receiver can reach other files.
  */
+// biome-ignore lint/style/noRestrictedImports: connects rsync to a stream
 import { type ChildProcess, type ChildProcessByStdio, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'

@@ -4,6 +4,7 @@
  * A killed process cannot clean up, so a separate watchdog shell reads a pipe that only this process holds open, and
  * kills the group at end of file.
  */
+// biome-ignore lint/style/noRestrictedImports: the user's command is interactive and has no time limit
 import { type ChildProcess, spawn } from 'node:child_process'
 import { constants } from 'node:os'
 import { sendSignal } from '../../../../lib/os/signals.ts'
