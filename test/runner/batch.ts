@@ -4,6 +4,9 @@ import type { TestFile } from './groups.ts'
 import type { FileRun } from './run-file.ts'
 import { evaluateRun, processProblems, type Rules, type Verdict } from './verdict.ts'
 
+/** What each file adds to the longest deadline in its batch. */
+const DEADLINE_PER_FILE_MS = 1_000
+
 export interface BatchResult {
   /** One for each file that failed or skipped tests, and one for the others and the process. */
   readonly verdicts: readonly Verdict[]
@@ -17,10 +20,11 @@ export function createBatches(files: readonly TestFile[], size: number): TestFil
   return Array.from({ length: count }, (_, batchIndex) => files.filter((_file, index) => index % count === batchIndex))
 }
 
-/** Describes a batch for `runFile`. Its deadline is that of the slowest file, and as much again for all others. */
+/** Describes a batch for `runFile`. */
 export function combineFiles(batch: readonly TestFile[]): TestFile {
   const longestDeadlineMs = Math.max(...batch.map((file) => file.deadlineMs))
-  return { path: batch.map((file) => file.path).join(' '), deadlineMs: 2 * longestDeadlineMs }
+  const deadlineMs = longestDeadlineMs + batch.length * DEADLINE_PER_FILE_MS
+  return { path: batch.map((file) => file.path).join(' '), deadlineMs }
 }
 
 function describeFiles(files: readonly { readonly path: string }[]): string {

@@ -26,7 +26,7 @@ export interface TestFile {
 const LANES = availableParallelism() + 1
 
 export const GROUPS: Readonly<Record<GroupName, Group>> = {
-  unit: { name: 'unit', lanes: LANES, spareLanes: 0, batch: 24, deadlineMs: 30_000 },
+  unit: { name: 'unit', lanes: LANES, spareLanes: 0, batch: 80, deadlineMs: 30_000 },
   integration: { name: 'integration', lanes: LANES, spareLanes: 5, batch: 1, deadlineMs: 60_000 },
   lab: { name: 'lab', lanes: 2, spareLanes: 6, batch: 1, deadlineMs: 120_000 },
   faults: { name: 'faults', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 600_000 },

@@ -43,10 +43,7 @@ export const BATCH_MAIN = join(import.meta.dirname, 'batch-main.ts')
 /** The start of the last line of uvu's summary. */
 const SUMMARY_END = '\n  Duration: '
 
-/**
- * A test of running components exits before optimized code repays its compilation; bin/daemons/heap.ts explains the
- * flags. Unit tests compute for longer, and gain nothing from them.
- */
+/** Most tests exit before optimized code repays its compilation; bin/daemons/heap.ts explains the flags. */
 const V8_FLAGS = [
   '--no-wasm-dynamic-tiering',
   '--no-wasm-tier-up',
@@ -133,8 +130,7 @@ export async function runFile(root: string, file: TestFile, stop: AbortSignal, b
   const startMs = performance.now()
   const mark = newMark()
   const directory = mkdtempSync(join(TEMP_ROOT, 'fl-test-'))
-  const flags = file.path.startsWith('test/unit/') ? [] : V8_FLAGS
-  const child = start(root, [...flags, ...argumentsFor(file.path, bundle)], mark, directory)
+  const child = start(root, [...V8_FLAGS, ...argumentsFor(file.path, bundle)], mark, directory)
   const isBatch = file.path.includes(' ')
   const output = readOutput(child, isBatch ? BATCH_END : SUMMARY_END)
   const done = new AbortController()
