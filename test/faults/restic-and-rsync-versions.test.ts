@@ -1,9 +1,10 @@
 // deadline: 3000 s
 /** The tests in `data`, unchanged, with Debian 13's restic and the rsync of Debian 12's main archive on all machines. */
 import { readdirSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { overlayPackages } from '../support/lab/debian-packages.ts'
+import { expectTestsToPass } from '../support/nested-run.ts'
 import { runProcess } from '../support/process.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { DATA_REQUIREMENTS } from './data/lab.ts'
@@ -14,7 +15,6 @@ overlayPackages(
 )
 
 const test = suiteOf('restic 0.18 and rsync 3.2.7', { needs: [...DATA_REQUIREMENTS, 'dpkg'] })
-const ROOT = resolve(import.meta.dirname, '../..')
 
 test.before(async () => {
   assert.match((await runProcess(['restic', 'version'])).stdout, 'restic 0.18')
@@ -22,11 +22,6 @@ test.before(async () => {
 })
 
 for (const file of readdirSync(join(import.meta.dirname, 'data')).filter((name) => name.endsWith('.test.ts')))
-  test(`${file} passes`, async () => {
-    const argv = ['node_modules/.bin/tsx', 'test/run.ts', 'faults', `data/${file}`]
-    const { code, stdout, stderr } = await runProcess(argv, { cwd: ROOT, timeoutMs: 900_000 })
-    assert.is(code, 0, `${stdout}${stderr}`)
-    assert.match(stdout, /\n\d+ passed, 0 failed\n$/)
-  })
+  test(`${file} passes`, () => expectTestsToPass(`test/faults/data/${file}`))
 
 test.run()
