@@ -40,7 +40,7 @@ const cpuMicros = ({ puts }: SpeedResult, writers: number) =>
 
 /** Every store starts empty. Returns the embedded store's result. */
 async function speedRound(collect: Collector, settings: Settings): Promise<SpeedResult> {
-  const embedded = await measure(collect, settings, EMBEDDED, { kind: 'embedded', folder: tempDir() })
+  const embedded = await measure(collect, settings, EMBEDDED, { kind: 'embedded', directory: tempDir() })
   const results = new Map<string, SpeedResult>([[EMBEDDED, embedded]])
   let gatewayRate = 0
   for (const kind of ['etcd', 'raw etcd'] as const) {

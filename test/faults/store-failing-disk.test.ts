@@ -33,7 +33,7 @@ test('a failed sync rejects the write with the cause, reads continue, and no ack
   await using disk = await failingDisk()
   const acknowledged = new Map<string, string>()
   {
-    await using store = await openEmbeddedStore({ dataDir: disk.folder })
+    await using store = await openEmbeddedStore({ dataDir: disk.directory })
     for (let i = 0; i < 10; i++) {
       await write(store, put(`/w/${i}`, `before ${i}`))
       acknowledged.set(`/w/${i}`, `before ${i}`)
@@ -52,7 +52,7 @@ test('a failed sync rejects the write with the cause, reads continue, and no ack
     }
   }
   await disk.remount()
-  await using again = await openEmbeddedStore({ dataDir: disk.folder })
+  await using again = await openEmbeddedStore({ dataDir: disk.directory })
   await checkKept(again, acknowledged)
   await write(again, put('/w/0', 'goes on'))
 })
@@ -61,13 +61,13 @@ test('writes after a disk repair survive a reboot, even if the store was reopene
   await using disk = await failingDisk()
   const acknowledged = new Map<string, string>()
   for (const isRestarted of [false, true]) {
-    let store = await openEmbeddedStore({ dataDir: disk.folder })
+    let store = await openEmbeddedStore({ dataDir: disk.directory })
     disk.fail()
     assert.instance(await writeUntilRefused(store, acknowledged), UnavailableError)
     disk.repair()
     if (isRestarted) {
       await store[Symbol.asyncDispose]()
-      store = await openEmbeddedStore({ dataDir: disk.folder })
+      store = await openEmbeddedStore({ dataDir: disk.directory })
     }
     for (let n = 0; n < 10; n++) {
       const [key, value] = [`/mended/${isRestarted}/${n}`, `${n} `.padEnd(50_000, 'y')]
@@ -76,7 +76,7 @@ test('writes after a disk repair survive a reboot, even if the store was reopene
     }
     await store[Symbol.asyncDispose]()
     await disk.remount()
-    await using again = await openEmbeddedStore({ dataDir: disk.folder })
+    await using again = await openEmbeddedStore({ dataDir: disk.directory })
     await checkKept(again, acknowledged)
   }
 })
@@ -84,7 +84,7 @@ test('writes after a disk repair survive a reboot, even if the store was reopene
 test('a read-only file system rejects writes but serves reads, and a remount finds all data', async () => {
   await using disk = await failingDisk()
   const acknowledged = new Map<string, string>()
-  const store = await openEmbeddedStore({ dataDir: disk.folder })
+  const store = await openEmbeddedStore({ dataDir: disk.directory })
   for (let i = 0; i < 40; i++) {
     await write(store, put(`/w/${i}`, String(i)))
     acknowledged.set(`/w/${i}`, String(i))
@@ -96,11 +96,11 @@ test('a read-only file system rejects writes but serves reads, and a remount fin
     assert.match(String(refusal), /read-only|EROFS/i)
     await checkKept(store, acknowledged)
   }
-  const refusal = await failure(openEmbeddedStore({ dataDir: disk.folder }))
+  const refusal = await failure(openEmbeddedStore({ dataDir: disk.directory }))
   assert.ok(refusal instanceof Error)
   await store[Symbol.asyncDispose]()
   await disk.remount()
-  await using again = await openEmbeddedStore({ dataDir: disk.folder })
+  await using again = await openEmbeddedStore({ dataDir: disk.directory })
   await checkKept(again, acknowledged)
   await write(again, put('/w/0', 'goes on'))
 })

@@ -126,18 +126,18 @@ function inOrder(played: readonly Played[], model: Model): Played[] {
   while (rest.length > 0) {
     const { revision: next = 0n } = rest[0]?.result ?? {}
     const peers = rest.splice(0, rest.filter(({ result }) => result.revision === next).length)
-    const maker = next === revision ? undefined : peers.find((each) => isMaker(each, peers, present))
-    if (maker !== undefined) present = after(maker.transaction, present, next)
+    const owner = next === revision ? undefined : peers.find((each) => isMaker(each, peers, present))
+    if (owner !== undefined) present = after(owner.transaction, present, next)
     revision = next
-    ordered.push(...(maker ? [maker] : []), ...peers.filter((each) => each !== maker))
+    ordered.push(...(owner ? [owner] : []), ...peers.filter((each) => each !== owner))
   }
   return ordered
 }
 
 function isMaker(each: Played, peers: readonly Played[], present: State): boolean {
   if (!each.result.ok || !writes(each.transaction, present)) return false
-  const made = after(each.transaction, present, each.result.revision)
-  return peers.every((peer) => peer === each || !peer.result.ok || !writes(peer.transaction, made))
+  const created = after(each.transaction, present, each.result.revision)
+  return peers.every((peer) => peer === each || !peer.result.ok || !writes(peer.transaction, created))
 }
 
 function writes({ operations }: Transaction, present: State): boolean {

@@ -117,14 +117,14 @@ function configurationOf(people: Readonly<Record<string, Claims>>, seconds: () =
 async function logIn(browser: Browser, name: string, client_id: string): Promise<string> {
   const code_verifier = randomBytes(32).toString('base64url')
   const code_challenge = createHash('sha256').update(code_verifier).digest('base64url')
-  const asked = { client_id, response_type: 'code', scope: 'openid people', redirect_uri: CALLBACK }
-  const query = new URLSearchParams({ ...asked, code_challenge, code_challenge_method: 'S256' })
+  const request = { client_id, response_type: 'code', scope: 'openid people', redirect_uri: CALLBACK }
+  const query = new URLSearchParams({ ...request, code_challenge, code_challenge_method: 'S256' })
   const at = await sentBack(browser, `/auth?${query}`, name)
   const code = new URL(at).searchParams.get('code') ?? ''
   const grant = { client_id, grant_type: 'authorization_code', code, code_verifier, redirect_uri: CALLBACK }
-  const answer = JSON.parse(await text(await browser.send('/token', grant))) as { id_token?: string }
-  if (answer.id_token === undefined) throw new Error(`no id token: ${JSON.stringify(answer)}`)
-  return answer.id_token
+  const response = JSON.parse(await text(await browser.send('/token', grant))) as { id_token?: string }
+  if (response.id_token === undefined) throw new Error(`no id token: ${JSON.stringify(response)}`)
+  return response.id_token
 }
 
 async function sentBack(browser: Browser, from: string, name: string): Promise<string> {
@@ -150,22 +150,23 @@ class Browser {
   }
 
   async follow(path: string, form?: Readonly<Record<string, string>>): Promise<string> {
-    const answer = await this.send(path, form)
-    const said = await text(answer)
-    if (answer.headers.location === undefined) throw new Error(`${path} leads nowhere: ${answer.statusCode} ${said}`)
-    return answer.headers.location
+    const response = await this.send(path, form)
+    const responseText = await text(response)
+    if (response.headers.location === undefined)
+      throw new Error(`${path} leads nowhere: ${response.statusCode} ${responseText}`)
+    return response.headers.location
   }
 
   async send(path: string, form?: Readonly<Record<string, string>>): Promise<IncomingMessage> {
     const cookie = [...this.#cookies].map((pair) => pair.join('=')).join('; ')
     const headers = { cookie, ...(form && { 'content-type': 'application/x-www-form-urlencoded' }) }
-    const asked = request(new URL(path, this.#origin), { ca: this.#ca, method: form ? 'POST' : 'GET', headers })
-    asked.end(form && new URLSearchParams(form).toString())
-    const [answer] = (await once(asked, 'response')) as [IncomingMessage]
-    for (const set of answer.headers['set-cookie'] ?? []) {
+    const requested = request(new URL(path, this.#origin), { ca: this.#ca, method: form ? 'POST' : 'GET', headers })
+    requested.end(form && new URLSearchParams(form).toString())
+    const [response] = (await once(requested, 'response')) as [IncomingMessage]
+    for (const set of response.headers['set-cookie'] ?? []) {
       const [, name = '', value = ''] = /^([^=]+)=([^;]*)/.exec(set) ?? []
       this.#cookies.set(name, value)
     }
-    return answer
+    return response
   }
 }

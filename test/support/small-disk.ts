@@ -16,7 +16,7 @@ function unmount(directory: string): Promise<unknown> {
 }
 
 export interface SmallDisk extends AsyncDisposable {
-  readonly folder: string
+  readonly directory: string
   /** Fills or frees all remaining space. */
   fill(): void
   free(): void
@@ -51,7 +51,7 @@ export async function smallTmpfs(mebibytes: number): Promise<SmallDisk> {
   const directory = tempDir()
   await must('mount', '-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'tmpfs', directory)
   return {
-    folder: directory,
+    directory,
     ...ballastIn(directory),
     resize: (size) => must('mount', '-o', `remount,size=${size}m`, directory),
     [Symbol.asyncDispose]: async () => void (await unmount(directory)),
@@ -59,7 +59,7 @@ export async function smallTmpfs(mebibytes: number): Promise<SmallDisk> {
 }
 
 export interface FailingDisk extends AsyncDisposable {
-  readonly folder: string
+  readonly directory: string
   /** Makes syncs of new blocks fail with an I/O error. */
   fail(): void
   repair(): void
@@ -75,14 +75,14 @@ export interface FailingDisk extends AsyncDisposable {
  */
 export async function failingDisk(): Promise<FailingDisk> {
   const below = await smallTmpfs(96)
-  const [image, directory] = [join(below.folder, 'disk'), join(below.folder, 'mounted')]
+  const [image, directory] = [join(below.directory, 'disk'), join(below.directory, 'mounted')]
   mkdirSync(directory)
   await must('truncate', '-s', '512M', image)
   await must('mkfs.ext4', '-q', '-F', '-O', '^has_journal', '-E', 'lazy_itable_init=0', image)
   const mount = () => must('mount', '-o', 'loop,errors=continue', image, directory)
   await mount()
   return {
-    folder: directory,
+    directory,
     fail: () => below.fill(),
     repair: () => below.free(),
     turnReadOnly: () => must('mount', '-o', 'remount,abort', directory),

@@ -36,12 +36,12 @@ export async function until<T>(
   { timeoutMs: quietMs = 5_000, what }: UntilOptions,
 ): Promise<Exclude<T, undefined | null | false | 0 | ''>> {
   const timeoutMs = quietMs * TIMEOUT_FACTOR
-  const begunMs = performance.now()
-  const deadline = begunMs + timeoutMs
+  const startMs = performance.now()
+  const deadline = startMs + timeoutMs
   let last: unknown
-  for (let pauseMs = 1; ; pauseMs = nextPauseMs(pauseMs, performance.now() - begunMs)) {
-    const askedMs = performance.now()
-    const leftMs = Math.max(1, Math.ceil(deadline - askedMs))
+  for (let pauseMs = 1; ; pauseMs = nextPauseMs(pauseMs, performance.now() - startMs)) {
+    const requestedMs = performance.now()
+    const leftMs = Math.max(1, Math.ceil(deadline - requestedMs))
     let isSettled = false
     const check = Promise.resolve()
       .then(condition)
@@ -49,15 +49,15 @@ export async function until<T>(
         isSettled = true
       })
     try {
-      const answer = await within(leftMs, check, 'the condition itself', 1)
-      if (answer) return answer as Exclude<T, undefined | null | false | 0 | ''>
-      last = answer
+      const response = await within(leftMs, check, 'the condition itself', 1)
+      if (response) return response as Exclude<T, undefined | null | false | 0 | ''>
+      last = response
     } catch (error) {
       // A check that the deadline interrupted is less informative than the previous result.
       if (last === undefined || isSettled) last = error
     }
     if (performance.now() >= deadline) throw new Error(`${what}: not within ${timeoutMs} ms; last: ${show(last)}`)
-    await delay(Math.max(pauseMs, Math.min(performance.now() - askedMs, LONGEST_REST_MS)))
+    await delay(Math.max(pauseMs, Math.min(performance.now() - requestedMs, LONGEST_REST_MS)))
   }
 }
 

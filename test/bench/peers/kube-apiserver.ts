@@ -71,20 +71,24 @@ async function endOf({ exited }: RunningProcess): Promise<never> {
 
 /** Paths. */
 interface Files {
-  readonly folder: string
+  readonly directory: string
   readonly authority: string
   readonly certificate: string
   readonly key: string
   readonly tokens: string
 }
 
-function optionsOf(port: number, etcdPort: number, { folder, authority, certificate, key, tokens }: Files): string[] {
+function optionsOf(
+  port: number,
+  etcdPort: number,
+  { directory, authority, certificate, key, tokens }: Files,
+): string[] {
   const options = {
     'etcd-servers': `http://127.0.0.1:${etcdPort}`,
     'bind-address': '127.0.0.1',
     'advertise-address': '127.0.0.1',
     'secure-port': port,
-    'cert-dir': folder,
+    'cert-dir': directory,
     'tls-cert-file': certificate,
     'tls-private-key-file': key,
     'client-ca-file': authority,
@@ -131,7 +135,7 @@ async function credentials(): Promise<{
   }
   const token = randomUUID()
   const files = {
-    folder: directory,
+    directory,
     authority: file('ca.crt', ca),
     certificate: file('server.crt', server.certificate),
     key: file('server.key', server.key),

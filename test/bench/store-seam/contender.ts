@@ -21,7 +21,9 @@ export interface Contender {
 export async function openContender(place: Place): Promise<Contender> {
   if (place.kind === 'raw etcd') return openRawEtcd(place.url)
   const open = () =>
-    place.kind === 'embedded' ? openEmbeddedStore({ dataDir: place.folder }) : openEtcdStore({ endpoints: [place.url] })
+    place.kind === 'embedded'
+      ? openEmbeddedStore({ dataDir: place.directory })
+      : openEtcdStore({ endpoints: [place.url] })
   return throughSeam(await open())
 }
 

@@ -9,7 +9,7 @@ const UID = /"uid":"([0-9a-f-]{24})[0-9a-f]{12}"/
 
 export async function fillLike({ place, keys, like, name }: FillJob): Promise<void> {
   if (place.kind !== 'embedded') throw new Error('only the embedded store is filled')
-  const store = await openEmbeddedStore({ dataDir: place.folder })
+  const store = await openEmbeddedStore({ dataDir: place.directory })
   const { kv } = await store.get(like)
   if (kv === undefined) throw new Error(`nothing is at ${like}`)
   const pattern = Buffer.from(kv.value).toString()

@@ -3,7 +3,7 @@ import type { Spread } from '../harness/statistics.ts'
 
 /** A directory for the embedded store, an address for our etcd backend, or etcd directly. */
 export type Place =
-  | { readonly kind: 'embedded'; readonly folder: string }
+  | { readonly kind: 'embedded'; readonly directory: string }
   | { readonly kind: 'etcd' | 'raw etcd'; readonly url: string }
 
 export interface SpeedJob {

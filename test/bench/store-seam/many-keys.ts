@@ -25,7 +25,7 @@ export async function measureManyKeys(collect: Collector, { quick, report }: Set
     const like = `/r/flotilla.dev/units/-/${unitName(0)}`
     const { rssMB } = await runStore({
       do: 'fill',
-      place: { kind: 'embedded', folder: directory },
+      place: { kind: 'embedded', directory },
       keys,
       like,
       name: unitName(0),

@@ -37,10 +37,10 @@ async function metricOf(server: Product, name: string): Promise<number> {
 
 test('a small disk keeps its reserve and its last good backup, and backups resume when there is space', async () => {
   await using disk = await smallTmpfs(20)
-  await using server = await startProduct(['server', ...every('1s', disk.folder)])
+  await using server = await startProduct(['server', ...every('1s', disk.directory)])
   let leastFreeBytes = Number.POSITIVE_INFINITY
   const sampler = setInterval(() => {
-    const { bavail, bsize } = statfsSync(disk.folder)
+    const { bavail, bsize } = statfsSync(disk.directory)
     leastFreeBytes = Math.min(leastFreeBytes, bavail * bsize)
   }, 2).unref()
   await grow(server, 4)
@@ -52,9 +52,9 @@ test('a small disk keeps its reserve and its last good backup, and backups resum
   assert.match(lastFailure?.message ?? '', /not enough disk space \(.*\): free some space/)
   assert.ok((await metricOf(server, 'flotilla_backup_failures_total')) > 0)
   assert.is(await metricOf(server, 'flotilla_backup_size_bytes'), lastSuccess?.bytes)
-  assert.is(join(disk.folder, backupsIn(disk.folder).at(-1) ?? ''), lastSuccess?.file)
-  assert.equal(readdirSync(disk.folder).sort(), backupsIn(disk.folder))
-  await verifyAll(disk.folder, keyOf(server))
+  assert.is(join(disk.directory, backupsIn(disk.directory).at(-1) ?? ''), lastSuccess?.file)
+  assert.equal(readdirSync(disk.directory).sort(), backupsIn(disk.directory))
+  await verifyAll(disk.directory, keyOf(server))
   // Deleting the objects would not shrink the backup, because their history is kept.
   await disk.resize(40)
   await untilStatus(server, (status) => !status.lastFailure, Date.now())
@@ -62,21 +62,21 @@ test('a small disk keeps its reserve and its last good backup, and backups resum
 
 test('if the newest backup is damaged, a full disk does not delete the intact one before it', async () => {
   await using disk = await smallTmpfs(20)
-  const [dataDir, args] = [tempDir(), ['server', ...every('1s', disk.folder)]]
+  const [dataDir, args] = [tempDir(), ['server', ...every('1s', disk.directory)]]
   {
     await using server = await startProduct(args, { dataDir })
     await grow(server, 4)
     for (let count = 0; count < 3; count++) await nextBackup(server)
   }
-  const [good = '', damaged = ''] = [-2, -1].map((at) => backupsIn(disk.folder).at(at))
-  for (const name of backupsIn(disk.folder).slice(0, -2)) rmSync(join(disk.folder, name))
-  truncateSync(join(disk.folder, damaged), 3.9e6)
+  const [good = '', damaged = ''] = [-2, -1].map((at) => backupsIn(disk.directory).at(at))
+  for (const name of backupsIn(disk.directory).slice(0, -2)) rmSync(join(disk.directory, name))
+  truncateSync(join(disk.directory, damaged), 3.9e6)
   disk.fill()
   const sinceMs = Date.now()
   await using server = await startProduct(args, { dataDir })
   const { lastSuccess } = await untilStatus(server, ({ lastFailure }) => lastFailure, sinceMs)
-  assert.is(lastSuccess?.file, join(disk.folder, good))
-  assert.equal(backupsIn(disk.folder), [good, damaged])
+  assert.is(lastSuccess?.file, join(disk.directory, good))
+  assert.equal(backupsIn(disk.directory), [good, damaged])
 })
 
 test('an unusable directory is reported while the server keeps running', async () => {

@@ -110,7 +110,7 @@ test('SFTP works, and reports a wrong key and an unknown host', async () => {
 
 test('a full repository and a full target disk fail, and a retry works', async () => {
   await using disk = await smallTmpfs(16)
-  await using storage = await startRestServer('127.0.0.1', disk.folder)
+  await using storage = await startRestServer('127.0.0.1', disk.directory)
   const [repository, directory] = [repositoryAt(storage), volumeWith(4_000_000)]
   await assertRoundTrip(repository)
   disk.fill()
@@ -118,7 +118,7 @@ test('a full repository and a full target disk fail, and a retry works', async (
   disk.free()
   const { snapshotID = '' } = await backUpDirectory(repository, directory)
   await using target = await smallTmpfs(2)
-  const staging = join(target.folder, 'staging')
+  const staging = join(target.directory, 'staging')
   await assertFails('Full', repository, () => restoreSnapshot(repository, { snapshotID, source, staging, signal }))
   assert.not.ok(existsSync(staging))
 })

@@ -114,13 +114,13 @@ test('an idle volume is not paused, and a file system inside it is reported', as
 
 test('only changed files need room, and without room the backup completes with a warning', async () => {
   await using disk = await smallTmpfs(56)
-  const directory = join(disk.folder, 'volume')
-  sh(disk.folder, 'mkdir volume; yes | head -c 40M >volume/large')
+  const directory = join(disk.directory, 'volume')
+  sh(disk.directory, 'mkdir volume; yes | head -c 40M >volume/large')
   const backUpWith = (copying: string) =>
-    backUpAndCompare(directory, { dataDir: disk.folder, onProgress: atSteps(directory, { copying }) })
+    backUpAndCompare(directory, { dataDir: disk.directory, onProgress: atSteps(directory, { copying }) })
   assert.is((await backUpWith('echo >>small')).warnings, '')
   assert.match((await backUpWith('echo >>large')).warnings, /the upload ran during the pause.*no room/)
-  assert.equal(readdirSync(join(disk.folder, 'agent', 'backup-staging')), [])
+  assert.equal(readdirSync(join(disk.directory, 'agent', 'backup-staging')), [])
 })
 
 for (const [type, path, layout, cloning] of [

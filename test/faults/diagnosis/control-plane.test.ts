@@ -25,7 +25,7 @@ const check = (name: string, reason: string, ...messages: RegExp[]) => ({
 
 test('status reports a hung leader, an agent newer than the server, and an almost full disk', async () => {
   await using disk = await smallTmpfs(256)
-  await using server = await startProduct(['server'], { dataDir: join(disk.folder, 'data') })
+  await using server = await startProduct(['server'], { dataDir: join(disk.directory, 'data') })
   await using controllers = await startFlotilla(['controllers', '--kubeconfig', server.kubeconfig], server.kubeconfig)
   await until(async () => (await readStatus(server)).code === 0, { what: 'a healthy control plane', timeoutMs: 10_000 })
   await using receiver = await startReceiver()

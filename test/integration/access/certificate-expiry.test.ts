@@ -52,10 +52,10 @@ const ENDPOINTS: readonly (readonly [endpoint: string, port: () => number, strea
   ["a machine's agent", () => agentEndpoint.port, '/units/a.service/log?follow=true', 403],
 ]
 
-async function get(agent: Agent, port: number, path: string): Promise<{ answer: IncomingMessage; resumed: boolean }> {
+async function get(agent: Agent, port: number, path: string): Promise<{ response: IncomingMessage; resumed: boolean }> {
   const requested = request({ host: '127.0.0.1', port, servername: 'flotilla', agent, path }).end()
   const [response] = (await within(5_000, once(requested, 'response'), `an answer to ${path}`)) as [IncomingMessage]
-  return { answer: response, resumed: (response.socket as TLSSocket).isSessionReused() }
+  return { response, resumed: (response.socket as TLSSocket).isSessionReused() }
 }
 
 /** An identity with full permissions that expires after a few seconds. */
@@ -69,16 +69,16 @@ async function shortLived(): Promise<Agent> {
 test('on every endpoint, expiry closes an open stream and prevents session resumption', async () => {
   const checks = ENDPOINTS.map(async ([endpoint, port, stream, refusal]) => {
     const agent = await shortLived()
-    const { answer } = await get(agent, port(), stream)
-    assert.is(answer.statusCode, 200, endpoint)
+    const { response } = await get(agent, port(), stream)
+    assert.is(response.statusCode, 200, endpoint)
     await within(
       (LIFE_SECONDS + 5) * 1_000,
-      text(answer).catch(() => undefined),
+      text(response).catch(() => undefined),
       `${endpoint}: the end of the stream`,
     )
     const after = await get(agent, port(), stream)
     assert.ok(after.resumed, `${endpoint}: the session is resumed, so that TLS does not check the certificate again`)
-    assert.is(after.answer.statusCode, refusal, endpoint)
+    assert.is(after.response.statusCode, refusal, endpoint)
     agent.destroy()
   })
   await Promise.all(checks)

@@ -33,7 +33,7 @@ assert.is((await flotilla(['exec', 'six', '--', 'echo', 'reached'], server)).std
 
 await using disk = await smallTmpfs(1)
 disk.fill()
-const line = ['join', url, '--name', 'full', '--config-dir', join(disk.folder, 'flotilla')]
+const line = ['join', url, '--name', 'full', '--config-dir', join(disk.directory, 'flotilla')]
 const refused = await flotilla(line, server)
 assert.match(refused.stderr, /the disk is full\. Fix that and run the same command again\n$/)
 disk.free()

@@ -23,8 +23,8 @@ test.before(async () => {
   disk = await smallTmpfs(192)
   machine = await startPodMachine({
     network: 'shared',
-    dataRoot: join(disk.folder, 'docker'),
-    agentDir: join(disk.folder, 'agent'),
+    dataRoot: join(disk.directory, 'docker'),
+    agentDir: join(disk.directory, 'agent'),
   })
   await machine.createPod('well', { containers: [shell(STAYS)] })
   await machine.waitForPod('well', isReady)
@@ -50,7 +50,7 @@ test('an endless log is capped at the last 50 MiB and stays readable', async () 
   await machine.createPod('talks', { ...never, containers: [shell(`yes ${line} | head -c 80000000; echo last`)] })
   await machine.waitForPod('talks', ({ status }) => status?.phase === 'Succeeded')
   const container = await containerOf('talks')
-  const directory = join(disk.folder, 'docker/containers', container.id)
+  const directory = join(disk.directory, 'docker/containers', container.id)
   const bytes = readdirSync(directory)
     .filter((name) => name.includes('-json.log'))
     .reduce((sum, name) => sum + statSync(join(directory, name)).size, 0)

@@ -22,8 +22,8 @@ let pressure: PressureMonitor
 
 test.before(async () => {
   disk = await smallTmpfs(256)
-  pressure = await openPressureMonitor({ dataDir: disk.folder, evictionHard: 'nodefs.available<100Mi', clock })
-  const places = { dataRoot: join(disk.folder, 'docker'), agentDir: join(disk.folder, 'agent') }
+  pressure = await openPressureMonitor({ dataDir: disk.directory, evictionHard: 'nodefs.available<100Mi', clock })
+  const places = { dataRoot: join(disk.directory, 'docker'), agentDir: join(disk.directory, 'agent') }
   machine = await startPodMachine({ network: 'shared', pressure, ...places })
 })
 test.after(async () => {

@@ -56,7 +56,7 @@ test('on a full disk writes fail, reads and watches continue, and writes resume 
 
 test('acknowledged writes that do not fit into lmdb stay in the log across a restart', async () => {
   await using disk = await smallTmpfs(16)
-  const dataDir = disk.folder
+  const dataDir = disk.directory
   const acknowledged: string[] = []
   const add = async () => {
     const key = `/k/${acknowledged.length}`.padEnd(6)

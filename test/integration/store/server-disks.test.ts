@@ -30,7 +30,7 @@ async function createUntilRefused(client: ApiClient) {
 test('on a full disk writes fail with a Status, reads, watches and restarts work, and freeing space recovers', async () => {
   await using disk = await smallTmpfs(32)
   const acknowledged = await (async () => {
-    await using server = await startProduct(['server'], { dataDir: disk.folder })
+    await using server = await startProduct(['server'], { dataDir: disk.directory })
     disk.fill()
     const { refusal, count } = await createUntilRefused(server.admin)
     assert.ok(isApiError(refusal), String(refusal))
@@ -42,7 +42,7 @@ test('on a full disk writes fail with a Status, reads, watches and restarts work
     return count
   })()
   disk.free()
-  await using again = await startProduct(['server'], { dataDir: disk.folder })
+  await using again = await startProduct(['server'], { dataDir: disk.directory })
   const { items } = await again.admin.list(ConfigMap, IN)
   assert.is(items.filter(({ metadata }) => metadata.name.startsWith('fill-')).length, acknowledged)
   await create(again.admin, 'after', 10)
@@ -51,19 +51,19 @@ test('on a full disk writes fail with a Status, reads, watches and restarts work
 test('on a full disk, startup names the directory and an offline backup leaves the store unchanged', async () => {
   await using disk = await smallTmpfs(32)
   {
-    await using server = await startProduct(['server'], { dataDir: disk.folder })
+    await using server = await startProduct(['server'], { dataDir: disk.directory })
     await create(server.admin, 'last', 10)
     await server.process.crash()
   }
   disk.fill()
-  const run = (...args: string[]) => flotilla([...args, '--data-dir', disk.folder], { kubeconfig: '/nowhere' })
-  const directory = join(disk.folder, 'store')
+  const run = (...args: string[]) => flotilla([...args, '--data-dir', disk.directory], { kubeconfig: '/nowhere' })
+  const directory = join(disk.directory, 'store')
   const names = () => readdirSync(directory).filter((name) => name !== 'lock.mdb')
   const files = () => names().map((name) => [name, statSync(join(directory, name)).mtimeMs])
   const before = files()
   const ports = ['--listen', '--legacy-listen', '--fleet-listen'].flatMap((flag) => [flag, '127.0.0.1:0'])
-  assert.match((await run('server', ...ports)).stderr, `the disk that holds ${disk.folder} is full`)
-  assert.match((await run('backup', join(disk.folder, 'backup'))).stderr, 'name a file on another disk')
+  assert.match((await run('server', ...ports)).stderr, `the disk that holds ${disk.directory} is full`)
+  assert.match((await run('backup', join(disk.directory, 'backup'))).stderr, 'name a file on another disk')
   const [file, dataDir] = [join(tempDir(), 'backup'), tempDir()]
   const { code, stderr } = await run('backup', file, '--with-pki')
   assert.is(code, 0, stderr)
@@ -75,9 +75,9 @@ test('on a full disk, startup names the directory and an offline backup leaves t
 
 test('on a read-only disk the server exits with an error', async () => {
   await using disk = await smallTmpfs(32)
-  await (await startProduct(['server'], { dataDir: disk.folder })).stop()
-  assert.is((await runProcess(['mount', '-o', 'remount,ro', disk.folder])).code, 0)
-  const argv = [process.execPath, BUNDLE, 'server', '--listen', '127.0.0.1:0', '--data-dir', disk.folder]
+  await (await startProduct(['server'], { dataDir: disk.directory })).stop()
+  assert.is((await runProcess(['mount', '-o', 'remount,ro', disk.directory])).code, 0)
+  const argv = [process.execPath, BUNDLE, 'server', '--listen', '127.0.0.1:0', '--data-dir', disk.directory]
   const { code, stderr } = await runProcess(argv)
   assert.is.not(code, 0)
   assert.match(stderr, /the file system is read-only/)

@@ -45,7 +45,7 @@ export function simulateUpdateStep(machine: Readonly<Machine>, played: Simulated
     return { ...status, update: { ...update, observedGeneration } }
   }
   const boot = next.reboots ? bootID.replace(/\d+$/, (count) => String(Number(count) + 1)) : bootID
-  const { rejected = update.rejected, ...reported } = next.says
+  const { rejected = update.rejected, ...reported } = next.status
   const since = played.now.toISOString()
   return {
     ...status,
@@ -55,7 +55,7 @@ export function simulateUpdateStep(machine: Readonly<Machine>, played: Simulated
 }
 
 interface Step {
-  readonly says: Pick<Update, 'phase' | 'version' | 'staged' | 'rejected'>
+  readonly status: Pick<Update, 'phase' | 'version' | 'staged' | 'rejected'>
   readonly reboots?: boolean
 }
 
@@ -65,26 +65,26 @@ function stepOf(update: Update, machine: Readonly<Machine>, { bad = [], now }: S
   const isRequested = wantsReboot(machine)
   switch (phase) {
     case 'Rebooting':
-      return { says: { phase: 'Trial', version: staged?.version ?? version }, reboots: true }
+      return { status: { phase: 'Trial', version: staged?.version ?? version }, reboots: true }
     case 'Trial': {
-      if (!bad.includes(version)) return { says: { phase: 'Soaking', version } }
+      if (!bad.includes(version)) return { status: { phase: 'Soaking', version } }
       const rejected = [{ version, reason: 'its units fail' }]
-      return { says: { phase: 'FellBack', version: OLD, rejected }, reboots: true }
+      return { status: { phase: 'FellBack', version: OLD, rejected }, reboots: true }
     }
     case 'Soaking':
-      return { says: { phase: 'Confirmed', version } }
+      return { status: { phase: 'Confirmed', version } }
     case 'Staged': {
       if (desired === undefined && !isRequested && update.engine !== 'packages')
-        return { says: { phase: 'Idle', version } }
+        return { status: { phase: 'Idle', version } }
       const holdsLock = desired?.allowReboot && desired.bootID === machine.status?.bootID
       if (!holdsLock || !(now.getTime() < Date.parse(desired.until ?? ''))) return undefined
-      return { says: { phase: 'Rebooting', version, ...(staged?.version === desired.version && { staged }) } }
+      return { status: { phase: 'Rebooting', version, ...(staged?.version === desired.version && { staged }) } }
     }
     default: {
-      if (isRequested) return { says: { phase: 'Staged', version } }
+      if (isRequested) return { status: { phase: 'Staged', version } }
       const isWanted = desired !== undefined && desired.version !== version
       if (!isWanted || update.rejected?.some((each) => each.version === desired.version)) return undefined
-      return { says: { phase: 'Staged', version, staged: { version: desired.version } } }
+      return { status: { phase: 'Staged', version, staged: { version: desired.version } } }
     }
   }
 }

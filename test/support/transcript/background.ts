@@ -11,16 +11,16 @@ export interface BackgroundCommand {
 }
 
 interface Place {
-  readonly folder: string
+  readonly directory: string
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
 const TIMEOUT_MS = 10_000
 
 /** Merges stdout and stderr. Returns after the first expected line, so that the command observes later steps. */
-export async function startInBackground(step: Step, { folder, env }: Place): Promise<BackgroundCommand> {
+export async function startInBackground(step: Step, { directory, env }: Place): Promise<BackgroundCommand> {
   const expected = [...step.stderr, ...step.stdout]
-  const running = await startProcess(['bash', '-c', `exec ${step.command}`], { cwd: folder, env })
+  const running = await startProcess(['bash', '-c', `exec ${step.command}`], { cwd: directory, env })
   const printed = () => running.lines.join('\n')
   const has = (lines: readonly string[]) => () => matches(lines, printed())
   const seen = (lines: readonly string[]) =>

@@ -33,8 +33,8 @@ export async function runScene(scene: Scene, { env, countFile }: Stage): Promise
   try {
     for (const step of scene.steps.map((one) => withNamespace(one, env.NS ?? ''))) {
       rmSync(countFile, { force: true })
-      if (step.mode === 'behind') behind.push(await startInBackground(step, { folder: directory, env }))
-      else differences.push(...(await play(step, { folder: directory, env, countFile })))
+      if (step.mode === 'behind') behind.push(await startInBackground(step, { directory, env }))
+      else differences.push(...(await play(step, { directory, env, countFile })))
       count += countedIn(countFile)
     }
     for (const one of behind) differences.push(...(await one.settle()))
@@ -58,7 +58,7 @@ function withNamespace(step: Step, namespace: string): Step {
 }
 
 interface Place extends Stage {
-  readonly folder: string
+  readonly directory: string
 }
 
 async function play(step: Step, place: Place): Promise<string[]> {
@@ -74,9 +74,9 @@ async function play(step: Step, place: Place): Promise<string[]> {
   return isAsWritten(step, ended) ? [] : [describe(step, ended)]
 }
 
-function run({ command }: Step, { folder, env }: Place): Promise<StepResult> {
+function run({ command }: Step, { directory, env }: Place): Promise<StepResult> {
   return runProcess(['bash', '--norc', '-o', 'pipefail', '-c', command], {
-    cwd: folder,
+    cwd: directory,
     env,
     timeoutMs: STEP_TIMEOUT_MS,
   })

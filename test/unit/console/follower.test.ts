@@ -4,7 +4,7 @@ import { LogFollower } from '../../../bin/console/page/log/follower.ts'
 import type { LogSource } from '../../../bin/console/page/log/source.ts'
 import { until } from '../../support/until.ts'
 
-interface Asked {
+interface TestRequest {
   readonly id: number
   readonly path?: string
 }
@@ -12,7 +12,7 @@ interface Asked {
 /** The server side of the page's WebSocket. */
 class Console {
   static readonly OPEN = 1
-  static asked: Asked[] = []
+  static requested: TestRequest[] = []
   static page: Console
   readyState = 1
   onopen = (): void => {}
@@ -24,14 +24,14 @@ class Console {
   }
 
   send(text: string): void {
-    Console.asked.push(JSON.parse(text) as Asked)
+    Console.requested.push(JSON.parse(text) as TestRequest)
   }
 
-  static tell({ id }: Asked, ...lines: readonly string[]): void {
+  static emit({ id }: TestRequest, ...lines: readonly string[]): void {
     Console.page.onmessage({ data: [JSON.stringify({ id }), ...lines].join('\n') })
   }
 
-  static end({ id }: Asked): void {
+  static end({ id }: TestRequest): void {
     Console.page.onmessage({ data: JSON.stringify({ id, end: { code: 503, message: 'cut off' } }) })
   }
 }
@@ -69,34 +69,34 @@ const entry = (at: number): string =>
   })
 
 /** Waits for the next log request. */
-async function nextAsked(): Promise<{ readonly asked: Asked; readonly query: URLSearchParams }> {
-  const asked = await until(
+async function nextRequest(): Promise<{ readonly requested: TestRequest; readonly query: URLSearchParams }> {
+  const request = await until(
     () => {
-      const at = Console.asked.findIndex(({ path }) => path !== undefined)
-      return at < 0 ? undefined : Console.asked.splice(at, 1)[0]
+      const at = Console.requested.findIndex(({ path }) => path !== undefined)
+      return at < 0 ? undefined : Console.requested.splice(at, 1)[0]
     },
     { what: 'a log is asked for' },
   )
-  return { asked: asked as Asked, query: new URL(asked?.path ?? '', 'http://x').searchParams }
+  return { requested: request as TestRequest, query: new URL(request?.path ?? '', 'http://x').searchParams }
 }
 
 test('a followed log moves with its unit and still receives the last lines from the old machine', async () => {
   const follower = new LogFollower(undefined)
   follower.follow([on('m1')])
-  const first = await nextAsked()
+  const first = await nextRequest()
   assert.is(first.query.get('lines'), '500')
-  Console.tell(first.asked, entry(1), entry(3))
+  Console.emit(first.requested, entry(1), entry(3))
   follower.follow([on('m2')])
-  const second = await nextAsked()
+  const second = await nextRequest()
   assert.ok(second.query.has('sinceUs'))
-  Console.tell(second.asked, entry(5))
-  Console.tell(first.asked, entry(4))
+  Console.emit(second.requested, entry(5))
+  Console.emit(first.requested, entry(4))
   await until(() => follower.lines.length === 4, { what: 'all lines are there' })
   assert.equal(
     follower.lines.map(({ machine, message }) => `${machine} ${message}`),
     ['m1 line 1', 'm1 line 3', 'm1 line 4', 'm2 line 5'],
   )
-  await until(() => Console.asked.some(({ id, path }) => id === first.asked.id && path === undefined), {
+  await until(() => Console.requested.some(({ id, path }) => id === first.requested.id && path === undefined), {
     what: 'the old log is let go',
   })
   follower.close()
@@ -105,10 +105,10 @@ test('a followed log moves with its unit and still receives the last lines from 
 test('an interrupted log resumes after the last line', async () => {
   const follower = new LogFollower(undefined)
   follower.follow([on('m1')])
-  const { asked } = await nextAsked()
-  Console.tell(asked, entry(7))
-  Console.end(asked)
-  assert.is((await nextAsked()).query.get('after'), 'c7')
+  const { requested } = await nextRequest()
+  Console.emit(requested, entry(7))
+  Console.end(requested)
+  assert.is((await nextRequest()).query.get('after'), 'c7')
   follower.close()
 })
 

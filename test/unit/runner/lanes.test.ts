@@ -16,18 +16,18 @@ async function runWith(idleShare: number, spareLanes: number) {
     running--
   }
   await runInLanes({ lanes: 2, spareLanes }, JOBS, job, () => turn(idleShare))
-  return { begun: started, most, running }
+  return { started, most, running }
 }
 
 const test = suite('lanes of test files')
 
 test('the runner starts at most one job per lane while the CPUs are busy', async () => {
-  assert.equal(await runWith(0.1, 2), { begun: JOBS, most: 2, running: 0 })
+  assert.equal(await runWith(0.1, 2), { started: JOBS, most: 2, running: 0 })
 })
 
 test('the runner also uses the spare lanes while the CPUs are idle, but no more', async () => {
-  assert.equal(await runWith(0.9, 2), { begun: JOBS, most: 4, running: 0 })
-  assert.equal(await runWith(0.9, 0), { begun: JOBS, most: 2, running: 0 })
+  assert.equal(await runWith(0.9, 2), { started: JOBS, most: 4, running: 0 })
+  assert.equal(await runWith(0.9, 0), { started: JOBS, most: 2, running: 0 })
 })
 
 test('an empty job list completes immediately', async () => {

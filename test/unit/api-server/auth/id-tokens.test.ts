@@ -131,10 +131,10 @@ const whyNot = async (read: unknown): Promise<string> => {
   return (error as InvalidTokenError).message
 }
 async function publicKey(): Promise<string> {
-  const answer = await new Promise<import('node:http').IncomingMessage>((resolve) =>
+  const response = await new Promise<import('node:http').IncomingMessage>((resolve) =>
     get(`${openId.issuerUrl}/jwks`, { ca: openId.ca }, resolve),
   )
-  const { keys } = (await json(answer)) as { keys: JsonWebKey[] }
+  const { keys } = (await json(response)) as { keys: JsonWebKey[] }
   return createPublicKey({ format: 'jwk', key: keys[0] ?? {} }).export({ type: 'spki', format: 'pem' }) as string
 }
 

@@ -114,9 +114,9 @@ test('a crash between writing key and certificate keeps the CA key', async ({ da
 test('a corrupt CA certificate is repaired', async ({ dataDir, pki }) => {
   const { caHash } = await openPki(dataDir)
   await writeFile(join(pki, 'ca.crt'), '-----BEGIN CERT')
-  const mended = await openPki(dataDir)
-  assert.is(mended.caHash, caHash)
-  assert.is(await readFile(join(pki, 'ca.crt'), 'utf8'), mended.caCertificate)
+  const repaired = await openPki(dataDir)
+  assert.is(repaired.caHash, caHash)
+  assert.is(await readFile(join(pki, 'ca.crt'), 'utf8'), repaired.caCertificate)
 })
 
 test('a partial key from a crashed first start is ignored', async ({ dataDir, pki }) => {

@@ -35,9 +35,9 @@ test('the sorted map matches a plain map for any start key and prefix', async ()
         const model = new Map<string, Entry>()
         for (const [put, name] of steps)
           if (put) {
-            const made = entry(name, BigInt(model.size))
-            sorted.set(made)
-            model.set(name, made)
+            const created = entry(name, BigInt(model.size))
+            sorted.set(created)
+            model.set(name, created)
           } else {
             sorted.delete(name)
             model.delete(name)
@@ -48,7 +48,7 @@ test('the sorted map matches a plain map for any start key and prefix', async ()
           expected,
         )
         assert.is(sorted.size, model.size)
-        for (const [name, made] of model) assert.is(sorted.get(name), made)
+        for (const [name, created] of model) assert.is(sorted.get(name), created)
       },
     ),
     propertyRuns(200, 6),

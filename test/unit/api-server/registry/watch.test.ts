@@ -15,41 +15,41 @@ import { at, createUnit, label, UNIT, unitObject, withRegistry } from './with-re
 
 const test = suite('watches')
 
-interface Told {
+interface ReceivedEvent {
   readonly type: string
   readonly name: string
   readonly version: bigint
   readonly labels: Record<string, string>
 }
 
-const read = (line: Buffer): Told => {
+const read = (line: Buffer): ReceivedEvent => {
   const { type, object } = JSON.parse(line.toString())
   const { name, resourceVersion, labels = {} } = object.metadata
   return { type, name, version: BigInt(resourceVersion), labels }
 }
 
-const short = ({ type, name }: Told) => `${type} ${name}`
+const short = ({ type, name }: ReceivedEvent) => `${type} ${name}`
 
 async function watching(registry: Registry, after: bigint | undefined, filter: Filter = {}) {
-  const told: Told[] = []
-  const early: Told[] = []
-  let begun = false
+  const received: ReceivedEvent[] = []
+  const early: ReceivedEvent[] = []
+  let hasStarted = false
   const subscription = await watch(registry, UNIT, { ...filter, after, format: JSON_FORMAT }, (line) =>
-    (begun ? told : early).push(read(line)),
+    (hasStarted ? received : early).push(read(line)),
   )
-  told.push(...[...subscription.initial].map(read), ...early)
-  begun = true
-  return { told, subscription }
+  received.push(...[...subscription.initial].map(read), ...early)
+  hasStarted = true
+  return { received, subscription }
 }
 
 test('a watch without a version sends existing objects, then changes', () =>
   withRegistry(async ({ registry }) => {
     await createUnit(registry, 'b.service')
     await createUnit(registry, 'a.service')
-    const { told } = await watching(registry, undefined)
+    const { received } = await watching(registry, undefined)
     await label(registry, 'a.service', { x: '1' })
     await registry.delete(at('b.service'))
-    assert.equal(told.map(short), ['ADDED a.service', 'ADDED b.service', 'MODIFIED a.service', 'DELETED b.service'])
+    assert.equal(received.map(short), ['ADDED a.service', 'ADDED b.service', 'MODIFIED a.service', 'DELETED b.service'])
   }))
 
 test('a watch from a version sends each later change with its own version', () =>
@@ -57,32 +57,32 @@ test('a watch from a version sends each later change with its own version', () =
     const first = await createUnit(registry, 'a.service')
     const second = await label(registry, 'a.service', { x: '1' })
     await registry.delete(at('a.service'))
-    const { told } = await watching(registry, first)
-    assert.equal(told.map(short), ['MODIFIED a.service', 'DELETED a.service'])
+    const { received } = await watching(registry, first)
+    assert.equal(received.map(short), ['MODIFIED a.service', 'DELETED a.service'])
     assert.equal(
-      told.map(({ version }) => version),
+      received.map(({ version }) => version),
       [second, second + 1n],
     )
-    assert.equal(told[1]?.labels, { x: '1' }, 'a deletion carries the last state')
+    assert.equal(received[1]?.labels, { x: '1' }, 'a deletion carries the last state')
   }))
 
 test('a watch from a future version is silent until that version has passed', () =>
   withRegistry(async ({ registry }) => {
-    const { told } = await watching(registry, registry.feed.revision + 2n)
+    const { received } = await watching(registry, registry.feed.revision + 2n)
     for (const name of ['a.service', 'b.service', 'c.service']) await createUnit(registry, name)
-    assert.equal(told.map(short), ['ADDED c.service'])
+    assert.equal(received.map(short), ['ADDED c.service'])
   }))
 
 test('an object that starts to match is ADDED, and one that stops is DELETED with its last matching state', () =>
   withRegistry(async ({ registry }) => {
     await createUnit(registry, 'a.service')
-    const { told } = await watching(registry, registry.feed.revision, { labels: parseLabelSelector('tier=fe') })
+    const { received } = await watching(registry, registry.feed.revision, { labels: parseLabelSelector('tier=fe') })
     await label(registry, 'a.service', { tier: 'fe' })
     await label(registry, 'a.service', { tier: 'fe', more: '1' })
     const version = await label(registry, 'a.service', { tier: 'be' })
     await label(registry, 'a.service', {})
-    assert.equal(told.map(short), ['ADDED a.service', 'MODIFIED a.service', 'DELETED a.service'])
-    assert.equal(told[2], { type: 'DELETED', name: 'a.service', version, labels: { tier: 'fe', more: '1' } })
+    assert.equal(received.map(short), ['ADDED a.service', 'MODIFIED a.service', 'DELETED a.service'])
+    assert.equal(received[2], { type: 'DELETED', name: 'a.service', version, labels: { tier: 'fe', more: '1' } })
   }))
 
 test('a unit that moves is DELETED in the watch of its old machine and ADDED in that of the new one', () =>
@@ -91,16 +91,16 @@ test('a unit that moves is DELETED in the watch of its old machine and ADDED in 
     const [m1, m2] = [await watching(registry, undefined, on('m1')), await watching(registry, undefined, on('m2'))]
     await createUnit(registry, 'a.service', {}, { machineName: 'm1' })
     await registry.update(at('a.service'), () => unitObject('a.service', {}, { machineName: 'm2' }), undefined)
-    assert.equal(m1.told.map(short), ['ADDED a.service', 'DELETED a.service'])
-    assert.equal(m2.told.map(short), ['ADDED a.service'])
+    assert.equal(m1.received.map(short), ['ADDED a.service', 'DELETED a.service'])
+    assert.equal(m2.received.map(short), ['ADDED a.service'])
   }))
 
 test('a canceled watch receives no events', () =>
   withRegistry(async ({ registry }) => {
-    const { told, subscription } = await watching(registry, undefined)
+    const { received, subscription } = await watching(registry, undefined)
     subscription.cancel()
     await createUnit(registry, 'a.service')
-    assert.equal(told, [])
+    assert.equal(received, [])
     assert.is(registry.feed.cache(UNIT).watchers.size, 0)
   }))
 
@@ -125,9 +125,9 @@ test('changes older than the ring buffer come from the store’s history', () =>
     for (let n = 0; n < 20; n++) await label(registry, 'a.service', { n: String(n) })
     registry.feed.cache(UNIT).reset(registry.feed.revision)
     for (let n = 20; n < 30; n++) await label(registry, 'a.service', { n: String(n) })
-    const { told } = await watching(registry, first)
+    const { received } = await watching(registry, first)
     assert.equal(
-      told.map(({ labels }) => labels.n),
+      received.map(({ labels }) => labels.n),
       Array.from({ length: 30 }, (_, n) => String(n)),
     )
   }))
@@ -142,7 +142,7 @@ class Mirror {
     this.#matches = matches
   }
 
-  hear({ type, name, version, labels }: Told): void {
+  hear({ type, name, version, labels }: ReceivedEvent): void {
     assert.ok(version > this.version, `${type} ${name} at ${version} after ${this.version}: no repeat, in order`)
     assert.is(this.state.has(name), type !== 'ADDED', `${type} ${name}`)
     if (type === 'DELETED') this.state.delete(name)
@@ -174,7 +174,7 @@ test('a watch resumed at random points under random writes neither misses nor re
         mirror.version = registry.feed.revision
         let current = await watching(registry, mirror.version, filter)
         const catchUp = () => {
-          for (const told of current.told.splice(0)) mirror.hear(told)
+          for (const received of current.received.splice(0)) mirror.hear(received)
         }
         for (const one of steps) {
           if (one.do === 'write') void randomWrite(registry, `${one.name}.service`, one)

@@ -36,17 +36,17 @@ test('every matching watcher receives a change exactly once', async () => {
       change,
       (selectors, [before, now]) => {
         const index = new WatcherIndex(UNIT)
-        const heard = selectors.map(() => 0)
+        const received = selectors.map(() => 0)
         selectors.forEach((fields, at) => {
-          index.add({ deliver: () => heard.splice(at, 1, (heard[at] ?? 0) + 1) }, fields)
+          index.add({ deliver: () => received.splice(at, 1, (received[at] ?? 0) + 1) }, fields)
         })
         const [was, is] = [before, now].map((name) => (name === undefined ? undefined : entry(name)))
         index.deliver(new Change(2n, is, was))
         selectors.forEach((fields, at) => {
           const filter = compileFilter(UNIT, { fields })
           const concerns = [was, is].some((one) => one !== undefined && (filter?.(one) ?? true))
-          if (concerns) assert.is(heard[at], 1)
-          assert.ok((heard[at] ?? 0) <= 1)
+          if (concerns) assert.is(received[at], 1)
+          assert.ok((received[at] ?? 0) <= 1)
         })
         assert.is(index.size, selectors.length)
       },
@@ -57,23 +57,23 @@ test('every matching watcher receives a change exactly once', async () => {
 
 test('a change wakes only the watchers of its own machines, however many others there are', () => {
   const index = new WatcherIndex(UNIT)
-  const heard: string[] = []
+  const received: string[] = []
   for (let i = 0; i < 1_000; i++)
-    index.add({ deliver: () => heard.push(`m${i}`) }, [{ path: 'spec.machineName', value: `m${i}`, equal: true }])
+    index.add({ deliver: () => received.push(`m${i}`) }, [{ path: 'spec.machineName', value: `m${i}`, equal: true }])
   index.deliver(new Change(2n, entry('m7'), entry('m3')))
-  assert.equal(heard.sort(), ['m3', 'm7'])
+  assert.equal(received.sort(), ['m3', 'm7'])
 })
 
 test('canceled watchers are removed from the index', () => {
   const index = new WatcherIndex(UNIT)
-  const heard: string[] = []
+  const received: string[] = []
   const fields = [{ path: 'spec.machineName', value: 'm1', equal: true }]
-  const leave = index.add({ deliver: () => heard.push('first') }, fields)
+  const leave = index.add({ deliver: () => received.push('first') }, fields)
   leave()
   leave()
-  index.add({ deliver: () => heard.push('second') }, fields)
+  index.add({ deliver: () => received.push('second') }, fields)
   index.deliver(new Change(2n, entry('m1'), undefined))
-  assert.equal(heard, ['second'])
+  assert.equal(received, ['second'])
   assert.is(index.size, 1)
 })
 

@@ -105,10 +105,10 @@ test('a truncated stream is rejected at any offset', async () => {
     yield* chunks.slice(0, count)
   }
   for (let count = 1; count < chunks.length; count++) {
-    const folder = tempDir()
-    const arriving = async () => writeSnapshot(join(folder, 'backup'), await receiveSnapshot(upTo(count)))
+    const directory = tempDir()
+    const arriving = async () => writeSnapshot(join(directory, 'backup'), await receiveSnapshot(upTo(count)))
     assert.instance(await failure(arriving()), SnapshotError, `${count} of ${chunks.length}`)
-    assert.equal(readdirSync(folder), [])
+    assert.equal(readdirSync(directory), [])
   }
   const file = join(tempDir(), 'backup')
   await writeSnapshot(file, await receiveSnapshot(upTo(chunks.length)))

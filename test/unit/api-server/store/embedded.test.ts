@@ -4,11 +4,11 @@ import { storeSuite } from '../../../suites/store-suite.ts'
 import { inputCount } from '../../../support/input-counts.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
-const folders = new WeakMap<Store, string>()
+const directories = new WeakMap<Store, string>()
 
 async function openIn(dataDir: string, options = {}): Promise<Store> {
   const store = await openEmbeddedStore({ dataDir, ...options })
-  folders.set(store, dataDir)
+  directories.set(store, dataDir)
   return store
 }
 
@@ -17,9 +17,9 @@ storeSuite({
   open: (options) => openIn(tempDir(), options),
   async reopen(store) {
     await store[Symbol.asyncDispose]()
-    const folder = folders.get(store)
-    if (folder === undefined) throw new Error('not a store of this file')
-    return openIn(folder)
+    const directory = directories.get(store)
+    if (directory === undefined) throw new Error('not a store of this file')
+    return openIn(directory)
   },
   modelRuns: inputCount(100),
 })

@@ -16,7 +16,7 @@ function slowDisk() {
     return batch.map((_, i) => ({ ok: true, revision: BigInt(batches.length * 100 + i) }))
   }
   const waitForSyncs = (count: number) => until(() => syncs.length === count, { what: `${count} batches to begin` })
-  return { batches, syncs, begun: waitForSyncs, group: createGroupCommit(commit) }
+  return { batches, syncs, waitForSyncs, group: createGroupCommit(commit) }
 }
 
 const writing = (key: string): Transaction => ({ compare: [], operations: [put(key)] })
@@ -24,13 +24,13 @@ const writing = (key: string): Transaction => ({ compare: [], operations: [put(k
 const test = suite('group commit')
 
 test('transactions that arrive during a write form the next batch, in order', async () => {
-  const { batches, syncs, begun, group } = slowDisk()
+  const { batches, syncs, waitForSyncs, group } = slowDisk()
   const first = group.submit(writing('/a'))
-  await begun(1)
+  await waitForSyncs(1)
   const rest = ['/b', '/c', '/d'].map((key) => group.submit(writing(key)))
   syncs[0]?.resolve()
   assert.is((await first).revision, 100n)
-  await begun(2)
+  await waitForSyncs(2)
   assert.equal(batches, [['/a'], ['/b', '/c', '/d']])
   syncs[1]?.resolve()
   assert.equal(
@@ -62,22 +62,22 @@ test('a write is a single writer only if no other is in its batch or event loop 
 })
 
 test('a failed write fails its whole batch, and the next batch proceeds', async () => {
-  const { syncs, begun, group } = slowDisk()
+  const { syncs, waitForSyncs, group } = slowDisk()
   const doomed = ['/a', '/b'].map((key) => failure(group.submit(writing(key))))
-  await begun(1)
+  await waitForSyncs(1)
   const next = group.submit(writing('/c'))
   const broken = new UnavailableError('full')
   syncs[0]?.reject(broken)
   assert.equal(await Promise.all(doomed), [broken, broken])
-  await begun(2)
+  await waitForSyncs(2)
   syncs[1]?.resolve()
   assert.is((await next).ok, true)
 })
 
 test('a transaction aborted while queued rejects immediately and is not written', async () => {
-  const { batches, syncs, begun, group } = slowDisk()
+  const { batches, syncs, waitForSyncs, group } = slowDisk()
   const first = group.submit(writing('/a'))
-  await begun(1)
+  await waitForSyncs(1)
   const giveUp = new AbortController()
   const given = failure(group.submit(writing('/b'), giveUp.signal))
   const stayed = group.submit(writing('/c'), new AbortController().signal)
@@ -85,21 +85,21 @@ test('a transaction aborted while queued rejects immediately and is not written'
   assert.match(String(await given), 'too late')
   syncs[0]?.resolve()
   await first
-  await begun(2)
+  await waitForSyncs(2)
   assert.equal(batches[1], ['/c'])
   syncs[1]?.resolve()
   await stayed
 })
 
 test('a batch is bounded by its bytes', async () => {
-  const { batches, syncs, begun, group } = slowDisk()
+  const { batches, syncs, waitForSyncs, group } = slowDisk()
   const big = (key: string): Transaction => ({
     compare: [],
     operations: [{ do: 'put', key, value: new Uint8Array(5 * 1024 * 1024) }],
   })
   const writes = ['/a', '/b', '/c'].map((key) => group.submit(big(key)))
   for (let i = 0; i < 3; i++) {
-    await begun(i + 1)
+    await waitForSyncs(i + 1)
     syncs[i]?.resolve()
   }
   await Promise.all(writes)
@@ -107,11 +107,11 @@ test('a batch is bounded by its bytes', async () => {
 })
 
 test('closing completes queued transactions and rejects later ones', async () => {
-  const { syncs, begun, group } = slowDisk()
+  const { syncs, waitForSyncs, group } = slowDisk()
   const write = group.submit(writing('/a'))
   const closed = group.close()
   assert.instance(await failure(group.submit(writing('/b'))), UnavailableError)
-  await begun(1)
+  await waitForSyncs(1)
   syncs[0]?.resolve()
   await closed
   assert.is((await write).ok, true)

@@ -225,10 +225,10 @@ test('unreleased acknowledged batches survive a power failure as the ring wraps'
     let newest = 0
     const needed: { last: number; place: LogExtent }[] = []
     let taken = 0
-    const check = (left: Buffer, underWay: number) => {
+    const check = (left: Buffer, inFlight: number) => {
       const { transactions: found, damagedAt } = readLog(left, MARKER, BigInt(taken))
       assert.is(damagedAt, undefined)
-      assert.ok([newest - taken, underWay - taken].includes(found.length), `${found.length} of ${newest - taken}`)
+      assert.ok([newest - taken, inFlight - taken].includes(found.length), `${found.length} of ${newest - taken}`)
       assert.equal(
         found.map(([first]) => first?.subarray(0, 8).toString()),
         found.map((_, i) => record(taken + i + 1, 8).toString()),

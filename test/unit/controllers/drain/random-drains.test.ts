@@ -124,9 +124,9 @@ function check({ units, parallel }: World): void {
   const set = units.get('web@.service')
   const down = all.filter((each) => parentUid(each) === 'web@.service' && !isUnitHealthy(each)).length
   assert.ok(down <= Number(set?.spec.maxUnavailable), `${down} instances are down`)
-  const underWay = all.filter((each) => isMovingFrom(each, 'm1'))
+  const inFlight = all.filter((each) => isMovingFrom(each, 'm1'))
   // The pair moves together even at concurrency one. After a crash between the two, the second follows.
-  assert.ok(underWay.length <= Math.max(parallel, 2), `${underWay.length} are on their way`)
+  assert.ok(inFlight.length <= Math.max(parallel, 2), `${inFlight.length} are on their way`)
 }
 
 function isMoveOver({ units }: World): boolean {

@@ -63,8 +63,8 @@ async function createAll(world: World, things: Things, random: Random): Promise<
   for (const thing of all) {
     const metadata = { name: thing.name, ...placeOf(thing), ownerReferences: references(thing, names, uids) }
     const kind = thing.namespace === '' ? ClusterRole : ConfigMap
-    const { metadata: made } = await world.admin.create(kind, { metadata } as never)
-    uids.set(thing.name, made.uid ?? '')
+    const { metadata: created } = await world.admin.create(kind, { metadata } as never)
+    uids.set(thing.name, created.uid ?? '')
   }
   for (const thing of closeCircles(things, 4, random)) {
     const metadata = { ownerReferences: references(thing, names, uids) }
@@ -100,7 +100,7 @@ function resourceOf({ namespace }: Pick<Thing, 'namespace'>) {
 async function expectSame(world: World, uids: ReadonlyMap<string, string>, things: Things, when: string) {
   const expected = written(things.values())
   const names = new Map([...uids].map(([name, uid]) => [uid, name]))
-  const look = async () => {
+  const check = async () => {
     const lists = await Promise.all([world.admin.list(ConfigMap), world.admin.list(ClusterRole)])
     const found = lists.flatMap(({ items }) => items as unknown as readonly { readonly metadata: Metadata }[])
     return written(
@@ -116,7 +116,7 @@ async function expectSame(world: World, uids: ReadonlyMap<string, string>, thing
   let found: string[] = []
   await until(
     async () => {
-      found = await look()
+      found = await check()
       return JSON.stringify(found) === JSON.stringify(expected)
     },
     { what: when, timeoutMs: 8_000 },

@@ -15,7 +15,7 @@ import { within } from '../../../support/within.ts'
 export interface World extends AsyncDisposable {
   readonly admin: ApiClient
   /** The collector's Events, as `namespace/name reason: message`. */
-  readonly told: string[]
+  readonly received: string[]
   /** Starts the collector. */
   collect(): void
   /** How often the collector was killed. */
@@ -42,7 +42,7 @@ export async function startWorld({ killAt = () => undefined }: WorldOptions = {}
   const collect = () => {
     running ??= collectForever(world, killAt, end.signal)
   }
-  const world = { admin, collect, told: [] as string[], kills: 0 }
+  const world = { admin, collect, received: [] as string[], kills: 0 }
   return Object.assign(world, {
     [Symbol.asyncDispose]: async () => {
       end.abort()
@@ -54,12 +54,12 @@ export async function startWorld({ killAt = () => undefined }: WorldOptions = {}
   })
 }
 
-type Told = Pick<World, 'admin' | 'told' | 'kills'>
+type Observations = Pick<World, 'admin' | 'received' | 'kills'>
 
-async function collectForever(world: Told, killAt: NonNullable<WorldOptions['killAt']>, signal: AbortSignal) {
+async function collectForever(world: Observations, killAt: NonNullable<WorldOptions['killAt']>, signal: AbortSignal) {
   const events = {
     record: ({ metadata: { namespace = '', name } }: Subject, { reason, message }: EventDetails) =>
-      void world.told.push(`${namespace}/${name} ${reason}: ${message}`),
+      void world.received.push(`${namespace}/${name} ${reason}: ${message}`),
   }
   while (!signal.aborted) {
     const life = new AbortController()
@@ -83,12 +83,12 @@ function mortal(client: MetadataClient, killAt: NonNullable<WorldOptions['killAt
       die()
       throw new Error('killed before the write')
     }
-    const answer = await write()
+    const response = await write()
     if (when === 'after') {
       die()
       throw new Error('killed after the write')
     }
-    return answer
+    return response
   }
   return {
     ...client,

@@ -66,24 +66,26 @@ function carryOut(history: History, action: Action): void {
 }
 
 type Facts = Omit<ProblemMachine, 'name'>
-type Asks = Omit<ProblemUnit, 'name'>
+type Requirements = Omit<ProblemUnit, 'name'>
 
 /** Problems in which nearly all units have inter-unit rules and few other constraints. */
 interface Emphasis {
   readonly title: string
   readonly machine: fc.Arbitrary<Facts>
-  readonly asks: fc.Arbitrary<Asks>
+  readonly asks: fc.Arbitrary<Requirements>
 }
 const kind = machineArb.map((facts): Facts => ({ ...facts, ready: true, cordoned: false, taint: undefined }))
-const undemanding = unitArb.map((asks): Asks => ({ ...asks, machineId: undefined, metadata: [], zones: undefined }))
+const undemanding = unitArb.map(
+  (requests): Requirements => ({ ...requests, machineId: undefined, metadata: [], zones: undefined }),
+)
 const counting = undemanding.map(
-  (asks): Asks => ({ ...asks, peers: [], conflicts: [], replaces: [], maxSkew: asks.maxSkew ?? 1 }),
+  (requests): Requirements => ({ ...requests, peers: [], conflicts: [], replaces: [], maxSkew: requests.maxSkew ?? 1 }),
 )
 const following = fc
   .tuple(undemanding, fc.subarray(NAMES, { maxLength: 2 }), fc.subarray(PATTERNS, { maxLength: 2 }))
   .map(
-    ([asks, peers, replaces]): Asks =>
-      resolvable({ ...asks, peers, replaces, conflicts: [], maxSkew: undefined, maxPerMachine: undefined }),
+    ([requests, peers, replaces]): Requirements =>
+      resolvable({ ...requests, peers, replaces, conflicts: [], maxSkew: undefined, maxPerMachine: undefined }),
   )
 const EMPHASES: readonly Emphasis[] = [
   { title: 'all rules', machine: machineArb, asks: unitArb },
@@ -107,9 +109,9 @@ const changesOf = ({ machine: machineFacts, asks: unitAsks }: Emphasis): fc.Arbi
     {
       weight: 4,
       arbitrary: fc.tuple(name, unitAsks, fc.nat(2)).map(
-        ([unit, asks, n]) =>
+        ([unit, requests, n]) =>
           (history: History) =>
-            change(history, { ...asks, name: unit }, n === 0),
+            change(history, { ...requests, name: unit }, n === 0),
       ),
     },
     fc
@@ -157,10 +159,10 @@ function planBoth({ cache, machines, units, open }: History): void {
   const [allMachines, allUnits] = [[...machines.values()], [...units.values()]]
   assert.is(cache.findInconsistency(allMachines, allUnits), undefined)
   const assumed = new Map([...open].map(([unit, action]) => [unit, target(action)]))
-  const anew = plan({ machines: allMachines, units: allUnits, assumed })
+  const recomputed = plan({ machines: allMachines, units: allUnits, assumed })
   const wasDue = cache.isDue
   const kept = planRound(cache)
-  assert.equal(kept.map(brief), anew.map(brief))
+  assert.equal(kept.map(brief), recomputed.map(brief))
   assert.ok(wasDue || kept.length === 0, 'there was something to do that the cache was not due for')
   for (const action of kept) open.set(action.unit.metadata.name, action)
 }

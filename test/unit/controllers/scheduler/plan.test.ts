@@ -184,8 +184,8 @@ test('an unschedulable unit gets one condition with a reason for each machine', 
   if (action?.do !== 'explain') throw new Error('expected an explanation')
   const [condition] = action.conditions
   if (!condition) throw new Error('expected a condition')
-  const told = unit('a.service', { status: { conditions: setCondition([], condition, new Date(0)) } })
-  assert.equal(plan({ machines, units: [told], assumed: none }), [])
+  const reported = unit('a.service', { status: { conditions: setCondition([], condition, new Date(0)) } })
+  assert.equal(plan({ machines, units: [reported], assumed: none }), [])
 })
 
 test('with more than ten machines, identical reasons are aggregated into counts', () => {

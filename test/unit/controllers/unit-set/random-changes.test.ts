@@ -38,12 +38,12 @@ function planned({ parent, units, machines }: World): Action[] {
   const all = [...units.values()]
   const children = all.filter((each) => parentUid(each) === 'p')
   const present = new Set(children.flatMap(({ spec }) => spec.machineName || []))
-  const sight = { parent, machines: [...machines.values()], units: all, present, now: new Date() }
+  const view = { parent, machines: [...machines.values()], units: all, present, now: new Date() }
   const isEverywhere = isParent(parent) && isGlobal(parent.spec)
   return plan({
     parent,
     children,
-    machines: isEverywhere ? machinesForGlobal(sight).machines : [],
+    machines: isEverywhere ? machinesForGlobal(view).machines : [],
     healthyForMs: () => 60_000,
     isReachable: (name) => machines.get(name)?.status?.conditions?.[0]?.status === 'True',
     isNameTaken: (name) => units.has(name) && parentUid(units.get(name) as Unit) !== 'p',
@@ -83,12 +83,16 @@ function report({ units, machines }: World, name: string): void {
   const machineName = seen.spec.machineName || [...machines.keys()].sort()[0]
   if (machineName === undefined || machines.get(machineName)?.status?.conditions?.[0]?.status !== 'True') return
   const metadata = { ...seen.metadata, generation: (seen.metadata.generation ?? 0) + (seen.spec.machineName ? 0 : 1) }
-  const isWell = !seen.spec.content.includes('fail') && seen.spec.desiredState === 'launched'
-  const active = { type: 'Active', status: isWell ? 'True' : 'False', reason: isWell ? 'Running' : 'Failed' } as const
-  const said = { ...active, message: '', lastTransitionTime: '', observedGeneration: metadata.generation }
+  const isHealthy = !seen.spec.content.includes('fail') && seen.spec.desiredState === 'launched'
+  const active = {
+    type: 'Active',
+    status: isHealthy ? 'True' : 'False',
+    reason: isHealthy ? 'Running' : 'Failed',
+  } as const
+  const condition = { ...active, message: '', lastTransitionTime: '', observedGeneration: metadata.generation }
   const currentState = seen.spec.desiredState
   const spec = { ...seen.spec, machineName }
-  units.set(name, { ...seen, metadata, spec, status: { currentState, machineName, conditions: [said] } })
+  units.set(name, { ...seen, metadata, spec, status: { currentState, machineName, conditions: [condition] } })
 }
 
 const content = (what: string) => `[Service]\nExecStart=/bin/${what}\n`

@@ -74,8 +74,8 @@ function joined(open: string, close: string, parts: readonly Written[]): Written
 
 test('every duplicate key is reported with its path, and nothing else', async () => {
   await fc.assert(
-    fc.property(written, (make) => {
-      const { text, paths } = make('')
+    fc.property(written, (create) => {
+      const { text, paths } = create('')
       JSON.parse(text)
       assert.equal(scanJson(text).duplicates, paths.slice(0, 100))
     }),

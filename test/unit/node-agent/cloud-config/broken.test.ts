@@ -20,7 +20,7 @@ const HOST: Host = {
 }
 
 /** The full text or the part after the header, the line of the mistake, and the expected message. */
-type Row = readonly [text: string, line: number, says: RegExp]
+type Row = readonly [text: string, line: number, expected: RegExp]
 
 const HEADERS: readonly Row[] = [
   ['\n#cloud-config\n', 1, /first line .* blank line/],
@@ -155,15 +155,15 @@ const IGNORED: readonly Row[] = [
 ]
 
 const WITH_HEADER = [...IGNORED, ...SYNTAX, ...KEYS, ...TYPES, ...FILES, ...REST].map(
-  ([text, line, says]): Row => [`#cloud-config\n${text}\n`, line, says],
+  ([text, line, expected]): Row => [`#cloud-config\n${text}\n`, line, expected],
 )
 
-for (const [text, line, says] of [...HEADERS, ...WITH_HEADER])
-  test(`${JSON.stringify(text.replace(/^#cloud-config\n(?=.)/, ''))}: line ${line}, ${says.source}`, () => {
+for (const [text, line, expected] of [...HEADERS, ...WITH_HEADER])
+  test(`${JSON.stringify(text.replace(/^#cloud-config\n(?=.)/, ''))}: line ${line}, ${expected.source}`, () => {
     const { findings } = readUserData(Buffer.from(text), { host: HOST })
     assert.match(
       findings.map((each) => `${each.line}: ${each.message}`).join('\n'),
-      new RegExp(`^${line}: .*${says.source}`),
+      new RegExp(`^${line}: .*${expected.source}`),
     )
     assert.is(findings.length, 1)
   })

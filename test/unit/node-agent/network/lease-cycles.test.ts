@@ -94,11 +94,11 @@ async function work(world: World, machineName: string): Promise<void> {
   const { deps, last, uses } = world
   const before = last.get(machineName)
   const ends = { publicIP: `192.0.2.${machineName.slice(1)}`, vtepMAC: '02:00:00:00:00:01' }
-  const look = async () => leaseOf(readSubnets(await subnetsOf(world)), machineName, before)
-  let lease = await look()
+  const check = async () => leaseOf(readSubnets(await subnetsOf(world)), machineName, before)
+  let lease = await check()
   if (lease === undefined) {
     await acquireLease({ ...deps, machineName }, ends, before, never)
-    lease = await look()
+    lease = await check()
   }
   assert.ok(lease, `${machineName} has a range`)
   const status = lease && statusChange(lease, deps.now())

@@ -26,7 +26,7 @@ async function dockerWithOldList() {
   await once(server.listen(socketPath), 'listening')
   return {
     socketPath,
-    asked: requests,
+    requests,
     async end() {
       await until(() => events, { what: 'somebody listens' })
       status = 'exited'
@@ -50,7 +50,7 @@ test('an exit is seen as soon as its event arrives, and unchanged containers are
   const changes = engine.changes(new AbortController().signal)[Symbol.asyncIterator]()
   const news = changes.next()
   assert.equal([await state(), await state()], ['running', 'running'])
-  assert.is(docker.asked.filter((path) => path === '/containers/c1/json').length, 1)
+  assert.is(docker.requests.filter((path) => path === '/containers/c1/json').length, 1)
   await docker.end()
   await news
   assert.is(await state(), 'exited')

@@ -114,12 +114,15 @@ test('values that systemd would drop are reported', () => {
 
 test('a missing source is reported with the next step, and an optional one is omitted', () => {
   const there = sources({ m: { k: 'v' } })
-  const say = (name: string, key: string, optional = false) =>
+  const report = (name: string, key: string, optional = false) =>
     missingSources(unit({ environment: [fromMap(name, key, optional)] }), there)?.message
-  assert.is(say('m', 'k'), undefined)
-  assert.match(say('n', 'k') ?? '', 'ConfigMap default/n, which does not exist: kubectl -n default create configmap n')
-  assert.match(say('m', 'l') ?? '', 'the key l of ConfigMap default/m')
-  assert.is(say('m', 'l', true), undefined)
+  assert.is(report('m', 'k'), undefined)
+  assert.match(
+    report('n', 'k') ?? '',
+    'ConfigMap default/n, which does not exist: kubectl -n default create configmap n',
+  )
+  assert.match(report('m', 'l') ?? '', 'the key l of ConfigMap default/m')
+  assert.is(report('m', 'l', true), undefined)
   assert.is(renderUnit(unit({ environment: [fromMap('m', 'l', true)] }), there).dropIns, undefined)
   const credentials = [{ name: 'c', secretKeyRef: { name: 's', key: 'gone' } }]
   assert.match(missingSources(unit({ credentials }), there)?.message ?? '', 'the key gone of Secret default/s')
@@ -128,8 +131,8 @@ test('a missing source is reported with the next step, and an optional one is om
 test('a source that has not been read yet is awaited, even if optional', () => {
   const pending = { ...sources({}), configMapKey: () => ({ absent: 'unknown' as const }) }
   assert.is(missingSources(unit({ environment: [fromMap('m', 'k', true)] }), pending)?.isPending, true)
-  const told = missingSources(unit({ environment: [fromMap('m', 'k')] }), NONE)
-  assert.equal([told?.isPending, told?.message.includes('nobody asked')], [false, true])
+  const condition = missingSources(unit({ environment: [fromMap('m', 'k')] }), NONE)
+  assert.equal([condition?.isPending, condition?.message.includes('nobody asked')], [false, true])
 })
 
 const SECRET = { name: 'c', secretKeyRef: { name: 's', key: 'k' } }

@@ -23,13 +23,13 @@ const FILE = Buffer.from(Array.from({ length: 200_000 }, (_, index) => (index * 
 const sha256 = createHash('sha256').update(FILE).digest('hex')
 const MAX_BYTES = 1_000_000
 
-type Answer = (request: IncomingMessage, response: ServerResponse) => void
-let folder = ''
-let answer: Answer = () => {}
-let asked: (string | undefined)[] = []
+type Handler = (request: IncomingMessage, response: ServerResponse) => void
+let directory = ''
+let getResponse: Handler = () => {}
+let requests: (string | undefined)[] = []
 const web = createServer((request, response) => {
-  asked.push(request.headers.range)
-  answer(request, response)
+  requests.push(request.headers.range)
+  getResponse(request, response)
 })
 
 test.before(() => new Promise<void>((resolve) => web.listen(0, '127.0.0.1', resolve)))
@@ -38,8 +38,8 @@ test.after(() => {
   web.close()
 })
 test.before.each(() => {
-  folder = join(tempDir(), 'releases')
-  asked = []
+  directory = join(tempDir(), 'releases')
+  requests = []
 })
 
 const address = (path = '/2.0') => `http://127.0.0.1:${(web.address() as AddressInfo).port}${path}`
@@ -51,12 +51,12 @@ function fetchIt({
   stallMs = WORK_LIMIT_MS,
 } = {}) {
   const release = { version: '2.0', url, ...(digest && { sha256: digest }) }
-  const downloads = openDownloads(folder, { stallMs, maxBytes: MAX_BYTES })
+  const downloads = openDownloads(directory, { stallMs, maxBytes: MAX_BYTES })
   return downloads.fetch(release, { bytesPerSecond: undefined, onPercent: () => {}, signal })
 }
 
 /** Responds correctly, from the requested offset. */
-const whole: Answer = ({ headers }, response) => {
+const whole: Handler = ({ headers }, response) => {
   const from = Number(/^bytes=(\d+)-/.exec(headers.range ?? '')?.[1] ?? 0)
   const range = { 'content-range': `bytes ${from}-${FILE.length - 1}/${FILE.length}` }
   response.writeHead(from > 0 ? 206 : 200, { 'content-length': FILE.length - from, ...(from > 0 && range) })
@@ -65,7 +65,7 @@ const whole: Answer = ({ headers }, response) => {
 
 /** Closes the connection after the given number of bytes, once the client has written them to disk. */
 const cutAfter =
-  (bytes: number): Answer =>
+  (bytes: number): Handler =>
   async (_, response) => {
     response.writeHead(200, { 'content-length': FILE.length })
     if (bytes === 0) response.flushHeaders()
@@ -74,26 +74,26 @@ const cutAfter =
     response.destroy()
   }
 
-const partSize = () => statSync(join(folder, `${sha256}.part`), { throwIfNoEntry: false })?.size ?? 0
+const partSize = () => statSync(join(directory, `${sha256}.part`), { throwIfNoEntry: false })?.size ?? 0
 
 test('a file is downloaded once and kept until cleared', async () => {
-  answer = whole
+  getResponse = whole
   assert.equal(readFileSync(await fetchIt()), FILE)
   await fetchIt()
-  assert.is(asked.length, 1)
-  await openDownloads(folder).clear()
-  assert.is(statSync(folder, { throwIfNoEntry: false }), undefined)
+  assert.is(requests.length, 1)
+  await openDownloads(directory).clear()
+  assert.is(statSync(directory, { throwIfNoEntry: false }), undefined)
 })
 
 test('an interrupted download resumes', async () => {
-  answer = (request, response) => (asked.length === 1 ? cutAfter(50_000) : whole)(request, response)
+  getResponse = (request, response) => (requests.length === 1 ? cutAfter(50_000) : whole)(request, response)
   assert.equal(readFileSync(await fetchIt()), FILE)
-  assert.equal(asked, [undefined, 'bytes=50000-'])
+  assert.equal(requests, [undefined, 'bytes=50000-'])
 })
 
 test('a download resumes after an agent restart', async () => {
   const stopping = new AbortController()
-  answer = (_, response) => {
+  getResponse = (_, response) => {
     response.writeHead(200, { 'content-length': FILE.length })
     response.write(FILE.subarray(0, 50_000))
   }
@@ -101,29 +101,31 @@ test('a download resumes after an agent restart', async () => {
   await until(() => partSize() === 50_000, { what: 'a part is here' })
   stopping.abort(new Error('the agent stops'))
   assert.match(String(await fetching), 'the agent stops')
-  answer = whole
+  getResponse = whole
   assert.equal(readFileSync(await fetchIt()), FILE)
-  assert.is(asked.at(-1), 'bytes=50000-')
+  assert.is(requests.at(-1), 'bytes=50000-')
 })
 
 test('a download restarts if the server does not support ranges', async () => {
-  answer = (request, response) => (asked.length === 1 ? cutAfter(50_000)(request, response) : response.end(FILE))
+  getResponse = (request, response) =>
+    requests.length === 1 ? cutAfter(50_000)(request, response) : response.end(FILE)
   assert.equal(readFileSync(await fetchIt()), FILE)
 })
 
 test('a download completes if the server closes the connection before the body is read', async () => {
   // The body fills the client's buffer exactly, so the connection ends while its HTTP parser is paused.
   const body = FILE.subarray(0, 65_536)
-  answer = (_, response) => response.writeHead(200, { connection: 'close', 'content-length': body.length }).end(body)
+  getResponse = (_, response) =>
+    response.writeHead(200, { connection: 'close', 'content-length': body.length }).end(body)
   assert.equal(readFileSync(await fetchIt({ digest: '' })), body)
 })
 
 const redirect =
-  (location: string): Answer =>
+  (location: string): Handler =>
   (_, response) =>
     response.writeHead(302, { location }).end()
 
-const MISBEHAVIOUR: readonly { title: string; answer: Answer; reason: DownloadError['reason'] }[] = [
+const MISBEHAVIOUR: readonly { title: string; answer: Handler; reason: DownloadError['reason'] }[] = [
   { title: 'has no such file', answer: (_, response) => response.writeHead(404).end(), reason: 'NotFound' },
   { title: 'is unavailable', answer: (_, response) => response.writeHead(503).end(), reason: 'Unreachable' },
   { title: 'denies access', answer: (_, response) => response.writeHead(403).end(), reason: 'NotGiven' },
@@ -150,16 +152,16 @@ function endless(response: ServerResponse): void {
 
 for (const { title, answer: given, reason } of MISBEHAVIOUR)
   test(`a download from a server that ${title} fails with a specific reason`, async () => {
-    answer = given
+    getResponse = given
     const error = await fetchIt(reason === 'Stalled' ? { stallMs: 300 } : {}).catch((thrown: unknown) => thrown)
     assert.instance(error, DownloadError)
     assert.is((error as DownloadError).reason, reason, String(error))
-    answer = whole
+    getResponse = whole
     assert.equal(readFileSync(await fetchIt()), FILE, 'the next attempt is not spoiled')
   })
 
 test('a redirect is followed', async () => {
-  answer = (request, response) => (request.url === '/new' ? whole : redirect('/new'))(request, response)
+  getResponse = (request, response) => (request.url === '/new' ? whole : redirect('/new'))(request, response)
   assert.equal(readFileSync(await fetchIt()), FILE)
 })
 
@@ -170,10 +172,10 @@ test('a redirect from https to http is rejected', () => {
 })
 
 test('a download does not start without enough disk space', async () => {
-  answer = (_, response) => response.writeHead(200, { 'content-length': 2 ** 52 }).write('a')
+  getResponse = (_, response) => response.writeHead(200, { 'content-length': 2 ** 52 }).write('a')
   const release = { version: '2.0', url: address(), sha256 }
   const options = { bytesPerSecond: undefined, onPercent: () => {}, signal: new AbortController().signal }
-  const fetching = openDownloads(folder, { maxBytes: 2 ** 53 }).fetch(release, options)
+  const fetching = openDownloads(directory, { maxBytes: 2 ** 53 }).fetch(release, options)
   assert.is(((await fetching.catch((error: unknown) => error)) as DownloadError).reason, 'NoSpace')
 })
 

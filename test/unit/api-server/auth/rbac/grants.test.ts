@@ -12,7 +12,7 @@ const test = suite('RBAC grants')
 const alice: Identity = { user: 'alice', groups: ['devs', 'system:authenticated'] }
 
 /** `verb resource[/subresource][.group] [name] [@namespace]`, or `verb /path`. */
-function asked(text: string): Attributes {
+function buildRequest(text: string): Attributes {
   const [verb = '', what = '', ...rest] = text.split(' ')
   if (what.startsWith('/')) return { verb, path: what }
   const [, resource = '', subresource, group = ''] = /^([a-z]+)(?:\/([a-z]+))?(?:\.(.+))?$/.exec(what) ?? []
@@ -52,9 +52,9 @@ for (const [rule, allows, refuses] of RULES) {
   grants.setRole(undefined, { metadata: { name: 'r' }, rules: [rule] })
   bind(grants, undefined, [{ kind: 'User', name: 'alice' }])
   const title = JSON.stringify(rule)
-  for (const text of allows) test(`${title} allows ${text}`, () => assert.ok(grants.find(alice, asked(text))))
+  for (const text of allows) test(`${title} allows ${text}`, () => assert.ok(grants.find(alice, buildRequest(text))))
   for (const text of refuses)
-    test(`${title} does not allow ${text}`, () => assert.is(grants.find(alice, asked(text)), undefined))
+    test(`${title} does not allow ${text}`, () => assert.is(grants.find(alice, buildRequest(text)), undefined))
 }
 
 function bind(
@@ -76,17 +76,19 @@ function podReader(subject: Subject, namespace?: string): Grants {
 
 test('a group binding applies to all members', () => {
   const grants = podReader({ kind: 'Group', name: 'devs' })
-  assert.ok(grants.find(alice, asked('get pods p @a')))
-  assert.is(grants.find({ user: 'devs', groups: [] }, asked('get pods p @a')), undefined)
+  assert.ok(grants.find(alice, buildRequest('get pods p @a')))
+  assert.is(grants.find({ user: 'devs', groups: [] }, buildRequest('get pods p @a')), undefined)
 })
 
 test('a service account is bound under its user name, in the namespace of the binding unless it names one', () => {
   const user = { user: 'system:serviceaccount:a:robot', groups: [] }
-  assert.ok(podReader({ kind: 'ServiceAccount', name: 'robot' }, 'a').find(user, asked('get pods p @a')))
+  assert.ok(podReader({ kind: 'ServiceAccount', name: 'robot' }, 'a').find(user, buildRequest('get pods p @a')))
   assert.ok(
-    podReader({ kind: 'ServiceAccount', name: 'robot', namespace: 'a' }, 'b').find(user, asked('get pods p @b')),
+    podReader({ kind: 'ServiceAccount', name: 'robot', namespace: 'a' }, 'b').find(user, buildRequest('get pods p @b')),
   )
-  assert.not.ok(podReader({ kind: 'ServiceAccount', name: 'robot', namespace: 'b' }).find(user, asked('get pods p @a')))
+  assert.not.ok(
+    podReader({ kind: 'ServiceAccount', name: 'robot', namespace: 'b' }).find(user, buildRequest('get pods p @a')),
+  )
 })
 
 test('a RoleBinding grants a ClusterRole only in its own namespace, and no non-resource URLs', () => {
@@ -95,9 +97,9 @@ test('a RoleBinding grants a ClusterRole only in its own namespace, and no non-r
     metadata: { name: 'r' },
     rules: [READ_PODS, { verbs: ['get'], nonResourceURLs: ['*'] }],
   })
-  assert.ok(grants.find(alice, asked('get pods p @a')))
+  assert.ok(grants.find(alice, buildRequest('get pods p @a')))
   for (const text of ['get pods p @b', 'list pods', 'get /metrics'])
-    assert.not.ok(grants.find(alice, asked(text)), text)
+    assert.not.ok(grants.find(alice, buildRequest(text)), text)
 })
 
 test('a binding to a missing role grants nothing and is reported until the role exists', () => {
@@ -105,25 +107,25 @@ test('a binding to a missing role grants nothing and is reported until the role 
   bind(grants, 'a', [{ kind: 'User', name: 'alice' }], 'Role')
   assert.equal(grants.missingRoles(alice, 'a'), [{ kind: 'Role', name: 'r' }])
   grants.setRole('b', { metadata: { name: 'r' }, rules: [READ_PODS] })
-  assert.not.ok(grants.find(alice, asked('get pods p @a')))
+  assert.not.ok(grants.find(alice, buildRequest('get pods p @a')))
   grants.setRole('a', { metadata: { name: 'r' }, rules: [READ_PODS] })
-  assert.ok(grants.find(alice, asked('get pods p @a')))
+  assert.ok(grants.find(alice, buildRequest('get pods p @a')))
   assert.equal(grants.missingRoles(alice, 'a'), [])
 })
 
 test('removing a role or binding revokes access and frees its index entries', () => {
   const grants = podReader({ kind: 'User', name: 'alice' })
   bind(grants, undefined, [{ kind: 'User', name: 'bob' }])
-  assert.not.ok(grants.find(alice, asked('get pods p')))
+  assert.not.ok(grants.find(alice, buildRequest('get pods p')))
   grants.removeBinding(undefined, 'b')
-  assert.not.ok(grants.find({ user: 'bob', groups: [] }, asked('get pods p')))
+  assert.not.ok(grants.find({ user: 'bob', groups: [] }, buildRequest('get pods p')))
   grants.removeRole(undefined, 'r')
   assert.equal(grants.size, { roles: 0, bindings: 0 })
 })
 
 test('an allow decision names its binding and role', () => {
   const grants = podReader({ kind: 'User', name: 'alice' }, 'a')
-  assert.equal(grants.find(alice, asked('get pods p @a')), {
+  assert.equal(grants.find(alice, buildRequest('get pods p @a')), {
     binding: 'RoleBinding "b/a"',
     role: { kind: 'ClusterRole', name: 'r' },
     subject: 'User "alice"',
@@ -131,11 +133,11 @@ test('an allow decision names its binding and role', () => {
 })
 
 test('decisions match the reference implementation after any sequence of changes', () => {
-  const property = fc.property(fc.array(changeOf(), { maxLength: 40 }), questions(), (changes, asked) => {
+  const property = fc.property(fc.array(changeOf(), { maxLength: 40 }), questions(), (changes, request) => {
     const grants = new Grants()
     const world: World = { roles: new Map(), bindings: new Map() }
     for (const change of changes) change(grants, world)
-    for (const [identity, attributes] of asked)
+    for (const [identity, attributes] of request)
       assert.is(grants.find(identity, attributes) !== undefined, worldAllows(world, identity, attributes))
   })
   void fc.assert(property, propertyRuns(400))

@@ -69,27 +69,27 @@ interface State {
 
 const ownerOf = (manager: string, operation: Owner['operation']): Owner => ({ manager, operation, apiVersion: 'x/v1' })
 
-function write(state: State, { manager, do: way, object }: Write, second: number): State {
+function write(state: State, { manager, do: mode, object }: Write, second: number): State {
   const time = `2026-01-01T00:00:${String(second).padStart(2, '0')}Z`
   const { entries } = state
-  if (way === 'update') {
+  if (mode === 'update') {
     const owner = ownerOf(manager, 'Update')
     const change = compare(TOY, state.object, object)
     const next = entriesAfterUpdate({ change, isNew: state.object === undefined, entries, owner, time })
     return { object, entries: next }
   }
   const common = { type: TOY, live: state.object, config: object, entries, time, title: '' }
-  return applyConfiguration({ ...common, owner: ownerOf(manager, 'Apply'), force: way === 'force' })
+  return applyConfiguration({ ...common, owner: ownerOf(manager, 'Apply'), force: mode === 'force' })
 }
 
 /** Runs the writes; a conflict leaves everything as it was. */
-function run(writes: readonly Write[], look: (before: State, after: State, one: Write) => void = () => {}): State {
+function run(writes: readonly Write[], check: (before: State, after: State, one: Write) => void = () => {}): State {
   return writes.reduce<State>(
     (state, one, at) => {
       const frozen = JSON.stringify(state)
       try {
         const after = write(state, one, at)
-        look(state, after, one)
+        check(state, after, one)
         return after
       } catch (error) {
         if (!(error instanceof StatusError) || error.status.code !== 409) throw error
@@ -155,8 +155,8 @@ test('every field has an owner', () => {
 test('after an apply the object matches the configuration, and the manager owns exactly its fields', () => {
   fc.assert(
     fc.property(anyWrites, (writes) => {
-      run(writes, (_before, { object, entries }, { do: way, manager, object: config }) => {
-        if (way === 'update') return
+      run(writes, (_before, { object, entries }, { do: mode, manager, object: config }) => {
+        if (mode === 'update') return
         assert.equal(show(compare(TOY, object, merge(TOY, object, config)).changed), [])
         const own = entries.find((entry) => entry.manager === manager && entry.operation === 'Apply')
         assert.equal(show(own?.fieldsV1 ?? EMPTY), leaves(config))
@@ -183,8 +183,8 @@ test('an apply that is repeated changes nothing at all', () => {
 test('an apply without force takes no remaining field from another manager', () => {
   fc.assert(
     fc.property(anyWrites, (writes) => {
-      run(writes, (before, after, { do: way, manager }) => {
-        if (way !== 'apply') return
+      run(writes, (before, after, { do: mode, manager }) => {
+        if (mode !== 'apply') return
         const isThere = allFields(TOY, after.object)
         for (const held of before.entries) {
           if (held.manager === manager && held.operation === 'Apply') continue

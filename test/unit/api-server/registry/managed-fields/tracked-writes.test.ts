@@ -178,9 +178,9 @@ test('an apply creates, repeats as a no-op and updates through the registry', ()
     const write = (spec: object) =>
       registry.update(at(U), (live) => kubectlApply(live, unitObject(U, {}, spec)), undefined, options)
     await registry.create(UNIT, undefined, kubectlApply(undefined, unitObject(U, {}, { failover: 'none' })), options)
-    const made = registry.get(at(U))
+    const created = registry.get(at(U))
     await write({ failover: 'none' })
-    assert.is(registry.get(at(U)), made)
+    assert.is(registry.get(at(U)), created)
     await write({})
     assert.equal(owners(registry), ['kubectl: .spec.content'])
     assert.is(
@@ -190,8 +190,8 @@ test('an apply creates, repeats as a no-op and updates through the registry', ()
   }))
 
 test('unchanged fields from client-side apply conflict only for managers other than kubectl', () => {
-  const said = unitObject(U, {}, { failover: 'none' })
-  const annotations = { [LAST_APPLIED]: JSON.stringify(said), note: 'x' }
+  const explicit = unitObject(U, {}, { failover: 'none' })
+  const annotations = { [LAST_APPLIED]: JSON.stringify(explicit), note: 'x' }
   const entry = (manager: string, fieldsV1: object) => ({
     manager,
     operation: 'Update',

@@ -68,12 +68,12 @@ test('definite failures are distinguished from unknown outcomes', () => {
 })
 
 test('a rejection names the next step', () => {
-  const said = (details: string) => toStoreError(etcdError(status.RESOURCE_EXHAUSTED, details))
-  assert.instance(said('etcdserver: request is too large'), InvalidTransactionError)
-  assert.instance(said('grpc: received message larger than max (3 vs. 2)'), InvalidTransactionError)
-  assert.match(said('etcdserver: mvcc: database space exceeded').message, /out of space: .*defrag/)
-  assert.match(said('etcdserver: user name is empty').message, 'check its certificate')
-  assert.instance(said('etcdserver: corrupt cluster'), UnavailableError)
+  const parsed = (details: string) => toStoreError(etcdError(status.RESOURCE_EXHAUSTED, details))
+  assert.instance(parsed('etcdserver: request is too large'), InvalidTransactionError)
+  assert.instance(parsed('grpc: received message larger than max (3 vs. 2)'), InvalidTransactionError)
+  assert.match(parsed('etcdserver: mvcc: database space exceeded').message, /out of space: .*defrag/)
+  assert.match(parsed('etcdserver: user name is empty').message, 'check its certificate')
+  assert.instance(parsed('etcdserver: corrupt cluster'), UnavailableError)
 })
 
 test('data keys round-trip under the prefix, and metadata keys are hidden', () => {
@@ -97,38 +97,38 @@ test('revisions are shifted by the offset, and earlier ones have no etcd revisio
 })
 
 test('callers that arrive during a revision read share the next read', async () => {
-  const answers: ((revision: bigint) => void)[] = []
-  const ask = coalesceReads(() => new Promise<bigint>((resolve) => answers.push(resolve)))
-  const first = ask()
+  const responses: ((revision: bigint) => void)[] = []
+  const read = coalesceReads(() => new Promise<bigint>((resolve) => responses.push(resolve)))
+  const first = read()
   await null
-  const [second, third] = [ask(), ask()]
-  answers[0]?.(1n)
+  const [second, third] = [read(), read()]
+  responses[0]?.(1n)
   assert.is(await first, 1n)
   await new Promise((resolve) => setImmediate(resolve))
-  assert.is(answers.length, 2)
-  answers[1]?.(2n)
+  assert.is(responses.length, 2)
+  responses[1]?.(2n)
   assert.equal(await Promise.all([second, third]), [2n, 2n])
 })
 
 test('a failed revision read is not cached', async () => {
-  let asked = 0
-  const ask = coalesceReads(async () => {
-    asked += 1
-    if (asked === 1) throw new Error('lost')
-    return asked
+  let requestCount = 0
+  const read = coalesceReads(async () => {
+    requestCount += 1
+    if (requestCount === 1) throw new Error('lost')
+    return requestCount
   })
-  const both = [ask(), ask()]
+  const both = [read(), read()]
   for (const each of both) assert.match(String(await failure(each)), 'lost')
-  assert.is(await ask(), 2)
+  assert.is(await read(), 2)
   assert.throws(() => checkRevisionNotRegressed(4n, 5n), /restored from a backup or wiped/)
 })
 
 test('responses from another etcd cluster are rejected', () => {
   const endpoints = new Endpoints({ urls: ['http://127.0.0.1:1', 'http://127.0.0.1:2'] })
-  const answer = (cluster_id: string) => ({ header: { cluster_id, revision: '1' } })
-  endpoints.check(endpoints.current, answer('14841639068965178418'))
-  endpoints.check(endpoints.current, answer('14841639068965178418'))
-  assert.throws(() => endpoints.check(endpoints.current, answer('14841639068965178419')), /another etcd cluster/)
+  const respond = (cluster_id: string) => ({ header: { cluster_id, revision: '1' } })
+  endpoints.check(endpoints.current, respond('14841639068965178418'))
+  endpoints.check(endpoints.current, respond('14841639068965178418'))
+  assert.throws(() => endpoints.check(endpoints.current, respond('14841639068965178419')), /another etcd cluster/)
   endpoints.close()
 })
 
@@ -145,8 +145,8 @@ test('64-bit integers and etcd field names are preserved', () => {
   assert.equal([back.range_end.toString(), back.revision], ['b', '9223372036854775807'])
   const { responseSerialize, responseDeserialize } = methodOf('Cluster.MemberList')
   const member = { ID: '18446744073709551615', peerURLs: ['http://a'] }
-  const answer = responseDeserialize(responseSerialize({ members: [member] })) as { members: (typeof member)[] }
-  assert.is(answer.members[0]?.ID, '18446744073709551615')
+  const response = responseDeserialize(responseSerialize({ members: [member] })) as { members: (typeof member)[] }
+  assert.is(response.members[0]?.ID, '18446744073709551615')
 })
 
 test.run()

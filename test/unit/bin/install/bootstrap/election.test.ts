@@ -14,7 +14,7 @@ function createElection(ids: readonly string[]) {
   const answers = new Map(ids.map((id) => [id, new Map<string, Voter>()]))
   const founders = new Set<string>()
   const ballotOf = (id: string) => ballots.get(id) as Ballot
-  const ask = (id: string, other: string) =>
+  const query = (id: string, other: string) =>
     answers.get(id)?.set(other, { id: other, address: other, ballot: ballotOf(other), canServe: true })
   const vote = (id: string, listed: readonly string[]) => {
     const voters = [...(answers.get(id)?.values() ?? [])]
@@ -26,11 +26,11 @@ function createElection(ids: readonly string[]) {
   const settle = (running: readonly string[], listed: readonly string[]) => {
     for (let pass = 0; pass < 8; pass++)
       for (const id of running) {
-        for (const other of running) ask(id, other)
+        for (const other of running) query(id, other)
         vote(id, listed)
       }
   }
-  return { founders, ballotOf, ask, vote, settle }
+  return { founders, ballotOf, query, vote, settle }
 }
 
 /** In each period the network has two sides, and each side has its own list. */
@@ -42,11 +42,11 @@ function checkAllSchedules(ids: string[], lists: fc.Arbitrary<string[]>, honest:
     turns: fc.array(fc.constantFrom(...ids), { maxLength: 80, size: 'max' }),
   })
   const property = fc.property(fc.array(period, { minLength: 1, maxLength: 6 }), (periods) => {
-    const { founders, ballotOf, ask, vote, settle } = createElection(ids)
+    const { founders, ballotOf, query, vote, settle } = createElection(ids)
     for (const { side, inside, outside, turns } of periods)
       for (const id of turns) {
         vote(id, side.includes(id) ? inside : outside)
-        for (const other of ids) if (side.includes(other) === side.includes(id)) ask(id, other)
+        for (const other of ids) if (side.includes(other) === side.includes(id)) query(id, other)
       }
     settle(ids, honest)
     assert.is(founders.size, 1)
@@ -68,9 +68,9 @@ test('five hosts elect one bootstrap leader, whichever three a discovery service
 })
 
 test('an election promise stays binding while its proposer is unreachable', () => {
-  const { founders, ask, vote, settle } = createElection([...'abcde'])
+  const { founders, query, vote, settle } = createElection([...'abcde'])
   for (const id of 'abca') {
-    for (const other of 'abc') ask(id, other)
+    for (const other of 'abc') query(id, other)
     vote(id, [...'abc'])
   }
   assert.equal([...founders], ['a'])

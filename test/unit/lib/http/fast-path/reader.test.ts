@@ -96,10 +96,10 @@ async function asNodeReads(bytes: Buffer): Promise<string[]> {
     const chunks: Buffer[] = []
     request.on('data', (chunk: Buffer) => chunks.push(chunk))
     const { method = '', url = '', headers } = request
-    const tell = () =>
+    const report = () =>
       seen.push(JSON.stringify([method, url, headers['content-type'] ?? '', Buffer.concat(chunks).toString('latin1')]))
     request.on('end', () => {
-      tell()
+      report()
       response.end()
     })
   })
@@ -137,15 +137,21 @@ const HEADS = [
 ]
 
 test('GET, DELETE and PATCH requests with a body are not accepted', () => {
-  const asked = (line: string, length: number) => {
+  const buildRequest = (line: string, length: number) => {
     const bytes = Buffer.from(
       `${line} /v2/keys/a HTTP/1.1\r\nHost: x\r\nContent-Length: ${length}\r\n\r\n${'x'.repeat(length)}`,
     )
     const request = createReader()(bytes, bytes.toString('latin1'), 0)
     return typeof request === 'object' ? keysRequest(request) : request
   }
-  assert.equal(asked('GET', 0), { method: 'GET', url: '/v2/keys/a', host: 'x', contentType: undefined, body: '' })
-  for (const line of ['GET', 'DELETE', 'PATCH']) assert.is(asked(line, 1), undefined, line)
+  assert.equal(buildRequest('GET', 0), {
+    method: 'GET',
+    url: '/v2/keys/a',
+    host: 'x',
+    contentType: undefined,
+    body: '',
+  })
+  for (const line of ['GET', 'DELETE', 'PATCH']) assert.is(buildRequest(line, 1), undefined, line)
 })
 
 test('node:http parses every accepted request identically', async () => {

@@ -26,9 +26,9 @@ const GOOD: Readonly<Record<string, object>> = {
   'sinceTime=2023-11-14T23:13:20.123456789%2B01:00': { since: '1700000000.123456789' },
 }
 
-for (const [query, asked] of Object.entries(GOOD))
+for (const [query, request] of Object.entries(GOOD))
   test(`the log query ${query || '(empty)'} is accepted`, () => {
-    assert.equal(parseLog(new URLSearchParams(query), NOW_MS), { ...ALL, ...asked })
+    assert.equal(parseLog(new URLSearchParams(query), NOW_MS), { ...ALL, ...request })
   })
 
 const BAD: Readonly<Record<string, RegExp>> = {

@@ -101,9 +101,9 @@ test("flanneld's lease becomes an object that expires with the key", () => {
 
 test('a key without a TTL is a reservation until it gets one', () => {
   const key = `${SUBNETS}/10.1.5.0-24`
-  const made = FLANNEL.toObject({ key, value: '{}', expires: undefined }, undefined, nobody) as ApiObject
-  assert.equal(made.spec, { cidr: '10.1.5.0/24', parent: 'flannel', reservation: true })
-  const leased = FLANNEL.toObject({ key, value: '{}', expires: Date.parse(END) }, made, nobody) as ApiObject
+  const created = FLANNEL.toObject({ key, value: '{}', expires: undefined }, undefined, nobody) as ApiObject
+  assert.equal(created.spec, { cidr: '10.1.5.0/24', parent: 'flannel', reservation: true })
+  const leased = FLANNEL.toObject({ key, value: '{}', expires: Date.parse(END) }, created, nobody) as ApiObject
   assert.equal(leased.spec, { cidr: '10.1.5.0/24', parent: 'flannel' })
   assert.equal(leased.status, { expiry: END })
 })

@@ -27,15 +27,15 @@ function entry(name: string, { cidr = '10.1.5.0/24', year = 2020, deletionTimest
 function claims() {
   const logged: string[] = []
   const held = new Claims(FLANNEL, ({ entry: { name } }, why) => void logged.push(`${name}: ${why}`))
-  return { held, said: logged, ownerOf: (key: string) => held.at(key)?.entry.name }
+  return { held, logged, ownerOf: (key: string) => held.at(key)?.entry.name }
 }
 
 test('the oldest object owns a key regardless of arrival order, and the others are reported', () => {
-  const { held, said, ownerOf } = claims()
+  const { held, logged, ownerOf } = claims()
   held.changed('-/young', entry('young', { year: 2022 }))
   held.changed('-/old', entry('old', { year: 2021 }))
   assert.is(ownerOf(KEY), 'old')
-  assert.equal(said, [`young: the key ${KEY} is already used by old`])
+  assert.equal(logged, [`young: the key ${KEY} is already used by old`])
 })
 
 test('the next object takes over when the oldest is deleted or terminating', () => {
@@ -57,11 +57,11 @@ test('an object that moves releases its key, and both keys are reported as chang
 })
 
 test('an object that can no longer be projected releases its key', () => {
-  const { held, said, ownerOf } = claims()
+  const { held, logged, ownerOf } = claims()
   held.changed('-/a', entry('a'))
   held.changed('-/a', entry('a', { cidr: 'nonsense' }))
   assert.is(ownerOf(KEY), undefined)
-  assert.match(said[0] ?? '', /^a: spec\.cidr "nonsense"/)
+  assert.match(logged[0] ?? '', /^a: spec\.cidr "nonsense"/)
 })
 
 test.run()
