@@ -1,0 +1,37 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { CheckSettings } from '../../../../lib/update/health-gates.ts'
+import { errorMessage } from '../../../../lib/util/errors.ts'
+import { type FleetQueries, waitUntilHealthy } from '../../../../node-agent/update/health-check.ts'
+
+const SETTINGS: CheckSettings = {
+  machine: 'm1',
+  isServer: false,
+  gates: [],
+  before: { failedUnits: [], running: [] },
+  bootTries: 1,
+  soakMs: 0,
+  timeoutMs: 0,
+}
+
+const LEADERLESS_FLEET: FleetQueries = {
+  getMachine: async () => undefined,
+  listWorkloads: async () => [],
+  pingServer: async () => {},
+  findLeaderProblem: async () => 'no leader',
+}
+
+const test = suite('health check after an upgrade')
+
+test('a missing leader fails a server, but not a machine', async () => {
+  const { signal } = new AbortController()
+  const check = (isServer: boolean) =>
+    waitUntilHealthy({ ...SETTINGS, isServer }, LEADERLESS_FLEET, signal).catch(errorMessage)
+  assert.equal(await Promise.all([check(true), check(false)]), ['no leader', true])
+})
+
+test('an interrupted check does not report the host as healthy', async () => {
+  assert.is(await waitUntilHealthy(SETTINGS, LEADERLESS_FLEET, AbortSignal.abort()), false)
+})
+
+test.run()
