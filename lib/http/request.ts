@@ -18,7 +18,6 @@ import { readResponseBody, readTruncatedText } from './response-body.ts'
 
 export interface HttpOptions {
   readonly method?: string
-  /** With lowercase names. */
   readonly headers?: OutgoingHttpHeaders
   readonly body?: string | undefined
   /** Covers the connection, redirects and the response handler. It is not scaled by the lease. */
@@ -51,6 +50,7 @@ export const WEB_HEADERS = { accept: '*/*', 'user-agent': 'node' } as const
 
 const MAX_REDIRECTS = 20
 const REDIRECT_STATUSES: ReadonlySet<number | undefined> = new Set([301, 302, 303, 307, 308])
+const SAME_ORIGIN_HEADERS: ReadonlySet<string> = new Set(['authorization', 'proxy-authorization', 'cookie', 'host'])
 const STALE_CONNECTION_CODES: ReadonlySet<string | undefined> = new Set(['ECONNRESET', 'EPIPE'])
 
 /**
@@ -109,8 +109,7 @@ async function sendFollowingRedirects(url: URL, options: HttpOptions, redirects 
   const target = new URL(Buffer.from(location, 'latin1').toString(), url)
   const headers = { ...options.headers }
   if (target.origin !== url.origin) {
-    delete headers.authorization
-    delete headers.cookie
+    for (const name of Object.keys(headers)) if (SAME_ORIGIN_HEADERS.has(name.toLowerCase())) delete headers[name]
   }
   const asGet = incoming.statusCode === 303 ? { method: 'GET', body: undefined } : {}
   return await sendFollowingRedirects(target, { ...options, ...asGet, headers }, redirects + 1)

@@ -79,6 +79,15 @@ test('a redirect is followed only on request, and credentials do not reach anoth
   assert.match(await outcome(location.replace('//', '//user:secret@'), options), /includes credentials/)
 })
 
+for (const name of ['Authorization', 'Proxy-Authorization', 'Cookie', 'Host'])
+  test(`a capitalized ${name} header does not reach another origin`, async () => {
+    const location = await serve(({ rawHeaders }, response) => response.end(`${rawHeaders.includes('secret')}`))
+    const url = await serve((_, response) => response.writeHead(302, { location }).end())
+    const options = { headers: { [name]: 'secret' }, followRedirects: true }
+    assert.is(await outcome(location, options), '200 true')
+    assert.is(await outcome(url, options), '200 false')
+  })
+
 test('a redirect loop ends', async () => {
   const url = await serve((_, response) => response.writeHead(302, { location: '/' }).end())
   assert.is(await outcome(url, { followRedirects: true }), 'redirect count exceeded')
