@@ -48,6 +48,8 @@ export interface HttpResponse {
 /** The defaults of Node.js's `fetch`. Some public web servers refuse a request without them. */
 export const WEB_HEADERS = { accept: '*/*', 'user-agent': 'node' } as const
 
+/** Omits deflate, which some servers send without its zlib header. */
+const ACCEPTED_ENCODINGS = 'gzip, br'
 const MAX_REDIRECTS = 20
 const REDIRECT_STATUSES: ReadonlySet<number | undefined> = new Set([301, 302, 303, 307, 308])
 const SAME_ORIGIN_HEADERS: ReadonlySet<string> = new Set(['authorization', 'proxy-authorization', 'cookie', 'host'])
@@ -84,7 +86,7 @@ export function httpRequest<T>(
 /** Resolves when the response headers have arrived. */
 function send(url: URL, options: HttpOptions): Promise<IncomingMessage> {
   const { method, body, connection, retryStaleConnection = false, signal } = options
-  const headers = { ...(options.decompress && { 'accept-encoding': 'gzip, deflate, br' }), ...options.headers }
+  const headers = { ...(options.decompress && { 'accept-encoding': ACCEPTED_ENCODINGS }), ...options.headers }
   const request = url.protocol === 'https:' ? tlsRequest : plainRequest
   let outgoing: ClientRequest | undefined
   const sendOnce = (): Promise<IncomingMessage> =>
@@ -117,7 +119,8 @@ async function sendFollowingRedirects(url: URL, options: HttpOptions, redirects 
 
 function decompress(incoming: IncomingMessage): Readable {
   const encoding = incoming.headers['content-encoding']?.toLowerCase() ?? ''
-  if (!['gzip', 'x-gzip', 'deflate', 'br'].includes(encoding)) return incoming
+  const isEmpty = incoming.statusCode === 204 || incoming.headers['content-length'] === '0'
+  if (isEmpty || !['gzip', 'x-gzip', 'deflate', 'br'].includes(encoding)) return incoming
   const decoder = encoding === 'br' ? createBrotliDecompress() : createUnzip()
   return pipeline(incoming, decoder, () => {}) // the reader of the body receives any error
 }

@@ -69,6 +69,14 @@ for (const [encoding, compress] of Object.entries({ gzip: gzipSync, deflate: def
     assert.is(await outcome(`${url}/large`, { decompress: true }), 'the response is larger than 100 bytes')
   })
 
+test('an empty body may declare an encoding', async () => {
+  const url = await serve((request, response) => {
+    response.statusCode = Number(request.url?.slice(1))
+    response.setHeader('content-encoding', 'gzip').end()
+  })
+  for (const status of [200, 204]) assert.is(await outcome(`${url}/${status}`, { decompress: true }), `${status} `)
+})
+
 test('a redirect is followed only on request, and credentials do not reach another origin', async () => {
   const location = await serve(({ method, headers }, response) => response.end(`${method} ${headers.authorization}`))
   const url = await serve((request, response) => response.writeHead(Number(request.url?.slice(1)), { location }).end())
