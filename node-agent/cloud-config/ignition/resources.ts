@@ -33,7 +33,9 @@ export async function download(
     const { source = '', http_headers: given = [] } = resource
     const { origin, pathname } = new URL(source)
     note(`downloading ${origin}${pathname}`)
-    const headers = Object.fromEntries(given.flatMap(({ name, value }) => (name && value ? [[name, value]] : [])))
+    // A YAML block scalar ends with a newline, which is not valid in a header.
+    const entries = given.flatMap(({ name, value }) => (name && value ? [[name, value.trim()]] : []))
+    const headers = Object.fromEntries(entries)
     const { bytes } = await fetchSource(source, signal, { headers, maxBytes, timeoutMs: DOWNLOAD_TIMEOUT_MS })
     maxBytes -= bytes.length
     downloads.set(keyOf(resource), bytes)

@@ -137,7 +137,11 @@ test('remote contents are requested with their headers and verified', async () =
   await once(server, 'listening')
   const source = `http://127.0.0.1:${(server.address() as AddressInfo).port}/a`
   const read = async (value: string) => {
-    const contents = { source, httpHeaders: [{ name: 'X-Word', value }], verification: { hash: sha512('right') } }
+    const contents = {
+      source,
+      httpHeaders: [{ name: 'X-Word', value: `${value}\n` }],
+      verification: { hash: sha512('right') },
+    }
     const bytes = Buffer.from(ignition({ storage: { files: [{ path: '/a', contents }] } }))
     const context = { note: () => undefined, signal: new AbortController().signal }
     return readUserData(bytes, { downloads: await download(accepted(readUserData(bytes)).remote, context) })
