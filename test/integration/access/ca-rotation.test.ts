@@ -42,7 +42,6 @@ test.before(async () => {
   server = await startProduct(['server'])
   await joinAs(await run('token', 'create'), 'm1', configDir)
   agent = await startAgent()
-  await server.admin.get(Namespace, 'default')
   client = connect({ kubeconfigPath: join(server.dataDir, 'controllers.kubeconfig') })
   const isReady = async () => (await client.get(Machine, 'm1')).status?.agent
   await until(isReady, { what: 'the machine', timeoutMs: 15_000 })
@@ -94,13 +93,15 @@ test('the rotation cannot finish while machines need the old CA', async () => {
 
 test('after "finish" only the new CA is trusted, the machine keeps working, and no request has failed', async () => {
   const [issuer, old] = [machineIssuer(), readFileSync(server.kubeconfig, 'utf8')]
+  // Connects as late as possible, because an idle connection is closed.
+  await server.admin.get(Namespace, 'default')
   assert.is(await run('authority', 'finish', '--force'), 'the old CA is no longer trusted\n')
   assert.is(await issuerShown(), issuer)
   assert.is.not(readFileSync(server.kubeconfig, 'utf8'), old)
   const isAlone = async () => (await client.get(Machine, 'm1')).status?.authorities?.length === 1
   await until(isAlone, { what: 'the machine to forget the old one', timeoutMs: 15_000 })
   const refusal = await server.admin.get(Namespace, 'default').catch((error: unknown) => error)
-  assert.ok(isApiError(refusal, 401), 'also over a connection that was made before')
+  assert.ok(isApiError(refusal, 401), `expected 401 on the existing connection, got ${refusal}`)
   const content = "[Service]\nExecStart=/bin/sh -c 'echo still here; sleep 60'\n"
   const admin = connect({ kubeconfigPath: server.kubeconfig })
   await admin.create(Unit, { metadata: { name: 'a.service' }, spec: { content, machineName: 'm1' } })
