@@ -63,6 +63,15 @@ function slotImage(files: Files): Promise<Buffer> {
   return image
 }
 
+const grubImages = new Map<string, Buffer>()
+
+/** Builds a GRUB that QEMU loads like a Linux kernel, and that reads its configuration from `prefix`. */
+async function buildGrubImage(prefix: string): Promise<Buffer> {
+  const core = join(tempDir(), 'core')
+  await runOrThrow('grub-mkimage', ['-O', 'i386-pc', '-p', prefix, '-o', core, ...DRIVERS, ...GRUB_MODULES])
+  return Buffer.concat([await readFile('/usr/lib/grub/i386-pc/lnxboot.img'), await readFile(core)])
+}
+
 async function writeDisk(
   path: string,
   { grubenv, a = BOOTABLE_SLOT_FILES, b = BOOTABLE_SLOT_FILES, isDebianLayout }: GrubDisk,
@@ -90,9 +99,9 @@ export async function bootGrub(options: GrubDisk): Promise<{ cmdline: string; ou
   const at = (name: string) => join(cwd, name)
   await writeDisk(at('disk'), options)
   const prefix = `(hd${options.isSecondDisk ? 1 : 0},gpt1)${options.isDebianLayout ? '/boot' : ''}/grub`
-  await runOrThrow('grub-mkimage', ['-O', 'i386-pc', '-p', prefix, '-o', at('core'), ...DRIVERS, ...GRUB_MODULES])
-  const parts = await Promise.all(['/usr/lib/grub/i386-pc/lnxboot.img', at('core')].map((file) => readFile(file)))
-  await writeFile(at('grub'), Buffer.concat(parts))
+  const image = grubImages.get(prefix) ?? (await buildGrubImage(prefix))
+  grubImages.set(prefix, image)
+  await writeFile(at('grub'), image)
   await writeFile(at('other'), Buffer.alloc(MIB))
   const drives = [...(options.isSecondDisk ? ['other'] : []), `disk,readonly=${options.isReadOnly ? 'on' : 'off'}`]
   const args = [
