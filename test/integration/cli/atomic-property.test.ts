@@ -36,7 +36,7 @@ interface Manifest {
 const test = suite('apply --atomic with a failure at a random point')
 let fleet: ControlPlane
 let pods: SimulatedPods
-const { apply, startApply, flotilla, read } = commandsFor(() => fleet)
+const { apply, startApply, flotilla } = commandsFor(() => fleet)
 
 test.before(async () => {
   fleet = await startControlPlane()
@@ -81,10 +81,20 @@ const SEEDS = Number(process.env.ATOMIC_SEEDS ?? Object.keys(FAILURES).length)
 const referenceOf = ({ apiVersion, kind, metadata }: Manifest): string =>
   `${kind === 'Db' ? `db.${apiVersion.split('/')[0]}` : kind}/${metadata.name}`
 
+const CLUSTER_SCOPED = ['Unit', 'CustomResourceDefinition']
+
+function objectPath({ apiVersion, kind, metadata }: Manifest): string {
+  const api = apiVersion === 'v1' ? '/api/v1' : `/apis/${apiVersion}`
+  const scope = CLUSTER_SCOPED.includes(kind) ? '' : '/namespaces/default'
+  return `${api}${scope}/${kind.toLowerCase()}s/${metadata.name}`
+}
+
 async function stateOf(manifest: Manifest) {
-  const object = await read(referenceOf(manifest))
-  const { uid, annotations } = object?.metadata ?? {}
-  return object && { uid, lastApplied: annotations?.[LAST_APPLIED], ...editableContent(object) }
+  const { code, body: object, text } = await fleet.request('GET', objectPath(manifest))
+  if (code === 404) return undefined
+  assert.is(code, 200, text)
+  const { uid, annotations } = object.metadata
+  return { uid, lastApplied: annotations?.[LAST_APPLIED], ...editableContent(object) }
 }
 
 function generate(random: Random, prefix: string, failure: readonly Manifest[]) {
@@ -106,6 +116,7 @@ for (let seed = 0; seed < SEEDS; seed++) {
     const { existing, manifests } = generate(random, name, manifestsOf(name))
     const mode = random.pick(['', '--server-side'])
     if (existing.length > 0) await apply(0, `--wait --min-ready 0 ${mode}`, ...existing)
+    for (const manifest of existing) assert.ok(await stateOf(manifest), `${objectPath(manifest)} exists`)
     const before = await Promise.all(manifests.map(stateOf))
     const timeout = failure === 'broken Service' ? '1s' : '60s'
     // A unit is reported as running until its exit is seen, and the failure ends the wait at once.
