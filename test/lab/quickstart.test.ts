@@ -2,10 +2,11 @@
 /** The quickstart on three machines with their own systemd, run with each kubectl and with the flotilla CLI. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'
+import { runCommand } from '../support/cli.ts'
 import { createKubectlScenario } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
 import { findLabResources } from '../support/lab/traces.ts'
-import { flotilla, type Product, QUICKSTART, startProduct } from '../support/product.ts'
+import { type Product, QUICKSTART, startProduct } from '../support/product.ts'
 import { requirement, suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { registerCliTests } from './quickstart-flotilla.ts'
@@ -31,13 +32,13 @@ test.after(async () => {
 
 /** A shell line on the machine that holds the unit, run by `flotilla exec`. */
 async function onMachineOf(unit: string, script: string): Promise<string> {
-  const { stdout } = await flotilla(['exec', `unit/${unit}`, '--', 'sh', '-c', script], product)
+  const { stdout } = await runCommand(['exec', `unit/${unit}`, '--', 'sh', '-c', script], product)
   return stdout.trim()
 }
 
 async function addressOf(unit: string): Promise<string> {
   const { status } = await product.admin.get(Unit, unit)
-  const { stdout } = await flotilla(['get', `machine/${status?.machineName}`, '-o', 'json'], product)
+  const { stdout } = await runCommand(['get', `machine/${status?.machineName}`, '-o', 'json'], product)
   const addresses: { type: string; address: string }[] = JSON.parse(stdout).status.addresses
   return addresses.find(({ type }) => type === 'InternalIP')?.address ?? 'none'
 }
@@ -162,7 +163,7 @@ step('loaded stops the unit and keeps its file, inactive removes it, and launche
   const machine = running.status?.machineName ?? ''
   const load = async () => {
     const argv = ['exec', machine, '--', 'systemctl', 'show', '-P', 'LoadState,ActiveState', 'echo.service']
-    return (await flotilla(argv, product)).stdout.trim().split('\n').join(' ')
+    return (await runCommand(argv, product)).stdout.trim().split('\n').join(' ')
   }
   await desire('loaded')
   // A unit that is still stopping has the same reason.
@@ -216,7 +217,7 @@ step('deleting a unit stops it and removes its file', async (kubectl) => {
   const machine = status?.machineName ?? ''
   assert.match(await kubectl('delete', 'unit', 'echo.service'), /deleted/)
   const script = 'systemctl is-active echo.service; find /etc/systemd /run/systemd /var/lib/flotilla -name echo.service'
-  const left = async () => (await flotilla(['exec', machine, '--', 'sh', '-c', script], product)).stdout.trim()
+  const left = async () => (await runCommand(['exec', machine, '--', 'sh', '-c', script], product)).stdout.trim()
   await until(async () => (await left()) === 'inactive', { what: 'nothing of it to be left' })
 })
 

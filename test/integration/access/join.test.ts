@@ -12,6 +12,7 @@ import { openPki } from '../../../api-server/pki/files.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { CertificateSigningRequest, Lease, Secret } from '../../../crds/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { runCommand } from '../../support/cli.ts'
 import { type Finished, type RunningProcess, runProcess } from '../../support/process.ts'
 import { BUNDLE, flotilla, type Product, startFlotilla, startProduct } from '../../support/product.ts'
 import { fetchServedCertificate } from '../../support/served-certificate.ts'
@@ -33,7 +34,7 @@ test.after(async () => {
   await server.stop()
 })
 
-const admin = (...args: readonly string[]) => flotilla(args, server)
+const admin = (...args: readonly string[]) => runCommand(args, server)
 
 /** A join command that stays valid for the whole run and is shared by all hosts. */
 let lasting: Promise<string[]> | undefined
@@ -51,7 +52,7 @@ async function newLine(...options: readonly string[]): Promise<string[]> {
 }
 
 const joinAs = (name: string, words: readonly string[], configDir = tempDir()): Promise<Finished> =>
-  admin(...words, '--name', name, '--config-dir', configDir)
+  flotilla([...words, '--name', name, '--config-dir', configDir], server)
 
 const startAgent = (configDir: string, dataDir: string): Promise<RunningProcess> => {
   const kubeconfig = join(configDir, 'kubeconfig')

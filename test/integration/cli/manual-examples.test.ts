@@ -6,8 +6,7 @@ import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { loadConfig } from '../../../bin/os/build/config.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runProcess } from '../../support/process.ts'
-import { BUNDLE } from '../../support/product.ts'
+import { runCommand } from '../../support/cli.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('examples in the manual')
@@ -21,8 +20,7 @@ test.before(async () => {
 test.after(async () => api[Symbol.asyncDispose]())
 
 async function succeeds(...args: string[]): Promise<string> {
-  const env = { KUBECONFIG: api.kubeconfigPath }
-  const { code, stdout, stderr } = await runProcess([process.execPath, BUNDLE, ...args], { env, timeoutMs: 30_000 })
+  const { code, stdout, stderr } = await runCommand(args, api)
   assert.is(code, 0, stdout + stderr)
   assert.not.match(stderr, /unknown field/)
   return stdout

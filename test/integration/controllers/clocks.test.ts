@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/index.ts'
+import { runCommand } from '../../support/cli.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { flotilla, type Product, startFlotilla, startProduct } from '../../support/product.ts'
 import { faketimeLibrary, suiteOf } from '../../support/requirements.ts'
@@ -27,7 +28,7 @@ function fakeClock(initial: string) {
 /** Joins the machine m1, and returns a function that starts its agent. */
 async function joinMachine(server: Product) {
   const configDir = tempDir()
-  const command = (await flotilla(['token', 'create'], server)).stdout.trim().split(' ').slice(1)
+  const command = (await runCommand(['token', 'create'], server)).stdout.trim().split(' ').slice(1)
   const { code, stderr } = await flotilla([...command, '--name', 'm1', '--config-dir', configDir], server)
   assert.is(code, 0, stderr)
   const kubeconfig = join(configDir, 'kubeconfig')
@@ -67,7 +68,7 @@ test('status reports a machine whose clock is ahead, until it is corrected', asy
   try {
     const clock = fakeClock('+2h')
     await using _agent = await (await joinMachine(server))(clock.env)
-    const status = async () => (await flotilla(['status'], server)).stdout
+    const status = async () => (await runCommand(['status'], server)).stdout
     const isReported = async () => /clock of machine m1 is (119m|120m) ahead/.test(await status())
     await until(isReported, { what: 'the skew to be reported', timeoutMs: 30_000 })
     clock.set('+0')

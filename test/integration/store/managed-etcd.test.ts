@@ -3,6 +3,7 @@
 import * as assert from 'uvu/assert'
 import { EndpointSlice } from '../../../crds/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
+import { runCommand } from '../../support/cli.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import {
   admittedByToken,
@@ -64,7 +65,7 @@ interface Listed {
 }
 
 async function members(): Promise<readonly Listed[]> {
-  const { stdout, stderr } = await flotilla(['cluster', 'members', '-o', 'json'], server(0))
+  const { stdout, stderr } = await runCommand(['cluster', 'members', '-o', 'json'], server(0))
   if (stdout === '') throw new Error(stderr)
   return JSON.parse(stdout)
 }
@@ -77,7 +78,7 @@ function untilRoles(expected: string): Promise<void> {
 
 step('two servers join concurrently, one with a token, without blocking writes', async () => {
   await moreWrites(20)
-  const byToken = await admittedByToken(server(0))
+  const byToken = await writers.throttleDuring(admittedByToken(server(0)))
   writers.takeLongestGapMs()
   const joined = await Promise.all([joinServer(byToken), joinByUrl(server(0))])
   for (const [i, each] of joined.entries()) put(i + 1, each)
@@ -144,7 +145,7 @@ step('a member is removed only if the quorum survives, and its server stops', as
   const { name } = memberNotes(server(2).dataDir)
   assert.match((await flotilla(['cluster', 'remove', 'nobody'], server(0))).stderr, /member nobody not found; members/)
   const remove = async () => {
-    const { code, stdout, stderr } = await flotilla(['cluster', 'remove', name], server(0))
+    const { code, stdout, stderr } = await runCommand(['cluster', 'remove', name], server(0))
     assert.is(code, 0, stderr)
     return stdout
   }
