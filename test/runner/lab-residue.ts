@@ -1,5 +1,7 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
+// Not loaded lazily: Ctrl-C also stops the compiler that tsx would need for that.
+import { removeLeftovers } from '../../bin/lab/cleanup.ts'
 
 function listDirectories(directory: string): string[] {
   const entries = readdirSync(directory, { withFileTypes: true })
@@ -17,7 +19,6 @@ function anyLabRuns(): boolean {
  */
 export async function removeLabResidue(directory: string): Promise<string[]> {
   if (process.getuid?.() !== 0 || !anyLabRuns()) return []
-  const { removeLeftovers } = await import('../../bin/lab/index.ts')
   const near = listDirectories(directory)
   const failures: string[] = []
   for (const dataDir of [...near, ...near.flatMap(listDirectories)]) {
