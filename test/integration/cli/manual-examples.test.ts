@@ -7,6 +7,7 @@ import { parse } from 'yaml'
 import { loadConfig } from '../../../bin/os/build/config.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
+import { flotilla } from '../../support/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('examples in the manual')
@@ -26,6 +27,13 @@ async function succeeds(...args: string[]): Promise<string> {
   return stdout
 }
 
+/** Uses the built program, because no other test in CI runs the validator from the bundle. */
+async function expectValidCloudConfig(file: string): Promise<void> {
+  const { code, stdout, stderr } = await flotilla(['cloud-config', 'validate', file], api)
+  assert.is(code, 0, stdout + stderr)
+  assert.not.match(stderr, /unknown field/)
+}
+
 /** Replaces the placeholder that a page has the reader replace. */
 async function withBootstrapUrl(example: string): Promise<string> {
   if (!example.includes('DISCOVERY_URL')) return example
@@ -43,7 +51,7 @@ for (const page of ['README.md', ...pages.map((name) => `docs/${name}`)]) {
     test(`${page}:${text.slice(0, index).split('\n').length}`, async () => {
       const file = join(tempDir(), 'example.yaml')
       writeFileSync(file, await withBootstrapUrl(example))
-      if (/^(#cloud-config|variant:)/.test(example)) await succeeds('cloud-config', 'validate', file)
+      if (/^(#cloud-config|variant:)/.test(example)) await expectValidCloudConfig(file)
       else if (example.startsWith('# image.yaml')) await loadConfig(file)
       // A fragment of a kubeconfig is not an API object.
       else if (example.startsWith('users:')) assert.ok(parse(example).users[0].user)
