@@ -139,7 +139,7 @@ test('any input is parsed promptly or rejected with 400', () => {
     'é',
   )
   withinCpuLimit(() => {
-    fc.assert(
+    void fc.assert(
       fc.property(fc.array(pieces, { maxLength: 60 }), (parts) => {
         for (const parse of [() => parseLabelSelector(parts.join('')), () => parseFieldSelector(parts.join(''), UNIT)])
           try {
