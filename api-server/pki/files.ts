@@ -30,6 +30,7 @@ import {
   writeCertificate,
   writeKey,
 } from '../../lib/pki/certificates.ts'
+import { readSubject } from '../../lib/pki/subject.ts'
 import { sleepUntilClockStep, systemClock } from '../../lib/time/clock.ts'
 import { tokenKeyOf } from '../auth/token-key.ts'
 import { type Authorities, type Authority, addAuthority, dropOldAuthority, openAuthorities } from './authorities.ts'
@@ -304,6 +305,6 @@ function covers(leaf: X509Certificate, name: string): boolean {
 }
 
 function hasSubject(leaf: X509Certificate, { commonName, organizations = [] }: Subject): boolean {
-  const { CN, O } = leaf.toLegacyObject().subject
+  const { CN, O } = readSubject(leaf)
   return JSON.stringify([CN, [O ?? []].flat()]) === JSON.stringify([commonName, organizations])
 }

@@ -4,6 +4,7 @@
  * An agent stops its units and pods when it learns that its Machine was deleted, so that response needs positive
  * evidence: each DELETE leaves a tombstone for the Machine's keys, a ConfigMap in the namespace of the machine Leases.
  */
+
 import type { TLSSocket } from 'node:tls'
 import { MACHINES_GROUP, machineOf } from '../../crds/access/identity.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
@@ -15,6 +16,7 @@ import { findCondition, hasSameCondition, setCondition } from '../../lib/control
 import { isPeerCertificateExpired } from '../../lib/http/serve.ts'
 import { keyHash } from '../../lib/pki/certificates.ts'
 import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
+import { readSubject } from '../../lib/pki/subject.ts'
 import { checkClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { compileFilter, type Entry, objectOf } from '../registry/entry.ts'
@@ -103,7 +105,7 @@ const claims = new WeakMap<TLSSocket, Claim | undefined>()
 function readClaim(socket: TLSSocket): Claim | undefined {
   if (claims.has(socket)) return claims.get(socket)
   const certificate = readPeerCertificate(socket)
-  const user = certificate?.toLegacyObject().subject?.CN
+  const user = certificate && readSubject(certificate).CN
   const name = typeof user === 'string' ? machineOf({ user, groups: [MACHINES_GROUP] }) : undefined
   const claim = certificate && name ? { name, keyHash: keyHash(certificate.publicKey) } : undefined
   claims.set(socket, claim)

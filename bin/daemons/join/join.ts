@@ -2,6 +2,7 @@
  * `flotilla join`: adds this host to a fleet as a machine or a server. The server is verified against the CA hash
  * before the token is sent, and the private key never leaves the host.
  */
+
 import { X509Certificate } from 'node:crypto'
 import { mkdir, readFile } from 'node:fs/promises'
 import { join as joinPath } from 'node:path'
@@ -24,6 +25,7 @@ import {
   writeCertificate,
   writeKey,
 } from '../../../lib/pki/certificates.ts'
+import { readSubject } from '../../../lib/pki/subject.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { requestCertificate } from '../../../node-agent/machine/certificate.ts'
@@ -133,7 +135,7 @@ async function checkMembership(host: Host, signal: AbortSignal): Promise<'member
   const pair = await readPair(directory, role.pair)
   if (pair === undefined || role === SERVER) return 'unfinished'
   const certificate = new X509Certificate(pair.certificate)
-  if (certificate.toLegacyObject().subject.CN !== context.user) return 'new'
+  if (readSubject(certificate).CN !== context.user) return 'new'
   if (Date.parse(certificate.validTo) <= Date.now()) return 'unfinished'
   // The CA may have been rotated while this host was offline.
   const authorities = splitPemCertificates(context.caCertificate).map((one) => new X509Certificate(one))

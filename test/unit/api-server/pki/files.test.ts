@@ -8,6 +8,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../../api-server/pki/files.ts'
 import { renewalDueMs } from '../../../../lib/pki/certificates.ts'
+import { readSubject } from '../../../../lib/pki/subject.ts'
 
 const DAY_MS = 86_400_000
 const NAMES = ['localhost', '127.0.0.1', 'flotilla']
@@ -171,7 +172,7 @@ test('concurrent callers get the same stored pair', async ({ dataDir }) => {
 test('a subject name that contains separators is encoded as a single name', async ({ dataDir }) => {
   const pki = await openPki(dataDir)
   const { certificate } = await pki.issueClient({ commonName: 'a, O=system:masters', organizations: ['b+CN=c', 'd'] })
-  const { subject } = new X509Certificate(certificate).toLegacyObject()
+  const subject = readSubject(new X509Certificate(certificate))
   assert.equal(JSON.parse(JSON.stringify(subject)), { O: ['b+CN=c', 'd'], CN: 'a, O=system:masters' })
 })
 
