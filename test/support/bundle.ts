@@ -21,7 +21,7 @@ const keepPlaces: Plugin = {
     })),
 }
 
-const UVU_WRAPPER = join(import.meta.dirname, '../runner/hook-errors.ts')
+const UVU_WRAPPER = join(import.meta.dirname, '../runner/strict-uvu.ts')
 
 const wrapUvu: Plugin = {
   name: 'wrap uvu',
