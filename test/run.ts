@@ -8,7 +8,7 @@
  */
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { findTestFiles, GROUPS, type Group, type GroupName, type TestFile } from './runner/groups.ts'
+import { findTestFiles, GROUPS, type Group, type GroupName, pathMatches, type TestFile } from './runner/groups.ts'
 import { closingLine, createReport, sumTotals } from './runner/report.ts'
 import { BATCH_MAIN } from './runner/run-file.ts'
 import { type GroupResult, runGroup } from './runner/run-group.ts'
@@ -94,8 +94,10 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
   process.env.GOGC ??= '400'
   const groups = groupsNamed(name)
   const chosen = queuesOf(groups.flatMap((group) => chosenFrom(group, name, filters)))
-  if (chosen.length === 0) {
-    console.log(`no test file matches\n${closingLine({ passed: 0, failed: 1, skipped: 0 })}`)
+  const paths = chosen.flatMap(({ files }) => files.map(({ path }) => path))
+  const unmatched = filters.filter((filter) => !paths.some((path) => pathMatches(path, filter)))
+  if (paths.length === 0 || unmatched.length > 0) {
+    console.log(`no test file matches ${unmatched.join(', ')}\n${closingLine({ passed: 0, failed: 1, skipped: 0 })}`)
     return 1
   }
   const report = createReport(console.log, process.stdout.isTTY === true && process.env.NO_COLOR === undefined)

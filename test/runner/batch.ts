@@ -6,6 +6,7 @@ import { evaluateRun, processProblems, type Rules, type Verdict } from './verdic
 
 /** What each file adds to the longest deadline in its batch. */
 const DEADLINE_PER_FILE_MS = 1_000
+const INTERRUPTED = 'the shared process exited during this file; work that an earlier file did not await can cause that'
 
 export interface BatchResult {
   /** One for each file that failed or skipped tests, and one for the others and the process. */
@@ -63,8 +64,9 @@ export function evaluateBatch(batch: readonly TestFile[], run: FileRun, rules: R
   const fileVerdicts = batch.slice(0, lastIndex + 1).map(({ path }, index) => {
     const output = sections.get(index) ?? ''
     const wasInterrupted = index === lastIndex && !isComplete
-    if (wasInterrupted) return evaluateRun({ ...run, path, output }, rules)
-    return evaluateSection(path, output, rules)
+    if (!wasInterrupted) return evaluateSection(path, output, rules)
+    const verdict = evaluateRun({ ...run, path, output }, rules)
+    return { ...verdict, failed: Math.max(1, verdict.failed), problems: [...verdict.problems, INTERRUPTED] }
   })
 
   const passedFiles = fileVerdicts.filter(({ failed, skipped }) => failed + skipped === 0)

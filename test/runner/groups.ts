@@ -59,11 +59,16 @@ function testFilesBelow(directory: string): string[] {
   return entries.filter((entry) => entry.endsWith('.test.ts')).sort()
 }
 
+/** A filter is a part of a path. It may start with `./`, as shells complete it. */
+export function pathMatches(path: string, filter: string): boolean {
+  return `./${path}`.includes(filter)
+}
+
 /** The test files of a group whose path contains one of the filters (all of them when there is none), sorted. */
 export function findTestFiles(root: string, group: Group, filters: readonly string[] = []): TestFile[] {
   const directory = join(root, 'test', group.name)
   return testFilesBelow(directory)
     .map((entry) => relative(root, join(directory, entry)))
-    .filter((path) => filters.length === 0 || filters.some((filter) => path.includes(filter)))
+    .filter((path) => filters.length === 0 || filters.some((filter) => pathMatches(path, filter)))
     .map((path) => ({ path, ...parseDirectives(firstLineOf(join(root, path)), group) }))
 }

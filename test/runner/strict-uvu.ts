@@ -1,10 +1,19 @@
 /**
- * Replaces uvu in the test bundles. When a `before` or `after.each` hook throws, uvu abandons the suite and discards
- * both that error and the error of the current test. This wrapper prints them.
+ * Replaces uvu in the test bundles, and reports what uvu ignores: the error of a `before` or `after.each` hook with that
+ * of the current test, and tests that never run because no `.run()` follows their declaration.
  */
 import * as uvu from 'uvu'
 
 export { exec } from 'uvu'
+
+/** For each suite, the titles of the tests that were declared since its last `.run()`. */
+const unscheduledBySuite: string[][] = []
+
+process.on('beforeExit', () => {
+  const titles = unscheduledBySuite.flatMap((unscheduled) => unscheduled.splice(0))
+  for (const title of titles) console.error(`\n"${title}" never ran: declare it before its suite's .run()`)
+  if (titles.length > 0) process.exitCode = 1
+})
 
 export function suite<T>(name = '', context?: T): uvu.Test<T> {
   const real = uvu.suite<T>(name, context)
@@ -30,7 +39,17 @@ export function suite<T>(name = '', context?: T): uvu.Test<T> {
         throw error
       }
     })
-  return Object.assign((title: string, handler: uvu.Callback<T>) => real(title, remembering(handler)), real, {
+  const unscheduled: string[] = []
+  unscheduledBySuite.push(unscheduled)
+  const declareTest = (title: string, handler: uvu.Callback<T>): void => {
+    unscheduled.push(title)
+    real(title, remembering(handler))
+  }
+  return Object.assign(declareTest, real, {
+    run: (): void => {
+      unscheduled.length = 0
+      real.run()
+    },
     before: Object.assign(printing('before', real.before), { each: real.before.each }),
     after: Object.assign((hook: uvu.Callback<T>) => real.after(hook), {
       each: printing('after.each', real.after.each),

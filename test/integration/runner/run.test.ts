@@ -52,10 +52,17 @@ two.run()`
   assert.equal([run.lastLine, run.code], ['0 passed, 2 failed', 1])
 })
 
-test('a filter selects files by path substring, and an empty selection fails', async () => {
+test('a test that is declared but never runs fails the run', async () => {
+  const source = `${GOOD}test('too late', () => {})\nimport { suite } from 'uvu'\nsuite('second')('forgotten', () => {})`
+  const run = await runIn(repositoryOf({ 'test/unit/unrun.test.ts': source, 'test/unit/good.test.ts': GOOD }), ['unit'])
+  for (const title of ['too late', 'forgotten']) assert.match(run.stdout, `"${title}" never ran`)
+  assert.is(run.code, 1)
+})
+
+test('a filter selects files by path substring, and one that matches nothing fails', async () => {
   const root = repositoryOf({ 'test/unit/good.test.ts': GOOD, 'test/unit/bad.test.ts': BAD })
   assert.is((await runIn(root, ['unit', 'unit/good'])).lastLine, '1 passed, 0 failed')
-  const nothing = await runIn(root, ['unit', 'absent'])
+  const nothing = await runIn(root, ['unit', 'unit/good', 'absent'])
   assert.equal([nothing.lastLine, nothing.code], ['0 passed, 1 failed', 1])
 })
 
