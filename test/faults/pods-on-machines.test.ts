@@ -45,9 +45,9 @@ async function dockerOf(machine: string): Promise<Engine> {
   return openEngine(`/proc/${await findInitPid(fleet.product.dataDir, machine)}/root${DOCKER_SOCKET}`)
 }
 
-const scenesOf = (file: string) =>
-  client ? parseTranscript(readFileSync(join(import.meta.dirname, file), 'utf8'), client.version) : []
-for (const [at, scene] of [...scenesOf('tutorials.txt'), ...scenesOf('stacks.txt')].entries())
+const TRANSCRIPTS = [join(import.meta.dirname, 'tutorials.txt'), join(import.meta.dirname, 'stacks.txt')]
+const readScenes = (path: string) => (client ? parseTranscript(readFileSync(path, 'utf8'), client.version) : [])
+for (const [at, scene] of TRANSCRIPTS.flatMap(readScenes).entries())
   test(`tutorial: ${scene.title}`, async () => {
     const stage = await namespaceStage(fleet.product, `tutorial-${at + 1}`)
     await runScene(scene, { ...stage, env: { ...stage.env, ...(client && shellOf(client)) } })

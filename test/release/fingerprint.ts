@@ -21,15 +21,15 @@ function digest(content: Buffer | string): string {
   return createHash('sha256').update(content).digest('hex').slice(0, 20)
 }
 
-function builtScripts(root: string): string[] {
-  const directory = join(root, 'dist')
-  const names = existsSync(directory) ? readdirSync(directory) : []
-  return names.filter((name) => name.endsWith('.js')).map((name) => `dist/${name}`)
+function listTree(root: string, directory: string): string[] {
+  if (!existsSync(join(root, directory))) return []
+  return readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' }).map((name) => join(directory, name))
 }
 
-/** Reads the working tree, including uncommitted files, and the build. */
+/** Reads the working tree and the build. That includes uncommitted files, and test data that git ignores. */
 export async function readFiles(root: string): Promise<Files> {
-  const paths = [...(await repositoryPaths(root)), ...builtScripts(root)].sort()
+  const builtScripts = listTree(root, 'dist').filter((path) => path.endsWith('.js'))
+  const paths = [...new Set([...(await repositoryPaths(root)), ...listTree(root, 'test'), ...builtScripts])].sort()
   const regularFiles = paths.filter((path) => statSync(join(root, path), { throwIfNoEntry: false })?.isFile())
   return new Map(regularFiles.map((path) => [path, readFileSync(join(root, path))]))
 }

@@ -13,11 +13,19 @@ const SCRIPT = /\.(?:tsx?|mjs|sh)$/
 const COMMENT_LINE = /^(?:\/\/|\/?\*|#)/
 const FILE_NAME = /\w\.\w+$/
 const IMPORTED_OR_NAMED_PATH = /[\w./-]+/g
-const PATH_FROM_MODULE = /import\.meta\.dirname, ['`]([\w./-]{1,200})/g
-const PATH_FROM_ROOT = /['`]((?:test\/|docs\b)[\w./-]{0,200})/g
+const PATH_FROM_MODULE = /import\.meta\.dirname(?:,\s{0,40}['"`]|\}\/)([\w./-]{1,200})/g
+const PATH_FROM_ROOT = /(?:['"`]|\}\/)((?:test\/|docs\b)[\w./-]{0,200})/g
+const MODULE_LOCATION = /import\.meta\.(?:dirname|filename|url)/
+const PARENT_PATH = /\.\.\/[\w./-]{1,200}/g
 
 /** These name a directory only to find the files that their callers name. */
-const LOOKUP_MODULES = ['test/support/manual.ts', 'test/support/nested-run.ts', 'test/run.ts', 'test/runner/']
+const LOOKUP_MODULES = [
+  'test/support/bundle.ts',
+  'test/support/manual.ts',
+  'test/support/nested-run.ts',
+  'test/run.ts',
+  'test/runner/',
+]
 
 /** Whether only some tests depend on the file. Any other file is part of the product, on which all tests depend. */
 export function isTestInput(path: string): boolean {
@@ -28,6 +36,14 @@ export function isTestInput(path: string): boolean {
 function withoutComments(text: string): string {
   const lines = text.split('\n').filter((line) => !COMMENT_LINE.test(line.trimStart()))
   return lines.join('\n')
+}
+
+/** The starts of the paths that a module builds from its own location, relative to its directory. */
+function pathsFromModule(code: string): string[] {
+  const literalPaths = [...code.matchAll(PATH_FROM_MODULE)].map(([, path = '']) => path)
+  const hasComputedPath = MODULE_LOCATION.test(code.replaceAll(PATH_FROM_MODULE, ''))
+  if (!hasComputedPath) return literalPaths
+  return [...literalPaths, './', ...(code.match(PARENT_PATH) ?? [])]
 }
 
 /** Returns a function that lists the given modules and all that they depend on, sorted. */
@@ -52,7 +68,7 @@ export function createInputFinder(files: Files): (entryPoints: readonly string[]
   }
 
   function filesInNamedDirectories(code: string, directory: string): string[] {
-    const fromModule = [...code.matchAll(PATH_FROM_MODULE)].map(([, path = '']) => posix.join(directory, path))
+    const fromModule = pathsFromModule(code).map((path) => posix.join(directory, path))
     const fromRoot = [...code.matchAll(PATH_FROM_ROOT)].map(([, path = '']) => path)
     const prefixes = [...fromModule, ...fromRoot].filter((prefix) => posix.resolve('/', prefix) !== '/')
     return candidates.filter((path) => prefixes.some((prefix) => path.startsWith(prefix)))

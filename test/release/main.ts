@@ -8,7 +8,7 @@ import { availableParallelism } from 'node:os'
 import { resolve } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { createFingerprinter, readFiles } from './fingerprint.ts'
-import { hasPassed, pendingSteps, type StepState } from './plan.ts'
+import { flakyFailures, hasPassed, pendingSteps, type StepState } from './plan.ts'
 import { openResultStore, type ResultStore } from './results.ts'
 import { REPOSITORY, runSteps } from './run-steps.ts'
 import { formatDurations, formatStatus } from './status.ts'
@@ -90,7 +90,8 @@ async function main(filters: readonly string[], flags: Flags): Promise<number> {
     states = await observe(steps, store)
   }
   console.log(formatStatus(states, store))
-  return states.every(hasPassed) ? 0 : 1
+  const isReleasable = states.every((state) => hasPassed(state) && flakyFailures(state).length === 0)
+  return isReleasable ? 0 : 1
 }
 
 const resultsOption = new Option(

@@ -19,6 +19,11 @@ export function hasPassed(state: StepState): boolean {
   return currentResults(state).at(-1)?.hasPassed === true
 }
 
+/** The failures of a step that later passed on the same content. A run that only skipped tests is not one. */
+export function flakyFailures(state: StepState): StepResult[] {
+  return hasPassed(state) ? currentResults(state).filter((result) => result.failed > 0) : []
+}
+
 function failedLastTime({ history }: StepState): boolean {
   return history.at(-1)?.hasPassed === false
 }

@@ -1,5 +1,5 @@
 /** Stores the result and log of each run of a step. Every run has its own files, so checkouts can share a directory. */
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
 import type { Step } from './steps.ts'
@@ -44,6 +44,8 @@ function readResult(path: string): StepResult {
 }
 
 export function openResultStore(directory: string): ResultStore {
+  if (existsSync(directory) && !statSync(directory).isDirectory())
+    throw new Error(`${directory} is not a directory; choose another with --results`)
   const stepDirectory = (step: Step): string => join(directory, step.name.replaceAll('/', '_'))
   const logPath = (step: Step, runId: string): string => join(stepDirectory(step), `${runId}.log`)
   const resultPath = (step: Step, runId: string): string => join(stepDirectory(step), `${runId}.json`)

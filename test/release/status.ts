@@ -1,7 +1,7 @@
 /** Formats the results of the release steps. */
 import { closingLine, sumTotals } from '../runner/report.ts'
 import { changedInputs } from './fingerprint.ts'
-import { currentResults, hasPassed, pendingSteps, type StepState } from './plan.ts'
+import { currentResults, flakyFailures, hasPassed, pendingSteps, type StepState } from './plan.ts'
 import type { ResultStore, StepResult } from './results.ts'
 import { type Step, SUITES, type Suite } from './steps.ts'
 
@@ -32,12 +32,6 @@ function describePending(state: StepState, store: ResultStore): string {
   return `  todo ${state.step.name}  ${changed} changed`
 }
 
-/** The failures of a step that later passed on the same content. */
-function describeFlakes(state: StepState, store: ResultStore): string[] {
-  const failures = currentResults(state).filter((result) => result.failed > 0)
-  return failures.map((failure) => describeResult(state.step, failure, store))
-}
-
 function describeSuite(suite: Suite, states: readonly StepState[]): string {
   const results = states.flatMap((state) => currentResults(state).at(-1) ?? [])
   const steps = `${states.filter(hasPassed).length} of ${states.length} steps passed`
@@ -52,12 +46,13 @@ function section(heading: string, lines: readonly string[]): string[] {
 /** Lists the steps that have yet to pass and the flaky ones, followed by the counts of each suite. */
 export function formatStatus(states: readonly StepState[], store: ResultStore): string {
   const pending = pendingSteps(states).map((state) => describePending(state, store))
-  const flakes = states.filter(hasPassed).flatMap((state) => describeFlakes(state, store))
+  const flakes = states.flatMap((state) => flakyFailures(state).map((run) => describeResult(state.step, run, store)))
   const suites = SUITES.flatMap((suite) => {
     const members = states.filter(({ step }) => step.suite === suite)
     return members.length > 0 ? describeSuite(suite, members) : []
   })
-  const flakyHeading = 'flaky: passed only after these failures on the same content'
+  const flakyHeading =
+    'flaky: passed after failing; fix the cause, or if it was the host, delete the .json beside the log'
   return [...section('not passed', pending), ...section(flakyHeading, flakes), ...suites].join('\n')
 }
 

@@ -1,7 +1,7 @@
 /** The steps of `npm run test:release`. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { findTestFiles, GROUPS, type GroupName } from '../runner/groups.ts'
+import { findTestFiles, GROUPS, type GroupName, pathMatches } from '../runner/groups.ts'
 
 export const SUITES = ['extended', 'faults', 'vm', 'soak', 'conformance'] as const
 export type Suite = (typeof SUITES)[number]
@@ -74,5 +74,5 @@ export function listSteps(root: string): Step[] {
 /** A filter is the name of a suite, or else a part of a step's name. */
 export function matchesFilter(step: Step, filter: string): boolean {
   const isSuite = SUITES.some((suite) => suite === filter)
-  return isSuite ? step.suite === filter : step.name.includes(filter)
+  return isSuite ? step.suite === filter : pathMatches(step.name, filter)
 }

@@ -99,7 +99,7 @@ export function changeTree(root: string, seed: number, count: number): void {
 export async function startTreeWriter(root: string, seed: number): Promise<RunningProcess> {
   const program = join(import.meta.dirname, 'tree-writer.ts')
   const argv = [process.execPath, '--import', 'tsx', program, root, String(seed)]
-  const writer = await startProcess(argv, { cwd: import.meta.dirname })
+  const writer = await startProcess(argv, { cwd: join(import.meta.dirname, '../..') })
   await writer.waitForLine(/^writing$/, { timeoutMs: 60_000 })
   return writer
 }

@@ -3,10 +3,11 @@ import { accessSync, constants, existsSync, readdirSync } from 'node:fs'
 import { delimiter, join, resolve } from 'node:path'
 import { type Callback, suite, type Test } from 'uvu'
 
-const CACHED_KUBECTL_1_20 = resolve(import.meta.dirname, '../../node_modules/.cache/kubectl-1.20/usr/bin/kubectl')
+const ROOT = resolve(import.meta.dirname, '../..')
+const CACHED_KUBECTL_1_20 = join(ROOT, 'node_modules/.cache/kubectl-1.20/usr/bin/kubectl')
 
 /** The programs that `.ci/install --release` takes from conda-forge. */
-const INSTALLED_PROGRAMS = resolve(import.meta.dirname, '../../node_modules/.cache/programs/bin')
+const INSTALLED_PROGRAMS = join(ROOT, 'node_modules/.cache/programs/bin')
 
 /** Requirements that may be unmet in CI. Any other unmet requirement fails the tests that need it. */
 export const ALLOWED_TO_LACK_IN_CI: readonly string[] = ['kubectl 1.32', 'git history']
@@ -139,9 +140,7 @@ const PROBES = {
   postgresql: { holds: () => existsSync('/usr/lib/postgresql'), lacking: 'postgresql is not installed' },
   'git history': {
     holds: () =>
-      Object.values(RELEASE_COMMITS).every((commit) =>
-        succeeds('git', '-C', import.meta.dirname, 'cat-file', '-e', commit),
-      ),
+      Object.values(RELEASE_COMMITS).every((commit) => succeeds('git', '-C', ROOT, 'cat-file', '-e', commit)),
     lacking: 'this clone lacks the commits of earlier releases; run "git fetch --unshallow"',
   },
   namespaces: {

@@ -71,11 +71,13 @@ test('a skip is no pass, and neither is a run during which the content changed',
   assert.is(code, 1)
 })
 
-test('a failure stays listed after the step passes on the same content', async () => {
+test('a failure still fails the run after the step passes on the same content', async () => {
   const failsOnce = "if (fs.existsSync('has-run')) return; fs.writeFileSync('has-run', ''); throw new Error('once')"
   const { release } = createCheckout({ 'test/faults/flaky.test.ts': testFile(failsOnce) })
   assert.is((await release()).code, 1)
-  assert.match((await release()).stdout, /^flaky: .*\n {2}FAIL test\/faults\/flaky\.test\.ts/m)
+  const second = await release()
+  assert.is(second.code, 1)
+  assert.match(second.stdout, /^flaky: .*\n {2}FAIL test\/faults\/flaky\.test\.ts/m)
 })
 
 test('a full run does not start on a host that lacks a program', async () => {

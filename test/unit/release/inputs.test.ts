@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { repositoryPaths } from '../../checks/sources.ts'
 import { readFiles } from '../../release/fingerprint.ts'
 import { createInputFinder } from '../../release/inputs.ts'
 import { EXCLUSIVE_FILES, listSteps, STRESS_SUBJECTS } from '../../release/steps.ts'
@@ -26,6 +27,8 @@ const CASES: Record<string, string[]> = {
   "follow('backup.md')": ['docs/design/backup.md', 'docs/operations/backup.md'],
   "read(join(ROOT, 'docs', page))": ['docs/design/backup.md', 'docs/operations/backup.md'],
   [`list(join(${DIRNAME}, 'scenes'))`]: ['test/faults/scenes/one.txt'],
+  [`list(\`\${${DIRNAME}}/scenes\`)`]: ['test/faults/scenes/one.txt'],
+  [`const HERE = ${DIRNAME}; list(join(HERE, '../lab'))`]: ['test/faults/scenes/one.txt', 'test/lab/pods.test.ts'],
   "expectTestsToPass('test/lab/pods')": ['test/lab/pods.test.ts'],
   [`resolve(${DIRNAME}, '../..')`]: [],
   '/** The long form of test/lab/pods.test.ts. */': [],
@@ -42,13 +45,24 @@ for (const [code, expected] of Object.entries(CASES))
 test('every file of the release suites is an input of some step, and no step depends on the whole manual', async () => {
   const files = await readFiles(ROOT)
   const inputs = createInputFinder(files)(['test/run.ts', ...listSteps(ROOT).map((step) => step.entryPoint)])
-  const suiteFiles = [...files.keys()].filter((path) => /^test\/(?:faults|vm|soak|conformance)\//.test(path))
+  const suiteFiles = (await repositoryPaths(ROOT)).filter((path) =>
+    /^test\/(?:faults|vm|soak|conformance)\//.test(path),
+  )
   assert.equal(
     suiteFiles.filter((path) => !inputs.includes(path)),
     [],
   )
   assert.equal(
     inputs.filter((path) => path.startsWith('docs/design/')),
+    [],
+  )
+})
+
+test('the runner and the common fixtures depend on no page and no test', async () => {
+  const common = ['test/run.ts', 'test/support/lab/lab-fleet.ts', 'test/support/lab/debian-hosts.ts']
+  const inputs = createInputFinder(await readFiles(ROOT))(common)
+  assert.equal(
+    inputs.filter((path) => /\.(?:md|test\.ts)$/.test(path)),
     [],
   )
 })
