@@ -60,7 +60,8 @@ test('a move keeps every attribute, survives a full target disk, and recreates a
   assert.ok(Number(await fleet.on(target, `stat -c %b ${path}/sparse`)) < 100, 'holes stay holes')
   assert.is(await fleet.on(source.machine, `(cd ${source.path}; ${DESCRIBE})`), before, 'the source is kept')
   assert.is((await run('volume discard pvc/files')).code, 0)
-  assert.is(await fleet.on(source.machine, `test -e ${source.path} || echo deleted`), 'deleted')
+  const isDeleted = async () => (await fleet.on(source.machine, `test -e ${source.path} || echo deleted`)) === 'deleted'
+  await until(isDeleted, { what: 'the source is deleted' })
   const isReported = async () =>
     /files.* uses 3\S* MiB, more than its request of 1Mi/.test((await run('status')).stdout)
   await until(isReported, { what: 'status reports the size', timeoutMs: 30_000 })
