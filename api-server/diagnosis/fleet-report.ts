@@ -45,8 +45,8 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
   const unhealthy = assessments.filter(({ health }) => health !== 'healthy')
   const notable = assessments.filter(({ health, object }) => health === 'healthy' && NOTABLE.has(object.kind))
   const controlPlane = assessControlPlane(await state, view)
-  const problems = [...controlPlane, ...unhealthy].flatMap(({ object, verdict, cause, affected = 1 }) =>
-    cause ? [{ object, summary: verdict, cause, affected }] : [],
+  const problems = [...controlPlane, ...unhealthy].flatMap(({ object, verdict, cause, affected = 1, operation }) =>
+    cause ? [{ object, summary: verdict, cause, affected, ...(operation && { operation }) }] : [],
   )
   const backups = await checkBackups(view)
   problems.push(...backups.problems, ...(await checkRestoreTests(view)))
@@ -63,6 +63,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
     problemCount: problems.length,
     progressing: unhealthy
       .filter(({ health }) => health === 'progressing')
+      .sort((a, b) => Number(!a.operation) - Number(!b.operation))
       .slice(0, MAX_PROGRESSING)
       .map(toNotice),
     notices: [
@@ -79,8 +80,9 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
   }
 }
 
-function toNotice({ object, verdict, waitingFor }: Assessment): Notice {
-  return { object, message: waitingFor ? `${verdict}; ${waitingFor.message}` : verdict }
+function toNotice({ object, verdict, waitingFor, operation }: Assessment): Notice {
+  const message = waitingFor ? `${verdict}; ${waitingFor.message}` : verdict
+  return { object, message, ...(operation && { operation }) }
 }
 
 /** Omits what is healthy and unremarkable. */

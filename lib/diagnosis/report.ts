@@ -46,6 +46,15 @@ export interface Cause {
   readonly inputs?: readonly ObjectRef[] | undefined
 }
 
+/** Work that a user has requested and a controller carries out. It is reported until it completes or is canceled. */
+export interface Operation {
+  readonly type: 'Drain' | 'Removal' | 'Restart' | 'Upgrade' | 'VolumeTransfer'
+  /** The command that follows the operation. */
+  readonly follow: string
+  /** The command that cancels it. Absent if it can no longer be canceled. */
+  readonly cancel?: string | undefined
+}
+
 export interface Assessment extends Explanation {
   readonly object: ObjectRef
   readonly health: Health
@@ -55,6 +64,7 @@ export interface Assessment extends Explanation {
   readonly waitingFor?: Cause | undefined
   /** The number of failed pods, instances or routes behind it, if it has any. */
   readonly affected?: number | undefined
+  readonly operation?: Operation | undefined
   /** For a Service: the connections that the client can test from the machines. */
   readonly probes?: { readonly machines: readonly string[]; readonly endpoints: readonly ReadyEndpoint[] } | undefined
 }
@@ -67,12 +77,14 @@ export interface Problem {
   readonly cause: Cause
   /** The number of failed pods, instances or routes; at least 1. */
   readonly affected: number
+  readonly operation?: Operation | undefined
 }
 
 /** Worth knowing, but not a failure. */
 export interface Notice {
   readonly object: ObjectRef
   readonly message: string
+  readonly operation?: Operation | undefined
 }
 
 export interface FleetReport {
@@ -84,7 +96,7 @@ export interface FleetReport {
   readonly problems: readonly Problem[]
   /** Exceeds the length of `problems` if `?limit=` cut it. */
   readonly problemCount: number
-  /** Top-level objects that are starting or rolling out; at most 100. */
+  /** Top-level objects that are starting or rolling out, those with an operation first; at most 100. */
   readonly progressing: readonly Notice[]
   readonly notices: readonly Notice[]
   /** The kinds that the caller may not list in every namespace, and `CONTROL_PLANE`. */
@@ -129,6 +141,13 @@ export interface ProbeResult {
 /** `deployment/default/shop`, as the CLI accepts it. */
 export function formatRef({ kind, namespace, name }: ObjectRef): string {
   return `${kind.toLowerCase()}/${namespace === undefined ? '' : `${namespace}/`}${name}`
+}
+
+/** The commands of an operation, one per line. */
+export function formatOperation(operation: Operation | undefined): string[] {
+  if (operation === undefined) return []
+  const { follow, cancel } = operation
+  return [`to follow it: ${follow}`, ...(cancel ? [`to cancel it: ${cancel}`] : [])]
 }
 
 export function listReadyEndpoints(slices: readonly Readonly<EndpointSlice>[]): ReadyEndpoint[] {

@@ -1,6 +1,14 @@
 /** The result of a health check, and helpers that all checks share. */
 import type { Kind } from '../../../crds/kind/kind.ts'
-import type { Assessment, Cause, Explanation, Health, ObjectRef } from '../../../lib/diagnosis/report.ts'
+import {
+  type Assessment,
+  type Cause,
+  type Explanation,
+  formatOperation,
+  type Health,
+  type ObjectRef,
+  type Operation,
+} from '../../../lib/diagnosis/report.ts'
 import type { PartialObject, View } from '../view.ts'
 
 export interface HealthResult {
@@ -78,6 +86,14 @@ export function toAssessment(object: PartialObject, explanation: Explanation, re
   const { verdict, because, next } = explanation
   const tone = health === 'failed' ? 'bad' : explanation.tone
   return { object: toObjectRef(object), verdict, tone, because, next, health, cause, affected, waitingFor }
+}
+
+/** Adds an unfinished operation and its commands. The object is then progressing, unless it has failed. */
+export function withOperation(assessment: Assessment, operation: Operation | undefined): Assessment {
+  if (operation === undefined) return assessment
+  const next = [...assessment.next, ...formatOperation(operation)]
+  if (assessment.health === 'failed') return { ...assessment, operation, next }
+  return { ...assessment, operation, next, health: 'progressing', tone: 'warn' }
 }
 
 /** Explains an object that has no explanation of its own, from its result. */

@@ -1,7 +1,13 @@
 /** `flotilla status` without arguments: the size of the fleet and its problems. */
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import type { Evidence } from '../../../lib/diagnosis/evidence.ts'
-import { type FleetReport, formatRef, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
+import {
+  type FleetReport,
+  formatOperation,
+  formatRef,
+  type Notice,
+  type Problem,
+} from '../../../lib/diagnosis/report.ts'
 import { formatCause, formatEvidence, readEvidence, readFleetReport } from '../client/diagnosis.ts'
 import type { Session } from '../client/session.ts'
 import { type Paint, printable } from '../terminal/output.ts'
@@ -158,6 +164,7 @@ function problemLines(
     ...formatEvidence({ log, change }),
     ...(named.length > 0 ? [`also affects ${named.join(', ')}${more}`] : []),
     summarizeProblem(root).command,
+    ...formatOperation(root.operation).map((line) => printable(line)),
   ]
   const headline = `${formatRef(object)}${isOwnCause(root) ? `: ${cause.message}` : ` ${summary}`}`
   return [paint('bad', printable(headline)), ...details.map((line) => `  ${line}`)]
@@ -166,7 +173,10 @@ function problemLines(
 function noticeLines(title: string, notices: readonly Notice[], isAll: boolean, paint: Paint): string[] {
   if (notices.length === 0) return []
   const shown = isAll ? notices : notices.slice(0, MAX_NAMED)
-  const lines = shown.map(({ object, message }) => printable(`  ${formatRef(object)}: ${message}`))
+  const lines = shown.flatMap(({ object, message, operation }) => [
+    printable(`  ${formatRef(object)}: ${message}`),
+    ...formatOperation(operation).map((line) => printable(`    ${line}`)),
+  ])
   return [
     '',
     paint('bold', title),
