@@ -6,8 +6,8 @@ import { controllerOf } from '../crds/kind/owners.ts'
 import { findDrainGroups } from '../crds/machine/drain.ts'
 import { keyOf } from '../lib/client/informer.ts'
 import * as disruption from '../lib/workloads/disruption.ts'
-import { isReady } from '../lib/workloads/pod-state.ts'
-import { isServing, isUnitHealthy } from '../lib/workloads/unit-state.ts'
+import { isPodAvailable } from '../lib/workloads/pod-state.ts'
+import { isUnitAvailable } from '../lib/workloads/unit-state.ts'
 import { createBudget } from './drain/budget.ts'
 import { createCache, isActiveUnit } from './scheduler/cache/index.ts'
 import { asUnits } from './scheduler/pods.ts'
@@ -29,8 +29,7 @@ export interface Workload {
 }
 
 export function isWorkloadReady({ unit, pod }: Pick<Workload, 'unit' | 'pod'>): boolean {
-  if (pod) return isReady(pod)
-  return isUnitHealthy(unit) && (!unit.spec.readinessProbe || isServing(unit))
+  return pod ? isPodAvailable(pod) : isUnitAvailable(unit)
 }
 
 const { Machine, Unit, Pod, PodDisruptionBudget, PersistentVolume, PersistentVolumeClaim } = kinds

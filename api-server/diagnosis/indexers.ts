@@ -23,7 +23,7 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING, READY } from '../../crds/unit/unit-conditions.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { isUnitHealthy } from '../../lib/workloads/unit-state.ts'
+import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { Indexer } from './object-index.ts'
 import type { Handle, ObjectSource } from './source.ts'
 import { findUnhealthyCondition, hasStandardConditions, readConditions } from './standard-conditions.ts'
@@ -118,7 +118,7 @@ function isUnitSettled(unit: Readonly<Unit>): boolean {
   if (spec.desiredState === 'inactive') return true
   if (isParent(unit)) return findCondition(status?.conditions, PROGRESSING)?.reason === 'Complete'
   const isUnready = findCondition(status?.conditions, READY)?.status === 'False'
-  return isUnitHealthy(unit) && !isUnready && (status?.systemd?.restarts ?? 0) < CRASH_LOOP_RESTARTS
+  return isUnitAvailable(unit) && !isUnready && (status?.systemd?.restarts ?? 0) < CRASH_LOOP_RESTARTS
 }
 
 function groupVolume(volume: Readonly<PersistentVolume>): string[] {

@@ -9,7 +9,8 @@ import { releaseOf } from '../../crds/update-policy/release.ts'
 import { addressesOf } from '../../lib/client/known-servers.ts'
 import { hostOfMemberName } from '../../lib/diagnosis/report.ts'
 import { createDisruptionLimiter, findUnavailable, serversOf } from '../../lib/update/reboot-limiter.ts'
-import { assignMachines, isReady } from '../../lib/update/reboot-membership.ts'
+import { assignMachines } from '../../lib/update/reboot-membership.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import type { Finding, Impact, SimulationQuery } from '../../lib/workloads/simulation.ts'
 import { findData, findEffects } from './findings.ts'
 import { Outage } from './outage.ts'
@@ -58,7 +59,7 @@ function* planUpdate(fleet: SimulatedFleet): Generator<Step> {
   const findServers = () => serversOf([], fleet.list(Machine), new Set(serverAddresses(fleet)))
   for (const policy of policies.filter((each) => strategyOf(each) !== 'off')) {
     const { machines = [] } = assignMachines(policies, fleet.list(Machine)).get(policy.metadata.name) ?? {}
-    const ready = machines.filter(isReady).map((machine) => ({ machine, name: machine.metadata.name }))
+    const ready = machines.filter(isMachineReady).map((machine) => ({ machine, name: machine.metadata.name }))
     for (let left = sortForUpdate(ready, releaseOf(policy), findServers()); left.length > 0; ) {
       const { claim } = createDisruptionLimiter(policy, machines, findUnavailable(machines, []), findServers())
       const blockers = left.map(({ machine }) => claim(machine))

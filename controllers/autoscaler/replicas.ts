@@ -7,7 +7,7 @@ import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { isActive, readyForMs } from '../../lib/workloads/pod-state.ts'
-import { isUnitHealthy } from '../../lib/workloads/unit-state.ts'
+import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { Amounts, Replica } from './recommend.ts'
 
 type Client = Pick<ApiReader, 'get' | 'list'>
@@ -53,7 +53,7 @@ export async function readInstances(
   const present = instances.filter(({ metadata }) => !metadata.deletionTimestamp)
   await forEachConcurrently(present, CONCURRENT_READS, async (unit) => {
     const { name } = unit.metadata
-    const isRunning = isUnitHealthy(unit)
+    const isRunning = isUnitAvailable(unit)
     const metrics = isRunning ? await client.get(UnitMetrics, name, { signal }).catch(unlessUnmeasured) : undefined
     replicas.push({
       name: `unit ${name}`,

@@ -10,7 +10,7 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { type BudgetContext, memberName, observeBudget, recordDisruptions } from '../../lib/workloads/disruption.ts'
-import { isUnitHealthy } from '../../lib/workloads/unit-state.ts'
+import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 
 export interface Budget {
   /** Reserves disruptions for the whole group, or reserves none and returns the limit that blocks it. */
@@ -49,8 +49,8 @@ export function createBudget(lookups: BudgetLookups, now: Date): Budget {
   return {
     claim: (unitGroup) => {
       const needs = new Map<Allowance, Readonly<Unit>[]>()
-      // Moving an unhealthy unit uses no budget.
-      for (const unit of unitGroup.filter(isUnitHealthy))
+      // Moving an unavailable unit uses no budget.
+      for (const unit of unitGroup.filter(isUnitAvailable))
         for (const allowance of [...ofSets(unit), ...disruptions.allowancesFor(unit)])
           needs.set(allowance, [...(needs.get(allowance) ?? []), unit])
       const short = [...needs].find(([allowance, units]) => units.length > allowance.remaining)
@@ -84,9 +84,9 @@ function allowanceOfSet(parent: Readonly<Unit>, children: readonly Readonly<Unit
   // A rolling update and a drain do not see each other's decisions, so both could take an instance down at once.
   if (isRolling(parent)) return { label: `${name} is rolling out`, remaining: 0, disrupted: [] }
   const desired = parent.spec.replicas ?? children.length
-  const healthy = children.filter((child) => !child.metadata.deletionTimestamp && isUnitHealthy(child)).length
+  const available = children.filter(isUnitAvailable).length
   const most = maxUnavailableOf(parent.spec.maxUnavailable, desired)
-  const unavailable = Math.max(0, desired - healthy)
+  const unavailable = Math.max(0, desired - available)
   return {
     label: `${name} allows ${most} unavailable and has ${unavailable}`,
     remaining: Math.max(0, most - unavailable),

@@ -1,5 +1,6 @@
 /** Finds the one eviction that improves the fleet most. */
-import { isReady } from '../../lib/update/reboot-membership.ts'
+
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import type { SimulatedFleet } from '../simulated-fleet.ts'
 import { exceeds, ZERO_COST } from './cost.ts'
 import { type Group, type Move, simulateMove } from './move.ts'
@@ -21,7 +22,7 @@ export async function planNextMove(fleet: SimulatedFleet): Promise<Plan> {
   const kept: KeptWorkloads = {}
   let best: Move | undefined
   for (const host of cluster.hosts) {
-    if (!isReady(host.machine) || host.machine.spec?.unschedulable) continue
+    if (!isMachineReady(host.machine) || host.machine.spec?.unschedulable) continue
     await fleet.forEach(listCandidates(fleet, host.name), (group) => {
       const move = simulateMove(cluster, group, host)
       if (move === undefined || !exceeds(move.gain, best?.gain ?? ZERO_COST)) return

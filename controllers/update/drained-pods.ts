@@ -8,7 +8,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { AWAITED_PODS } from '../../crds/update-policy/reboot-locks.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { controllerKind, controllerUid } from '../../lib/workloads/owner-references.ts'
-import { isActive, isReady } from '../../lib/workloads/pod-state.ts'
+import { isActive, isPodAvailable } from '../../lib/workloads/pod-state.ts'
 
 /** Machine annotation: the controller UID of each pod that was ready before the drain, separated by commas. */
 export const DRAINED_OWNERS = 'flotilla.dev/update-drained'
@@ -23,7 +23,7 @@ const MAX_LISTED = 5
 /** The value of `DRAINED_OWNERS`; undefined if there are none. */
 export function drainedOwners({ metadata }: Readonly<Machine>, listPods: ListPods): string | undefined {
   const owners = listPods(metadata.name)
-    .filter((pod) => pod.spec.nodeName === metadata.name && isActive(pod) && isReady(pod))
+    .filter((pod) => pod.spec.nodeName === metadata.name && isPodAvailable(pod))
     .flatMap((pod) => (IGNORED_OWNERS.has(controllerKind(pod)) ? [] : (controllerUid(pod) ?? [])))
   return owners.toSorted().join(',') || undefined
 }
@@ -38,9 +38,9 @@ export function awaitedPods({ metadata }: Readonly<Machine>, listPods: ListPods)
   const pods = listPods(metadata.name).filter(
     (pod) => (pod.spec.nodeName || metadata.name) === metadata.name && missing.has(controllerUid(pod)) && isActive(pod),
   )
-  for (const pod of pods.filter(isReady)) count(controllerUid(pod), -1)
+  for (const pod of pods.filter(isPodAvailable)) count(controllerUid(pod), -1)
   const names = pods
-    .filter((pod) => !isReady(pod) && (missing.get(controllerUid(pod)) ?? 0) > 0)
+    .filter((pod) => !isPodAvailable(pod) && (missing.get(controllerUid(pod)) ?? 0) > 0)
     .map((pod) => `${pod.metadata.namespace}/${pod.metadata.name}`)
     .toSorted()
   return abbreviateList(names, MAX_LISTED) || undefined

@@ -21,7 +21,7 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { isReady } from '../../lib/update/reboot-membership.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { machineOfPod } from '../../lib/workloads/pod-state.ts'
 import { createChannelPoller } from './channels.ts'
 import { shiftTimes, watchClock } from './clock-step.ts'
@@ -178,7 +178,7 @@ function planInputsOf(machine: Readonly<Machine>, policies: readonly Readonly<Up
     Object.entries(annotations).filter(([key]) => key.startsWith('flotilla.dev/')),
     [REBOOT_STRATEGY_LABEL, ...policies.flatMap(labelKeysOf)].map((key) => labels[key]),
     { update, updateSlots, bootID, machineID, addresses },
-    [isReady(machine), findCondition(conditions, DRAINED)],
+    [isMachineReady(machine), findCondition(conditions, DRAINED)],
   ]
 }
 

@@ -8,7 +8,7 @@ import { AWAITED_PODS, type Grant, holderOf } from '../../crds/update-policy/reb
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { Phase } from '../../lib/update/members.ts'
-import { isReady } from '../../lib/update/reboot-membership.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { awaitedPods, awaitedPodsPatch, DRAINED_OWNERS, drainedOwners, type ListPods } from './drained-pods.ts'
 
 /** Machine annotation: when its reboot lock began. */
@@ -79,7 +79,7 @@ export function evaluateLock(
   if (objection !== undefined) return { is: 'withdrawn', why: objection, isRetryFutile: false }
   const { windowState, now } = rules
   if (!windowState.isOpen) return { is: 'withdrawn', why: 'the maintenance window has closed', isRetryFutile: false }
-  if (!isReady(machine)) return { is: 'withdrawn', why: 'the machine is not ready', isRetryFutile: false }
+  if (!isMachineReady(machine)) return { is: 'withdrawn', why: 'the machine is not ready', isRetryFutile: false }
   if (isPostponed(machine, now)) return { is: 'withdrawn', why: 'the reboot lock was revoked', isRetryFutile: false }
   const { allowReboot, until } = machine.spec?.desiredUpdate ?? {}
   if (allowReboot && until !== undefined) {
@@ -120,7 +120,8 @@ function evaluateReturn(grant: Grant, machine: Readonly<Machine>, { now, listPod
   const isOfThisBoot = update?.bootID === undefined ? ENDED.has(phase) : update.bootID === bootID
   const isIdle = bootID !== grant.bootID && isOfThisBoot && !REBOOTING_PHASES.has(phase) && !STUCK.has(phase)
   const awaited = isIdle ? awaitedPods(machine, listPods) : undefined
-  if (isIdle && isReady(machine) && !awaited) return { is: 'over', why: update?.message ?? 'the machine is back' }
+  if (isIdle && isMachineReady(machine) && !awaited)
+    return { is: 'over', why: update?.message ?? 'the machine is back' }
   const detail = awaited ? `drained pods are not ready: ${awaited}` : update?.message
   const updateMessage = detail ? `: ${detail}` : ''
   if (STUCK.has(phase)) return { is: 'failed', why: `its update failed${updateMessage}` }
@@ -163,7 +164,7 @@ export function followDrainedPods(
   const annotations = awaitedPodsPatch(machine, listPods)
   if (annotations) return { annotations, spec: {} }
   const { [AWAITED_PODS]: awaited, [UNDO_ANNOTATION]: undo } = machine.metadata.annotations ?? {}
-  const isRebooted = machine.status?.bootID !== grant.bootID && isReady(machine)
+  const isRebooted = machine.status?.bootID !== grant.bootID && isMachineReady(machine)
   return awaited && undo && isRebooted
     ? { annotations: { [UNDO_ANNOTATION]: null }, spec: undoDrain(machine, undo) }
     : undefined

@@ -6,8 +6,8 @@ import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
 import { isAhead, releaseName } from '../../lib/update/members.ts'
-import { isReady } from '../../lib/update/reboot-membership.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import type { Rollout } from './rollout.ts'
 
 export type Status = NonNullable<UpdatePolicy['status']>
@@ -160,7 +160,7 @@ function summaryOf(rollout: Rollout): string {
   const release = releaseOf(policy)
   const updated = `${updatedIn(rollout)} of ${members.length} ${release ? `run ${release.version}` : 'need no reboot'}`
   const named = (updateState: string) => members.filter((each) => each.updateState === updateState).map(nameOf)
-  const silent = members.filter(({ machine }) => !isReady(machine)).map(nameOf)
+  const silent = members.filter(({ machine }) => !isMachineReady(machine)).map(nameOf)
   const retrying = members.flatMap(({ machine: { metadata, status }, updateState, holdsLock }) =>
     updateState === 'behind' && !holdsLock && status?.update?.phase === 'Failed'
       ? `${metadata.name} (${status.update.message})`

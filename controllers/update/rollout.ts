@@ -14,8 +14,9 @@ import { type Release, releaseOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { coversRelease, isAhead, releaseName } from '../../lib/update/members.ts'
 import { createDisruptionLimiter, findUnavailable, type Servers } from '../../lib/update/reboot-limiter.ts'
-import { isReady, type Membership } from '../../lib/update/reboot-membership.ts'
+import type { Membership } from '../../lib/update/reboot-membership.ts'
 import { computeProgress, type Member, type Progress } from '../../lib/update/stages.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { planIdleChanges, planLockHolderChanges } from './changes.ts'
 import { decideDirection, type Failure, type RolloutDirection } from './direction.ts'
 import type { ListPods } from './drained-pods.ts'
@@ -240,7 +241,7 @@ function isTooLate(
 function isCandidate({ holders }: RebootLocks, now: Date) {
   return ({ machine, updateState, reboot }: Candidate): boolean =>
     (updateState === 'staged' || reboot !== undefined) &&
-    isReady(machine) &&
+    isMachineReady(machine) &&
     machine.status?.bootID !== undefined &&
     machine.metadata.annotations?.[REBOOT_LOCK_ANNOTATION] === undefined &&
     !isPostponed(machine, now) &&
@@ -279,7 +280,7 @@ function settleLegacyLocks(locks: RebootLocks, machines: readonly Readonly<Machi
     const { bootID, update } = machine?.status ?? {}
     if (machine === undefined || bootID === undefined) return grant
     if (grant.bootID === undefined) return { ...grant, bootID }
-    if (grant.bootID === bootID || !isReady(machine) || REBOOTING_PHASES.has(update?.phase)) return grant
+    if (grant.bootID === bootID || !isMachineReady(machine) || REBOOTING_PHASES.has(update?.phase)) return grant
     released.add(grant.holder)
     return []
   })

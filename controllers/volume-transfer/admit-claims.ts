@@ -8,8 +8,8 @@ import {
   findMemberUids,
   findReverted,
   findTransfer,
+  hasReadyMachine,
   isLost,
-  isMachineReady,
   keptVolume,
   type Members,
   type Observed,
@@ -115,7 +115,7 @@ function findSourceRefusal({ metadata, spec }: Transfer, observed: Observed): st
   const source = directoryMachine(volume)
   if (source === undefined) return 'only a volume that Flotilla has provisioned can be moved'
   const instead = `to use a backup instead, run: flotilla volume restore pvc/${spec.claimName} -n ${metadata.namespace}`
-  if (!isMachineReady(source, observed)) return `machine ${source} has the data and is not ready; ${instead}`
+  if (!hasReadyMachine(source, observed)) return `machine ${source} has the data and is not ready; ${instead}`
   return directoryState(volume) === 'Missing' ? `the directory is missing on ${source}; ${instead}` : undefined
 }
 

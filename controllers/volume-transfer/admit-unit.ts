@@ -9,7 +9,7 @@ import { getPlacementRequest } from '../scheduler/rules/placement-request.ts'
 import { buildCluster, diagnoseIn } from '../scheduler/simulate.ts'
 import { chooseMachine, type Refusal } from './choose-machine.ts'
 import { describeRival, findRefusal } from './failures.ts'
-import { findReverted, isMachineReady, type Observed, type Transfer } from './observed.ts'
+import { findReverted, hasReadyMachine, type Observed, type Transfer } from './observed.ts'
 import { fail, report, type Step } from './steps.ts'
 
 type Units = readonly Readonly<Unit>[]
@@ -41,7 +41,7 @@ function findUnitRefusal(unit: Readonly<Unit>, observed: Observed): string | und
   if (stateDirectories(unit).length === 0) return `unit/${name} has no StateDirectory=`
   if (unit.spec.desiredState === 'inactive')
     return `unit/${name} is inactive and has no machine; run "flotilla load ${name}", then try again`
-  if (isMachineReady(unit.status?.machineName, observed)) return undefined
+  if (hasReadyMachine(unit.status?.machineName, observed)) return undefined
   return `unit/${name} is not on a machine that is ready; start it there, then try again`
 }
 

@@ -13,7 +13,7 @@ import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import type { ControllerDeps } from '../../lib/controller/controller.ts'
 import { directoryFor } from '../persistent-volumes/plan.ts'
-import { boundVolume, isMachineReady, type Observed, type Transfer, targetVolumeName } from './observed.ts'
+import { boundVolume, hasReadyMachine, type Observed, type Transfer, targetVolumeName } from './observed.ts'
 import type { Step } from './steps.ts'
 
 export interface Context extends Pick<ControllerDeps, 'events'> {
@@ -70,7 +70,7 @@ async function stopPod({ metadata, spec }: Readonly<Pod>, leader: Transfer, cont
   const { client, observed, call } = context
   const { name, uid = '' } = metadata
   if (transferOperation(leader) !== 'Move') {
-    const force = isMachineReady(spec.nodeName, observed) ? {} : { graceSeconds: 0 }
+    const force = hasReadyMachine(spec.nodeName, observed) ? {} : { graceSeconds: 0 }
     return client.delete(Pod, name, { ...call, uid, ...force })
   }
   const eviction = { apiVersion: 'policy/v1', kind: 'Eviction', deleteOptions: { preconditions: { uid } } }

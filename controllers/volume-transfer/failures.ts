@@ -4,7 +4,7 @@ import { isFinished, TRANSFER_VERSION, transferOperation } from '../../crds/mach
 import {
   findMemberUids,
   findReverted,
-  isMachineReady,
+  hasReadyMachine,
   type Members,
   type Observed,
   phaseAgeMs,
@@ -68,7 +68,7 @@ export function findMachineFailure(transfer: Transfer, observed: Observed): stri
   if (progress && operation !== 'Restore' && (progress.version ?? 0) < TRANSFER_VERSION)
     return `the agent on ${machineName} is too old to check the data; upgrade Flotilla there, then try again`
   if (progress?.error) return `${machineName}: ${progress.error}`
-  const lost = [machineName, sourceMachine].find((name) => name && !isMachineReady(name, observed))
+  const lost = [machineName, sourceMachine].find((name) => name && !hasReadyMachine(name, observed))
   if (lost) return `machine ${lost} is not ready`
   if (progress === undefined && phaseAgeMs(transfer, observed) > AGENT_TIMEOUT_MS)
     return `the agent on ${machineName} has not started to copy; upgrade it if it is older than the server`

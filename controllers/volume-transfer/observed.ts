@@ -6,8 +6,8 @@ import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryState } from '../../crds/machine/volume-directories.ts'
 import { newVolumeName, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { isReady } from '../../lib/update/reboot-membership.ts'
 import type { ClaimScope } from '../../lib/workloads/claim-groups.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 
 export type Transfer = Readonly<VolumeTransfer>
 export type Volume = Readonly<PersistentVolume>
@@ -35,8 +35,8 @@ export function hasMachine(name: string | undefined, { machines }: Observed): bo
   return machines.some((machine) => machine.metadata.name === name)
 }
 
-export function isMachineReady(name: string | undefined, { machines }: Observed): boolean {
-  return machines.some((machine) => machine.metadata.name === name && isReady(machine))
+export function hasReadyMachine(name: string | undefined, { machines }: Observed): boolean {
+  return machines.some((machine) => machine.metadata.name === name && isMachineReady(machine))
 }
 
 /** The volume that a claim is bound to. A claim can name any volume, so the volume must name the claim too. */
@@ -48,7 +48,7 @@ export function boundVolume(claimName: string | undefined, { getClaim, getVolume
 
 /** Whether no ready machine has the volume's data. */
 export function isLost(volume: Volume, { machines }: Observed): boolean {
-  const isReachable = machines.some((machine) => isReady(machine) && isReachableFrom(volume, machine))
+  const isReachable = machines.some((machine) => isMachineReady(machine) && isReachableFrom(volume, machine))
   return !isReachable || directoryState(volume) === 'Missing'
 }
 

@@ -13,8 +13,8 @@ import { describeRival } from './failures.ts'
 import {
   boundVolume,
   findReverted,
+  hasReadyMachine,
   isLost,
-  isMachineReady,
   keptVolume,
   type Members,
   type Observed,
@@ -59,7 +59,7 @@ export function placeClaims(members: Members, observed: Observed): Placement {
     const refusal =
       findUnreachableRevert(members, machine, observed) ?? findDivergingTransfer(staying, machine, observed)
     // Data that stays where it is strands no pod, even on a cordoned machine.
-    if (refusal || (machine === home && isMachineReady(home, observed))) return refusal
+    if (refusal || (machine === home && hasReadyMachine(home, observed))) return refusal
     return findSplit(staying, machine, observed) ?? unsuitable.get(machine)
   }
   const isMove = members.every((member) => transferOperation(member) === 'Move')

@@ -6,7 +6,7 @@ import type { TransferStatus } from '../../crds/machine/volume-transfer.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import {
   boundVolume,
-  isMachineReady,
+  hasReadyMachine,
   type Members,
   type Observed,
   type Transfer,
@@ -59,7 +59,7 @@ export function stopPods(members: Members, observed: Observed): Step | undefined
   )
   const running = [...new Set(recorded)].filter(isOnMachine)
   if (running.length === 0) return undefined
-  const pods = running.filter((pod) => !pod.metadata.deletionTimestamp || !isMachineReady(pod.spec.nodeName, observed))
+  const pods = running.filter((pod) => !pod.metadata.deletionTimestamp || !hasReadyMachine(pod.spec.nodeName, observed))
   return pods.length > 0 ? { do: 'stop', leader: members[0], pods } : WAIT
 }
 

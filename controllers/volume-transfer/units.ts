@@ -14,7 +14,7 @@ import {
 } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { CANCELED, findMachineFailure } from './failures.ts'
-import { hasMachine, isMachineReady, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
+import { hasMachine, hasReadyMachine, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { endHold, fail, firstStep, hold, patch, report, type Step, WAIT } from './steps.ts'
 
 const STOP_TIMEOUT_MS = 600_000
@@ -85,9 +85,9 @@ function findUnitFailure({ metadata, status }: Transfer, observed: Observed): st
 function handOver(transfer: Transfer, observed: Observed): Step {
   const { machineName, sourceMachine, progress } = transfer.status ?? {}
   const mayWait = phaseAgeMs(transfer, observed) < HANDOVER_TIMEOUT_MS
-  if (mayWait && progress?.replacedState === undefined && isMachineReady(sourceMachine, observed)) return WAIT
+  if (mayWait && progress?.replacedState === undefined && hasReadyMachine(sourceMachine, observed)) return WAIT
   // Without the hold, the units would fail over to a machine that lacks their state.
-  if (hasMachine(machineName, observed) && !isMachineReady(machineName, observed)) return WAIT
+  if (hasMachine(machineName, observed) && !hasReadyMachine(machineName, observed)) return WAIT
   const resuming = resumeUnits(transfer, machineName, observed)
   if (resuming) return resuming
   const absent = listMovingUnits(transfer, observed).find(({ status }) => status?.machineName !== machineName)
@@ -111,7 +111,7 @@ function describeSource(transfer: Transfer): string {
 export function resumeUnits(transfer: Transfer, machineName: string | undefined, observed: Observed): Step | undefined {
   const held = listMovingUnits(transfer, observed).filter((unit) => heldBy(unit) === transfer.metadata.uid)
   const misplaced = held.find(({ spec }) => spec.desiredState !== 'inactive' && spec.machineName !== machineName)
-  if (misplaced && isMachineReady(machineName, observed)) return patch(Unit, misplaced, { spec: { machineName } })
+  if (misplaced && hasReadyMachine(machineName, observed)) return patch(Unit, misplaced, { spec: { machineName } })
   return firstStep(held, (unit) => endHold(Unit, unit))
 }
 

@@ -4,7 +4,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
 import { holderOf, rebootLocksOf, strategyOf } from '../../crds/update-policy/reboot-locks.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { isReady } from './reboot-membership.ts'
+import { isMachineReady } from '../workloads/machine-state.ts'
 
 export interface Unavailable {
   /** Undefined for a holder that is not a Machine. */
@@ -32,7 +32,7 @@ export function findUnavailable(
   holders: readonly string[] = counted,
 ): Unavailable[] {
   const byHolder = new Map(machines.map((machine) => [holderOf(machine), machine]))
-  const unplanned = machines.filter((machine) => !isReady(machine) && !holders.includes(holderOf(machine)))
+  const unplanned = machines.filter((machine) => !isMachineReady(machine) && !holders.includes(holderOf(machine)))
   return [...counted.map((holder) => ({ machine: byHolder.get(holder) })), ...unplanned.map((machine) => ({ machine }))]
 }
 

@@ -4,7 +4,6 @@ import { nodeLabels } from '../../crds/kubernetes/node-labels.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { findCondition } from '../controller/conditions.ts'
 
 export interface Membership {
   readonly machines: readonly Readonly<Machine>[]
@@ -46,8 +45,4 @@ export function assignMachines(
 function byCreation({ metadata: one }: Readonly<UpdatePolicy>, { metadata: other }: Readonly<UpdatePolicy>): number {
   const [first, second] = [one, other].map((each) => `${each.creationTimestamp ?? ''} ${each.name}`)
   return (first ?? '') < (second ?? '') ? -1 : 1
-}
-
-export function isReady({ status }: Readonly<Machine>): boolean {
-  return findCondition(status?.conditions, 'Ready')?.status === 'True'
 }

@@ -9,8 +9,8 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import type { Release } from '../../crds/update-policy/release.ts'
 import { stageApproval } from '../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { isMachineReady } from '../workloads/machine-state.ts'
 import type { UpdateState } from './members.ts'
-import { isReady } from './reboot-membership.ts'
 
 type Stage = NonNullable<UpdatePolicy['spec']['stages']>[number]
 
@@ -125,8 +125,9 @@ function evaluateStage(stage: Stage, members: readonly Member[]): StageState {
   const { name } = stage
   const { isIn, inside, there, most } = reachedIn(stage, members)
   const isPending = ({ machine, updateState, holdsLock }: Member) =>
-    holdsLock || (isReady(machine) && (updateState === 'staged' || updateState === 'behind'))
-  const isDone = there.some(({ machine }) => isReady(machine)) && (there.length >= most || !inside.some(isPending))
+    holdsLock || (isMachineReady(machine) && (updateState === 'staged' || updateState === 'behind'))
+  const isDone =
+    there.some(({ machine }) => isMachineReady(machine)) && (there.length >= most || !inside.some(isPending))
   const emptyWords =
     inside.length === 0 ? `stage ${name} selects no machine` : `no machine of stage ${name} can be updated`
   return {

@@ -9,7 +9,7 @@ import { isRecord, recordAt, recordsAt } from '../../crds/kind/record.ts'
 import { Deployment, ReplicaSet, ReplicationController, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
-import { isUnitHealthy } from './unit-state.ts'
+import { isUnitAvailable } from './unit-state.ts'
 
 /** Units are cluster-scoped; budgets in this namespace cover them. */
 export const UNITS_NAMESPACE = 'default'
@@ -79,7 +79,7 @@ function membersOf(budget: ApiObject, { pods, units }: BudgetContext): Member[] 
       .map((pod) => ({ name: pod.metadata.name, metadata: pod.metadata, isHealthy: isReady(pod) })),
     ...units
       .filter((unit) => budgetSelects(budget, unit) && isCounted(unit))
-      .map((unit) => ({ name: memberName(unit), metadata: unit.metadata, isHealthy: isUnitHealthy(unit) })),
+      .map((unit) => ({ name: memberName(unit), metadata: unit.metadata, isHealthy: isUnitAvailable(unit) })),
   ]
 }
 

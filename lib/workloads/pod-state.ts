@@ -16,8 +16,17 @@ export function isActive(pod: Readonly<Pod>): boolean {
   return !pod.metadata.deletionTimestamp && !isTerminal(pod)
 }
 
+/** The Ready condition alone, which a terminating pod may still have. Operations use `isPodAvailable`. */
 export function isReady({ status }: Readonly<Pod>): boolean {
   return status?.conditions?.some(({ type, status: value }) => type === 'Ready' && value === 'True') ?? false
+}
+
+/**
+ * The definition of an available pod, for every operation that disrupts pods or waits for them: it is ready, and
+ * neither terminal nor being deleted. On a lost machine, Ready is False. Rollouts also wait for `minReadySeconds`.
+ */
+export function isPodAvailable(pod: Readonly<Pod>): boolean {
+  return isActive(pod) && isReady(pod)
 }
 
 /** Returns how long the pod has been ready, or -1 if it is not ready. */

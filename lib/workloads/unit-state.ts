@@ -1,4 +1,4 @@
-/** Predicates over a Unit's status: health, and the progress of a move. */
+/** Predicates over a Unit's status: availability, and the progress of a move. */
 import { MOVED_FROM } from '../../crds/machine/drain.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, type ActiveReason, READY, SCHEDULED } from '../../crds/unit/unit-conditions.ts'
@@ -62,9 +62,22 @@ export function isServing(unit: Readonly<Unit>): boolean {
   return isActive(unit) && (!isProbed || findCondition(unit.status?.conditions, READY)?.status === 'True')
 }
 
-/** Whether the unit is settled on its scheduled machine. */
-export function isUnitHealthy(unit: Readonly<Unit>): boolean {
-  return isOnScheduledMachine(unit) && isSettled(unit)
+/** Whether the unit was launched and runs, but does not pass its readiness probe. */
+export function isRunningUnready(unit: Readonly<Unit>): boolean {
+  return unit.spec.desiredState !== 'loaded' && isActive(unit) && !isServing(unit)
+}
+
+/**
+ * The definition of an available unit, for every operation that disrupts units or waits for them. Its current
+ * generation is in its desired state on its scheduled machine, passes its readiness probe, and is not being deleted.
+ * A unit that is only loaded, or a one-shot that has completed, has no process to probe.
+ *
+ * Agents write Ready together with Active, so the generation and the machine of Active also apply to Ready. On a lost
+ * machine, Active is Unknown.
+ */
+export function isUnitAvailable(unit: Readonly<Unit>): boolean {
+  if (unit.metadata.deletionTimestamp || unit.spec.desiredState === 'inactive') return false
+  return isOnScheduledMachine(unit) && isSettled(unit) && !isRunningUnready(unit)
 }
 
 /** Whether the unit has settled or failed on its new machine. */

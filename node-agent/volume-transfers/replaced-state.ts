@@ -20,8 +20,8 @@ import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
 import { createController, createTrigger, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { isReady } from '../../lib/update/reboot-membership.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { findSetAside, listSetAside, type Rename, renameAll, resolveStatePath } from './state-paths.ts'
@@ -117,7 +117,7 @@ async function expireSources(context: Context): Promise<void> {
     const isDue = Date.now() - Date.parse(phaseTime) > SOURCE_RETENTION_MS
     if (!isDue) continue
     const target = await client.get(Machine, machineName, { signal }).catch(ignoreApiError(404))
-    if (target === undefined || !isReady(target) || isBeingReverted(move, context)) continue
+    if (target === undefined || !isMachineReady(target) || isBeingReverted(move, context)) continue
     await discard(names, replacedStateSuffix(move))
     await moves.remove([uid])
   }

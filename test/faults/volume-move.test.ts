@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { Machine, PersistentVolume, type Pod, VolumeTransfer } from '../../crds/index.ts'
 import { isFinished } from '../../crds/machine/volume-transfer.ts'
 import type { WatchEvent } from '../../lib/client/watch.ts'
-import { isReady } from '../../lib/update/reboot-membership.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { buildClaimPod, claimWorkloads } from '../support/lab/claim-workloads.ts'
 import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
@@ -71,7 +71,7 @@ function controllersPid(): number {
 
 /** Waits until the database accepts writes, and returns the number of acknowledged rows. */
 async function assertNoRowLost(): Promise<number> {
-  const areReady = async () => (await product.admin.list(Machine)).items.every(isReady)
+  const areReady = async () => (await product.admin.list(Machine)).items.every(isMachineReady)
   await until(areReady, { what: 'both machines are ready', ...SLOW })
   const { machine } = await workloads.locate('db')
   const read = (name: string) =>

@@ -23,10 +23,10 @@ import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
 import type { Assessment, Cause, Notice, Problem } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
 import { assessRepository, findRepositoryNotices, findRepositoryProblems } from './backup-repository.ts'
-import { isMachineReady } from './machine.ts'
 import { isOfKind, toObjectRef } from './result.ts'
 
 const MAX_DELAY_MS = 3_600_000

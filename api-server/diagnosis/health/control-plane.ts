@@ -4,10 +4,10 @@ import { Lease, Machine } from '../../../crds/index.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { type Assessment, CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
 import type { ServerStatus } from '../../../lib/server-api/server-status.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
 import type { ControlPlaneState } from '../source.ts'
 import type { View } from '../view.ts'
-import { isMachineReady } from './machine.ts'
 
 interface Failure {
   readonly reason: string

@@ -10,6 +10,7 @@ import { CHANNEL_READY } from '../../../crds/update-policy/release.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { explainMachine } from '../explain/machine.ts'
 import { describePeers } from '../explain/pod-network.ts'
 import { byMachine } from '../indexers.ts'
@@ -41,9 +42,6 @@ const REQUIRED: Readonly<Record<string, readonly [reason: string, graceMs: numbe
 }
 const DRAIN_GRACE_MS = 10 * 60_000
 const REBOOT_GRACE_MS = 15 * 60_000
-
-export const isMachineReady = ({ status }: Readonly<Machine>): boolean =>
-  findCondition(status?.conditions, 'Ready')?.status === 'True'
 
 /** Whether the machine holds a reboot lock, and has not been gone for longer than a reboot takes. */
 export function isRebooting(machine: Readonly<Machine>, view: View): boolean {

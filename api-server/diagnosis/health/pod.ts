@@ -7,6 +7,7 @@ import { DEFAULT_SERVICE_RANGE } from '../../../crds/subnet/service-range.ts'
 import { isRestartingProbeFailure } from '../../../lib/diagnosis/message-compat.ts'
 import { explainEgress, type Policy } from '../../../lib/diagnosis/network-policy.ts'
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isReady } from '../../../lib/workloads/pod-state.ts'
 import {
   type ContainerStatus,
@@ -20,7 +21,7 @@ import { explainPod } from '../explain/pod.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner } from '../owners.ts'
 import type { View } from '../view.ts'
-import { checkBoundMachine, describeVolumesOn, isMachineReady } from './machine.ts'
+import { checkBoundMachine, describeVolumesOn } from './machine.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,

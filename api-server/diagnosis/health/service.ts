@@ -26,13 +26,13 @@ import {
   type ReadyEndpoint,
 } from '../../../lib/diagnosis/report.ts'
 import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { ENDPOINTS_PENDING, explainService, type ServiceSnapshot, selectEndpointsToProbe } from '../explain/service.ts'
 import { byLabel, byService, byTemplateLabel } from '../indexers.ts'
 import { listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { matchesNoMachine, noMatchingMachine } from './daemon-set.ts'
-import { isMachineReady } from './machine.ts'
 import { checkPod } from './pod.ts'
 import {
   APPLY_GRACE_MS,

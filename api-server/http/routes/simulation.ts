@@ -7,8 +7,8 @@ import { zoneOf } from '../../../crds/kubernetes/node-labels.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import type { Notice } from '../../../lib/diagnosis/report.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
-import { isReady } from '../../../lib/update/reboot-membership.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { type Finding, type Impact, SIMULATION_PATH, type SimulationQuery } from '../../../lib/workloads/simulation.ts'
 import type { CanRead } from '../../diagnosis/source.ts'
 import { badRequest, forbidden, notFound, unavailable } from '../../registry/errors.ts'
@@ -71,7 +71,7 @@ export function addSimulation(app: FastifyInstance, registry: Registry, access: 
     },
   })
   const findNotices = async (): Promise<Notice[]> => {
-    const ready = findMachines(isReady)
+    const ready = findMachines(isMachineReady)
     // This fails only with the store, whose outage the diagnosis reports.
     const results = ready.length > 1 ? await run({ scenario: 'each' }).catch(() => []) : []
     const names = results.flatMap(({ ok, machines }) => (ok ? [] : machines)).filter((name) => ready.includes(name))

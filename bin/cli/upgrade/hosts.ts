@@ -13,8 +13,8 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import { DATA_DIR } from '../../../lib/os/installation.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
-import { isReady } from '../../../lib/update/reboot-membership.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { Session } from '../client/session.ts'
 import { type Captured, capture } from '../machines/exec.ts'
 import { type Facts, type Host, isServer } from './plan.ts'
@@ -82,7 +82,7 @@ export async function inspectHosts(session: Session, version: string): Promise<H
 async function inspectMachine(session: Session, machine: Machine, version: string): Promise<Host> {
   const { name } = machine.metadata
   const host = { name, machine, facts: {} }
-  if (!isReady(machine)) return { ...host, error: `is not Ready; see "flotilla why machine/${name}"` }
+  if (!isMachineReady(machine)) return { ...host, error: `is not Ready; see "flotilla why machine/${name}"` }
   if (machine.status?.unitDriver !== 'system') return host
   return inspect(session, host, version)
 }

@@ -17,7 +17,7 @@ import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
 import { isGlobal, parentName } from '../../../crds/unit/unit-set.ts'
-import { isReady } from '../../../lib/update/reboot-membership.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { chooseBackup } from './choose-backup.ts'
 import { affects } from './transfers.ts'
 
@@ -82,7 +82,7 @@ function planClaim(source: BackupSource, backup: Backup | undefined, inventory: 
     : backup && findOriginalMachine(backupLocation(backup), inventory)
   if (machine === undefined || directoryState(volume) === 'Missing')
     return backup ? restoreInto(source, backup) : ask(`its data was on ${machineName}, and it has no backup`)
-  if (!isReady(machine)) return askAboutMachine(machineName)
+  if (!isMachineReady(machine)) return askAboutMachine(machineName)
   const isRecreated =
     backup !== undefined && isCreatedAfter(claim, backup) && !hasReceivedData(source, backup, inventory)
   if (isRecreated) return ask(`the claim is newer than its backup; to replace its data: ${restoreCommand(source)}`)
@@ -95,7 +95,7 @@ function planUnit(backup: Backup, inventory: Inventory): Decision {
   const location = transferred ?? backupLocation(backup)
   const machine = findOriginalMachine(location, inventory)
   const unit = inventory.units.find(({ metadata }) => metadata.name === source.name)
-  if (machine && !isReady(machine)) return askAboutMachine(machine.metadata.name)
+  if (machine && !isMachineReady(machine)) return askAboutMachine(machine.metadata.name)
   if (unit === undefined) return machine ? skip('the Unit does not exist') : planReplacedInstance(backup, inventory)
   if (machine === undefined) return restoreInto(source, backup)
 
@@ -203,5 +203,5 @@ function hasReceivedData(target: BackupSource, backup: Backup, inventory: Invent
 
 function isAvailable(location: Location | undefined, inventory: Inventory): boolean {
   const machine = location && findOriginalMachine(location, inventory)
-  return machine !== undefined && isReady(machine)
+  return machine !== undefined && isMachineReady(machine)
 }

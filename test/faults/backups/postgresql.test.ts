@@ -6,7 +6,7 @@
 import { readdirSync } from 'node:fs'
 import * as assert from 'uvu/assert'
 import { Event, Machine, Pod, StatefulSet } from '../../../crds/index.ts'
-import { isReady as isMachineReady } from '../../../lib/update/reboot-membership.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isReady } from '../../../lib/workloads/pod-state.ts'
 import { type Storage, startS3 } from '../../support/backup-repository.ts'
 import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../../support/lab/lab-faults.ts'

@@ -6,7 +6,7 @@ import { Pod, PodDisruptionBudget, ReplicaSet } from '../../../crds/kubernetes/i
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { isUnitHealthy } from '../../../lib/workloads/unit-state.ts'
+import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
@@ -64,7 +64,7 @@ interface Seen {
 
 function isHealthy({ kind, isGone, object }: Seen): boolean {
   if (isGone || object.metadata.deletionTimestamp) return false
-  if (kind === (Unit as unknown)) return isUnitHealthy(object as unknown as Unit)
+  if (kind === (Unit as unknown)) return isUnitAvailable(object as unknown as Unit)
   return (
     (object as unknown as Pod).status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ??
     false

@@ -10,7 +10,7 @@ import type { Condition } from '../../../../crds/kind/metadata.ts'
 import { MOVED_FROM } from '../../../../crds/machine/drain.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { parentUid } from '../../../../crds/unit/unit-set.ts'
-import { isMovingFrom, isUnitHealthy } from '../../../../lib/workloads/unit-state.ts'
+import { isMovingFrom, isUnitAvailable } from '../../../../lib/workloads/unit-state.ts'
 import { inputCount } from '../../../support/input-counts.ts'
 import { machine, unit } from '../../../support/objects.ts'
 import { type Random, seeded } from '../../../support/random.ts'
@@ -122,7 +122,7 @@ function stop({ units, random }: World): void {
 function check({ units, parallel }: World): void {
   const all = [...units.values()]
   const set = units.get('web@.service')
-  const down = all.filter((each) => parentUid(each) === 'web@.service' && !isUnitHealthy(each)).length
+  const down = all.filter((each) => parentUid(each) === 'web@.service' && !isUnitAvailable(each)).length
   assert.ok(down <= Number(set?.spec.maxUnavailable), `${down} instances are down`)
   const inFlight = all.filter((each) => isMovingFrom(each, 'm1'))
   // The pair moves together even at concurrency one. After a crash between the two, the second follows.
@@ -132,7 +132,7 @@ function check({ units, parallel }: World): void {
 function isMoveOver({ units }: World): boolean {
   return [...units.values()].every(
     (each) =>
-      each.spec.replicas !== undefined || (isUnitHealthy(each) && each.spec.machineName !== 'm1' && !marked(each)),
+      each.spec.replicas !== undefined || (isUnitAvailable(each) && each.spec.machineName !== 'm1' && !marked(each)),
   )
 }
 
