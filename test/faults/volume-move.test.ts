@@ -1,11 +1,11 @@
 // deadline: 1500 s
 /** PostgreSQL is moved under continuous writes, while each component is killed in each phase of the move. */
-import { readFileSync } from 'node:fs'
 import * as assert from 'uvu/assert'
 import { Machine, PersistentVolume, type Pod, VolumeTransfer } from '../../crds/index.ts'
 import { isFinished } from '../../crds/machine/volume-transfer.ts'
 import type { WatchEvent } from '../../lib/client/watch.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { findControllersPid } from '../support/kills.ts'
 import { buildClaimPod, claimWorkloads } from '../support/lab/claim-workloads.ts'
 import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
@@ -61,14 +61,6 @@ test.after(async () => {
   await product?.stop()
 })
 
-function controllersPid(): number {
-  const { pid } = product.process
-  const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ')
-  const found = children.find((child) => readFileSync(`/proc/${child}/cmdline`, 'utf8').includes('\0controllers\0'))
-  if (found === undefined) throw new Error('the controllers are not running')
-  return Number(found)
-}
-
 /** Waits until the database accepts writes, and returns the number of acknowledged rows. */
 async function assertNoRowLost(): Promise<number> {
   const areReady = async () => (await product.admin.list(Machine)).items.every(isMachineReady)
@@ -99,7 +91,7 @@ type Fault = (machines: { source: string; target: string }, controllers: number)
 async function moveWithFault(phase: string, fault: Fault): Promise<boolean> {
   const { admin } = product
   const machines = await endpoints()
-  const controllers = await until(controllersPid, { what: 'controllers', ...SLOW })
+  const controllers = await until(() => findControllersPid(product), { what: 'controllers', ...SLOW })
   const draft = { metadata: { generateName: 'move-' }, spec: { claimName: 'db', machineName: machines.target } }
   const { name, resourceVersion = '' } = (await admin.create(VolumeTransfer, draft, IN_DEFAULT)).metadata
   const seen = new AbortController()
