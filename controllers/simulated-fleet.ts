@@ -9,6 +9,7 @@ import * as disruption from '../lib/workloads/disruption.ts'
 import { isPodAvailable } from '../lib/workloads/pod-state.ts'
 import { isUnitAvailable } from '../lib/workloads/unit-state.ts'
 import { createBudget } from './drain/budget.ts'
+import { createLastReplicaGuard, type FindReplicas, workloadKey } from './drain/last-replica.ts'
 import { createCache, isActiveUnit } from './scheduler/cache/index.ts'
 import { asUnits } from './scheduler/pods.ts'
 import { requiredLabel } from './scheduler/rules/placed-pods.ts'
@@ -28,7 +29,7 @@ export interface Workload {
   machine: string
 }
 
-export function isWorkloadReady({ unit, pod }: Pick<Workload, 'unit' | 'pod'>): boolean {
+export function isWorkloadAvailable({ unit, pod }: Pick<Workload, 'unit' | 'pod'>): boolean {
   return pod ? isPodAvailable(pod) : isUnitAvailable(unit)
 }
 
@@ -36,6 +37,8 @@ const { Machine, Unit, Pod, PodDisruptionBudget, PersistentVolume, PersistentVol
 const OWNERS: Kind[] = [kinds.Deployment, kinds.ReplicaSet, kinds.ReplicationController, kinds.StatefulSet, kinds.Job]
 export const FLEET_KINDS = [Machine, Unit, Pod, PodDisruptionBudget, PersistentVolume, PersistentVolumeClaim, ...OWNERS]
 const SLICE_MS = 10
+/** The simulation schedules at once, so a pod that has no machine fits on none. */
+const NOT_RUNNING: kinds.Pod['status'] = { conditions: [{ type: 'PodScheduled', status: 'False' }] }
 
 export class SimulatedFleet {
   readonly cache = createCache()
@@ -45,6 +48,7 @@ export class SimulatedFleet {
   readonly lost = new Set<string>()
   readonly #objects = new Map<Kind, Map<string, unknown>>()
   readonly #members = new Map<Budget, readonly Workload[]>()
+  readonly #podsByWorkload = new Map<string | undefined, Workload[]>()
   #signal: AbortSignal | undefined
   #sliceEndMs = 0
 
@@ -74,6 +78,7 @@ export class SimulatedFleet {
       groups.set(group, replicas)
       replicas.push(workload)
       this.workloads.set(workload.name, workload)
+      if (pod) this.#podReplicas(pod).push(workload)
       if (workload.machine) this.cache.setUnit(unit)
     }
     const read = <K extends Kind>(of: K) => ({ get: (key: string) => this.get(of, key), list: () => this.list(of) })
@@ -127,7 +132,8 @@ export class SimulatedFleet {
     const [units, pods]: [kinds.Unit[], kinds.Pod[]] = [[], []]
     for (const workload of workloads) {
       const [{ unit, pod, machine: machineName }, isUp] = [workload, this.isRunning(workload)]
-      if (pod) pods.push({ ...pod, spec: { ...pod.spec, nodeName: machineName }, status: isUp ? pod.status : {} })
+      if (pod)
+        pods.push({ ...pod, spec: { ...pod.spec, nodeName: machineName }, status: isUp ? pod.status : NOT_RUNNING })
       else
         units.push({
           ...unit,
@@ -161,10 +167,24 @@ export class SimulatedFleet {
   }
 
   readonly observeBudget = (budget: Budget) => disruption.observeBudget(budget, this.#contextOf(budget), this.now)
-  readonly #contextOf = (budget: Budget): disruption.BudgetContext => {
-    const find = (kind: Kind, name: string) =>
-      this.get(kind, kind === Unit ? name : `${budget.metadata.namespace}/${name}`)
-    return { find: find as disruption.BudgetContext['find'], ...this.current(this.#members.get(budget) ?? []) }
+  readonly #contextOf = (budget: Budget): disruption.BudgetContext => ({
+    find: this.#ownersIn(budget.metadata.namespace),
+    ...this.current(this.#members.get(budget) ?? []),
+  })
+
+  #ownersIn(namespace: string | undefined): disruption.BudgetContext['find'] {
+    return (kind, name) => this.get(kind, kind === Unit ? name : `${namespace}/${name}`) as ApiObject | undefined
+  }
+
+  #podReplicas(pod: kinds.Pod): Workload[] {
+    const replicas = this.#podsByWorkload.get(workloadKey(pod)) ?? []
+    this.#podsByWorkload.set(workloadKey(pod), replicas)
+    return replicas
+  }
+
+  readonly #findReplicas: FindReplicas = (pod) => {
+    const scale = disruption.scaleFor(pod.metadata, { find: this.#ownersIn(pod.metadata.namespace) })
+    return scale && { desired: scale.replicas, pods: this.current(this.#podReplicas(pod)).pods }
   }
 
   /** The limit that forbids evicting one pod or a group of units, as the eviction API or a drain would report it. */
@@ -175,8 +195,9 @@ export class SimulatedFleet {
       return parent && { parent, children: () => this.current(this.workloads.get(metadata.name)?.replicas ?? []).units }
     }
     const budgetsOf = ({ metadata }: kinds.Unit) => this.workloads.get(metadata.name)?.budgets ?? []
-    const lookups = { setOf, budgetsOf, contextOf: this.#contextOf }
+    const lookups = { setOf, budgetsOf, contextOf: this.#contextOf, findReplicas: this.#findReplicas }
     if (!pod) return createBudget(lookups, this.now).claim(this.current(group).units)
+    if (budgets.length === 0) return createLastReplicaGuard(this.#findReplicas).claim(this.current(group).pods)
     const [budget, another] = disruption.canIgnoreBudget(pod) ? [] : budgets
     if (!budget || another) return another && 'it has more than one disruption budget'
     const status = this.observeBudget(budget)

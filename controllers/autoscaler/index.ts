@@ -200,7 +200,8 @@ async function readReplicas(
       reason: 'AmbiguousSelector',
       message: `the autoscaler ${rival.metadata.name} has the same target; delete one of them`,
     }
-  if (isUnit(resource)) return readInstances(client, units.inGroup(parentUid, scale.metadata.uid ?? ''), signal)
+  if (isUnit(resource))
+    return readInstances(client, units.inGroup(parentUid, scale.metadata.uid ?? ''), signal, clock.now().getTime())
   const labelSelector = scale.status.selector
   if (!labelSelector)
     return {

@@ -3,16 +3,18 @@ import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { Pod } from '../../crds/kubernetes/index.ts'
 import { PodMetrics, UnitMetrics } from '../../crds/machine/resource-metrics.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 import { isActive, readyForMs } from '../../lib/workloads/pod-state.ts'
-import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import { isRunningUnready, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { Amounts, Replica } from './recommend.ts'
 
 type Client = Pick<ApiReader, 'get' | 'list'>
 
-/** After this long, a pod that is not ready counts like any other: the load may be the cause. */
+/** After this long, a replica that is not ready counts like any other: the load may be the cause. */
 const STARTUP_MS = 300_000
 const CONCURRENT_READS = 8
 
@@ -48,21 +50,30 @@ export async function readInstances(
   client: Client,
   instances: readonly Readonly<Unit>[],
   signal: AbortSignal,
+  nowMs: number,
 ): Promise<Replica[]> {
   const replicas: Replica[] = []
   const present = instances.filter(({ metadata }) => !metadata.deletionTimestamp)
   await forEachConcurrently(present, CONCURRENT_READS, async (unit) => {
     const { name } = unit.metadata
-    const isRunning = isUnitAvailable(unit)
-    const metrics = isRunning ? await client.get(UnitMetrics, name, { signal }).catch(unlessUnmeasured) : undefined
+    const state = instanceState(unit, nowMs)
+    const metrics =
+      state !== 'pending' ? await client.get(UnitMetrics, name, { signal }).catch(unlessUnmeasured) : undefined
     replicas.push({
       name: `unit ${name}`,
-      state: isRunning ? 'running' : 'pending',
+      state,
       requests: new Map([['', toAmounts(unit.spec.resources?.requests)]]),
       usage: metrics && new Map([['', toAmounts(metrics.usage)]]),
     })
   })
   return replicas.toSorted((a, b) => (a.name < b.name ? -1 : 1))
+}
+
+function instanceState(unit: Readonly<Unit>, nowMs: number): Replica['state'] {
+  if (isUnitAvailable(unit)) return 'running'
+  if (!isRunningUnready(unit)) return 'pending'
+  const startedMs = Date.parse(findCondition(unit.status?.conditions, ACTIVE)?.lastTransitionTime ?? '')
+  return nowMs - startedMs >= STARTUP_MS ? 'running' : 'warming'
 }
 
 function unlessUnmeasured(error: unknown): undefined {

@@ -10,7 +10,8 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { type BudgetContext, memberName, observeBudget, recordDisruptions } from '../../lib/workloads/disruption.ts'
-import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import { isRunningUnready, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import type { FindReplicas } from './last-replica.ts'
 
 export interface Budget {
   /** Reserves disruptions for the whole group, or reserves none and returns the limit that blocks it. */
@@ -33,7 +34,7 @@ interface Disruptions {
   readonly claimed: () => PodDisruptionBudget[]
 }
 
-/** Finds the limits that apply to a unit. */
+/** Finds the limits that apply to a unit or pod. */
 export interface BudgetLookups {
   /** Undefined if the unit is not an instance of a set. */
   setOf(unit: Readonly<Unit>): { readonly parent: Readonly<Unit>; children(): readonly Readonly<Unit>[] } | undefined
@@ -41,6 +42,7 @@ export interface BudgetLookups {
   budgetsOf(unit: Readonly<Unit>): readonly Readonly<PodDisruptionBudget>[]
   /** Holds at least the budget's members. */
   contextOf(budget: Readonly<PodDisruptionBudget>): BudgetContext
+  readonly findReplicas: FindReplicas
 }
 
 export function createBudget(lookups: BudgetLookups, now: Date): Budget {
@@ -87,8 +89,10 @@ function allowanceOfSet(parent: Readonly<Unit>, children: readonly Readonly<Unit
   const available = children.filter(isUnitAvailable).length
   const most = maxUnavailableOf(parent.spec.maxUnavailable, desired)
   const unavailable = Math.max(0, desired - available)
+  const unready = children.find(isRunningUnready)
+  const cause = unready ? `: ${unready.metadata.name} is not ready on ${unready.status?.machineName}` : ''
   return {
-    label: `${name} allows ${most} unavailable and has ${unavailable}`,
+    label: `${name} allows ${most} unavailable and has ${unavailable}${cause}`,
     remaining: Math.max(0, most - unavailable),
     disrupted: [],
   }

@@ -7,7 +7,7 @@
  */
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
-import { DRAINED, EVICT_FROM_ANNOTATION, MOVED_FROM, withoutDrain } from '../../crds/machine/drain.ts'
+import { DRAINED, EVICT_FROM_ANNOTATION, MOVED_FROM, MOVED_UNREADY, withoutDrain } from '../../crds/machine/drain.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { parentUid } from '../../crds/unit/unit-set.ts'
@@ -26,13 +26,15 @@ import {
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { budgetSelects, UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
+import { type BudgetContext, budgetSelects } from '../../lib/workloads/disruption.ts'
 import { podName } from '../../lib/workloads/draining-pods.ts'
-import { machinesOfUnit } from '../../lib/workloads/unit-state.ts'
+import { isUnitAvailable, machinesOfUnit } from '../../lib/workloads/unit-state.ts'
 import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
 import type { Scheduler } from '../scheduler/index.ts'
 import { fitsElsewhere } from '../scheduler/simulate.ts'
-import { createDrainObserver, type Indexed, isMarked, needsDrainReconcile } from './observe.ts'
+import type { Indexed } from './budget-lookups.ts'
+import { workloadKey } from './last-replica.ts'
+import { createDrainObserver, type DrainObserver, isMarked, needsDrainReconcile } from './observe.ts'
 import { type Action, isEvicted, type Observed, plan } from './plan.ts'
 
 export interface DrainOptions extends BudgetSources, ControllerDeps {
@@ -52,9 +54,9 @@ const PAUSE_FACTOR = 4
 /** Must be started by the leader, after the informers have synced. */
 export function createDrain(options: DrainOptions): Runnable {
   const { client, machines, units, pods, log, clock = systemClock } = options
-  const budgets = createInformer({ client, kind: PodDisruptionBudget, namespace: 'default', log })
-  const find = createOwnerLookup(UNITS_NAMESPACE, options)
-  const observer = createDrainObserver({ machines, units, pods, budgets, find })
+  const budgets = createInformer({ client, kind: PodDisruptionBudget, log })
+  const ownersIn = (namespace: string): BudgetContext['find'] => createOwnerLookup(namespace, options)
+  const observer = createDrainObserver({ machines, units, pods, budgets, ownersIn })
   const refused = new Map<string, string>()
   let interest = interestOf({ machines: [], units: [] })
   let restUntilMs = 0
@@ -75,11 +77,7 @@ export function createDrain(options: DrainOptions): Runnable {
     const actions = plan({ ...observed, fitsOnOtherMachine, refused, now: clock.now() })
     restUntilMs = clock.monotonicMs() + Math.max(PAUSE_MS, PAUSE_FACTOR * (clock.monotonicMs() - begunMs))
     const carryOut = async (action: Action): Promise<boolean> => {
-      const isDone = await apply(
-        { ...options, clock, recordWrite: observer.recordWrite, refused },
-        action,
-        context.signal,
-      )
+      const isDone = await apply({ ...options, clock, observer, refused }, action, context.signal)
       if (isDone) context.log.info({ ...toLogFields(action), reason: action.reason }, 'action applied')
       return isDone
     }
@@ -101,7 +99,10 @@ export function createDrain(options: DrainOptions): Runnable {
         interest.lacksCapacity || needsDrainReconcile(machine) || interest.machines.has(machine.metadata.name),
     ),
     filterSubscription(units, (unit) => isRelevant(unit, interest)),
-    filterSubscription(pods, ({ spec }) => interest.machines.has(spec.nodeName ?? '')),
+    filterSubscription(
+      pods,
+      (pod) => interest.machines.has(pod.spec.nodeName ?? '') || interest.workloads.has(workloadKey(pod)),
+    ),
     // A change to any member of a budget changes its status.
     filterSubscription(budgets, (budget) =>
       interest.members.some((member) => budgetSelects(budget as unknown as ApiObject, member)),
@@ -121,6 +122,8 @@ interface WatchScope {
   readonly machines: ReadonlySet<string>
   /** The UIDs of the sets that have an instance among the observed units. */
   readonly sets: ReadonlySet<string | undefined>
+  /** The `workloadKey` of each observed pod. */
+  readonly workloads: ReadonlySet<string | undefined>
   /** The observed units and pods, whose budgets matter. */
   readonly members: readonly Pick<ApiObject, 'metadata'>[]
   /** A unit fits on no other machine, which a change to any unit or machine may remedy. */
@@ -132,6 +135,7 @@ function interestOf({ machines, units, pods = [] }: Pick<Observed, 'machines' | 
   return {
     machines: new Set([...machines.map(({ metadata }) => metadata.name), ...evictedFrom]),
     sets: new Set(units.flatMap((unit) => parentUid(unit) ?? [])),
+    workloads: new Set(pods.flatMap((pod) => workloadKey(pod) ?? [])),
     members: [...units, ...pods],
     lacksCapacity: false,
   }
@@ -161,8 +165,7 @@ export interface ApplyDeps {
   readonly client: Pick<ApiWriter, 'patch' | 'post' | 'update'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly clock: Clock
-  /** Receives the response to each write of a unit. */
-  readonly recordWrite: (unit: Readonly<Unit>) => void
+  readonly observer: Pick<DrainObserver, 'recordWrite' | 'recordEviction'>
   /** Why each pod's eviction was refused. Used only in messages. */
   readonly refused: Map<string, string>
 }
@@ -195,7 +198,7 @@ async function perform(deps: ApplyDeps, action: Action, signal: AbortSignal): Pr
 
 /** The API server enforces the budgets. Refused evictions are retried later. */
 async function evict(
-  { client, events, refused }: ApplyDeps,
+  { client, events, observer, refused }: ApplyDeps,
   { pods, maxEvictions, machine, reason }: Extract<Action, { do: 'evict' }>,
   signal: AbortSignal,
 ): Promise<void> {
@@ -213,6 +216,7 @@ async function evict(
       continue
     }
     count++
+    observer.recordEviction(pod)
     events.record(pod, { type: 'Normal', reason: 'Drained', message: `evicted from ${machine}: ${reason}` })
   }
 }
@@ -231,21 +235,26 @@ async function unbindUnit(
   because: string,
   signal: AbortSignal,
 ): Promise<void> {
-  const annotations = { [EVICT_FROM_ANNOTATION]: null, [MOVED_FROM]: machine }
+  const isUnready = unit.spec.readinessProbe !== undefined && !isUnitAvailable(unit)
+  const annotations = {
+    [EVICT_FROM_ANNOTATION]: null,
+    [MOVED_FROM]: machine,
+    [MOVED_UNREADY]: isUnready ? 'true' : null,
+  }
   // The server keeps the binding if the field is absent, so that a plain apply does not unbind. Only '' clears it.
   await patchUnit(deps, unit, { annotations }, { spec: { machineName: '' } }, signal)
   deps.events.record(unit, { type: 'Normal', reason: 'Drained', message: `evicted from ${machine}: ${because}` })
 }
 
 async function patchUnit(
-  { client, recordWrite }: ApplyDeps,
+  { client, observer }: ApplyDeps,
   { metadata: { name, resourceVersion } }: Readonly<Unit>,
   metadata: object,
   rest: object,
   signal: AbortSignal,
 ): Promise<void> {
   const body = { metadata: { resourceVersion, ...metadata }, ...rest }
-  recordWrite(await client.patch(Unit, name, { type: 'merge', body, signal }))
+  observer.recordWrite(await client.patch(Unit, name, { type: 'merge', body, signal }))
 }
 
 async function end({ client }: ApplyDeps, machine: Readonly<Machine>, signal: AbortSignal): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Decides which units and pods leave now: all movable ones on a draining machine, and individually evicted units
- * elsewhere. Concurrency is limited by the drain's setting and the budgets. Capacity is freed when its unit is healthy
+ * elsewhere. Concurrency is limited by the drain's setting and the budgets. Capacity is freed when its unit is available
  * elsewhere or reported unschedulable. Pure and stateless.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -14,15 +14,17 @@ import {
   findDrainGroups,
   isDraining,
   MOVED_FROM,
+  MOVED_UNREADY,
 } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { findCondition, type NewCondition } from '../../lib/controller/conditions.ts'
-import { classifyPods, type DrainPods } from '../../lib/workloads/draining-pods.ts'
-import { isMoveFinished, isMovingFrom, unschedulableReason } from '../../lib/workloads/unit-state.ts'
+import { classifyPods, type DrainPods, podName } from '../../lib/workloads/draining-pods.ts'
+import { isMoveFinished, isMovingFrom, isRunningUnready, unschedulableReason } from '../../lib/workloads/unit-state.ts'
 import { type Budget, type BudgetLookups, createBudget } from './budget.ts'
+import { createLastReplicaGuard, type LastReplicaGuard } from './last-replica.ts'
 
 export interface Observed {
   /** At least those with a drain taint, a Drained condition or an evicted unit. */
@@ -38,7 +40,7 @@ export interface Observed {
   readonly now: Date
 }
 
-type Mark = typeof EVICT_FROM_ANNOTATION | typeof MOVED_FROM
+type Mark = typeof EVICT_FROM_ANNOTATION | typeof MOVED_FROM | typeof MOVED_UNREADY
 
 export type Action =
   /** Must be written before any move, so that no other client uses the same disruptions. */
@@ -74,6 +76,7 @@ export function plan(observed: Observed): Action[] {
   const byMachine = new Map(observed.machines.map((machine) => [machine.metadata.name, machine]))
   const limits = {
     budget: createBudget(observed.lookups, observed.now),
+    lastReplicas: createLastReplicaGuard(observed.lookups.findReplicas),
     fitsOnOtherMachine: observed.fitsOnOtherMachine,
   }
   const leaves = machinesToLeave(observed).map((name) => planMachineDrain(name, byMachine.get(name), observed, limits))
@@ -85,10 +88,10 @@ export function plan(observed: Observed): Action[] {
     ...leaves.flatMap(({ name, reason, movedGroups }): Action[] =>
       movedGroups.map((units) => ({ do: 'take-off', units, machine: name, reason })),
     ),
-    ...leaves.flatMap(({ name, reason, podEvictionLimit, drain: { pods } }): Action[] =>
-      podEvictionLimit === 0 || pods.toEvict.length === 0
+    ...leaves.flatMap(({ name, reason, podEvictionLimit, evictablePods }): Action[] =>
+      podEvictionLimit === 0 || evictablePods.length === 0
         ? []
-        : [{ do: 'evict', pods: pods.toEvict, maxEvictions: podEvictionLimit, machine: name, reason }],
+        : [{ do: 'evict', pods: evictablePods, maxEvictions: podEvictionLimit, machine: name, reason }],
     ),
     ...observed.units.flatMap(planAnnotationCleanup),
     ...observed.machines.filter(isUncordoned).map((machine): Action => ({ do: 'end', machine, reason: UNCORDONED })),
@@ -112,6 +115,7 @@ export function isEvicted({ metadata, spec }: Readonly<Unit>): boolean {
 
 interface Limits extends Pick<Observed, 'fitsOnOtherMachine'> {
   readonly budget: Budget
+  readonly lastReplicas: LastReplicaGuard
 }
 
 interface BlockedUnits {
@@ -131,6 +135,8 @@ interface Drain {
   /** Includes the units that start moving in this reconcile. */
   readonly inProgress: readonly Readonly<Unit>[]
   readonly pods: DrainPods
+  /** False while the moves in progress use up the concurrency limit. */
+  readonly mayEvictPods: boolean
 }
 
 interface EvictionRound {
@@ -139,6 +145,7 @@ interface EvictionRound {
   readonly movedGroups: readonly (readonly Readonly<Unit>[])[]
   /** The number of pods that may be evicted in addition. */
   readonly podEvictionLimit: number
+  readonly evictablePods: readonly Readonly<Pod>[]
   readonly drain: Drain
 }
 
@@ -160,7 +167,7 @@ function planMachineDrain(
     )
     .map((unitGroup) => unitGroup.units)
   const movingAway = units.filter((unit) => isMovingFrom(unit, name))
-  const pods = isFullDrain ? classifyPods(name, allPods, refused) : NO_PODS
+  const pods = isFullDrain ? classifyPods(name, allPods) : NO_PODS
   const most = drainParallelism(machine ?? {})
   // Units and pods share the concurrency limit.
   const { taken: movedGroups, held: blocked } = choose(
@@ -170,23 +177,36 @@ function planMachineDrain(
     limits,
   )
   const podEvictionLimit = Math.max(0, most - movingAway.length - pods.terminating.length - movedGroups.flat().length)
+  const lastReplicas = findLastReplicas(podEvictionLimit > 0 ? pods.toEvict : [], limits)
   const staying = parties.filter(({ blockedReason }) => blockedReason !== undefined)
   return {
     name,
     reason: isFullDrain ? `${name} is being drained` : `it was evicted from ${name}`,
     movedGroups,
     podEvictionLimit,
+    evictablePods: pods.toEvict.filter((pod) => !lastReplicas.has(podName(pod))),
     drain: {
-      pods,
+      pods: isFullDrain ? classifyPods(name, allPods, new Map([...(refused ?? []), ...lastReplicas])) : NO_PODS,
       name,
       units,
       isFullDrain,
+      mayEvictPods: podEvictionLimit > 0,
       leaving: leaving.flat(),
       staying,
       blocked,
       inProgress: [...movingAway, ...movedGroups.flat()],
     },
   }
+}
+
+/** Reserves the pods that may be evicted, and returns why each of the others must wait, by `podName`. */
+function findLastReplicas(pods: readonly Readonly<Pod>[], { lastReplicas }: Limits): Map<string, string> {
+  const reasons = new Map<string, string>()
+  for (const pod of pods) {
+    const reason = lastReplicas.claim([pod])
+    if (reason !== undefined) reasons.set(podName(pod), reason)
+  }
+  return reasons
 }
 
 const NO_PODS: DrainPods = { toEvict: [], terminating: [], unmanaged: [], blocked: [], mirrorPodCount: 0 }
@@ -232,6 +252,7 @@ function planAnnotationCleanup(unit: Readonly<Unit>): Action[] {
   const marks: Mark[] = []
   if (evictFrom !== undefined && evictFrom !== spec.machineName) marks.push(EVICT_FROM_ANNOTATION)
   if (trace !== undefined && isMoveFinished(unit)) marks.push(MOVED_FROM)
+  if (marks.includes(MOVED_FROM) && metadata.annotations?.[MOVED_UNREADY]) marks.push(MOVED_UNREADY)
   return marks.length === 0 ? [] : [{ do: 'forget', unit, marks, reason: 'its move has finished' }]
 }
 
@@ -289,12 +310,9 @@ function buildDrainedCondition(drain: Drain): NewCondition | undefined {
   ]
   const message = parts.filter(Boolean).join('; ')
   if (left.length + podsLeft === 0) return { type: DRAINED, status: 'True', reason: 'Drained', message }
-  return {
-    type: DRAINED,
-    status: 'False',
-    reason: moving.length + podsLeft === pods.blocked.length ? 'Held' : 'Draining',
-    message,
-  }
+  const isMovingUnits = moving.some((unit) => isOn(unit, name) || !isRunningUnready(unit))
+  const isMovingPods = pods.terminating.length > 0 || (drain.mayEvictPods && pods.toEvict.length > pods.blocked.length)
+  return { type: DRAINED, status: 'False', reason: isMovingUnits || isMovingPods ? 'Draining' : 'Held', message }
 }
 
 /** Returns the units that must leave and are still on the machine. */
@@ -315,8 +333,10 @@ function isOn({ spec, status }: Readonly<Unit>, machine: string): boolean {
   return spec.machineName === machine || status?.machineName === machine
 }
 
-function describeMove({ spec, status }: Readonly<Unit>, from: string): string {
-  if (spec.machineName === from || status?.machineName === from) return 'stopping'
+function describeMove(unit: Readonly<Unit>, from: string): string {
+  const { spec } = unit
+  if (isOn(unit, from)) return 'stopping'
+  if (isRunningUnready(unit)) return `not ready on ${spec.machineName}`
   return spec.machineName ? `starting on ${spec.machineName}` : 'to be placed'
 }
 

@@ -4,8 +4,9 @@ import { Pod, Unit } from '../../crds/index.ts'
 import { EVICT_FROM_ANNOTATION } from '../../crds/machine/drain.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { controllerUid } from '../../lib/workloads/owner-references.ts'
-import { isReady } from '../../lib/workloads/pod-state.ts'
-import { isWorkloadReady, type Workload } from '../simulated-fleet.ts'
+import { isPodAvailable } from '../../lib/workloads/pod-state.ts'
+import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import type { Workload } from '../simulated-fleet.ts'
 import type { Group, Move } from './move.ts'
 
 export interface ApplyOptions {
@@ -59,7 +60,7 @@ async function waitUntilReady(group: Group, options: ApplyOptions): Promise<stri
 async function locateMovedUnit(evicted: Unit, { client, signal }: ApplyOptions): Promise<string | undefined> {
   const unit = await client.get(Unit, evicted.metadata.name, { signal })
   const isRescheduled = unit.metadata.generation !== evicted.metadata.generation
-  return isRescheduled && isWorkloadReady({ unit, pod: undefined }) ? unit.spec.machineName : undefined
+  return isRescheduled && isUnitAvailable(unit) ? unit.spec.machineName : undefined
 }
 
 /** The machine of a ready pod that the controller has created since the eviction. */
@@ -71,6 +72,6 @@ async function locateReplacementPod(
   const knownUids = new Set(knownReplicas.map(({ unit }) => unit.metadata.uid))
   const { items } = await client.list(Pod, { namespace: evicted.metadata.namespace ?? '', signal })
   const replicas = items.filter((pod) => controllerUid(pod) === controllerUid(evicted))
-  const replacement = replicas.find((pod) => !knownUids.has(pod.metadata.uid) && isReady(pod))
+  const replacement = replicas.find((pod) => !knownUids.has(pod.metadata.uid) && isPodAvailable(pod))
   return replacement?.spec.nodeName
 }

@@ -4,7 +4,7 @@ import { Deployment, PersistentVolume, PersistentVolumeClaim, type Pod } from '.
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { writableVolumes } from '../../crds/machine/local-volumes.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
-import { isWorkloadReady, type SimulatedFleet, type Workload } from '../simulated-fleet.ts'
+import { isWorkloadAvailable, type SimulatedFleet, type Workload } from '../simulated-fleet.ts'
 import type { Move } from './move.ts'
 
 /** Returns the explanation for the user, or undefined if the move is allowed. */
@@ -28,8 +28,8 @@ function checkMovable(fleet: SimulatedFleet, workload: Workload): string | undef
 function checkReplicas(fleet: SimulatedFleet, workload: Workload, move: Move): string | undefined {
   const { replicas } = workload
   const others = replicas.filter((replica) => !move.group.includes(replica))
-  if (!others.some(isWorkloadReady)) return 'it is the only ready replica'
-  const isComplete = replicas.length >= desiredReplicas(fleet, workload) && replicas.every(isWorkloadReady)
+  if (!others.some(isWorkloadAvailable)) return 'it is the only ready replica'
+  const isComplete = replicas.length >= desiredReplicas(fleet, workload) && replicas.every(isWorkloadAvailable)
   if (!isComplete) return 'not all of its replicas are ready and up to date'
   if (others.every(({ machine }) => machine === move.to)) return 'all of its replicas would share one machine'
   return undefined

@@ -12,8 +12,10 @@ import type { Machine } from './machine.ts'
 export const DRAIN_TAINT = 'flotilla.dev/drain'
 /** Unit annotation, set for `kubectl drain`: the machine to move the unit off. */
 export const EVICT_FROM_ANNOTATION = 'flotilla.dev/evict-from'
-/** Unit annotation: the machine that the unit was moved off, until it has settled elsewhere. */
+/** Unit annotation: the machine that the unit was moved off, until it is available elsewhere. */
 export const MOVED_FROM = 'flotilla.dev/moved-from'
+/** Unit annotation, beside `MOVED_FROM`: the unit was not ready before its move, so the drain does not wait for that. */
+export const MOVED_UNREADY = 'flotilla.dev/moved-unready'
 /** Machine condition: True when no movable units remain. */
 export const DRAINED = 'Drained'
 

@@ -16,6 +16,7 @@ export const STATE_ANNOTATIONS: ReadonlySet<string> = new Set([
   'flotilla.dev/keep-until',
   'flotilla.dev/last-failed-run',
   'flotilla.dev/moved-from',
+  'flotilla.dev/moved-unready',
   'flotilla.dev/previous-reclaim-policy',
   'flotilla.dev/reboot',
   'flotilla.dev/replaced-by',

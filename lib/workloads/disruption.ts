@@ -6,9 +6,10 @@
 import type { ApiObject, Kind, RelatedObjects } from '../../crds/kind/kind.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { isRecord, recordAt, recordsAt } from '../../crds/kind/record.ts'
-import { Deployment, ReplicaSet, ReplicationController, StatefulSet } from '../../crds/kubernetes/index.ts'
+import { Deployment, type Pod, ReplicaSet, ReplicationController, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
+import { isPodAvailable, isTerminal } from './pod-state.ts'
 import { isUnitAvailable } from './unit-state.ts'
 
 /** Units are cluster-scoped; budgets in this namespace cover them. */
@@ -53,17 +54,7 @@ interface Member {
   /** As in `disruptedPods`. */
   readonly name: string
   readonly metadata: ApiObject['metadata']
-  readonly isHealthy: boolean
-}
-
-function isReady(pod: ApiObject): boolean {
-  return recordsAt(recordAt(pod, 'status'), 'conditions').some(
-    ({ type, status }) => type === 'Ready' && status === 'True',
-  )
-}
-
-function hasEnded(pod: ApiObject): boolean {
-  return ['Succeeded', 'Failed'].includes(String(recordAt(pod, 'status')?.phase))
+  readonly isAvailable: boolean
 }
 
 /** Cannot collide with a pod name. Includes the machine, so that a moved unit is a new member. */
@@ -75,11 +66,11 @@ function membersOf(budget: ApiObject, { pods, units }: BudgetContext): Member[] 
   const isCounted = (unit: Readonly<Unit>) => !isParent(unit) && unit.spec.desiredState !== 'inactive'
   return [
     ...pods
-      .filter((pod) => budgetSelects(budget, pod) && !hasEnded(pod))
-      .map((pod) => ({ name: pod.metadata.name, metadata: pod.metadata, isHealthy: isReady(pod) })),
+      .filter((pod) => budgetSelects(budget, pod) && !isTerminal(pod as Pod))
+      .map((pod) => ({ name: pod.metadata.name, metadata: pod.metadata, isAvailable: isPodAvailable(pod as Pod) })),
     ...units
       .filter((unit) => budgetSelects(budget, unit) && isCounted(unit))
-      .map((unit) => ({ name: memberName(unit), metadata: unit.metadata, isHealthy: isUnitAvailable(unit) })),
+      .map((unit) => ({ name: memberName(unit), metadata: unit.metadata, isAvailable: isUnitAvailable(unit) })),
   ]
 }
 
@@ -88,7 +79,7 @@ export function observeBudget(budget: ApiObject, around: BudgetContext, now: Dat
   const active = members.filter(({ metadata }) => metadata.deletionTimestamp === undefined)
   const names = new Set(active.map(({ name }) => name))
   const disruptedPods = Object.fromEntries(pendingDisruptions(budget, now).filter(([name]) => names.has(name)))
-  const currentHealthy = active.filter(({ name, isHealthy }) => isHealthy && !(name in disruptedPods)).length
+  const currentHealthy = active.filter(({ name, isAvailable }) => isAvailable && !(name in disruptedPods)).length
   const expectedPods = expected(budget, members, around)
   const desiredHealthy = desired(budget, expectedPods)
   const { generation } = budget.metadata
@@ -138,7 +129,10 @@ const SCALED: ReadonlyMap<string, Kind> = new Map(
 )
 
 /** The scale of the topmost owner that has one: a Deployment, not its ReplicaSets. */
-function scaleFor({ ownerReferences = [] }: ApiObject['metadata'], around: BudgetContext): Scale | undefined {
+export function scaleFor(
+  { ownerReferences = [] }: ApiObject['metadata'],
+  around: Pick<BudgetContext, 'find'>,
+): Scale | undefined {
   const owner = ownerReferences.find(({ controller }) => controller)
   const kind = owner && SCALED.get(`${owner.apiVersion} ${owner.kind}`)
   const found = kind && around.find(kind, owner.name)
@@ -161,7 +155,7 @@ function amount(value: unknown, expected: number): number {
 
 /** Whether an unready pod may be evicted regardless of the budget, by `unhealthyPodEvictionPolicy`. */
 export function canEvictUnready(budget: ApiObject, pod: ApiObject, status: BudgetStatus): boolean {
-  if (isReady(pod)) return false
+  if (isPodAvailable(pod as Pod)) return false
   if (recordAt(budget, 'spec')?.unhealthyPodEvictionPolicy === 'AlwaysAllow') return true
   return status.desiredHealthy > 0 && status.currentHealthy >= status.desiredHealthy
 }

@@ -29,6 +29,12 @@ export function isPodAvailable(pod: Readonly<Pod>): boolean {
   return isActive(pod) && isReady(pod)
 }
 
+/** The scheduler has found no machine for the pod. */
+export function isUnschedulable({ spec, status }: Readonly<Pod>): boolean {
+  const scheduled = status?.conditions?.find(({ type }) => type === 'PodScheduled')
+  return !spec.nodeName && scheduled?.status === 'False'
+}
+
 /** Returns how long the pod has been ready, or -1 if it is not ready. */
 export function readyForMs({ status }: Readonly<Pod>, nowMs: number): number {
   const ready = status?.conditions?.find(({ type, status: value }) => type === 'Ready' && value === 'True')

@@ -1,5 +1,6 @@
 /** Predicates over a Unit's status: availability, and the progress of a move. */
-import { MOVED_FROM } from '../../crds/machine/drain.ts'
+import { MOVED_FROM, MOVED_UNREADY } from '../../crds/machine/drain.ts'
+import { heldBy } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, type ActiveReason, READY, SCHEDULED } from '../../crds/unit/unit-conditions.ts'
 import { findCondition } from '../controller/conditions.ts'
@@ -69,21 +70,23 @@ export function isRunningUnready(unit: Readonly<Unit>): boolean {
 
 /**
  * The definition of an available unit, for every operation that disrupts units or waits for them. Its current
- * generation is in its desired state on its scheduled machine, passes its readiness probe, and is not being deleted.
- * A unit that is only loaded, or a one-shot that has completed, has no process to probe.
+ * generation is in its desired state on its scheduled machine, passes its readiness probe, and is not being deleted
+ * or stopped for a volume transfer. A unit that is only loaded, or a completed one-shot, has no process to probe.
  *
  * Agents write Ready together with Active, so the generation and the machine of Active also apply to Ready. On a lost
  * machine, Active is Unknown.
  */
 export function isUnitAvailable(unit: Readonly<Unit>): boolean {
-  if (unit.metadata.deletionTimestamp || unit.spec.desiredState === 'inactive') return false
+  if (unit.metadata.deletionTimestamp || unit.spec.desiredState === 'inactive' || heldBy(unit)) return false
   return isOnScheduledMachine(unit) && isSettled(unit) && !isRunningUnready(unit)
 }
 
-/** Whether the unit has settled or failed on its new machine. */
+/** Whether the unit is available on its new machine, has failed there, or is as unready as it was before. */
 export function isMoveFinished(unit: Readonly<Unit>): boolean {
   if (unit.metadata.deletionTimestamp || unit.spec.desiredState === 'inactive') return true
-  return isOnScheduledMachine(unit) && (isSettled(unit) || failure(unit) !== undefined)
+  if (!isOnScheduledMachine(unit)) return false
+  const wasUnready = unit.metadata.annotations?.[MOVED_UNREADY] !== undefined
+  return isUnitAvailable(unit) || failure(unit) !== undefined || (wasUnready && isSettled(unit))
 }
 
 function isOnScheduledMachine({ spec, status }: Readonly<Unit>): boolean {

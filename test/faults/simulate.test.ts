@@ -4,7 +4,7 @@
  * cuts the power of one. SEEDS=3,7 selects seeds.
  */
 import * as assert from 'uvu/assert'
-import { isWorkloadReady } from '../../controllers/simulated-fleet.ts'
+import { isWorkloadAvailable } from '../../controllers/simulated-fleet.ts'
 import { EndpointSlice, Machine, Pod, Unit } from '../../crds/index.ts'
 import { listReadyEndpoints } from '../../lib/diagnosis/report.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
@@ -105,7 +105,7 @@ const workloadOf = (name: string) => /^[a-z]+/.exec(name)?.[0] ?? ''
 async function listRunning(): Promise<{ name: string; machine: string }[]> {
   const [units, pods] = await Promise.all([product.admin.list(Unit), product.admin.list(Pod)])
   return [
-    ...units.items.filter((each) => isWorkloadReady({ unit: each, pod: undefined })),
+    ...units.items.filter((each) => isWorkloadAvailable({ unit: each, pod: undefined })),
     ...pods.items.filter((each) => isActive(each) && isReady(each)),
   ].map((each) => ({
     name: each.metadata.name,

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { isWorkloadReady } from '../../../controllers/simulated-fleet.ts'
+import { isWorkloadAvailable } from '../../../controllers/simulated-fleet.ts'
 import { Machine, Pod, Unit, UpdatePolicy } from '../../../crds/index.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { isActive, isReady } from '../../../lib/workloads/pod-state.ts'
@@ -148,7 +148,7 @@ test('rebalance moves the instances of a Unit between real agents', async () => 
   await apply(serviceUnit('web@.service', 'ExecStart=/bin/sleep infinity', { replicas: 2 }))
   const isSettled = async () => {
     const { items } = await fleet.admin.list(Unit)
-    const ready = items.filter((unit) => isWorkloadReady({ unit, pod: undefined }))
+    const ready = items.filter((unit) => isWorkloadAvailable({ unit, pod: undefined }))
     return ready.length === 2 && ready.map(({ spec }) => spec.machineName).sort()
   }
   await until(isSettled, { what: 'both instances run', ...WAIT })

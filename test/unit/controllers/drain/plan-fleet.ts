@@ -12,7 +12,7 @@ import { createObjectCache } from '../../../../lib/client/informer.ts'
 
 export interface Fleet extends Pick<Observed, 'machines' | 'units' | 'pods' | 'refused' | 'now'> {
   readonly budgets: readonly PodDisruptionBudget[]
-  readonly find?: DrainSources['find']
+  readonly find?: ReturnType<DrainSources['ownersIn']>
 }
 
 const log = pino({ level: 'silent' })
@@ -20,7 +20,8 @@ const KINDS = ['machines', 'units', 'pods', 'budgets'] as const
 
 export function planFleet(fleet: Fleet): Action[] {
   const caches = Object.fromEntries(KINDS.map((kind) => [kind, createObjectCache(log)]))
-  const { observe } = createDrainObserver({ find: fleet.find ?? (() => undefined), ...caches } as DrainSources)
+  const ownersIn: DrainSources['ownersIn'] = () => fleet.find ?? (() => undefined)
+  const { observe } = createDrainObserver({ ownersIn, ...caches } as DrainSources)
   for (const kind of KINDS) caches[kind]?.replace((fleet[kind] ?? []) as unknown as ApiObject[])
   let cluster: ClusterCache | undefined
   const fitsOnOtherMachine = (units: readonly Readonly<Unit>[]): boolean => {

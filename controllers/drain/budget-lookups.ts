@@ -1,0 +1,62 @@
+/** Finds the limits on disrupting a unit or pod in the informers, for drains and volume moves. */
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { parentName, parentUid } from '../../crds/unit/unit-set.ts'
+import { type Informer, namespaceOf } from '../../lib/client/informer.ts'
+import { findLabelCandidates } from '../../lib/client/label-index.ts'
+import { type BudgetContext, budgetSelects, scaleFor, UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
+import type { BudgetLookups } from './budget.ts'
+import { workloadKey } from './last-replica.ts'
+
+export type Indexed<T> = Pick<Informer<T>, 'get' | 'list' | 'inGroup' | 'groups' | 'subscribe'>
+
+export interface LookupSources {
+  readonly units: Indexed<Unit>
+  readonly pods: Indexed<Pod>
+  readonly budgets: Indexed<PodDisruptionBudget>
+  readonly ownersIn: (namespace: string) => BudgetContext['find']
+}
+
+/** Replaces cached objects with what the caller knows about their disruption. */
+export interface Overlay {
+  unit(cached: Readonly<Unit>): Readonly<Unit>
+  /** Whether the pod is about to stop, although the cache does not show that yet. */
+  isLeaving(pod: Readonly<Pod>): boolean
+}
+
+export function createBudgetLookups(
+  { units, pods, budgets, ownersIn }: LookupSources,
+  overlay: Overlay,
+): BudgetLookups {
+  const findBudgets = (member: Readonly<Unit | Pod>): Readonly<PodDisruptionBudget>[] =>
+    budgets
+      .inGroup(namespaceOf, member.metadata.namespace ?? UNITS_NAMESPACE)
+      .filter((budget) => budgetSelects(budget, member))
+      .toSorted((one, other) => one.metadata.name.localeCompare(other.metadata.name))
+  return {
+    setOf: (unit) => {
+      const uid = parentUid(unit)
+      const parent = units.get(parentName(unit) ?? '')
+      if (uid === undefined || parent?.metadata.uid !== uid) return undefined
+      return { parent, children: () => units.inGroup(parentUid, uid).map(overlay.unit) }
+    },
+    budgetsOf: findBudgets,
+    findReplicas: (pod) => {
+      const scale = scaleFor(pod.metadata, { find: ownersIn(pod.metadata.namespace ?? '') })
+      if (scale === undefined || overlay.isLeaving(pod) || findBudgets(pod).length > 0) return undefined
+      const replicas = pods.inGroup(workloadKey, workloadKey(pod) ?? '')
+      return { desired: scale.replicas, pods: replicas.filter((replica) => !overlay.isLeaving(replica)) }
+    },
+    contextOf: ({ spec }) => {
+      const inNamespace = findLabelCandidates(pods, [spec?.selector]).filter(
+        ({ metadata }) => metadata.namespace === UNITS_NAMESPACE,
+      )
+      return {
+        find: ownersIn(UNITS_NAMESPACE),
+        units: findLabelCandidates(units, [spec?.selector]).map(overlay.unit),
+        pods: inNamespace as unknown as ApiObject[],
+      }
+    },
+  }
+}

@@ -1,0 +1,54 @@
+/**
+ * Keeps the last available pod of a replicated workload running until another one is available. Applies only to pods
+ * without a PodDisruptionBudget, which replaces this rule. Pure; reservations last for one reconcile.
+ */
+import { controllerOf } from '../../crds/kind/owners.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { isActive, isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
+
+export interface Replicas {
+  readonly desired: number
+  readonly pods: readonly Readonly<Pod>[]
+}
+
+/** Returns undefined if the pod has a budget, or no owner with a replica count. */
+export type FindReplicas = (pod: Readonly<Pod>) => Replicas | undefined
+
+export interface LastReplicaGuard {
+  /** Reserves the pods, which stop together, or reserves none and returns why they must keep running. */
+  claim(pods: readonly Readonly<Pod>[]): string | undefined
+}
+
+/** Groups the replicas of a workload, across the ReplicaSets of a Deployment. */
+export function workloadKey({ metadata }: Readonly<Pod>): string | undefined {
+  const owner = controllerOf(metadata)
+  if (owner === undefined) return undefined
+  const suffix = `-${metadata.labels?.['pod-template-hash']}`
+  return owner.name.endsWith(suffix) ? `${metadata.namespace}/${owner.name.slice(0, -suffix.length)}` : owner.uid
+}
+
+export function createLastReplicaGuard(findReplicas: FindReplicas): LastReplicaGuard {
+  const reserved = new Set<string | undefined>()
+  const remainsAvailable = (pod: Readonly<Pod>): boolean => isPodAvailable(pod) && !reserved.has(pod.metadata.uid)
+  return {
+    claim: (group) => {
+      const uids = new Set(group.map(({ metadata }) => metadata.uid))
+      for (const { desired, pods } of group.filter(isPodAvailable).flatMap((pod) => findReplicas(pod) ?? [])) {
+        const others = pods.filter(({ metadata }) => !uids.has(metadata.uid))
+        const stopsAllReplicas = pods.length - others.length >= desired
+        if (stopsAllReplicas || others.some(remainsAvailable)) continue
+        const awaited = describeAwaited(others.filter(isActive))
+        if (awaited !== undefined) return `it is the last available replica, and ${awaited}`
+      }
+      for (const uid of uids) reserved.add(uid)
+      return undefined
+    },
+  }
+}
+
+/** Returns undefined if waiting is futile because no machine can run a replacement, as in a fleet of one machine. */
+function describeAwaited(others: readonly Readonly<Pod>[]): string | undefined {
+  const unready = others.find((pod) => pod.spec.nodeName && !isPodAvailable(pod))
+  if (unready !== undefined) return `${unready.metadata.name} is not ready on ${unready.spec.nodeName}`
+  return others.some(isUnschedulable) ? undefined : 'no replacement has started yet'
+}
