@@ -44,6 +44,7 @@ import type { SharedInformers } from './garbage-collector/kinds.ts'
 import { createIngress } from './ingress/index.ts'
 import { createLoadBalancers } from './load-balancer/index.ts'
 import { createMachineLifecycle, type MachineLifecycle } from './machine-lifecycle/index.ts'
+import { createNetworkIsolation } from './network-isolation/index.ts'
 import { createPersistentVolumes } from './persistent-volumes/index.ts'
 import { createScheduler } from './scheduler/index.ts'
 import { mergeUnitsAndPods } from './scheduler/pods.ts'
@@ -193,6 +194,7 @@ function createNetworkControllers(
 ): Runnable[] {
   return [
     createSubnets({ ...shared, pods, services }),
+    createNetworkIsolation(shared),
     createEndpointSlices({ ...shared, pods, services }),
     createLoadBalancers({ ...shared, services }),
     createIngress({ ...shared, services, ingresses, ingressClasses }),

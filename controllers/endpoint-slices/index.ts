@@ -5,26 +5,31 @@
  */
 
 import { EndpointSlice, Endpoints, type Pod, type Service } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
 import { gatewayOf, readSubnets } from '../../crds/subnet/subnet-network.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
-import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
+import { createInformer, distinctChanges, type Informer, keyOf } from '../../lib/client/informer.ts'
 import { type ControllerDeps, createController, createTrigger } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, systemClock } from '../../lib/time/clock.ts'
 import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
+import { machineOfPod } from '../../lib/workloads/pod-state.ts'
 import { createMutationCache } from '../mutation-cache.ts'
 import { createSelectorIndex } from '../selector-index.ts'
 import { type Backend, backendOfPod, backendOfUnit } from './backends.ts'
 import { createBatching } from './batching.ts'
+import { withdrawIsolated } from './isolation.ts'
 import { createServiceReconciler, selectorOf, serviceOf } from './reconcile.ts'
 import type { WriterOptions } from './writer.ts'
 
 export interface EndpointSliceOptions extends ControllerDeps {
   readonly client: ApiReader & WriterOptions['client']
   readonly services: Observed<Service>
-  readonly pods: Observed<Pod>
+  readonly machines: Observed<Machine>
+  readonly pods: Observed<Pod> & Pick<Informer<Pod>, 'inGroup'>
   readonly units: Observed<Unit> & Pick<Informer<Unit>, 'inGroup'>
 }
 
@@ -38,7 +43,7 @@ const holderOf = ({ status }: Readonly<Unit>) => status?.machineName
 
 /** Must be started by the leader. Its informers run only while it does. */
 export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
-  const { client, services, pods, units, log, clock = systemClock } = options
+  const { client, services, machines, pods, units, log, clock = systemClock } = options
   const slices = createInformer({ client, kind: EndpointSlice, log })
   const legacyEndpoints = createInformer({ client, kind: Endpoints, log })
   const subnets = createInformer({ client, kind: Subnet, log })
@@ -58,7 +63,10 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
     client,
     batching: createBatching(clock),
     getService: services.get,
-    backendsOf: (service) => members.targetsOf(keyOf(service)).flatMap((key) => backendAt(service, key) ?? []),
+    backendsOf: (service) => {
+      const backends = members.targetsOf(keyOf(service)).flatMap((key) => backendAt(service, key) ?? [])
+      return withdrawIsolated(service, backends, (name) => isIsolated(machines.get(name)))
+    },
   })
   const warnings = { events: options.events, objectOf: services.get }
   const controller = createController({ name: 'endpoint-slices', reconcile, log, clock, workers: WORKERS, warnings })
@@ -73,13 +81,17 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
     members.setSelector(key, matchLabels && { matchLabels })
     controller.enqueue(key)
   }
-  const addresses = createMachineAddresses(subnets, (machine) => {
+  const onMachine = (machine: string): void => {
     for (const { metadata } of units.inGroup(holderOf, machine)) onUnit(metadata.name)
-  })
+    for (const pod of pods.inGroup(machineOfPod, machine)) onTarget(keyOf(pod), pod)
+  }
+  const addresses = createMachineAddresses(subnets, onMachine)
+  const isolationChanges = { ...distinctChanges(machines, isIsolated), list: () => [] }
   const following = followAll([
     { source: services, onChange: onService },
     { source: pods, onChange: (key) => onTarget(key, pods.get(key)) },
     { source: units, onChange: onUnit },
+    { source: isolationChanges, onChange: onMachine },
     { source: slices, onChange: onSliceOf(slices, sliceCache.slices, controller.enqueue) },
     {
       source: legacyEndpoints,
@@ -110,7 +122,7 @@ function onSliceOf(
 }
 
 interface WatchedSource {
-  readonly source: Observed<unknown>
+  readonly source: Pick<Informer<unknown>, 'list' | 'subscribe'>
   readonly onChange: (key: string) => void
 }
 

@@ -7,6 +7,7 @@
 import type { Logger } from 'pino'
 import type { Pod, Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { NETWORK_READY } from '../../crds/machine/network-isolation.ts'
 import { publishedServiceRange } from '../../crds/subnet/service-range.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
@@ -17,7 +18,7 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { type Action, canExpire, NETWORK_READY, plan } from './plan.ts'
+import { type Action, canExpire, plan } from './plan.ts'
 
 export interface SubnetOptions {
   readonly client: ApiReader & Pick<ApiWriter, 'create' | 'delete' | 'patch'>

@@ -1,6 +1,7 @@
 /** Plans the changes to the pod network's Subnets, sorted by name. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { NETWORK_READY } from '../../crds/machine/network-isolation.ts'
 import { contains, type Ipv4Range, overlap, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import {
@@ -34,7 +35,6 @@ export type Action =
 type Status = Partial<NonNullable<Subnet['status']>>
 
 /** The Machine condition in which the agent reports whether it has joined the network. */
-export const NETWORK_READY = 'NetworkReady'
 /** Lets an API server that expires leases itself act first. */
 const EXPIRY_GRACE_MS = 10_000
 /** Lifetime of a lease whose machine was lost before it set an expiry. */

@@ -9,6 +9,7 @@ import { machineSelector } from './machine-selector.ts'
 import { maxPerMachine } from './max-per-machine.ts'
 import { nodeAffinity } from './node-affinity.ts'
 import { podAffinity } from './pod-affinity.ts'
+import { podNetwork } from './pod-network.ts'
 import { podSpread } from './pod-spread.ts'
 import { preferred } from './preferred.ts'
 import { pressure } from './pressure.ts'
@@ -27,6 +28,7 @@ export const FILTERS: readonly Rule[] = [
   schedulable,
   runsPods,
   pressure,
+  podNetwork,
   machineId,
   machineMetadata,
   machineSelector,
@@ -47,6 +49,7 @@ export const FILTERS: readonly Rule[] = [
 
 /** Scores that take precedence over load. The machine-only ones must come first. */
 export const PREFERENCES: readonly Rule[] = [
+  podNetwork,
   preferNoSchedule,
   preferred,
   nodeAffinity,

@@ -4,12 +4,15 @@
 
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
+import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { NETWORK_READY, PEERS_UNREACHABLE } from '../../../crds/machine/network-isolation.ts'
+import { SERVICE_RANGE_OVERLAP } from '../../../crds/subnet/service-range.ts'
 import type { ApiReader } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import type { Answer } from './exchange.ts'
-import { FAILURE_THRESHOLD, LARGE_PACKETS_DROPPED, PEERS_UNREACHABLE, type PeerRecord } from './verdict.ts'
+import { FAILURE_THRESHOLD, LARGE_PACKETS_DROPPED, type PeerRecord } from './verdict.ts'
 
 export interface Peer {
   readonly name: string
@@ -42,18 +45,29 @@ interface TrackedPeer extends PeerRecord {
 const SAMPLE_SIZE = 3
 /** One lost packet is tolerated for a machine that has answered before. */
 const MISSES_BEFORE_LOOKUP = 2
+const ANSWERING_REASONS = ['InNetwork', SERVICE_RANGE_OVERLAP, PEERS_UNREACHABLE, LARGE_PACKETS_DROPPED]
 
 export function createPeers(client: ApiReader) {
   let tracked: ReadonlyMap<string, TrackedPeer> = new Map()
   let offset = 0
+  /** While the sample is silent, one further peer is tried in each probe. The sample moves to one that answers. */
+  let extra: Peer | undefined
+  let extraCount = 0
   return {
     /** `peers` begins with this machine's successor, so that each machine is probed by a few others. */
     sample: (peers: readonly Peer[]): Peer[] => {
+      if (extra && tracked.get(extra.name)?.isReached)
+        offset = Math.max(
+          0,
+          peers.findIndex(({ name }) => name === extra?.name),
+        )
       const from = offset % Math.max(1, peers.length)
-      return [...peers.slice(from, from + SAMPLE_SIZE), ...peers.slice(0, Math.min(from, SAMPLE_SIZE))].slice(
-        0,
-        SAMPLE_SIZE,
-      )
+      const rotated = [...peers.slice(from), ...peers.slice(0, from)]
+      const sample = rotated.slice(0, SAMPLE_SIZE)
+      const others = rotated.slice(SAMPLE_SIZE)
+      const isSilent = sample.every(({ name }) => (tracked.get(name)?.misses ?? 0) > 0)
+      extra = isSilent && others.length > 0 ? others[extraCount++ % others.length] : undefined
+      return extra ? [...sample, extra] : sample
     },
     record: async (sample: readonly Peer[], answers: ReadonlySet<Answer>, signal: AbortSignal) => {
       const records = await Promise.all(
@@ -61,7 +75,7 @@ export function createPeers(client: ApiReader) {
       )
       tracked = new Map(records.map((record) => [record.name, record]))
       const isUseless = ({ misses, renewals }: TrackedPeer) => misses >= 2 * FAILURE_THRESHOLD && renewals === 0
-      if (records.every(isUseless)) offset += 1
+      if (records.slice(0, SAMPLE_SIZE).every(isUseless)) offset += 1
       return records
     },
   }
@@ -117,9 +131,7 @@ async function checkAgent(client: ApiReader, peer: TrackedPeer, signal: AbortSig
 
 /** Excludes version 0.1 agents, which have no probe, and agents that are starting or report their own failure. */
 function answersProbes({ status }: Readonly<Machine>): boolean {
-  const reason = findCondition(status?.conditions, 'NetworkReady')?.reason
-  return (
-    ['InNetwork', PEERS_UNREACHABLE, LARGE_PACKETS_DROPPED].includes(reason ?? '') &&
-    !status?.agentVersion?.startsWith('0.1.')
-  )
+  if (status?.agentVersion?.startsWith('0.1.')) return false
+  const reason = findCondition(status?.conditions, NETWORK_READY)?.reason ?? ''
+  return ANSWERING_REASONS.includes(reason) || isDockerOverlayProblem({ reason })
 }

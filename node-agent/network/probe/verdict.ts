@@ -1,4 +1,6 @@
 /** Derives the NetworkReady condition from the results of consecutive probes. Pure. */
+
+import { PEERS_UNREACHABLE } from '../../../crds/machine/network-isolation.ts'
 import { BRIDGE } from '../names.ts'
 
 export interface NetworkState {
@@ -12,8 +14,6 @@ export interface NetworkState {
 
 /** A check fails after this many consecutive probes without an answer. */
 export const FAILURE_THRESHOLD = 6
-/** The reason of a machine that answers probes itself, although it gets no answer to its own. */
-export const PEERS_UNREACHABLE = 'PeersUnreachable'
 export const LARGE_PACKETS_DROPPED = 'LargePacketsDropped'
 
 /** The probe results for one peer. Each field counts consecutive probes. */

@@ -72,8 +72,17 @@ async function sliceWritesOfNewLeader(name: string): Promise<string[]> {
   const client = { ...admin, create: record('create'), update: record('update'), delete: record('delete') }
   const services = createInformer({ client, kind: Service, fieldSelector: `metadata.name=${name}`, log })
   const [pods, units] = [createInformer({ client, kind: Pod, log }), createInformer({ client, kind: Unit, log })]
-  const controller = createEndpointSlices({ client, services, pods, units, log, events: { record: () => {} } })
-  const leader = group('leader', [services, pods, units, controller])
+  const machines = createInformer({ client, kind: Machine, log })
+  const controller = createEndpointSlices({
+    client,
+    machines,
+    services,
+    pods,
+    units,
+    log,
+    events: { record: () => {} },
+  })
+  const leader = group('leader', [machines, services, pods, units, controller])
   const stopping = new AbortController()
   const stopped = leader.start(stopping.signal)
   await Promise.race([leader.ready, stopped])

@@ -1,0 +1,25 @@
+/** Withdraws a Service's endpoints on machines that are outside the pod network. Pure. */
+import type { Service } from '../../crds/kubernetes/index.ts'
+import type { Backend } from './backends.ts'
+
+/**
+ * A withdrawn endpoint is serving but not ready, so only its own machine uses it. An endpoint stays ready unless other
+ * machines serve all of its ports: the network probe may be wrong, and must not leave a Service without endpoints.
+ */
+export function withdrawIsolated(
+  service: Readonly<Service>,
+  backends: readonly Backend[],
+  isMachineIsolated: (name: string) => boolean,
+): readonly Backend[] {
+  const isCutOff = ({ endpoint }: Backend): boolean => isMachineIsolated(endpoint.nodeName ?? '')
+  if (service.spec.publishNotReadyAddresses || !backends.some(isCutOff)) return backends
+
+  const reachable = backends.filter((backend) => backend.endpoint.conditions?.ready && !isCutOff(backend))
+  if (reachable.length === 0) return backends
+  const servedPorts = new Set(reachable.flatMap(({ ports }) => ports.map(({ name }) => name)))
+  return backends.map((backend) => {
+    const { endpoint, ports } = backend
+    if (!isCutOff(backend) || !ports.every(({ name }) => servedPorts.has(name))) return backend
+    return { ...backend, endpoint: { ...endpoint, conditions: { ...endpoint.conditions, ready: false } } }
+  })
+}

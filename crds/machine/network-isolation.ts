@@ -1,0 +1,42 @@
+/**
+ * A machine's membership in the pod network. Its agent reports its own view in NetworkReady. The network-isolation
+ * controller compares the reports of all machines, and sets NetworkUnavailable on those that it isolates.
+ */
+import type { Condition } from '../kind/metadata.ts'
+import type { Machine } from './machine.ts'
+
+export const NETWORK_READY = 'NetworkReady'
+/** Present only while it is True. */
+export const NETWORK_UNAVAILABLE = 'NetworkUnavailable'
+/** A pod that tolerates this taint can be scheduled to an isolated machine, as in Kubernetes. */
+export const NETWORK_UNAVAILABLE_TAINT = {
+  key: 'node.kubernetes.io/network-unavailable',
+  effect: 'NoSchedule',
+} as const
+
+/** The reason of a machine that answers probes itself, although it gets no answer to its own. */
+export const PEERS_UNREACHABLE = 'PeersUnreachable'
+
+/** The other reasons describe a missing feature, a failure of the probe itself, or a path with two possible causes. */
+const DISCONNECTED_REASONS: ReadonlySet<string> = new Set([
+  'NotInNetwork',
+  'DNSUnreachable',
+  'ServiceUnreachable',
+  'InboundBlocked',
+  PEERS_UNREACHABLE,
+])
+
+type MachineStatus = Readonly<Pick<Machine, 'status'>>
+
+/** Returns the NetworkReady condition if the agent reports that its pods are cut off. */
+export function findDisconnection(machine: MachineStatus): Condition | undefined {
+  return machine.status?.conditions?.find(
+    ({ type, status, reason }) => type === NETWORK_READY && status === 'False' && DISCONNECTED_REASONS.has(reason),
+  )
+}
+
+/** An isolated machine gets no new pods, and no Service traffic that another machine can serve. */
+export function isIsolated(machine: MachineStatus | undefined): boolean {
+  const conditions = machine?.status?.conditions ?? []
+  return conditions.some(({ type, status }) => type === NETWORK_UNAVAILABLE && status === 'True')
+}
