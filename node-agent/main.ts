@@ -140,7 +140,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   }
   const beat = heartbeat({ ...lease, onRenewed, onOutcome: membership.observe })
   const onState = reportTo(manager, 'ingress', register)
-  const ingress = ingressRunnable({ ...options, network, events, traffic, onState })
+  const ingress = ingressRunnable({ ...options, machineName: name, network, events, traffic, onState })
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers]
   const parts = [
     ...createAuxiliaryRunnables(options, manager),
@@ -233,7 +233,15 @@ function createServicesRunnable(
 ): MachineServices {
   const hasDnsService = options.driver.kind === 'system' && !options.isTemporary
   const onDnsState = reportTo(manager, 'dns', register)
-  return servicesRunnable({ ...options, machineName: options.name, network, hasDnsService, onDnsState })
+  const onPortConflicts = reportTo(manager, 'portConflicts', register)
+  return servicesRunnable({
+    ...options,
+    machineName: options.name,
+    network,
+    hasDnsService,
+    onDnsState,
+    onPortConflicts,
+  })
 }
 
 function createAuxiliaryRunnables(options: AgentOptions, manager: SubsystemState): Runnable[] {
@@ -344,6 +352,7 @@ function createMachineFactsReader(
       manifests: manager.manifests,
       update: manager.update,
       listens: manager.listens,
+      portConflicts: manager.portConflicts,
       cloudConfig: await cloudConfig(),
       docker: manager.docker.isUsed ? manager.docker : idleEngineState(dockerSocket),
       authorities: renewal?.authorities,

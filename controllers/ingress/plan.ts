@@ -13,7 +13,8 @@ import {
 import type { IngressVerdict } from '../../lib/ingress/plan.ts'
 import type { Problem } from '../../lib/ingress/problem.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import { addressOf } from '../load-balancer/plan.ts'
+import type { Host } from '../load-balancer/conflicts.ts'
+import { addressOf, preferConnected } from '../load-balancer/plan.ts'
 
 export const AS_DEFAULT = { [IS_DEFAULT]: 'true', [AUTOMATIC_DEFAULT]: 'true' }
 
@@ -36,14 +37,14 @@ export interface Proxies {
 const MAX_NAMED = 3
 
 export function summarizeProxies(machines: readonly Readonly<Machine>[]): Proxies {
-  const addresses: string[] = []
+  const serving: Host[] = []
   const failures = new Map<string, Problem & { readonly names: string[] }>()
   for (const machine of machines) {
     const address = addressOf(machine)
     const condition = findCondition(machine.status?.conditions, INGRESS_READY)
     if (address === undefined || condition === undefined) continue
     const { status, reason = 'ProxyFailed', message = '' } = condition
-    if (status === 'True') addresses.push(address)
+    if (status === 'True') serving.push({ machine, address })
     else {
       const failure = failures.get(message) ?? { reason, message, names: [] }
       failure.names.push(machine.metadata.name)
@@ -53,6 +54,7 @@ export function summarizeProxies(machines: readonly Readonly<Machine>[]): Proxie
   const problems = [...failures.values()].map(({ reason, message, names }) => {
     return { reason, message: `on ${abbreviateList(names.sort(), MAX_NAMED)}: ${message}` }
   })
+  const addresses = preferConnected(serving).map(({ address }) => address)
   return { addresses: [...new Set(addresses)].sort(), problems }
 }
 

@@ -3,6 +3,7 @@ import { FLOTILLA } from '../group.ts'
 import { defineKind, type ObjectOf } from '../kind/kind.ts'
 import { Conditions, Quantity, Taint } from '../kind/metadata.ts'
 import { MachineSockets } from './listening-sockets.ts'
+import { PortConflicts } from './port-conflicts.ts'
 
 const Resources = z.record(z.string(), Quantity)
 
@@ -162,6 +163,9 @@ export const Machine = defineKind({
           .describe('Endpoint at which the API server connects to the agent for logs and exec.'),
         listens: MachineSockets.optional().describe(
           'Listening sockets on the machine that do not belong to a Unit or Pod.',
+        ),
+        portConflicts: PortConflicts.optional().describe(
+          'Ports of LoadBalancer Services that a process or pod of the machine already uses.',
         ),
         keyHashes: z
           .array(z.string())

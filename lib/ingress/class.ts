@@ -13,6 +13,8 @@ export const AUTOMATIC_DEFAULT = 'ingress.flotilla.dev/automatic-default'
 const LEGACY_CLASS = 'kubernetes.io/ingress.class'
 /** The Machine condition that reports the machine's proxy. Present only while the fleet has an Ingress to serve. */
 export const INGRESS_READY = 'IngressReady'
+/** The TCP ports of the proxy on each machine. */
+export const INGRESS_PORTS: readonly number[] = [80, 443]
 
 export const isOfOtherController = ({ spec }: IngressClass): boolean => spec?.controller !== CONTROLLER_NAME
 

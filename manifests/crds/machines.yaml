@@ -320,6 +320,39 @@ spec:
                       - port
                       - protocol
                       - address
+                portConflicts:
+                  description: Ports of LoadBalancer Services that a process or pod of the machine already uses.
+                  maxItems: 256
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      service:
+                        type: string
+                        description: Namespace and name of the Service, as NAMESPACE/NAME.
+                      port:
+                        type: integer
+                        minimum: 1
+                        maximum: 65535
+                        description: Port number.
+                        format: int32
+                      protocol:
+                        type: string
+                        enum:
+                          - TCP
+                          - UDP
+                        description: Transport protocol.
+                      holder:
+                        type: string
+                        enum:
+                          - Process
+                          - HostPort
+                        description: "What uses the port: a process of the machine, or the hostPort of a pod."
+                    required:
+                      - service
+                      - port
+                      - protocol
+                      - holder
                 keyHashes:
                   description: SHA-256 hashes of the public keys that the machine may authenticate with. Removing a hash revokes the key.
                   type: array

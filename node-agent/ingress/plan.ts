@@ -16,7 +16,7 @@ import { readCertificate, readUsers, type User } from '../../lib/ingress/secrets
 import { answer, hashOf, section } from '../../lib/ingress/syntax.ts'
 import type { TunnelHosts } from '../network/names.ts'
 import type { ServiceNetwork } from '../network/service-overlap.ts'
-import { isRoutable, portOf, routedAddress } from '../services/endpoints.ts'
+import { isRoutable, portOf, routedAddress, selectEndpoints } from '../services/endpoints.ts'
 import { patternOf, restrictedPathsOf, routesByHost, yieldsTo } from './matches.ts'
 import type { SecretObject, Sources } from './sources.ts'
 
@@ -80,6 +80,7 @@ export interface ProxyPlan extends Pick<PlanInput, 'thumbprint' | 'frontProxies'
 export interface PlanInput {
   readonly ingresses: IngressPlan
   readonly sources: Sources
+  readonly machineName: string
   readonly serviceNetwork: ServiceNetwork
   readonly tunnelHosts?: TunnelHosts | undefined
   /** Of the ACME account, if automatic certificates are on. */
@@ -219,25 +220,21 @@ const APP_PROTOCOLS = new Map<string | undefined, BackendProtocol>([
   ['https', 'HTTPS'],
 ])
 
-/** The ready endpoints or, if there are none, those that are terminating but still serving. */
 function endpointsOf(
   slices: readonly Readonly<EndpointSlice>[],
   { name = '' }: ServicePort,
-  { serviceNetwork, tunnelHosts }: Pick<PlanInput, 'serviceNetwork' | 'tunnelHosts'>,
+  { machineName, serviceNetwork, tunnelHosts }: Pick<PlanInput, 'machineName' | 'serviceNetwork' | 'tunnelHosts'>,
 ): string[] {
-  const [ready, terminating] = [new Set<string>(), new Set<string>()]
-  for (const { ports, endpoints } of slices) {
+  const candidates = slices.flatMap(({ ports, endpoints }) => {
     const found = ports?.find((each) => (each.name ?? '') === name)
     const port = portOf(found?.protocol, found?.port)
-    if (port?.protocol !== 'tcp') continue
-    for (const endpoint of endpoints) {
-      const [address, { conditions }] = [routedAddress(endpoint, tunnelHosts), endpoint]
-      if (!isRoutable(address, serviceNetwork)) continue
-      if (conditions?.ready !== false) ready.add(`${address}:${port.port}`)
-      else if (conditions.serving && conditions.terminating) terminating.add(`${address}:${port.port}`)
-    }
-  }
-  return [...(ready.size > 0 ? ready : terminating)].sort()
+    if (port?.protocol !== 'tcp') return []
+    return endpoints.flatMap((endpoint) => {
+      const address = routedAddress(endpoint, tunnelHosts)
+      return isRoutable(address, serviceNetwork) ? [{ endpoint, target: `${address}:${port.port}` }] : []
+    })
+  })
+  return [...new Set(selectEndpoints(candidates, machineName))].sort()
 }
 
 /** Memoization only: most passes change no Secret. */

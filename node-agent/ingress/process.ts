@@ -14,7 +14,6 @@ import { runningVersion, sendCommand } from './admin-socket.ts'
 import { CONFIG_FILE, type Listeners } from './render.ts'
 import { MASTER_SOCKET, PROXY_SERVICE, ProxyUnavailable } from './state.ts'
 
-export const PORTS = [80, 443]
 const ARGUMENTS = ['-f', CONFIG_FILE, '-S', `${MASTER_SOCKET},mode,600`]
 /** Loading thousands of certificates takes seconds. */
 export const LOAD_TIMEOUT_MS = 30_000

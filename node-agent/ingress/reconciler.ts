@@ -8,7 +8,7 @@ import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import { challengeThumbprint } from '../../lib/ingress/acme.ts'
-import { CLASS_NAME, type Ingress, type IngressClass } from '../../lib/ingress/class.ts'
+import { CLASS_NAME, INGRESS_PORTS, type Ingress, type IngressClass } from '../../lib/ingress/class.ts'
 import {
   type IngressPlan,
   isHandledByBuiltInController,
@@ -22,7 +22,6 @@ import { systemClock } from '../../lib/time/clock.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createLogReader } from './access-log.ts'
 import { planProxy } from './plan.ts'
-import { PORTS } from './process.ts'
 import { createProxy, type IngressProxy } from './proxy.ts'
 import { type WatchedSources, watchSources } from './sources.ts'
 import { type IngressOptions, type ProxyState, ProxyUnavailable } from './state.ts'
@@ -110,7 +109,7 @@ function failureState(error: unknown, isRunning: boolean): ProxyState {
 
 /** Starts its watches on first use, because the Ingresses may all belong to another controller. */
 function createRouteSync(
-  { client, events, network, log }: IngressOptions,
+  { client, machineName, events, network, log }: IngressOptions,
   proxy: IngressProxy,
   onChange: () => void,
   signal: AbortSignal,
@@ -134,6 +133,7 @@ function createRouteSync(
     const plan = planProxy({
       ingresses,
       sources,
+      machineName,
       serviceNetwork: network.services(),
       tunnelHosts: network.tunnelHosts?.(),
       thumbprint: challengeThumbprint(builtIn),
@@ -155,7 +155,7 @@ function requireNoLoadBalancer(services: readonly Readonly<Service>[], { verdict
   const [oldest = '~'] = served.map(({ ingress }) => ingress.metadata.creationTimestamp ?? '').sort()
   for (const { metadata, spec } of services) {
     if (spec.type !== 'LoadBalancer' || spec.loadBalancerClass || (metadata.creationTimestamp ?? '') > oldest) continue
-    const taken = spec.ports?.find(({ port, protocol = 'TCP' }) => protocol === 'TCP' && PORTS.includes(port))
+    const taken = spec.ports?.find(({ port, protocol = 'TCP' }) => protocol === 'TCP' && INGRESS_PORTS.includes(port))
     if (taken === undefined) continue
     // Every namespace with an Ingress sees this message, so it does not name the Service.
     const message = `port ${taken.port} is in use by a LoadBalancer Service; find it with "kubectl get services -A" and change its port or type`

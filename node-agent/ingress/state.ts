@@ -15,6 +15,7 @@ export const MASTER_SOCKET = `${RUN_DIRECTORY}/master.sock`
 
 export interface IngressOptions {
   readonly client: ApiReader
+  readonly machineName: string
   readonly driver: { readonly kind: string }
   readonly network: {
     localRange(): unknown

@@ -5,6 +5,8 @@ import { AUTHORITIES_ANNOTATION } from '../../crds/access/ca-rotation.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { NETWORK_READY } from '../../crds/machine/network-isolation.ts'
+import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { INGRESS_READY } from '../../lib/ingress/class.ts'
 import type { DnsState } from '../dns/name-servers.ts'
@@ -18,8 +20,6 @@ import type { Facts } from './facts.ts'
 
 /** Present only if the machine has pods or cannot run any. */
 const DOCKER_READY = 'DockerReady'
-/** Present only if the fleet has a network. */
-const NETWORK_READY = 'NetworkReady'
 /** Present only if a DNS server loops back to the machine. */
 const NAMES_READY = 'NamesReady'
 /** Present only if the machine has static manifests. */
@@ -51,6 +51,8 @@ export interface MachineFacts {
   readonly docker?: EngineState
   /** Listening sockets outside units and pods; undefined until the first scan. */
   readonly listens?: Status['listens']
+  /** Undefined until the Services are known. */
+  readonly portConflicts?: readonly PortConflict[] | undefined
   /** The agent's endpoint, if it has one. */
   readonly endpoint: { readonly address: string; readonly port: number } | undefined
   /** The trusted CAs, reported only if the Machine has the CA annotation. */
@@ -77,6 +79,7 @@ export function statusChange(
     ...(seen.network &&
       (seen.network.serviceCIDR ?? before.serviceCIDR) && { serviceCIDR: seen.network.serviceCIDR ?? (null as never) }),
     ...(seen.listens && { listens: seen.listens }),
+    ...buildPortConflicts(before, seen),
     ...(seen.cloudConfig && { cloudConfig: seen.cloudConfig }),
     ...(seen.update && { update: updateStatus(before.update, seen.update, now) }),
     ...(seen.update?.slots && { updateSlots: seen.update.slots }),
@@ -88,6 +91,13 @@ export function statusChange(
   return Object.fromEntries(
     changed.map(([field, value]) => [field, field === 'update' ? replacementPatch(before.update, value) : value]),
   )
+}
+
+/** The field is absent without conflicts, because older servers do not know it. */
+function buildPortConflicts(before: Status, { portConflicts }: MachineFacts): Pick<Status, 'portConflicts'> {
+  if (portConflicts === undefined) return {}
+  if (portConflicts.length > 0) return { portConflicts: [...portConflicts] }
+  return before.portConflicts ? { portConflicts: null as never } : {}
 }
 
 /** The resource lists may also contain extended resources, which clients write through the Node. */

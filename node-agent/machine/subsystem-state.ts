@@ -18,6 +18,7 @@ export interface SubsystemState {
   /** Undefined if there is nothing to report. */
   dns: DnsState | undefined
   ingress?: MachineFacts['ingress']
+  portConflicts?: MachineFacts['portConflicts']
   docker: EngineState
   /** The pods as of the last Docker query. */
   pods: readonly ObservedPod[]

@@ -42,8 +42,8 @@ export interface HostPort extends Port {
   readonly containerPort: number
 }
 
-/** The local address that listens on a port: 0.0.0.0 for all, undefined for none. */
-export type ListensAt = (protocol: Protocol, port: number) => string | undefined
+/** The local address that listens on a port: 0.0.0.0 for all, undefined for none. Of several, `preferred` comes first. */
+export type ListensAt = (protocol: Protocol, port: number, preferred?: string) => string | undefined
 
 /** The machine's network facts. */
 export interface MachineContext {
@@ -92,6 +92,12 @@ export function routedAddress(
   return isHost ? (tunnelHosts.addresses.get(nodeName) ?? '') : address
 }
 
+/** Whether a process of the machine accepts the traffic to this address and port. */
+export function isListening(listensAt: ListensAt, { protocol, port }: Port, address: string): boolean {
+  const listener = listensAt(protocol, port, address)
+  return listener === ANY_ADDRESS || listener === address
+}
+
 export function endpointAt(address: string, port: number): Endpoint {
   return `${address} . ${port}`
 }
@@ -130,27 +136,46 @@ export function slicesByService(slices: readonly Slice[]): ReadonlyMap<string, r
   return groupBy(slices, serviceKeyOf)
 }
 
-/** The ready backends of a Service port or, if there are none, those that are terminating but still serving. */
+interface Candidate<Target> {
+  readonly endpoint: Slice['endpoints'][number]
+  readonly target: Target
+}
+
+/**
+ * Returns the targets of the ready endpoints or, if there are none, of those that are terminating but still serving.
+ * A machine whose endpoints were withdrawn is outside the pod network. It uses only those, since it reaches no others.
+ */
+export function selectEndpoints<Target>(candidates: readonly Candidate<Target>[], machineName: string): Target[] {
+  const withdrawn: Target[] = []
+  const ready: Target[] = []
+  const terminating: Target[] = []
+  for (const { endpoint, target } of candidates) {
+    const { conditions, nodeName } = endpoint
+    if (conditions?.ready !== false) ready.push(target)
+    else if (conditions.serving && conditions.terminating) terminating.push(target)
+    else if (conditions.serving && nodeName === machineName) withdrawn.push(target)
+  }
+  if (withdrawn.length > 0) return withdrawn
+  return ready.length > 0 ? ready : terminating
+}
+
+/** The backends to which this machine sends the traffic of a Service port. */
 export function backendsOf(
   slices: readonly Slice[],
   name: string,
   protocol: Protocol,
   context: MachineContext,
 ): Backend[] {
-  const ready = new Map<Endpoint, Backend>()
-  const ending = new Map<Endpoint, Backend>()
-  for (const { endpoints, ports } of slices) {
+  const candidates = slices.flatMap(({ endpoints, ports }) => {
     const port = portNamed(ports, name, protocol)
-    if (port === undefined) continue
-    for (const endpoint of endpoints) {
-      const { conditions, nodeName } = endpoint
-      const isReady = conditions?.ready !== false
-      if (!isReady && !(conditions.serving && conditions.terminating)) continue
-      const backend = backendAt(routedAddress(endpoint, context.tunnelHosts), port, nodeName, context)
-      if (backend) (isReady ? ready : ending).set(backend.endpoint, backend)
-    }
-  }
-  return [...(ready.size > 0 ? ready : ending).values()]
+    if (port === undefined) return []
+    return endpoints.flatMap((endpoint) => {
+      const target = backendAt(routedAddress(endpoint, context.tunnelHosts), port, endpoint.nodeName, context)
+      return target ? [{ endpoint, target }] : []
+    })
+  })
+  const backends = selectEndpoints(candidates, context.machineName)
+  return [...new Map(backends.map((backend) => [backend.endpoint, backend])).values()]
 }
 
 function portNamed(ports: readonly SlicePort[] = [], name: string, protocol: Protocol): Port | undefined {

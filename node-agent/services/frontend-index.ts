@@ -4,6 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
+import { byPortPrecedence } from '../../crds/kubernetes/load-balancer.ts'
 import { isServerSlice } from '../../crds/subnet/server-slices.ts'
 import { addToGroup, removeFromGroup } from '../../lib/client/object-index.ts'
 import {
@@ -99,7 +100,7 @@ function createWinners(context: MachineContext, servers: readonly Endpoint[]): U
   const decide = (key: string, listensAt: ListensAt): void => {
     const found = [...(contenders.get(key) ?? [])].flatMap((service) => offers.get(service) ?? [])
     const [winner] = found
-      .toSorted(byAge)
+      .toSorted(byPortPrecedence)
       .flatMap(({ metadata, frontends }) =>
         frontends.filter(
           (each) => frontendKey(each) === key && !capturesPort(each, metadata.namespace, context, listensAt),
@@ -129,10 +130,4 @@ function createWinners(context: MachineContext, servers: readonly Endpoint[]): U
     for (const key of stale) if (!ofUnits.has(key)) decide(key, listensAt)
     return winners
   }
-}
-
-function byAge({ metadata: one }: ServiceFrontends, { metadata: other }: ServiceFrontends): number {
-  const fields = ['creationTimestamp', 'name', 'namespace'] as const
-  const field = fields.find((each) => one[each] !== other[each])
-  return field === undefined || String(one[field]) < String(other[field]) ? -1 : 1
 }

@@ -1,6 +1,7 @@
 /** Computes the Service frontends of this machine and their endpoints. Pure. */
 
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
+import { opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
 import { contains, parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import { isInServiceRange, reservedFor } from '../../crds/subnet/service-range.ts'
 import { isHostAddress } from '../network/service-overlap.ts'
@@ -10,6 +11,7 @@ import {
   backendsOf,
   type Endpoint,
   endpointAt,
+  isListening,
   isLoopback,
   isRoutable,
   type ListensAt,
@@ -94,10 +96,8 @@ export function capturesPort(
   context: MachineContext,
   listensAt: ListensAt,
 ): boolean {
-  const { address, protocol, port, endpoints } = frontend
-  if (!context.addresses.includes(address)) return false
-  const found = listensAt(protocol, port)
-  if (found !== ANY_ADDRESS && found !== address) return false
+  const { address, endpoints } = frontend
+  if (!context.addresses.includes(address) || !isListening(listensAt, frontend, address)) return false
   const unit = context.units.find((each) => portKey(each) === portKey(frontend))
   return !(namespace === 'default' && unit !== undefined && endpoints.includes(unit.endpoint))
 }
@@ -134,7 +134,7 @@ function externalFrontends(
   }
   const opened = [
     ...(opensNodePorts(spec) ? [portOf(protocol, nodePort)] : []),
-    ...(isBalanced(spec) ? [port] : []),
+    ...(opensLoadBalancerPorts(spec) ? [port] : []),
   ].filter((each) => each !== undefined)
   return [
     ...(spec.externalIPs ?? [])
@@ -145,11 +145,6 @@ function externalFrontends(
 }
 
 const opensNodePorts = ({ type }: Spec) => type === 'NodePort' || type === 'LoadBalancer'
-
-/** Excludes Services for another load balancer class, and those with source ranges, which are not enforced here. */
-function isBalanced({ type, loadBalancerClass, loadBalancerSourceRanges = [] }: Spec): boolean {
-  return type === 'LoadBalancer' && loadBalancerClass === undefined && loadBalancerSourceRanges.length === 0
-}
 
 /**
  * An external IP must not divert traffic that is meant for a pod or a machine. The address of another machine is left to that

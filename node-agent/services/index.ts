@@ -8,6 +8,8 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
+import { isIsolated } from '../../crds/machine/network-isolation.ts'
+import { MAX_PORT_CONFLICTS, type PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { parseRange } from '../../crds/subnet/ipv4-range.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { createBackoff } from '../../lib/async/backoff.ts'
@@ -35,6 +37,7 @@ import { type HostPort, isLoopback } from './endpoints.ts'
 import { createFrontendIndex, type MachineFacts } from './frontend-index.ts'
 import { type Objects, type ServiceCache, watchServices } from './known-services.ts'
 import { createListeners } from './listeners.ts'
+import { findPortConflicts } from './port-conflicts.ts'
 
 export interface ServicesOptions {
   readonly client: ApiReader
@@ -48,6 +51,8 @@ export interface ServicesOptions {
   readonly hasDnsService: boolean
   /** Reports a problem with the upstream name servers; undefined means none. */
   readonly onDnsState?: (state: DnsState | undefined) => void
+  /** Called after each update with the LoadBalancer ports that the machine cannot open. */
+  readonly onPortConflicts?: (conflicts: readonly PortConflict[]) => void
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
 }
@@ -155,13 +160,14 @@ async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Prom
     signal,
   )
   options.onKnown(undefined)
+  if (!signal.aborted) options.onPortConflicts?.([])
   leaving.abort()
   await Promise.all([known.stopped, proxier.idle(), dns.stop(!signal.aborted)])
   await (signal.aborted ? known.checkpoint(true) : known.removeCheckpoint()).catch(() => undefined) // the API server is the source of truth
 }
 
 function createProxier(
-  { client, machineName, network, hostPorts }: RunOptions,
+  { client, machineName, network, hostPorts, onPortConflicts }: RunOptions,
   warnOnce: WarnOnce,
   signal: AbortSignal,
 ) {
@@ -194,6 +200,9 @@ function createProxier(
     })
     // The network is about to create the table, or has just removed it.
     if (after === undefined) return { requeueAfterMs: RETRY.firstMs }
+    const machinePorts = { address: network.machines().get(machineName) ?? '', context, listensAt }
+    const conflicts = known.loadBalancers()?.flatMap((state) => findPortConflicts(state, machinePorts))
+    if (conflicts) onPortConflicts?.(conflicts.slice(0, MAX_PORT_CONFLICTS))
     await allowLoopback(
       machine.hostPorts.length > 0 || context.units.some(({ endpoint }) => isLoopback(endpoint)),
       own.docker !== undefined,
@@ -266,7 +275,7 @@ async function isLost(
     const machine = await withDeadline(signal, REQUEST_TIMEOUT_MS, (stop) =>
       client.get(Machine, name, { signal: stop }),
     )
-    return findCondition(machine.status?.conditions, 'Ready')?.status !== 'True'
+    return findCondition(machine.status?.conditions, 'Ready')?.status !== 'True' || isIsolated(machine)
   } catch (error) {
     return isApiError(error, 404)
   }

@@ -2,9 +2,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
+import { opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
-import { createInformer, type Informer } from '../../lib/client/informer.ts'
+import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
@@ -23,6 +24,8 @@ export interface ServiceCache {
   objects(): Objects
   /** The Services that changed, or whose slices did, since the last call. The first call returns all. */
   takeChanges(): readonly ServiceState[]
+  /** The Services whose own ports the machines open, by name. Undefined until the informers have synced. */
+  loadBalancers(): readonly ServiceState[] | undefined
   /** Like `objects`, but keeps its identity until a change affects DNS records. */
   forDns(): Objects
   /** Writes the checkpoint for a boot without a server. Throttled unless `isLast`. */
@@ -88,6 +91,11 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
   }
   const objects = () =>
     isSynced ? { services: services.list(), slices: slices.list(), unitPorts: units.ports() } : copied
+  const readState = (key: string): ServiceState => ({
+    key,
+    service: services.get(key),
+    slices: slices.inGroup(serviceKeyOf, key),
+  })
   return {
     ready: start(),
     stopped,
@@ -98,8 +106,9 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
       if (!isSynced) return ofCopy
       const keys = [...changed]
       changed.clear()
-      return keys.map((key) => ({ key, service: services.get(key), slices: slices.inGroup(serviceKeyOf, key) }))
+      return keys.map(readState)
     },
+    loadBalancers: () => (isSynced ? listLoadBalancers(services).map(readState) : undefined),
     forDns: () => {
       if (isSynced) forDns ??= objects()
       return forDns ?? copied
@@ -110,6 +119,15 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
     },
     removeCheckpoint: copy.remove,
   }
+}
+
+function listLoadBalancers(services: Informer<Service>): string[] {
+  const balanced = services.inGroup(groupByType, 'LoadBalancer').filter(({ spec }) => opensLoadBalancerPorts(spec))
+  return balanced.map(keyOf).toSorted()
+}
+
+function groupByType({ spec }: Readonly<Service>): string | undefined {
+  return spec.type
 }
 
 /** Calls `onChange` only when the set of declared ports changes, not on every status update of a Unit. */

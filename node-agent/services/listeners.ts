@@ -1,5 +1,6 @@
 /** Reads the machine's listening ports and their addresses from /proc/net. */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs'
+import { addToGroup } from '../../lib/client/object-index.ts'
 import { ANY_ADDRESS, type ListensAt } from './endpoints.ts'
 
 const TABLES = ['tcp', 'tcp6', 'udp', 'udp6'] as const
@@ -13,23 +14,24 @@ const ANY_V6 = '0'.repeat(32)
 
 /** Takes a snapshot on first use, so /proc/net is not read unless a Service involves the machine's own ports. */
 export function createListeners(): ListensAt {
-  let found: ReadonlyMap<string, string> | undefined
-  return (protocol, port) => {
+  let found: ReadonlyMap<string, ReadonlySet<string>> | undefined
+  return (protocol, port, preferred) => {
     found ??= readListeners()
-    return found.get(`${protocol} ${port}`)
+    const addresses = [...(found.get(`${protocol} ${port}`) ?? [])]
+    if (preferred !== undefined && addresses.includes(preferred)) return preferred
+    return addresses.toSorted((a, b) => rank(a) - rank(b)).at(-1)
   }
 }
 
-function readListeners(): ReadonlyMap<string, string> {
-  const found = new Map<string, string>()
+function readListeners(): ReadonlyMap<string, ReadonlySet<string>> {
+  const found = new Map<string, Set<string>>()
   for (const table of TABLES) {
     const protocol = table.startsWith('tcp') ? 'tcp' : 'udp'
     for (const line of linesOf(`/proc/net/${table}`, protocol === 'tcp')) {
       const [, local = '', port = '', state] = LINE.exec(line) ?? []
       const address = state === LISTENING || state === UNCONNECTED ? addressOf(local) : undefined
       const key = `${protocol} ${Number.parseInt(port, 16)}`
-      // Prefer the most widely reachable address.
-      if (address !== undefined && rank(address) >= rank(found.get(key))) found.set(key, address)
+      if (address !== undefined) addToGroup(found, key, address)
     }
   }
   return found
@@ -61,8 +63,8 @@ function addressOf(hex: string): string | undefined {
   return [...Buffer.from(hex.slice(-8), 'hex').reverse()].join('.')
 }
 
-function rank(address: string | undefined): number {
-  if (address === undefined) return 0
+/** A more widely reachable address ranks higher. */
+function rank(address: string): number {
   if (address === ANY_ADDRESS) return 3
   return address.startsWith('127.') ? 1 : 2
 }

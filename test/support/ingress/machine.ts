@@ -41,6 +41,7 @@ createServer(({ url = '' }, response) => {
   .unref()
 const ingress = ingressRunnable({
   client,
+  machineName: name,
   driver: { kind: 'process' },
   network: { localRange: () => true, services: () => SERVICE_NETWORK },
   events,

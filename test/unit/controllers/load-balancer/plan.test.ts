@@ -33,15 +33,15 @@ const CASES: readonly [what: string, service: Service, machines: readonly Machin
     'lists ready machines, preferring their external addresses',
     service({}),
     MACHINES,
-    { ingress: [{ ip: '192.0.2.3' }, { ip: '198.51.100.2' }] },
+    [{ ip: '192.0.2.3' }, { ip: '198.51.100.2' }],
   ],
-  ['is cleared if no machine is ready', service({}, '192.0.2.3'), [], {}],
+  ['is cleared if no machine is ready', service({}, '192.0.2.3'), [], []],
   ['is not rewritten if unchanged', service({}, '192.0.2.3', '198.51.100.2'), MACHINES, undefined],
   ['is not written for another class', service({ loadBalancerClass: 'a/b' }), MACHINES, undefined],
   ['is not written for another Service type', service({ type: 'NodePort' }), MACHINES, undefined],
 ]
 
 for (const [what, one, machines, expected] of CASES)
-  test(`the ingress ${what}`, () => assert.equal(plan([one], machines)[0]?.status.loadBalancer, expected))
+  test(`the ingress ${what}`, () => assert.equal(plan([one], machines)[0]?.ingress, expected))
 
 test.run()

@@ -1,0 +1,26 @@
+/** The rules of the built-in load balancer on which the agents, its controller and the diagnosis must agree. */
+import type { Service } from './service.ts'
+
+type ServiceCondition = NonNullable<NonNullable<Service['status']>['conditions']>[number]
+
+/** Kubernetes' condition for ports that a load balancer could not open. Present only while it is True. */
+export const PORTS_ERROR = 'LoadBalancerPortsError'
+export const PORT_IN_USE = 'PortInUse'
+
+/** Ignores the conditions of other load balancer controllers. */
+export function findPortsError({ status }: Readonly<Service>): ServiceCondition | undefined {
+  return status?.conditions?.find(({ type, reason }) => type === PORTS_ERROR && reason === PORT_IN_USE)
+}
+
+/** Excludes Services for another load balancer class, and those with source ranges, which machines do not enforce. */
+export function opensLoadBalancerPorts(spec: Readonly<Service['spec']>): boolean {
+  return spec.type === 'LoadBalancer' && spec.loadBalancerClass === undefined && !spec.loadBalancerSourceRanges?.length
+}
+
+/** Orders Services that want the same port. The first, which is the oldest, gets it. */
+export function byPortPrecedence(a: Pick<Service, 'metadata'>, b: Pick<Service, 'metadata'>): number {
+  const fields = ['creationTimestamp', 'name', 'namespace'] as const
+  const field = fields.find((each) => a.metadata[each] !== b.metadata[each])
+  if (field === undefined) return 0
+  return String(a.metadata[field]) < String(b.metadata[field]) ? -1 : 1
+}
