@@ -37,6 +37,7 @@ import { createAcme } from './acme/index.ts'
 import { createAutoscalers } from './autoscaler/index.ts'
 import { createBackups } from './backups/index.ts'
 import { createDisruption } from './disruption/index.ts'
+import { createStaleTargetCleaner } from './disruption/stale-targets.ts'
 import { createDrain } from './drain/index.ts'
 import { createEndpointSlices } from './endpoint-slices/index.ts'
 import { createGarbageCollector } from './garbage-collector/index.ts'
@@ -149,6 +150,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     createGarbageCollector({ ...shared, informers: busiestInformers(shared, workloads) }),
     createDrain({ ...all, withCluster: scheduler.withCluster }),
     createDisruption(all),
+    createStaleTargetCleaner(all),
     createPersistentVolumes(all),
     createVolumeTransfers(all),
     createUpdates(all),

@@ -22,7 +22,7 @@ const LONG_AGO = new Date(0).toISOString()
 const LOST = { conditions: [{ type: 'Ready', status: 'Unknown', reason: 'Lost', lastTransitionTime: LONG_AGO }] }
 /** The status of an evicted pod. On a lost machine, it is never reported as terminated. */
 const ABANDONED = { conditions: [{ type: 'DisruptionTarget', status: 'True' }] }
-const TERMINATED = { phase: 'Failed', ...LOST }
+const TERMINATED = { phase: 'Failed', ...ABANDONED }
 const DRAINING = { unschedulable: true, taints: [{ key: DRAIN_TAINT, effect: 'NoSchedule' }] }
 const NO_CONTROLLER = 'no controller would recreate it'
 

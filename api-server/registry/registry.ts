@@ -262,7 +262,8 @@ export class Registry {
       if (admission) await admission.run('validateDelete', object)
       const graceSeconds = resolveGracePeriod(place.kind, object, options.graceSeconds)
       const finalizers = finalizersFor(place.kind, object, options.propagation)
-      const marked = markForDeletion(place.kind, object, { graceSeconds, finalizers, now: new Date() })
+      const amended = options.amend?.(object) ?? object
+      const marked = markForDeletion(place.kind, amended, { graceSeconds, finalizers, now: new Date() })
       const recording = this.history.deleted(place, entry, object, options)
       const written = await (graceSeconds > 0 || hasFinalizers(marked ?? object)
         ? this.#markDeleted(place, entry, marked, recording, options)

@@ -48,6 +48,8 @@ export interface DeleteOptions extends Origin {
   /** Defaults to the policy in the object's finalizers, otherwise Background. */
   readonly propagation?: Propagation | undefined
   readonly guard?: ((current: ApiObject) => void) | undefined
+  /** Changes the object in the write that marks it as terminating. The result is not validated. */
+  readonly amend?: (current: ApiObject) => ApiObject
 }
 
 /** Called after each committed write that has an author. Must not throw. */

@@ -4,6 +4,7 @@
  * pod, because it may still be running and no second pod may have its name.
  */
 import { Pod } from '../../crds/kubernetes/index.ts'
+import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
@@ -12,6 +13,7 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { controllerKind } from '../../lib/workloads/owner-references.ts'
 import { isActive, isReady } from '../../lib/workloads/pod-state.ts'
+import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { type Tolerations, toleratedSeconds } from '../scheduler/rules/taints.ts'
 import { isMarkedUnknown, type LeaseVerdict, READY } from './plan.ts'
 
@@ -76,33 +78,29 @@ export interface PodDeps {
 /** Returns false if the pod was changed or deleted in the meantime. The next reconcile handles it. */
 export function applyToPod(
   { client, events }: PodDeps,
-  { pod, reason, ...action }: PodAction,
+  action: PodAction,
   now: Date,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const { name, namespace = '', uid = '', resourceVersion } = pod.metadata
+  const message = action.reason
+  const conditions = buildUnreadyConditions(action.pod, message, now)
+  const pod = { ...action.pod, status: { ...action.pod.status, conditions } }
   return writeUnlessChanged(async () => {
-    const isUnknown = action.do === 'doubt' && { phase: 'Unknown', reason: LOST }
-    const conditions = conditionsOf(pod, { ...action, reason }, now)
-    const body = { metadata: { resourceVersion }, status: { conditions, ...isUnknown } }
-    await client.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal })
-    if (action.do === 'doubt') return
-    const atOnce = action.do === 'remove' && { graceSeconds: 0 }
-    await client.delete(Pod, name, { namespace, uid, signal, ...atOnce })
-    events.record(pod, { type: 'Warning', reason: LOST, message: reason })
+    if (action.do === 'doubt') {
+      const { name, namespace = '', resourceVersion } = pod.metadata
+      const body = { metadata: { resourceVersion }, status: { conditions, phase: 'Unknown', reason: LOST } }
+      await client.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal })
+      return
+    }
+    if (action.do === 'remove')
+      await deleteDisruptedPod(client, pod, { reason: 'DeletionByPodGC', message }, { graceSeconds: 0, now, signal })
+    else await deleteDisruptedPod(client, pod, { reason: 'DeletionByTaintManager', message }, { now, signal })
+    events.record(pod, { type: 'Warning', reason: LOST, message })
   })
 }
 
-/** A Job's podFailurePolicy uses DisruptionTarget to recognize pods that did not fail by themselves. */
-function conditionsOf({ status }: Readonly<Pod>, action: Omit<PodAction, 'pod'>, now: Date) {
+function buildUnreadyConditions({ status }: Readonly<Pod>, message: string, now: Date): PodStatus['conditions'] {
   const lastTransitionTime = now.toISOString().replace(/\.\d+Z$/, 'Z')
-  const words = { reason: LOST, message: action.reason, lastTransitionTime }
-  const newConditions = [
-    { type: 'Ready', status: 'False', ...words },
-    ...(action.do === 'doubt' ? [] : [{ type: 'DisruptionTarget', status: 'True', ...words }]),
-  ]
-  return [
-    ...(status?.conditions ?? []).filter(({ type }) => !newConditions.some((one) => one.type === type)),
-    ...newConditions,
-  ]
+  const others = (status?.conditions ?? []).filter(({ type }) => type !== 'Ready')
+  return [...others, { type: 'Ready', status: 'False', reason: LOST, message, lastTransitionTime }]
 }

@@ -3,7 +3,7 @@
  * reports the successor. If that one was replaced too, its machine reports the next.
  */
 import { controllerOf } from '../../crds/kind/owners.ts'
-import { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import { PersistentVolume, PersistentVolumeClaim, type Pod } from '../../crds/kubernetes/index.ts'
 import {
   directoryMachine,
   heldBy,
@@ -19,7 +19,9 @@ import type { ApiWriter, Draft } from '../../lib/client/client.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
 import { DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
+import type { Disruption } from '../../lib/workloads/disruption-target.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
+import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { claimKeyOf } from './matching.ts'
 import { directoryFor } from './plan.ts'
@@ -148,9 +150,10 @@ async function apply(step: Step, observed: Observed, options: Options, signal: A
 
 /** The pods were placed for the replaced volume. Those without a controller stay, since nothing would recreate them. */
 async function replacePods(claim: Claim, { client, pods }: Options, signal: AbortSignal): Promise<void> {
+  const message = `the volume of claim ${claim.metadata.name} was replaced`
+  const disruption: Disruption = { reason: 'DeletionByVolumeReplacement', message }
   for (const pod of pods.inGroup(claimKeysOf, keyOf(claim))) {
     if (!pod.spec.nodeName || !isActive(pod) || !controllerOf(pod.metadata)) continue
-    const { name, namespace = '', uid = '' } = pod.metadata
-    await client.delete(Pod, name, { namespace, uid, signal }).catch(ignoreApiError(404, 409))
+    await deleteDisruptedPod(client, pod, disruption, { signal }).catch(ignoreApiError(404))
   }
 }

@@ -8,6 +8,7 @@ import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { controllerUid } from '../../lib/workloads/owner-references.ts'
+import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import type { Action } from './plan.ts'
 import { DEFAULT_SCHEDULER, podOf } from './pods.ts'
 import { noExecute, type Tolerations, toleratedSeconds } from './rules/taints.ts'
@@ -69,12 +70,11 @@ export async function applyToPod(
   }
   // A pod never moves: its controller replaces it. A pod without one is only deleted for a NoExecute taint.
   if (controllerUid(pod as ApiObject) === undefined && !isTaintEviction(action)) return
-  if (!(await writeUnlessChanged(() => client.delete(Pod, name, { ...call, uid })))) return
-  events.record(pod, {
-    type: 'Warning',
-    reason: 'TaintManagerEviction',
-    message: `evicted from ${pod.spec.nodeName}: ${action.moved?.because ?? action.reason}`,
-  })
+  const message = `evicted from ${pod.spec.nodeName}: ${action.moved?.because ?? action.reason}`
+  const isDeleted = await writeUnlessChanged(() =>
+    deleteDisruptedPod(client, pod, { reason: 'DeletionByTaintManager', message }, { signal }),
+  )
+  if (isDeleted) events.record(pod, { type: 'Warning', reason: 'TaintManagerEviction', message })
 }
 
 function isTaintEviction(action: Action): boolean {

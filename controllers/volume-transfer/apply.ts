@@ -12,6 +12,7 @@ import {
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import type { ControllerDeps } from '../../lib/controller/controller.ts'
+import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { directoryFor } from '../persistent-volumes/plan.ts'
 import { boundVolume, hasReadyMachine, type Observed, type Transfer, targetVolumeName } from './observed.ts'
 import type { Step } from './steps.ts'
@@ -66,12 +67,13 @@ async function writeStatus(transfer: Transfer, change: TransferStatus, context: 
  * A move respects disruption budgets. A restore or revert must not wait for a lost machine: a pod that still runs there
  * can write only to the replaced volume.
  */
-async function stopPod({ metadata, spec }: Readonly<Pod>, leader: Transfer, context: Context): Promise<void> {
+async function stopPod(pod: Readonly<Pod>, leader: Transfer, context: Context): Promise<void> {
   const { client, observed, call } = context
-  const { name, uid = '' } = metadata
+  const { name, uid = '' } = pod.metadata
   if (transferOperation(leader) !== 'Move') {
-    const force = hasReadyMachine(spec.nodeName, observed) ? {} : { graceSeconds: 0 }
-    return client.delete(Pod, name, { ...call, uid, ...force })
+    const force = hasReadyMachine(pod.spec.nodeName, observed) ? {} : { graceSeconds: 0 }
+    const message = `VolumeTransfer ${leader.metadata.name} replaces its volume`
+    return deleteDisruptedPod(client, pod, { reason: 'DeletionByVolumeReplacement', message }, { ...call, ...force })
   }
   const eviction = { apiVersion: 'policy/v1', kind: 'Eviction', deleteOptions: { preconditions: { uid } } }
   const body = { ...eviction, metadata: { name, namespace: call.namespace } }

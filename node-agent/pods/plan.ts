@@ -49,6 +49,8 @@ export interface PodView {
   readonly evictionMessage?: string | undefined
   /** The eviction is due to machine pressure, not to the pod's own limit, so the grace period is cut short. */
   readonly isPressureVictim?: boolean | undefined
+  /** A shutdown of the machine stopped the pod, and its restart policy does not let it run again. */
+  readonly isShutdownVictim?: boolean
   /** When the agent first saw the deletion. */
   readonly deletedAtMs?: number | undefined
   readonly nowMs: number
@@ -127,7 +129,7 @@ function deadlineOf({ spec, status }: Readonly<Pod>): number | undefined {
 }
 
 /** All app containers have exited for good, or the pod can no longer run them. */
-export function hasFinished(view: PodView): boolean {
+export function hasFinished(view: Pick<PodView, 'pod' | 'observed'>): boolean {
   const { pod, observed } = view
   const { restartPolicy, initContainers = [], containers } = pod.spec
   if (restartPolicy === 'Always') return false
@@ -137,11 +139,11 @@ export function hasFinished(view: PodView): boolean {
     .filter((one) => !isSidecar(one))
     .map(newest)
     .some((one) => hasExited(one) && !hasSucceeded(one))
-  return initFailed || containers.map(newest).every(hasExited) || hasLostSandbox(view)
+  return initFailed || containers.map(newest).every(hasExited) || hasLostSandbox(observed)
 }
 
 /** A new sandbox would run the containers that have started a second time, which `restartPolicy: Never` forbids. */
-function hasLostSandbox({ observed }: PodView): boolean {
+function hasLostSandbox(observed: ObservedPod): boolean {
   return !isRunning(observed.sandboxes[0]) && [...observed.containers.values()].flat().some(hasStarted)
 }
 

@@ -289,6 +289,7 @@ function syncPod(
     terminationMessages,
     evictionMessage,
     isPressureVictim,
+    isShutdownVictim: tools.records.isShutdownVictim(uidOf(pod)),
     deletedAtMs,
     nowMs,
   }

@@ -27,17 +27,22 @@ export interface Records {
    * With `mustPersist`, rejects without calling `start` if the record cannot be written.
    */
   start(run: EngineContainer, mustPersist: boolean, start: (isRepeat: boolean) => Promise<void>): Promise<void>
+  /** Records that a shutdown terminates the pod, for its status after the next boot. Logs a failure of the disk. */
+  markShutdownVictim(uid: string): Promise<void>
+  isShutdownVictim(uid: string): boolean
   forget(uid: string): Promise<void>
 }
 
 interface RecordFile extends ApiObject {
   readonly containers: readonly EngineContainer[]
+  readonly isShutdownVictim?: true | undefined
 }
 
 interface PodRecord {
   runs: readonly EngineContainer[]
-  /** The file's current content. */
-  written: readonly EngineContainer[]
+  isShutdownVictim?: true | undefined
+  /** The runs in the file; undefined if the file is outdated in another field. */
+  written: readonly EngineContainer[] | undefined
   readonly serialize: Limiter
 }
 
@@ -88,6 +93,8 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
         settledFrom.set(run.id, listings + 1)
       }
     },
+    markShutdownVictim: store.markShutdownVictim,
+    isShutdownVictim: store.isShutdownVictim,
     forget: store.forget,
   }
 }
@@ -113,14 +120,15 @@ async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
   const records = new Map<string, PodRecord>()
   const damaged = (file: string, err: unknown) =>
     log.error({ file, err }, 'container record is unreadable; rebuilding it from Docker and the Pod status')
-  for (const [uid, { containers }] of await files.load(damaged))
-    if (Array.isArray(containers)) records.set(uid, { runs: containers, written: containers, serialize: limiter(1) })
+  for (const [uid, { containers, isShutdownVictim }] of await files.load(damaged))
+    if (Array.isArray(containers))
+      records.set(uid, { runs: containers, isShutdownVictim, written: containers, serialize: limiter(1) })
   let isFailing = false
   const write = async (uid: string, record: PodRecord): Promise<void> => {
-    const containers = record.runs
+    const { runs: containers, isShutdownVictim } = record
     if (containers === record.written || records.get(uid) !== record) return
     try {
-      await files.save([{ apiVersion: 'v1', kind: KIND, metadata: { name: uid, uid }, containers }])
+      await files.save([{ apiVersion: 'v1', kind: KIND, metadata: { name: uid, uid }, containers, isShutdownVictim }])
       record.written = containers
       isFailing = false
     } catch (cause) {
@@ -140,6 +148,15 @@ async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
       if (!isDeepStrictEqual(record.runs, runs)) record.runs = runs
       if (record.runs !== record.written) await record.serialize(() => write(uid, record))
     },
+    async markShutdownVictim(uid: string): Promise<void> {
+      const record = records.get(uid)
+      await record?.serialize(async () => {
+        record.isShutdownVictim = true
+        record.written = undefined
+        await write(uid, record).catch(() => undefined) // logged
+      })
+    },
+    isShutdownVictim: (uid: string): boolean => records.get(uid)?.isShutdownVictim ?? false,
     async forget(uid: string): Promise<void> {
       const record = records.get(uid)
       records.delete(uid)

@@ -12,8 +12,8 @@ import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { uidOf } from '../bound-objects.ts'
 import { LABEL } from './engine.ts'
 import { createHooks } from './hooks.ts'
-import { type ObservedPod, observedPods } from './observed-pod.ts'
-import { MIN_GRACE_SECONDS, stopOrder } from './plan.ts'
+import { hasStarted, type ObservedPod, observedPods } from './observed-pod.ts'
+import { hasFinished, MIN_GRACE_SECONDS, stopOrder } from './plan.ts'
 import { type StepDependencies, stepTargetOf, stopContainer } from './steps.ts'
 
 const AGENT_UNIT = 'flotilla-agent.service'
@@ -71,7 +71,15 @@ export async function stopPodsAtShutdown(pods: readonly Readonly<Pod>[], tools: 
   }
 }
 
+/** Any other pod has already finished, or runs again after the boot. */
+function isTerminatedByShutdown(pod: Readonly<Pod>, observed: ObservedPod): boolean {
+  const hasBegun = [...observed.containers.values()].flat().some(hasStarted)
+  return pod.spec.restartPolicy === 'Never' && hasBegun && !hasFinished({ pod, observed })
+}
+
 async function stopPod(pod: Readonly<Pod> | undefined, observed: ObservedPod, tools: StepDependencies): Promise<void> {
+  // The API server may have stopped already, so the cause is recorded on disk.
+  if (pod && isTerminatedByShutdown(pod, observed)) await tools.records.markShutdownVictim(observed.uid)
   const grace = Math.min(pod?.spec.terminationGracePeriodSeconds ?? MAX_GRACE_SECONDS, MAX_GRACE_SECONDS)
   const endMs = performance.now() + grace * 1_000
   for (const group of stopOrder(pod, observed)) {

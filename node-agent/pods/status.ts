@@ -1,5 +1,6 @@
 /** Computes a pod's status from its observed containers. Pure. */
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { withDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
 import type { EngineContainer } from './engine.ts'
 import { attemptOf, hasExited, hasStarted, hasSucceeded, isExitUnknown, isRunning } from './observed-pod.ts'
 import {
@@ -27,8 +28,8 @@ const UNKNOWN_EXIT = {
 
 type Condition = NonNullable<PodStatus['conditions']>[number]
 
-/** Lets a Job's podFailurePolicy distinguish a disruption from a failure of the pod itself. */
-const DISRUPTED: Condition = { type: 'DisruptionTarget', status: 'True', reason: 'TerminationByKubelet' }
+/** The kubelet's status of a pod that failed because of a shutdown. */
+const SHUT_DOWN = { reason: 'Terminated', message: 'Pod was terminated in response to imminent node shutdown.' }
 
 export interface Host {
   readonly address: string
@@ -96,7 +97,15 @@ export function computePodStatus(view: PodView, { address }: Host): PodStatus {
     ...(ephemeral.length > 0 && { ephemeralContainerStatuses: ephemeral }),
     ...(pod.metadata.generation !== undefined && { observedGeneration: pod.metadata.generation }),
   }
-  return { ...status, ...earlyTermination(view) }
+  return withDisruption({ ...status, ...earlyTermination(view) }, view, now)
+}
+
+/** A pod that exceeds its own limit or deadline is not disrupted. */
+function withDisruption(status: PodStatus, view: PodView, now: Date): PodStatus {
+  const reason = 'TerminationByKubelet'
+  if (view.isPressureVictim) return withDisruptionTarget(status, { reason, message: view.evictionMessage ?? '' }, now)
+  if (!view.isShutdownVictim || status.phase !== 'Failed') return status
+  return withDisruptionTarget({ ...SHUT_DOWN, ...status }, { reason, message: SHUT_DOWN.message }, now)
 }
 
 /** The control plane sets this reason while the machine is unreachable; any report from the machine disproves it. */
@@ -235,7 +244,6 @@ function conditionsOf(
     }),
     buildCondition('ContainersReady', areReady, why),
     buildCondition('Ready', isReady, areReady ? { reason: 'ReadinessGatesNotReady', message: '' } : why),
-    ...(view.isPressureVictim ? [{ ...DISRUPTED, message: view.evictionMessage ?? '' }] : []),
   ]
   const before = pod.status?.conditions ?? []
   const others = before.filter(({ type }) => !all.some((one) => one.type === type))

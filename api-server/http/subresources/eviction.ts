@@ -15,6 +15,12 @@ import {
   UNITS_NAMESPACE,
   withBudgetStatus,
 } from '../../../lib/workloads/disruption.ts'
+import {
+  type Disruption,
+  PREEMPTION_ANNOTATION,
+  withDisruptionTarget,
+} from '../../../lib/workloads/disruption-target.ts'
+import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { admitPayload } from '../../admission/unstored-requests.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import { badRequest, StatusError } from '../../registry/errors.ts'
@@ -27,6 +33,12 @@ import { requesterOf, SUCCESS } from '../handlers/write.ts'
 import { parseDeleteOptions } from '../parameters.ts'
 import { sendStatus } from '../reply.ts'
 
+const EVICTED: Disruption = { reason: 'EvictionByEvictionAPI', message: 'Eviction API: evicting' }
+const PREEMPTED: Disruption = {
+  reason: 'PreemptionByScheduler',
+  message: 'default-scheduler: preempting to accommodate a higher priority pod',
+}
+
 /** `POST pods/NAME/eviction`: a deletion that the pod's disruption budget must allow. */
 export async function evict(call: Call): Promise<void> {
   const { registry, request, query, guard, reply } = call
@@ -38,9 +50,19 @@ export async function evict(call: Call): Promise<void> {
   await admitPayload(registry, call.target, eviction, { ...requesterOf(call), dryRun: options.dryRun === true })
   if (!(await evictMirror(call, options.dryRun === true))) {
     await reserveDisruption(registry, objectOf(registry.get(place)), options.dryRun === true)
-    await registry.delete(place, { ...options, guard, viaSubresource: 'eviction', author: authorOf(call) })
+    const amend = (pod: ApiObject): ApiObject => markDisrupted(pod as Pod, isPreemption(value) ? PREEMPTED : EVICTED)
+    await registry.delete(place, { ...options, guard, amend, viaSubresource: 'eviction', author: authorOf(call) })
   }
   sendStatus(reply, { ...SUCCESS, code: 201 })
+}
+
+function isPreemption({ metadata }: Record<string, unknown>): boolean {
+  return isRecord(metadata) && isRecord(metadata.annotations) && metadata.annotations[PREEMPTION_ANNOTATION] === 'true'
+}
+
+/** The eviction is not the cause if the pod has finished or is already terminating. */
+function markDisrupted(pod: Pod, disruption: Disruption): ApiObject {
+  return isActive(pod) ? { ...pod, status: withDisruptionTarget(pod.status, disruption, new Date()) } : pod
 }
 
 function checkEviction(value: unknown, name: string): asserts value is Record<string, unknown> {

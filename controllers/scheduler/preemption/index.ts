@@ -15,6 +15,7 @@ import { type ControllerDeps, createController, DONE, type Reconcile } from '../
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { aborted, systemClock } from '../../../lib/time/clock.ts'
 import { budgetSelects, canIgnoreBudget } from '../../../lib/workloads/disruption.ts'
+import { PREEMPTION_ANNOTATION } from '../../../lib/workloads/disruption-target.ts'
 import { isActive, machineOfPod } from '../../../lib/workloads/pod-state.ts'
 import { SCHEDULER_EVENT, setNomination } from '../apply-to-pod.ts'
 import type { ClusterCache } from '../cache/cluster.ts'
@@ -140,7 +141,7 @@ async function evictVictims(
     const body = {
       apiVersion: 'policy/v1',
       kind: 'Eviction',
-      metadata: { name, namespace },
+      metadata: { name, namespace, annotations: { [PREEMPTION_ANNOTATION]: 'true' } },
       deleteOptions: { preconditions: { uid } },
     }
     try {

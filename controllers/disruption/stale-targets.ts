@@ -1,0 +1,51 @@
+/**
+ * Clears the DisruptionTarget condition of a pod that was not deleted after all, for example because the leader crashed
+ * between its two writes. Otherwise a Job would ignore a later failure of the pod itself.
+ */
+import { Pod } from '../../crds/kubernetes/index.ts'
+import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import type { ApiWriter } from '../../lib/client/client.ts'
+import { type Informer, keyOf } from '../../lib/client/informer.ts'
+import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { systemClock } from '../../lib/time/clock.ts'
+import { clearDisruptionTarget, findDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
+import { isActive } from '../../lib/workloads/pod-state.ts'
+import { withWatches } from '../workloads/shared/controller.ts'
+import { watch } from '../workloads/shared/dependents.ts'
+
+interface StaleTargetOptions extends ControllerDeps {
+  readonly client: Pick<ApiWriter, 'patch'>
+  readonly pods: Pick<Informer<Pod>, 'get' | 'list' | 'subscribe'>
+}
+
+/** As in Kubernetes. */
+const STALE_AFTER_MS = 120_000
+
+export function createStaleTargetCleaner({ client, pods, log, clock = systemClock }: StaleTargetOptions): Runnable {
+  const reconcile: Reconcile = async ({ name: key }, { signal }) => {
+    const pod = pods.get(key)
+    if (!awaitsDeletion(pod)) return DONE
+    const now = clock.now()
+    const markedAtMs = Date.parse(findDisruptionTarget(pod.status)?.lastTransitionTime ?? '')
+    const remainingMs = markedAtMs + STALE_AFTER_MS - now.getTime()
+    if (remainingMs > 0) return { requeueAfterMs: Math.min(remainingMs, STALE_AFTER_MS) }
+    const { name, namespace = '', resourceVersion } = pod.metadata
+    const { conditions } = clearDisruptionTarget(pod.status, now)
+    const body = { metadata: { resourceVersion }, status: { conditions } }
+    await writeUnlessChanged(() =>
+      client.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal }),
+    )
+    return DONE
+  }
+  const controller = createController({ name: 'stale-disruption-targets', reconcile, log, clock })
+  const markedPods = watch(pods, (key) => (awaitsDeletion(pods.get(key)) ? [key] : []))
+  return withWatches(controller, [markedPods], () => pods.list().filter(awaitsDeletion).map(keyOf))
+}
+
+/** The agent terminates a pod without deleting it, so its condition is never stale. */
+function awaitsDeletion(pod: Readonly<Pod> | undefined): pod is Readonly<Pod> {
+  if (pod === undefined || !isActive(pod)) return false
+  const condition = findDisruptionTarget(pod.status)
+  return condition !== undefined && condition.reason !== 'TerminationByKubelet'
+}
