@@ -18,7 +18,12 @@ import type { Assessment } from '../../lib/diagnosis/report.ts'
 import { assessAutoscaler } from './health/autoscaler.ts'
 import { assessCronJob } from './health/cron-job.ts'
 import { assessByConditions } from './health/custom-resource.ts'
-import { assessDeletion, suggestFinalizerRemoval } from './health/deletion.ts'
+import {
+  assessDeletion,
+  assessNamespaceContent,
+  awaitsNamespaceDeletion,
+  suggestFinalizerRemoval,
+} from './health/deletion.ts'
 import { assessIngress } from './health/ingress.ts'
 import { assessJob } from './health/job.ts'
 import { assessMachine, assessUpdatePolicy } from './health/machine.ts'
@@ -57,6 +62,7 @@ export async function assess(object: PartialObject, view: View): Promise<Assessm
   // The deletion of a pod or unit also depends on its machine, which their own checks cover.
   const isOnMachine = isOfKind(object, Pod) || isOfKind(object, Unit)
   if (object.metadata.deletionTimestamp && !isOnMachine) return await assessDeletion(object, view)
+  if (awaitsNamespaceDeletion(object, view)) return assessNamespaceContent(object)
   const [, check] = CHECKS.find(([kind]) => isOfKind(object, kind)) ?? []
   if (check) {
     const assessment = await check(object as never, view)

@@ -22,7 +22,7 @@ import { assess, CHECKED_KINDS } from './assess.ts'
 import { findPlainTextWarning } from './explain/pod-network.ts'
 import { checkBackups } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
-import { findTerminating } from './health/deletion.ts'
+import { awaitsNamespaceDeletion, findTerminating } from './health/deletion.ts'
 import { findExpiringCertificates } from './health/ingress.ts'
 import { checkMachine } from './health/machine.ts'
 import { checkRestoreTests } from './health/restore-test.ts'
@@ -90,6 +90,8 @@ function toNotice({ object, verdict, waitingFor, operation }: Assessment): Notic
 async function assessCandidates(view: View): Promise<Assessment[]> {
   const found = new Map<string | undefined, Assessment>()
   await forEachYielding(await findCandidates(view), async (object) => {
+    // The Namespace is reported instead.
+    if (awaitsNamespaceDeletion(object, view)) return
     const assessment = await assess(object, view)
     if (assessment.health !== 'healthy' || assessment.tone === 'warn') found.set(object.metadata.uid, assessment)
   })

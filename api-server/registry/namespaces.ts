@@ -6,7 +6,7 @@
 
 import type { Logger } from 'pino'
 import { MACHINE_LEASES } from '../../crds/group.ts'
-import { Namespace, ServiceAccount } from '../../crds/index.ts'
+import { Namespace, Pod, ServiceAccount } from '../../crds/index.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind/kind.ts'
 import { NODE_LEASES } from '../../crds/kubernetes/lease.ts'
 import { batches } from '../../lib/util/batches.ts'
@@ -102,12 +102,8 @@ export async function emptyDeletedNamespaces(registry: Registry): Promise<void> 
 }
 
 async function emptyNamespace(registry: Registry, namespace: string): Promise<void> {
-  const caches = [...registry.feed.collections].filter(({ kind }) => kind.scope === 'Namespaced')
   const failures: string[] = []
-  for (const cache of caches) await deleteAll(registry, cache, namespace, failures)
-  const external = await externalContent.get(registry)?.(namespace)
-  failures.push(...(external?.failures ?? []))
-  const left = remaining(caches, namespace, external)
+  const left = await deleteContent(registry, namespace, failures)
   const isEmpty = left.resources.size === 0 && failures.length === 0
   const explain = (current: ApiObject): ApiObject => ({
     ...current,
@@ -118,6 +114,19 @@ async function emptyNamespace(registry: Registry, namespace: string): Promise<vo
     ? registry.update(place, withoutFinalizer, undefined)
     : registry.update(place, explain, 'status')
   await writing.catch(ignoreStatus(404))
+}
+
+/** Deletes nothing else while a pod exists, because it still needs its NetworkPolicies, Secrets and permissions. */
+async function deleteContent(registry: Registry, namespace: string, failures: string[]): Promise<Remaining> {
+  const pods = registry.feed.cache(Pod)
+  await deleteAll(registry, pods, namespace, failures)
+  const remainingPods = remaining([pods], namespace, undefined)
+  if (remainingPods.resources.size > 0) return remainingPods
+  const caches = [...registry.feed.collections].filter(({ kind }) => kind.scope === 'Namespaced')
+  for (const cache of caches) await deleteAll(registry, cache, namespace, failures)
+  const external = await externalContent.get(registry)?.(namespace)
+  failures.push(...(external?.failures ?? []))
+  return remaining(caches, namespace, external)
 }
 
 async function deleteAll(registry: Registry, { kind, entries }: KindCache, namespace: string, failures: string[]) {

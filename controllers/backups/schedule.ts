@@ -4,7 +4,7 @@ import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
-import { ignoreApiError } from '../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError, isNamespaceTerminating } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { draftBackup, dueAtMs, MAX_FAILED_KEPT, nextRunMs, pauseBackoffEndMs } from './plan.ts'
 import { type Context, findHistory, findPolicy, findSet, isActive, type Subject } from './subjects.ts'
@@ -34,7 +34,9 @@ export async function scheduleBackups(context: Context, signal: AbortSignal): Pr
     drafts.push(draftBackup(subject.metadata, String(dueMs)))
   }
   await forEachConcurrently(drafts, AT_ONCE, async (draft) => {
-    await context.client.create(VolumeBackup, draft, { signal }).catch(ignoreApiError(409))
+    await context.client.create(VolumeBackup, draft, { signal }).catch((error: unknown) => {
+      if (!isApiError(error, 409) && !isNamespaceTerminating(error)) throw error
+    })
   })
   await forEachConcurrently(subjects, AT_ONCE, (subject) => deleteOldFailures(subject, context, signal))
   return nextMs

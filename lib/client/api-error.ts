@@ -29,6 +29,13 @@ export function isApiError(error: unknown, ...codes: readonly number[]): error i
   return error instanceof ApiError && (codes.length === 0 || codes.includes(error.code))
 }
 
+/** Whether a create was refused because its namespace is being deleted. A retry cannot succeed. */
+export function isNamespaceTerminating(error: unknown): boolean {
+  if (!isApiError(error, 403) || !isObject(error.status)) return false
+  const { details } = error.status as { readonly details?: { readonly causes?: readonly Cause[] } }
+  return details?.causes?.some(({ reason }) => reason === 'NamespaceTerminating') ?? false
+}
+
 /** A `catch` handler that turns API errors with one of `codes` into undefined. */
 export function ignoreApiError(...codes: readonly number[]): (error: unknown) => undefined {
   return (error) => {
@@ -96,6 +103,7 @@ function isObject(value: unknown): value is object {
 
 /** An entry of `details.causes` in a `Status`. */
 export interface Cause {
+  readonly reason?: string
   readonly field?: string
   readonly message?: string
 }

@@ -20,6 +20,7 @@ import {
 } from './result.ts'
 
 const MAX_SHOWN = 5
+const PODS_FIRST = "a namespace's other objects are deleted once its pods are gone"
 /** Enough for a Namespace, a Deployment, its ReplicaSet and a pod. Owner references may form cycles. */
 const MAX_DEPTH = 4
 /** Flotilla's own controllers remove these. Removing one by hand would leave processes or data behind. */
@@ -36,17 +37,34 @@ export function findTerminating(view: View): Promise<readonly PartialObject[]> {
   })
 }
 
+/** Whether the object remains only until the pods of its terminating namespace are gone. */
+export function awaitsNamespaceDeletion({ metadata }: PartialObject, view: View): boolean {
+  if (!metadata.namespace || metadata.deletionTimestamp) return false
+  return view.get(Namespace, undefined, metadata.namespace)?.metadata.deletionTimestamp !== undefined
+}
+
+export function assessNamespaceContent(object: PartialObject): Assessment {
+  const next = [`flotilla why namespace/${object.metadata.namespace}`]
+  const verdict = 'is being deleted with its namespace'
+  return toAssessment(object, { verdict, tone: 'warn', because: [PODS_FIRST], next }, PROGRESSING)
+}
+
 export async function assessDeletion(object: PartialObject, view: View): Promise<Assessment> {
   const { result, stuckObject } = await traceDeletion(object, view)
   const blockers = view.query ? await findBlockers(object, view) : []
+  const waitsForPods = isOfKind(object, Namespace) && blockers.some((blocker) => isOfKind(blocker, Pod))
   const because = [
     ...(object.metadata.finalizers ?? []).map((finalizer) => `held by the finalizer ${finalizer}`),
     ...blockers.slice(0, MAX_SHOWN).map(describeBlocker),
     ...(blockers.length > MAX_SHOWN ? [`and ${blockers.length - MAX_SHOWN} more objects`] : []),
     ...(blockers.length === 0 ? namespaceObstacles(object) : []),
+    ...(waitsForPods ? [PODS_FIRST] : []),
   ]
-  const others = blockers.slice(0, 1).map((blocker) => `flotilla why ${formatRef(toObjectRef(blocker))}`)
-  const removal = suggestFinalizerRemoval(stuckObject ?? object, view)
+  const mainBlocker = blockers.find((blocker) => blocker === stuckObject) ?? blockers[0]
+  const others = mainBlocker ? [`flotilla why ${formatRef(toObjectRef(mainBlocker))}`] : []
+  // Removing a finalizer does not help a pod that waits for its machine.
+  const hasOtherCause = result.cause !== undefined && result.cause.reason !== STUCK_TERMINATING
+  const removal = hasOtherCause ? [] : suggestFinalizerRemoval(stuckObject ?? object, view)
   const next = removal.length > 0 ? removal : others
   return toAssessment(object, { verdict: 'is being deleted', tone: 'warn', because, next }, result)
 }

@@ -44,8 +44,11 @@ export function tally(job: Readonly<Job>, pods: readonly Readonly<Pod>[]): Tally
   const failures = settle(storedFailed, fresh('failed'), status.failed)
   const successes = settle(storedSucceeded, isIndexed ? [] : fresh('succeeded'), status.succeeded)
   const indexes = isIndexed ? indexesOf(job, ends) : NO_INDEXES
+  // A pod without a valid index has no result to store, and its finalizer would block the deletion of its namespace.
+  const isIndexSettled = (index: number | undefined): boolean =>
+    index === undefined || index >= (spec.completions ?? 0) || indexes.stored.has(index)
   const isRecorded = ({ pod, uid, end }: (typeof ends)[number]) =>
-    stored.has(uid) || end === 'ignored' || (end === 'succeeded' && indexes.stored.has(indexOf(pod) ?? -1))
+    stored.has(uid) || end === 'ignored' || (end === 'succeeded' && isIndexed && isIndexSettled(indexOf(pod)))
   const fatal = tracked.find(({ action }) => action === 'FailJob')?.message
   return {
     counts: {

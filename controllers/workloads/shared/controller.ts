@@ -4,7 +4,7 @@
  */
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
-import { ApiError } from '../../../lib/client/api-error.ts'
+import { ApiError, isNamespaceTerminating } from '../../../lib/client/api-error.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import {
   type Controller,
@@ -109,7 +109,13 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
     const prerequisites = opened.flatMap((each) => each.prerequisites)
     const plan: Plan<Owner['status']> =
       prerequisites.length > 0 ? { writes: prerequisites } : workload.plan(owner, context)
-    await applyPlan(plan, writer.updateStatus)
+    try {
+      await applyPlan(plan, writer.updateStatus)
+    } catch (error) {
+      // In a terminating namespace, a workload outlives its pods and cannot replace them.
+      if (isNamespaceTerminating(error)) return DONE
+      throw error
+    }
     if (plan.writes.length > 0) return { requeueAfterMs: 0 }
     const requeueAfterMs = shortestDelay([
       plan.requeueAfterMs,
@@ -150,7 +156,8 @@ async function applyPlan<Status>(
   const batch = writes.slice(0, MAX_WRITES)
   const errors: unknown[] = []
   await forEachConcurrently(batch, CONCURRENT_WRITES, (write) => write().catch((error) => void errors.push(error)))
-  const failure = errors.find((error) => !isStaleWrite(error))
+  const failures = errors.filter((error) => !isStaleWrite(error))
+  const failure = failures.find((error) => !isNamespaceTerminating(error)) ?? failures[0]
   // Conflicts in a batch that made progress are resolved by the next reconcile.
   if (errors.length === 0 || (failure === undefined && errors.length < batch.length)) return
   // The write's error is the one to report; the retry stores the status again.

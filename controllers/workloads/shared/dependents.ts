@@ -1,7 +1,7 @@
 /** The objects of one kind that a workload controls: how they are found, adopted, released and written. */
 import type { ApiObject, Kind, Metadata } from '../../../crds/kind/kind.ts'
 import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
+import { isApiError, isNamespaceTerminating } from '../../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../../lib/client/client.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import type { EventDetails } from '../../../lib/controller/events.ts'
@@ -190,7 +190,8 @@ function createWriter<Owner extends ApiObject, T extends ApiObject>(
     if (eventNoun) record({ type: 'Normal', reason, message: `${verb} ${eventNoun} ${name}` })
   }
   const failed = (reason: string, verb: string, error: unknown): never => {
-    record({ type: 'Warning', reason, message: `Error ${verb}: ${errorMessage(error)}` })
+    if (!isNamespaceTerminating(error))
+      record({ type: 'Warning', reason, message: `Error ${verb}: ${errorMessage(error)}` })
     throw error
   }
   const post = async (draft: Draft, isSame = (_created: Readonly<T>) => true): Promise<void> => {

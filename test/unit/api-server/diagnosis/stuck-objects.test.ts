@@ -10,6 +10,7 @@ import {
   assessFirst,
   condition,
   type HealthCase,
+  LOST,
   ownedBy,
   pod,
   running,
@@ -157,6 +158,26 @@ test('a stuck Namespace names the finalizer, but not an object that the user may
   assert.match(text, 'example.com/cleanup')
   assert.not.match(text + JSON.stringify(report.problems), /secret|database/i)
   assert.ok(report.notChecked.includes('Database.example.com'))
+})
+
+test('a Namespace that waits for a lost machine points to the pod, and not to its finalizer', async () => {
+  const stranded = pod(running(600), {
+    metadata: deleted(130, 'batch.kubernetes.io/job-tracking'),
+    spec: { nodeName: 'm2' },
+  })
+  const lostMachine = stored(manifest('flotilla.dev/v1', 'Machine', 'm2', {}), LOST, { namespace: undefined })
+  const { text } = await assessFirst([NAMESPACE, stranded, lostMachine])
+  assert.match(text, /m2.*flotilla why pod\/default\/p/s)
+  assert.not.match(text, 'kubectl patch')
+})
+
+test('a workload that has lost its pods to the deletion of its namespace is not a problem', async () => {
+  const withoutPods = stored(deployment('web'), {
+    conditions: [condition('ReplicaFailure', 'True', 120, 'FailedCreate')],
+  })
+  const { text, report } = await assessFirst([withoutPods, NAMESPACE, slowPod()])
+  assert.match(text, /is being deleted with its namespace.*flotilla why namespace\/default/s)
+  assert.equal(report.problems, [])
 })
 
 test.run()

@@ -184,6 +184,12 @@ const DRAINS: typeof FAILURES = [
     [replicated('StatefulSet', 'db', ['m1']), runningPod('bare', 'm1')],
     ['bare stays', 'db-0 moves m2'],
   ],
+  ['a Job counts the eviction', replicated('Job', 'j', ['m1'], {}, { backoffLimit: 0 }), ['j-0 down'], 'backoff limit'],
+  [
+    'a Job ignores the eviction',
+    replicated('Job', 'j', ['m1'], {}, { backoffLimit: 0, podFailurePolicy: ignoreDisruption }),
+    ['j-0 moves m2'],
+  ],
   ['a budget with room', [web(['m1', 'm1']), budget('web', { minAvailable: 1 })], ['web-0 moves m2', 'web-1 moves m2']],
   [
     'a budget without room',

@@ -64,7 +64,41 @@ interface Row {
   readonly requeueAfterMs?: number
 }
 
+const IGNORES_DISRUPTIONS = {
+  backoffLimit: 0,
+  podReplacementPolicy: 'Failed',
+  podFailurePolicy: { rules: [{ action: 'Ignore', onPodConditions: [{ type: 'DisruptionTarget', status: 'True' }] }] },
+}
+
+function disrupted(target: Pod, status = 'True'): Pod {
+  return { ...target, status: { ...target.status, conditions: [{ type: 'DisruptionTarget', status }] } }
+}
+
 const rows: readonly Row[] = [
+  {
+    title: 'waits until a disrupted pod has terminated',
+    spec: IGNORES_DISRUPTIONS,
+    pods: [disrupted(pod('Running', GOING))],
+    expect: ['status'],
+  },
+  {
+    title: 'replaces a disrupted pod without counting it',
+    spec: IGNORES_DISRUPTIONS,
+    pods: [disrupted(pod('Failed', GOING))],
+    expect: ['status', 'untrack', 'create'],
+  },
+  {
+    title: 'counts a failure after the disruption was called off',
+    spec: IGNORES_DISRUPTIONS,
+    pods: [disrupted(pod('Failed'), 'False')],
+    expect: ['status FailureTarget=BackoffLimitExceeded'],
+  },
+  {
+    title: 'releases a succeeded pod whose index is out of range',
+    spec: { completionMode: 'Indexed', completions: 1 },
+    pods: [pod('Running', { index: 0 }), pod('Succeeded', { index: 1 })],
+    expect: ['status', 'untrack'],
+  },
   {
     title: 'starts pods up to its parallelism',
     spec: { completions: 5, parallelism: 2 },
