@@ -7,6 +7,7 @@ import { type Instance, instancesOf, withBinding } from '../../controllers/unit-
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { readRestartStamp, withRestartStamp } from '../../crds/unit/unit-restart.ts'
 import { INSTANCE_OF, isBoundByOwner, isGlobal, isParent } from '../../crds/unit/unit-set.ts'
 import { ownerReference } from '../../lib/workloads/owner-references.ts'
 import { describeEffects, effectOf, type Pair } from './effects.ts'
@@ -95,7 +96,9 @@ function instanceUnit(parent: Readonly<Unit>, { name, spec }: Instance, child: R
     annotations: { ...annotations, [INSTANCE_OF]: parent.metadata.name },
     ownerReferences: [ownerReference(parent as unknown as ApiObject)],
   }
-  return { ...parent, ...child, metadata, spec: child ? withBinding(child.spec, spec) : spec }
+  if (child === undefined) return { ...parent, metadata, spec }
+  const stamped = withRestartStamp(spec, readRestartStamp(child.spec))
+  return { ...parent, ...child, metadata, spec: withBinding(child.spec, stamped) }
 }
 
 function paceOf(parent: Readonly<Unit> | undefined, instances: number): string {

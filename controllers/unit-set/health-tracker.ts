@@ -1,14 +1,14 @@
 /** In-memory state of sets. A new leader starts empty, which can slow a rollout but never speeds it up. */
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { Clock } from '../../lib/time/clock.ts'
-import { isSettled } from '../../lib/workloads/unit-state.ts'
+import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 
 /**
  * Tracks how long instances have been healthy. systemd reports a simple service as active before its program has run,
  * so a single observation proves nothing.
  */
 export interface HealthTracker {
-  /** Returns how long each instance has been in its desired state without a restart, or 0 if it is not. */
+  /** Returns how long each instance has been available without a restart, or 0 if it is not. */
   observe(parent: string, children: readonly Readonly<Unit>[]): (child: Readonly<Unit>) => number
   forget(parent: string): void
 }
@@ -26,7 +26,7 @@ export function createHealthTracker(clock: Clock): HealthTracker {
       const nowMs = clock.monotonicMs()
       const healthySince = new Map<string, HealthySince>()
       for (const child of children) {
-        if (!isSettled(child)) continue
+        if (!isUnitAvailable(child)) continue
         const run = runOf(child)
         const known = before?.get(child.metadata.name)
         healthySince.set(child.metadata.name, known?.run === run ? known : { run, ms: nowMs })

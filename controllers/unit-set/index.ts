@@ -1,6 +1,6 @@
 /**
- * The unit-set controller owns the instances of replicated and Global Units, and their parents' counts and Progressing
- * condition. Instance names are deterministic and every write is conditional on the version that it was planned from,
+ * The unit-set controller owns the instances of replicated and Global Units, and their parents' status.
+ * Instance names are deterministic and every write is conditional on the version that it was planned from,
  * so interrupted and concurrent runs are safe.
  */
 
@@ -29,9 +29,12 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
 import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../mutation-cache.ts'
 import { machinesForGlobal, restrictsOtherUnits } from '../scheduler/simulate.ts'
+import { untilDeadlineMs } from './deadline.ts'
 import { createHealthTracker, type HealthTracker } from './health-tracker.ts'
+import { untilAvailableMs } from './min-ready.ts'
 import { machineOfUnit, placedOn, placeGlobal, placeOfPod } from './neighbors.ts'
-import { type Action, type Observed, plan, type Report, untilAvailableMs } from './plan.ts'
+import { type Action, type Observed, plan } from './plan.ts'
+import type { Report } from './status.ts'
 
 export interface UnitSetOptions extends Omit<ApplyDeps, 'clock' | 'recordWrite'> {
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
@@ -78,6 +81,7 @@ export function createUnitSet(options: UnitSetOptions): Runnable {
       return requeueSoonest(
         mutationCache.hasPendingWrites(uid) ? MUTATION_TTL_MS : undefined,
         untilAvailableMs(observed),
+        untilDeadlineMs(parent, observed.now),
       )
     const now = [...actions.slice(0, MAX_WRITES), ...actions.slice(MAX_WRITES).filter((each) => each.do === 'report')]
     await applyAll(deps, parent, now, context.signal)
@@ -128,6 +132,7 @@ function observe(
     isReachable,
     isNameTaken,
     healthyForMs,
+    now,
   }
   return { observed, reasons: { instanceNames, machineNames: new Set(answer.blocked) } }
 }
@@ -338,7 +343,8 @@ async function report(
     statusReport.condition ? !NOT_OF_PARENTS.has(type) : type !== PROGRESSING,
   )
   const conditions = statusReport.condition ? setCondition(others, statusReport.condition, deps.clock.now()) : others
-  const status = { ...(statusReport.counts ?? NO_COUNTS), conditions, observedGeneration: generation }
+  const { counts = NO_COUNTS, rollout = null, restart = null } = statusReport
+  const status = { ...counts, rollout, restart, conditions, observedGeneration: generation }
   const body = { metadata: { resourceVersion }, status }
   deps.recordWrite(await deps.client.patch(Unit, name, { type: 'merge', subresource: 'status', body, signal }))
   const { condition, shouldRecordEvent } = statusReport

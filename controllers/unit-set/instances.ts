@@ -15,12 +15,12 @@ export interface Instance {
   readonly spec: Spec
 }
 
-const ROLLED = ['content', 'dropIns', 'environment', 'credentials', 'placement'] as const
+const ROLLED = ['content', 'dropIns', 'environment', 'credentials', 'placement', 'ports', 'readinessProbe'] as const
 
 /** `keys`: replica numbers, or the machine names of a Global unit. */
 export function instancesOf(parent: Readonly<Unit>, keys: readonly string[]): Instance[] {
   const { replicas: _r, maxUnavailable: _u, minReadySeconds: _s, template: _t, machineName: _n, ...rest } = parent.spec
-  const { unitName, resources, ...others } = rest
+  const { unitName, resources, progressDeadlineSeconds: _d, ...others } = rest
   const shared = { ...others, ...(resources && { resources: sanitizeResources(resources) }) }
   const global = isGlobal(parent.spec)
   const { name } = parent.metadata
@@ -39,8 +39,8 @@ function staying(failover: Spec['failover']): Spec['failover'] {
 }
 
 /**
- * Compares the fields that restart or move an instance and therefore need a rolling update. Other fields change at
- * once.
+ * Compares the fields that can make an instance unavailable and therefore need a rolling update. Other fields change
+ * at once.
  */
 export function isUpToDate(spec: Readonly<Spec>, wanted: Readonly<Spec>): boolean {
   return ROLLED.every((field) => spec[field] === wanted[field] || isDeepStrictEqual(spec[field], wanted[field]))

@@ -29,3 +29,5 @@ export const READY = 'Ready'
  * date.
  */
 export const PROGRESSING = 'Progressing'
+/** A reason of Progressing: no instance was updated or became available for `progressDeadlineSeconds`. */
+export const DEADLINE_EXCEEDED = 'ProgressDeadlineExceeded'

@@ -11,6 +11,7 @@ import { checkReservedNames, checkUnitName, isTemplate, warnAboutReservedNames }
 import { checkPlacement, PLACEMENT_CEL, Placement } from './unit-placement.ts'
 import { applyReadinessDefaults, checkPorts, Ports, Probe } from './unit-ports.ts'
 import { checkResources, Resources } from './unit-resources.ts'
+import { RestartStatus, RolloutStatus } from './unit-rollout.ts'
 import { isGlobal } from './unit-set.ts'
 import { SYSTEMD_STATUS_FIELDS, type SystemdStatus } from './unit-systemd.ts'
 import { warnAboutTemplate } from './unit-template.ts'
@@ -68,6 +69,14 @@ export const Unit = defineKind({
         .max(3_600)
         .optional()
         .describe('How long an instance must be ready before a rollout continues. Defaults to 0.5.'),
+      progressDeadlineSeconds: z
+        .int()
+        .min(1)
+        .max(604_800)
+        .optional()
+        .describe(
+          'How long a rollout or restart may make no progress before it reports ProgressDeadlineExceeded. Defaults to 600.',
+        ),
       template: z
         .strictObject({
           labels: StringMap.optional().describe('Labels to set on each instance.'),
@@ -87,7 +96,7 @@ export const Unit = defineKind({
         'Ports that the unit listens on. Services that select its labels route to them.',
       ),
       readinessProbe: Probe.optional().describe(
-        'Services route to the unit only while this probe succeeds. Without a probe, the unit is ready while it is active.',
+        'Services route to the unit, and rollouts count it as available, only while this probe succeeds. Without a probe, the unit is ready while it is active.',
       ),
       failover: z
         .enum(['reschedule', 'exclusive', 'none'])
@@ -114,9 +123,16 @@ export const Unit = defineKind({
         listens: UnitSockets.optional().describe('Sockets on which the processes of the unit are listening.'),
         replicas: z.int().optional().describe('Number of instances that exist.'),
         activeReplicas: z.int().optional().describe('Number of active instances, whether or not they are up to date.'),
-        readyReplicas: z.int().optional().describe('Number of instances that are running as currently specified.'),
+        readyReplicas: z
+          .int()
+          .optional()
+          .describe('Number of instances that are running and pass their readiness probe.'),
         updatedReplicas: z.int().optional().describe('Number of instances that have the latest content.'),
         desiredReplicas: z.int().optional().describe('Number of instances that should exist.'),
+        rollout: RolloutStatus.optional().describe(
+          'Progress of the unfinished rollout of a replicated or Global unit.',
+        ),
+        restart: RestartStatus.optional().describe('Latest rolling restart of a replicated or Global unit.'),
         conditions: Conditions.optional().describe('Conditions of the unit, such as Scheduled, Active and Ready.'),
         observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
       })

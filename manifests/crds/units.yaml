@@ -336,6 +336,13 @@ spec:
                   type: number
                   minimum: 0
                   maximum: 3600
+                progressDeadlineSeconds:
+                  description: How long a rollout or restart may make no progress before it reports ProgressDeadlineExceeded. Defaults to
+                    600.
+                  type: integer
+                  minimum: 1
+                  maximum: 604800
+                  format: int32
                 template:
                   description: Metadata of the instances.
                   type: object
@@ -488,8 +495,8 @@ spec:
                     required:
                       - port
                 readinessProbe:
-                  description: Services route to the unit only while this probe succeeds. Without a probe, the unit is ready while it is
-                    active.
+                  description: Services route to the unit, and rollouts count it as available, only while this probe succeeds. Without a
+                    probe, the unit is ready while it is active.
                   type: object
                   properties:
                     exec:
@@ -707,7 +714,7 @@ spec:
                   type: integer
                   format: int64
                 readyReplicas:
-                  description: Number of instances that are running as currently specified.
+                  description: Number of instances that are running and pass their readiness probe.
                   type: integer
                   format: int64
                 updatedReplicas:
@@ -718,6 +725,52 @@ spec:
                   description: Number of instances that should exist.
                   type: integer
                   format: int64
+                rollout:
+                  description: Progress of the unfinished rollout of a replicated or Global unit.
+                  type: object
+                  properties:
+                    lastProgressTime:
+                      type: string
+                      description: Time from which the progress deadline is measured.
+                    steps:
+                      type: integer
+                      description: Highest sum of updated instances and of those among them that were available.
+                      format: int64
+                    isUpdate:
+                      type: boolean
+                      description: Whether existing instances are updated or restarted, and not only created.
+                  required:
+                    - lastProgressTime
+                    - steps
+                    - isUpdate
+                restart:
+                  description: Latest rolling restart of a replicated or Global unit.
+                  type: object
+                  properties:
+                    requestedAt:
+                      type: string
+                      description: Time of the request, which identifies the restart.
+                    phase:
+                      type: string
+                      enum:
+                        - Pending
+                        - Running
+                        - Stalled
+                        - Complete
+                        - Canceled
+                      description: State of the restart. A stalled restart continues when its obstacle is gone.
+                    restartedReplicas:
+                      type: integer
+                      description: Number of instances that were restarted and are available again.
+                      format: int64
+                    message:
+                      type: string
+                      description: What the restart waits for, or why it has stopped.
+                  required:
+                    - requestedAt
+                    - phase
+                    - restartedReplicas
+                    - message
                 conditions:
                   description: Conditions of the unit, such as Scheduled, Active and Ready.
                   type: array

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createHealthTracker } from '../../../../controllers/unit-set/health-tracker.ts'
-import { untilAvailableMs } from '../../../../controllers/unit-set/plan.ts'
+import { untilAvailableMs } from '../../../../controllers/unit-set/min-ready.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
 import { unit } from '../../../support/objects.ts'
@@ -20,7 +20,8 @@ function child(mainPID: number, active: 'True' | 'False' = 'True'): Unit {
   }
   return unit('web@1.service', {
     metadata: { uid: 'u', generation: 1 },
-    status: { currentState: 'launched', systemd: { mainPID }, conditions: [condition] },
+    spec: { machineName: 'm1' },
+    status: { machineName: 'm1', currentState: 'launched', systemd: { mainPID }, conditions: [condition] },
   })
 }
 

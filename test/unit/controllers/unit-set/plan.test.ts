@@ -60,7 +60,7 @@ function child(
   return unit(name, {
     spec: { content: NEW, machineName: 'm1', ...spec },
     metadata: { generation: GENERATION, ownerReferences: [owner], ...metadata, annotations },
-    ...(reported === null ? {} : { status: status(reported) }),
+    ...(reported === null ? {} : { status: { ...status(reported), machineName: spec.machineName ?? 'm1' } }),
   })
 }
 const web = (n: number | string, spec?: Spec, reported?: ReportedStatus | null) =>
@@ -94,6 +94,7 @@ const observe = (parent: Unit, children: readonly Unit[] = [], more: Partial<Obs
   parent,
   children,
   machines: [],
+  now: new Date(0),
   isReachable: () => true,
   isNameTaken: () => false,
   healthyForMs: () => 60_000,
@@ -167,7 +168,7 @@ const rows: readonly Row[] = [
       old(1),
       child('web@2.service', { content: OLD, machineName: '' }, {}, { annotations: { [MOVED_FROM]: 'm1' } }),
     ]),
-    ['~ web@2.service', '2 2 2 2 0 True RollingOut'],
+    ['~ web@2.service', '2 2 2 1 0 True RollingOut'],
   ],
   [
     'the rollout waits until the updated instance is active',
@@ -250,9 +251,9 @@ const rows: readonly Row[] = [
     ['+ web@3.service', '3 2 1 1 1 False InstanceFailed'],
   ],
   [
-    'a stopped rollout still scales down',
-    observe(set({ replicas: 1 }), [web(1, {}, failed), old(2)]),
-    ['- web@2.service', '1 1 0 0 1 False InstanceFailed'],
+    'a stopped rollout scales down, but keeps a good instance in place of the failed one',
+    observe(set({ replicas: 1 }), [web(1, {}, failed), old(2), old(3)]),
+    ['- web@3.service', '1 2 1 0 1 False InstanceFailed'],
   ],
   [
     'newer content resumes a stopped rollout, starting with instances that are down',
@@ -296,8 +297,17 @@ const rows: readonly Row[] = [
     ['~ web@2.service', '2 2 1 1 0 True RollingOut'],
   ],
   [
-    'an instance on an unreachable machine blocks no other',
+    'an instance that is about to fail over counts as unavailable',
     observe(set({ replicas: 2 }), [old(1, starting, { machineName: 'm9' }), old(2)], away('m9')),
+    ['2 2 1 1 0 True RollingOut'],
+  ],
+  [
+    'an instance that stays on an unreachable machine blocks no other',
+    observe(
+      set({ replicas: 2, failover: 'none' }),
+      [old(1, starting, { machineName: 'm9', failover: 'none' }), old(2, {}, { failover: 'none' })],
+      away('m9'),
+    ),
     ['~ web@2.service', '2 2 1 1 0 True RollingOut'],
   ],
   [
@@ -459,7 +469,10 @@ test('an unchanged status is not written again', () => {
 test('the status does not grow with the number of instances, even at 5,000', () => {
   const machines = Array.from({ length: 5_000 }, (_, n) => `m${n}`)
   const action = plan(observe(everywhere(), [], { machines })).at(-1)
-  assert.ok(action?.do === 'report' && JSON.stringify(action.report).length < 400)
+  if (action?.do !== 'report') throw new Error('no status was planned')
+  const { rollout, ...summary } = action.report
+  assert.equal(rollout, { lastProgressTime: '1970-01-01T00:00:00.000Z', steps: 0, isUpdate: false })
+  assert.ok(JSON.stringify(summary).length < 400)
 })
 
 test('instance names follow the stable format that scripts rely on', () => {

@@ -44,6 +44,7 @@ function planned({ parent, units, machines }: World): Action[] {
     parent,
     children,
     machines: isEverywhere ? machinesForGlobal(view).machines : [],
+    now: new Date(0),
     healthyForMs: () => 60_000,
     isReachable: (name) => machines.get(name)?.status?.conditions?.[0]?.status === 'True',
     isNameTaken: (name) => units.has(name) && parentUid(units.get(name) as Unit) !== 'p',
@@ -69,10 +70,10 @@ function perform(world: World, action: Action): void {
     const metadata = { ...action.child.metadata, labels: { ...action.labels }, generation: generation + 1 }
     units.set(name, { ...action.child, metadata, spec: action.spec })
   } else {
-    const { counts, condition } = action.report
+    const { counts, condition, rollout } = action.report
     const conditions = condition ? [{ ...condition, lastTransitionTime: '' }] : []
     const { generation } = parent.metadata
-    world.parent = { ...parent, status: { ...counts, conditions, observedGeneration: generation } }
+    world.parent = { ...parent, status: { ...counts, rollout, conditions, observedGeneration: generation } }
   }
 }
 
