@@ -3,14 +3,12 @@ import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { isAwaitingMachine, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { findKeptVolumeRefusal } from './admit-claims.ts'
+import { awaitReplicas, DISRUPTION_TIMEOUT_MS } from './availability.ts'
 import { CANCELED, findMachineFailure, findMemberFailure } from './failures.ts'
 import { boundVolume, type Members, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { fail, firstStep, hold, report, type Step, WAIT } from './steps.ts'
 import { holdClaims, isOnMachine, stopPods } from './stop-pods.ts'
 import { switchOver } from './switchover.ts'
-
-/** How long a disruption budget may delay the eviction of a pod. */
-const EVICTION_TIMEOUT_MS = 300_000
 
 /** All members must be in the same phase. */
 export function planClaims(members: Members, observed: Observed): Step {
@@ -22,11 +20,18 @@ export function planClaims(members: Members, observed: Observed): Step {
   if (members.some(isAwaitingMachine)) return WAIT
   if (phase === 'Stopping') return planStopping(members, observed)
   if (phase === 'Finishing') return report(leader, { phase: 'Switching' })
+  const hasBegunStopping = members.some((member) => holdsSource(member, observed))
   return (
+    (hasBegunStopping ? undefined : awaitReplicas(members, observed)) ??
     firstStep(members, (member) => holdRevertedVolume(member, observed)) ??
     holdClaims(members, observed) ??
     report(leader, { phase: 'Stopping' })
   )
+}
+
+function holdsSource({ metadata, spec }: Transfer, observed: Observed): boolean {
+  const volume = boundVolume(spec.claimName, observed)
+  return volume !== undefined && heldBy(volume) === metadata.uid
 }
 
 function findFailure(transfer: Transfer, observed: Observed): string | undefined {
@@ -61,7 +66,7 @@ function holdRevertedVolume(transfer: Transfer, observed: Observed): Step | unde
 function planStopping(members: Members, observed: Observed): Step {
   const [leader] = members
   const stopping = stopPods(members, observed)
-  if (stopping?.do === 'stop' && phaseAgeMs(leader, observed) > EVICTION_TIMEOUT_MS)
+  if (stopping?.do === 'stop' && phaseAgeMs(leader, observed) > DISRUPTION_TIMEOUT_MS)
     return fail(leader, leader.status?.message ?? 'its pods could not be stopped')
   if (stopping) return stopping
   // The server can refuse a claim, so it is created while the group can still fail.

@@ -1,7 +1,12 @@
 /** Drives VolumeTransfers: stops an application, and switches it to the data that an agent has prepared. */
 import { UNIT_BACKUP_NAMESPACE, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
-import { PersistentVolume, type PersistentVolumeClaim, type Pod } from '../../crds/kubernetes/index.ts'
+import {
+  PersistentVolume,
+  type PersistentVolumeClaim,
+  type Pod,
+  PodDisruptionBudget,
+} from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { isFinished, KEEP_UNTIL, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -18,6 +23,8 @@ import {
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import type { Workload } from '../../lib/workloads/claim-groups.ts'
+import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
+import { createBudgetLookups } from '../drain/budget-lookups.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { apply, type Context } from './apply.ts'
@@ -34,7 +41,7 @@ const WORKLOAD_INFORMERS = [
   'jobs',
   'cronJobs',
 ] as const
-type WorkloadInformers = Record<(typeof WORKLOAD_INFORMERS)[number], Pick<Informer<Workload>, 'list'>>
+type WorkloadInformers = Record<(typeof WORKLOAD_INFORMERS)[number], Pick<Informer<Workload>, 'list'>> & BudgetSources
 
 export interface VolumeTransfersOptions extends ControllerDeps, WorkloadInformers {
   readonly client: ApiReader & ApiWriter
@@ -47,6 +54,7 @@ export interface VolumeTransfersOptions extends ControllerDeps, WorkloadInformer
 
 interface Sources extends VolumeTransfersOptions {
   readonly transfers: Informer<VolumeTransfer>
+  readonly budgets: Informer<PodDisruptionBudget>
 }
 
 /** For deadlines and refused evictions. */
@@ -58,7 +66,8 @@ const SWEEP_MS = 60_000
 export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable {
   const { client, claims, volumes, pods, units, events, log } = options
   const transfers = createInformer({ client, kind: VolumeTransfer, log, onChange: (key) => controller.enqueue(key) })
-  const sources: Sources = { ...options, transfers }
+  const budgets = createInformer({ client, kind: PodDisruptionBudget, log })
+  const sources: Sources = { ...options, transfers, budgets }
   const warnings = { events, objectOf: transfers.get }
   const controller = createController({ name: 'volume-transfer', reconcile: advance(sources), warnings, log })
   const sweeper = createController({ name: 'volume-transfer-sweep', reconcile: sweep(sources), log })
@@ -78,7 +87,7 @@ export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable
     for (const transfer of listOpen()) controller.enqueue(keyOf(transfer))
     sweeper.enqueue('all')
   })
-  return group('volume-transfers', [transfers, controller, sweeper, trigger])
+  return group('volume-transfers', [budgets, transfers, controller, sweeper, trigger])
 }
 
 function byFinalizer({ metadata }: Transfer): string {
@@ -136,6 +145,8 @@ function observe(namespace: string, sources: Sources, signal: AbortSignal): Cont
       pods: pods.inGroup(namespaceOf, namespace),
       workloads: WORKLOAD_INFORMERS.flatMap((name) => sources[name].list()),
     }),
+    getBudgetLookups: (overlay) =>
+      createBudgetLookups({ ...sources, ownersIn: (name) => createOwnerLookup(name, sources) }, overlay),
     now: new Date(),
   }
   return { client, events, observed, call: { namespace, signal } }

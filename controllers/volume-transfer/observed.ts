@@ -8,6 +8,8 @@ import { newVolumeName, type VolumeTransfer } from '../../crds/machine/volume-tr
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ClaimScope } from '../../lib/workloads/claim-groups.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import type { BudgetLookups } from '../drain/budget.ts'
+import type { Overlay } from '../drain/budget-lookups.ts'
 
 export type Transfer = Readonly<VolumeTransfer>
 export type Volume = Readonly<PersistentVolume>
@@ -28,6 +30,7 @@ export interface Observed {
   /** All units and pods, as the scheduler sees them. */
   readonly listScheduled: () => readonly Readonly<Unit>[]
   readonly getClaimScope: () => ClaimScope
+  readonly getBudgetLookups: (overlay: Overlay) => BudgetLookups
   readonly now: Date
 }
 

@@ -13,6 +13,7 @@ import {
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
+import { awaitReplicas } from './availability.ts'
 import { CANCELED, findMachineFailure } from './failures.ts'
 import { hasMachine, hasReadyMachine, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { endHold, fail, firstStep, hold, patch, report, type Step, WAIT } from './steps.ts'
@@ -54,6 +55,9 @@ function planRelocation(transfer: Transfer, observed: Observed): Step {
   if (phase === 'Finishing') return report(transfer, { phase: 'Switching' })
 
   const units = listMovingUnits(transfer, observed)
+  const hasBegunStopping = units.some((unit) => heldBy(unit) === transfer.metadata.uid)
+  const waiting = hasBegunStopping ? undefined : awaitReplicas([transfer], observed)
+  if (waiting) return waiting
   // Followers are last, so a timer or socket stops before its service.
   const unheld = units.findLast((unit) => heldBy(unit) !== transfer.metadata.uid)
   if (unheld) return hold(Unit, unheld, transfer)

@@ -1,5 +1,7 @@
 /** Runs the transfer controller's plans against objects in memory, with stand-ins for the agents and the binder. */
+import pino from 'pino'
 import { mergePatch } from '../../../../api-server/registry/patch/merge.ts'
+import { createBudgetLookups, type LookupSources } from '../../../../controllers/drain/budget-lookups.ts'
 import { directoryFor } from '../../../../controllers/persistent-volumes/plan.ts'
 import { claimNames } from '../../../../controllers/scheduler/volume-claims.ts'
 import { apply, type Context } from '../../../../controllers/volume-transfer/apply.ts'
@@ -11,6 +13,7 @@ import {
   PersistentVolume,
   PersistentVolumeClaim,
   Pod,
+  PodDisruptionBudget,
   StatefulSet,
   Unit,
   VolumeBackup,
@@ -19,11 +22,13 @@ import {
 import type { ApiObject, Kind, ObjectOf } from '../../../../crds/kind/kind.ts'
 import { directoryMachine, heldBy, isToBeRemoved } from '../../../../crds/machine/volume-directories.ts'
 import { isAwaitingMachine, TRANSFER_VERSION, type TransferStatus } from '../../../../crds/machine/volume-transfer.ts'
+import { createObjectCache } from '../../../../lib/client/informer.ts'
 
 type Action = () => unknown
 
 export const DAY_MS = 86_400_000
 const MAX_STEPS = 500
+const log = pino({ level: 'silent' })
 
 export function buildPodSpec(claims: readonly string[], spec: object = {}): object {
   const volumes = claims.map((name) => ({ name, persistentVolumeClaim: { claimName: name } }))
@@ -199,7 +204,18 @@ export class Simulation {
       listUnits: () => this.list(Unit),
       listScheduled: () => this.list(Unit),
       getClaimScope: () => ({ namespace: 'shop', pods: this.list(Pod), workloads: this.list(StatefulSet) }),
+      getBudgetLookups: (overlay) => createBudgetLookups(this.#budgetSources(), overlay),
       now: new Date(this.nowMs),
     }
+  }
+
+  #budgetSources(): LookupSources {
+    const cache = (kind: Kind): unknown => {
+      const objects = createObjectCache(log)
+      objects.replace(this.list(kind) as ApiObject[])
+      return objects
+    }
+    const ownersIn: LookupSources['ownersIn'] = () => (kind, name) => this.get(kind, name) as ApiObject | undefined
+    return { units: cache(Unit), pods: cache(Pod), budgets: cache(PodDisruptionBudget), ownersIn } as LookupSources
   }
 }
