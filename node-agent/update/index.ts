@@ -9,6 +9,7 @@ import type { Logger } from 'pino'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { Pod } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
+import { Unit } from '../../crds/unit/unit.ts'
 import { AWAITED_PODS, wantsReboot } from '../../crds/update-policy/reboot-locks.ts'
 import { isSameRelease } from '../../crds/update-policy/release.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
@@ -183,9 +184,12 @@ function createHealth(options: UpdatesOptions, { machine }: MachineObserver): He
   }
   const listPods = async (signal: AbortSignal) =>
     (await client.list(Pod, { fieldSelector: `spec.nodeName=${machineName()}`, signal })).items
+  const listUnits = async (signal: AbortSignal) =>
+    (await client.list(Unit, { fieldSelector: `spec.machineName=${machineName()}`, signal })).items
   return machineHealth({
     driver,
-    workloads: (signal) => findWorkloads({ ...options, reportedPods: () => listPods(signal) }),
+    workloads: (signal) =>
+      findWorkloads({ ...options, reportedPods: () => listPods(signal), reportedUnits: () => listUnits(signal) }),
     failedUnits: () => failedUnits(callBus),
     conditions: async () => [...(await conditions()), ...(machine()?.status?.conditions ?? [])],
     pingServer: async (signal) => void (await client.get(Machine, machineName(), { signal })),

@@ -2,9 +2,10 @@
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
-import { isActive } from '../../lib/agent-api/observed-unit.ts'
+import { isActive, type ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
 import { httpRequest } from '../../lib/http/request.ts'
 import type { Workload } from '../../lib/update/health-gates.ts'
+import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import { openObjectCache } from '../object-cache.ts'
 import { DOCKER_SOCKET } from '../pods/engine.ts'
 import { attemptOf, isRunning, type ObservedPod } from '../pods/observed-pod.ts'
@@ -16,20 +17,23 @@ interface Options {
   readonly driver: Pick<UnitDriver, 'observe'>
   /** The pods as of the last Docker query. */
   readonly pods: () => readonly ObservedPod[]
-  /** This machine's pods on the API server, whose status has the results of the readiness probes. */
+  /** This machine's pods and units on the API server, whose status has the results of the readiness probes. */
   readonly reportedPods: () => Promise<readonly Readonly<Pod>[]>
+  readonly reportedUnits: () => Promise<readonly Readonly<Unit>[]>
   readonly dockerSocket?: string | undefined
 }
 
 const DOCKER_TIMEOUT_MS = 8_000
 
 export async function findWorkloads(options: Options): Promise<readonly Workload[]> {
-  const { dataDir, driver, pods, reportedPods, dockerSocket = DOCKER_SOCKET } = options
+  const { dataDir, driver, pods, reportedPods, reportedUnits, dockerSocket = DOCKER_SOCKET } = options
   // The owner of the cache reports corrupt files.
   const ignore = (): void => {}
   const units = await openObjectCache<Unit>(dataDir, 'Unit').load(ignore)
   const names = [...units.values()].map(unitNameOf).filter((name) => !isTemplate(name))
   const seen = names.length === 0 ? undefined : await driver.observe(names)
+  const hasProbes = [...units.values()].some(({ spec }) => spec.readinessProbe)
+  const unitsByName = new Map((hasProbes ? await reportedUnits() : []).map((unit) => [unitNameOf(unit), unit]))
   // A pod that runs to completion is not expected to run again.
   const copies = [...(await openObjectCache<Pod>(dataDir, 'Pod').load(ignore))].filter(
     ([, { spec }]) => (spec.restartPolicy ?? 'Always') === 'Always',
@@ -38,12 +42,16 @@ export async function findWorkloads(options: Options): Promise<readonly Workload
   const observed = new Map(pods().map((pod) => [pod.uid, pod]))
   return [
     { name: 'Docker', isRunning: await isDockerResponding(dockerSocket) },
-    ...names.map((name) => {
-      const unit = seen?.get(name)
-      return { name: `unit ${name}`, isRunning: unit !== undefined && isActive(unit) }
-    }),
+    ...names.map((name) => ({ name: `unit ${name}`, isRunning: isUnitUp(seen?.get(name), unitsByName.get(name)) })),
     ...copies.map(([uid, pod]) => evaluatePod(pod, observed.get(uid), reported.get(podName(pod)))),
   ]
+}
+
+/** As for a pod, a reported readiness counts only for the process that runs now. */
+function isUnitUp(observed: ObservedUnit | undefined, reported: Readonly<Unit> | undefined): boolean {
+  if (observed === undefined || !isActive(observed)) return false
+  if (reported?.spec.readinessProbe === undefined) return true
+  return isUnitAvailable(reported) && (reported.status?.systemd?.mainPID ?? 0) === observed.mainPID
 }
 
 function podName({ metadata }: Readonly<Pod>): string {

@@ -22,6 +22,7 @@ async function healthy(state: string, reported: object, dockerSocket = join(temp
     dockerSocket,
     driver: { observe: async () => new Map() },
     pods: () => [{ ...emptyObservedPod('u1'), containers: new Map([['c', [container]]]) }],
+    reportedUnits: async () => [],
     reportedPods: async () => [{ ...POD, status: { containerStatuses: [{ name: 'c', ...reported }] } } as Pod],
   })
   return workloads.filter(({ isRunning }) => isRunning).map(({ name }) => name)
