@@ -120,8 +120,9 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const exclusive = createExclusive({ driver, leaseDurationMs, nowUs: monotonicUs, log })
   const membership = createMembership(client, log)
   const asMember = { ...options, client: membership.client }
-  const units = await createUnitsRunnable(asMember, manager, register, { events, exclusive, staticUnits: own.units })
   const services = createServicesRunnable(options, network, manager, register)
+  const unitDeps = { events, exclusive, staticUnits: own.units, isInRotation: services.isInRotation }
+  const units = await createUnitsRunnable(asMember, manager, register, unitDeps)
   const policies = createPolicies({ ...options, machineName: name, network })
   const transfers = createVolumeReceiver({ ...options, machineName: name })
   const pods = createPodsRunnable(asMember, manager, register, {
@@ -164,7 +165,10 @@ async function createUnitsRunnable(
   { client, name: machineName, driver, dataDir, serverWaitMs, log }: AgentOptions,
   manager: SubsystemState,
   register: Registration,
-  { events, ...others }: Pick<UnitsOptions, 'exclusive' | 'staticUnits'> & { readonly events: EventRecorder },
+  {
+    events,
+    ...others
+  }: Pick<UnitsOptions, 'exclusive' | 'staticUnits' | 'isInRotation'> & { readonly events: EventRecorder },
 ): Promise<Runnable> {
   return unitsRunnable({
     client,

@@ -3,7 +3,7 @@ import { isIPv4 } from 'node:net'
 import type { EndpointSlice, Pod, Service } from '../../crds/kubernetes/index.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isReady, isTerminal } from '../../lib/workloads/pod-state.ts'
-import { isServing } from '../../lib/workloads/unit-state.ts'
+import { isLeavingMachine, isServing } from '../../lib/workloads/unit-state.ts'
 
 export type Endpoint = EndpointSlice['endpoints'][number]
 export type Ports = NonNullable<EndpointSlice['ports']>
@@ -49,7 +49,7 @@ export function backendOfUnit(
   return {
     endpoint: {
       addresses: [address],
-      conditions: conditionsOf(service, isServing(unit), Boolean(metadata.deletionTimestamp)),
+      conditions: conditionsOf(service, isServing(unit), isLeavingMachine(unit)),
       nodeName: machine,
       targetRef: { apiVersion, kind: 'Unit', name, uid },
     },

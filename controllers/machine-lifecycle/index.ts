@@ -29,7 +29,7 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { machineOfPod } from '../../lib/workloads/pod-state.ts'
-import { machinesOfUnit } from '../../lib/workloads/unit-state.ts'
+import { machinesOfUnit, setNotActive } from '../../lib/workloads/unit-state.ts'
 import { createEvictionLimiter } from './eviction-limiter.ts'
 import { createLeaseMonitor, type LeaseMonitor } from './lease-monitor.ts'
 import { type Action, LEASE_EXPIRED, plan, planFinalizer, READY, UNIQUE } from './plan.ts'
@@ -280,6 +280,6 @@ function notHeld(unit: Readonly<Unit>, message: string, clock: Clock) {
 function activeUnknown({ status }: Readonly<Unit>, message: string, clock: Clock) {
   const unknown = { type: 'Active', status: 'Unknown', reason: 'MachineLost', message } as const
   const { conditions } = status ?? {}
-  if (findCondition(conditions, 'Active')) return { conditions: setCondition(conditions, unknown, clock.now()) }
+  if (findCondition(conditions, 'Active')) return { conditions: setNotActive(conditions, unknown, clock.now()) }
   return conditions ? { conditions } : {}
 }

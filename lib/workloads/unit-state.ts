@@ -1,9 +1,11 @@
 /** Predicates over a Unit's status: availability, and the progress of a move. */
+
+import type { Condition } from '../../crds/kind/metadata.ts'
 import { MOVED_FROM, MOVED_UNREADY } from '../../crds/machine/drain.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, type ActiveReason, READY, SCHEDULED } from '../../crds/unit/unit-conditions.ts'
-import { findCondition } from '../controller/conditions.ts'
+import { findCondition, type NewCondition, setCondition } from '../controller/conditions.ts'
 
 /** Reasons for a unit that is neither running nor failed, and will stay so. */
 const AT_REST = new Set<string>(['Skipped', 'Exited'] satisfies ActiveReason[])
@@ -63,6 +65,12 @@ export function isServing(unit: Readonly<Unit>): boolean {
   return isActive(unit) && (!isProbed || findCondition(unit.status?.conditions, READY)?.status === 'True')
 }
 
+/** Whether the machine that runs the unit is about to stop it. */
+export function isLeavingMachine(unit: Readonly<Unit>): boolean {
+  const isStopRequested = unit.metadata.deletionTimestamp !== undefined || unit.spec.desiredState === 'inactive'
+  return isStopRequested || Boolean(heldBy(unit)) || !isOnScheduledMachine(unit)
+}
+
 /** Whether the unit was launched and runs, but does not pass its readiness probe. */
 export function isRunningUnready(unit: Readonly<Unit>): boolean {
   return unit.spec.desiredState !== 'loaded' && isActive(unit) && !isServing(unit)
@@ -77,8 +85,7 @@ export function isRunningUnready(unit: Readonly<Unit>): boolean {
  * machine, Active is Unknown.
  */
 export function isUnitAvailable(unit: Readonly<Unit>): boolean {
-  if (unit.metadata.deletionTimestamp || unit.spec.desiredState === 'inactive' || heldBy(unit)) return false
-  return isOnScheduledMachine(unit) && isSettled(unit) && !isRunningUnready(unit)
+  return !isLeavingMachine(unit) && isSettled(unit) && !isRunningUnready(unit)
 }
 
 /** Whether the unit is available on its new machine, has failed there, or is as unready as it was before. */
@@ -91,6 +98,12 @@ export function isMoveFinished(unit: Readonly<Unit>): boolean {
 
 function isOnScheduledMachine({ spec, status }: Readonly<Unit>): boolean {
   return Boolean(spec.machineName) && status?.machineName === spec.machineName
+}
+
+/** Sets Active for a unit that no agent reports on any more. Ready follows it, so that it does not stay True. */
+export function setNotActive(list: readonly Condition[] | undefined, active: NewCondition, now: Date): Condition[] {
+  const conditions = setCondition(list, active, now)
+  return findCondition(list, READY) ? setCondition(conditions, { ...active, type: READY }, now) : conditions
 }
 
 /** The scheduler's reason why the current generation is unschedulable, if it is. */

@@ -64,7 +64,8 @@ export interface ReconcilerOptions {
     'localRange' | 'isRangePending' | 'subscribe' | 'services' | 'isServiceRangeKnown'
   > &
     Partial<Pick<MachineNetwork, 'dockerSettled'>>
-  readonly services: Pick<MachineServices, 'inNamespace'> & Partial<Pick<MachineServices, 'forwardHostPorts'>>
+  readonly services: Pick<MachineServices, 'inNamespace'> &
+    Partial<Pick<MachineServices, 'forwardHostPorts' | 'isInRotation'>>
   /** If absent, NetworkPolicies are not enforced. */
   readonly policies?: Pick<Policies, 'enforce'>
   /** Without it, pods are evicted only for exceeding their own limits. */
@@ -361,6 +362,7 @@ function createTools(
       loop.wake()
     },
     probes: createProbes({ engine, address, onEvent, onChange: loop.wake, signal }),
+    isInRotation: (uid) => options.services.isInRotation?.(uid) ?? false,
     hooks: createHooks({ engine, onStarted: loop.wake, signal }),
     terminationMessages: createTerminationMessages(engine, options.dataDir),
     address,

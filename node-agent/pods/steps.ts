@@ -6,6 +6,7 @@ import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { uidOf } from '../bound-objects.ts'
+import { type IsInRotation, waitForDeparture } from '../services/departures.ts'
 import type { Contents } from './container-options.ts'
 import {
   type Engine,
@@ -82,6 +83,7 @@ export interface StepDependencies {
   readonly onPulled: (id: string) => void
   readonly sandboxes: Sandboxes
   readonly hooks: Hooks
+  readonly isInRotation: IsInRotation
   readonly terminationMessages: TerminationMessages
   /** The machine's address, for pods on the host network. */
   readonly address: () => string
@@ -332,7 +334,7 @@ function addressOf(
 
 export async function stopContainer(
   { id, name, graceSeconds, message }: Extract<Step, { do: 'stop' }>,
-  { pod, sandbox }: StepTarget,
+  { uid, pod, sandbox }: StepTarget,
   tools: StepDependencies,
   isStopRequested: boolean,
 ): Promise<void> {
@@ -341,9 +343,12 @@ export async function stopContainer(
   if (pod && container && !isStopRequested) {
     tools.onEvent(pod, 'Normal', 'Killing', message ?? `Stopping container ${name}`)
     const target = { id, container, address: addressOf(pod, sandbox, tools) }
+    const isDeparting = (): boolean => pod.metadata.deletionTimestamp !== undefined && tools.isInRotation(uid)
+    const departure = waitForDeparture(isDeparting, graceSeconds * 1_000, tools.signal)
     await tools.hooks.preStop(target, graceSeconds).catch((error: Error) => {
       if (!tools.signal.aborted) tools.onEvent(pod, 'Warning', 'FailedPreStopHook', error.message)
     })
+    await departure
   }
   const usedSeconds = Math.round((performance.now() - begunMs) / 1_000)
   // The container gets a minimum grace period even if the hook used all of it.

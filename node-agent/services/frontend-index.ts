@@ -7,6 +7,7 @@ import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import { byPortPrecedence } from '../../crds/kubernetes/load-balancer.ts'
 import { isServerSlice } from '../../crds/subnet/server-slices.ts'
 import { addToGroup, removeFromGroup } from '../../lib/client/object-index.ts'
+import type { DepartingPorts } from './departures.ts'
 import {
   backendsOf,
   type Endpoint,
@@ -44,7 +45,7 @@ export interface Frontends {
 /** `changes` must hold every Service whose state differs from that in the previous call. */
 export type UpdateFrontends = (changes: readonly ServiceState[], facts: MachineFacts) => Frontends
 
-export function createFrontendIndex(): UpdateFrontends {
+export function createFrontendIndex(departing?: Pick<DepartingPorts, 'extend'>): UpdateFrontends {
   const states = new Map<string, ServiceState>()
   /** The slices that affect all Services: those of the API servers, and those that lead to this machine's units. */
   const shared = new Map<string, readonly Readonly<EndpointSlice>[]>()
@@ -63,7 +64,8 @@ export function createFrontendIndex(): UpdateFrontends {
       else shared.delete(key)
     }
     const slices = [...shared.values()].flat()
-    const context = { ...machine, units: unitsOf(slices, unitPorts, machine, listensAt) }
+    const units = unitsOf(slices, unitPorts, machine, listensAt)
+    const context = { ...machine, units: departing?.extend(units) ?? units }
     const ofServers = slices.filter(({ metadata }) => isServerSlice(metadata))
     const servers = backendsOf(ofServers, 'https', 'tcp', context).map(({ endpoint }) => endpoint)
     const previous = last

@@ -16,12 +16,12 @@ import { createBackoff } from '../../lib/async/backoff.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
-import { findCondition } from '../../lib/controller/conditions.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { createDnsManager } from '../dns/index.ts'
 import type { DnsState } from '../dns/name-servers.ts'
 import { createCheckpoint } from '../last-known.ts'
@@ -32,6 +32,7 @@ import { isDockerBridge, isPodNetworkLink } from '../network/names.ts'
 import { createWarnOnce, type WarnOnce } from '../warn-once.ts'
 import { createBridge } from './bridge.ts'
 import { createConnections } from './connections.ts'
+import { type IsInRotation, trackDepartingPorts } from './departures.ts'
 import { buildElements } from './elements.ts'
 import { type HostPort, isLoopback } from './endpoints.ts'
 import { createFrontendIndex, type MachineFacts } from './frontend-index.ts'
@@ -72,6 +73,7 @@ export interface MachineServices extends Runnable {
   inNamespace(namespace: string, signal: AbortSignal): Promise<readonly Readonly<Service>[]>
   /** Replaces the host ports of the machine's pods. */
   forwardHostPorts(ports: readonly HostPort[]): void
+  readonly isInRotation: IsInRotation
 }
 
 /** The rules stay when the agent stops, so connections outlive it. */
@@ -94,6 +96,7 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
       hostPorts ??= saved ?? []
       await run({ ...options, onKnown, hostPorts: () => hostPorts ?? [] }, loop, signal)
     },
+    isInRotation: (uid) => known?.isInRotation(uid) ?? false,
     forwardHostPorts(ports) {
       if (isDeepStrictEqual(ports, hostPorts)) return
       hostPorts = ports
@@ -180,7 +183,8 @@ function createProxier(
     ),
   )
   let appliedSlices: Objects['slices'] = []
-  const updateFrontends = createFrontendIndex()
+  const departingPorts = trackDepartingPorts(systemClock.monotonicMs)
+  const updateFrontends = createFrontendIndex(departingPorts)
   let listensAt = createListeners()
   let checkedAtMs = systemClock.monotonicMs()
   let isAwaitingListener = false
@@ -218,9 +222,10 @@ function createProxier(
     )
     appliedSlices = slices
     isAwaitingListener = context.units.some(({ protocol, port }) => !listensAt(protocol, port))
-    if (isAwaitingListener) return { requeueAfterMs: listenerBackoff.nextMs() }
+    const expiryMs = departingPorts.nextExpiryMs()
+    if (isAwaitingListener) return { requeueAfterMs: Math.min(listenerBackoff.nextMs(), expiryMs ?? RESYNC_MS) }
     listenerBackoff.reset()
-    return DONE
+    return expiryMs === undefined ? DONE : { requeueAfterMs: expiryMs }
   }
   return { apply, idle: connections.idle }
 }
@@ -275,7 +280,7 @@ async function isLost(
     const machine = await withDeadline(signal, REQUEST_TIMEOUT_MS, (stop) =>
       client.get(Machine, name, { signal: stop }),
     )
-    return findCondition(machine.status?.conditions, 'Ready')?.status !== 'True' || isIsolated(machine)
+    return !isMachineReady(machine) || isIsolated(machine)
   } catch (error) {
     return isApiError(error, 404)
   }

@@ -9,6 +9,7 @@ import { createInformer, type Informer, keyOf } from '../../lib/client/informer.
 import { fieldEquals } from '../../lib/http/query.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
+import { type IsInRotation, trackRotation } from './departures.ts'
 import { type Port, portKey, portOf, type ServiceState, serviceKeyOf, statesOf } from './endpoints.ts'
 
 export interface Objects {
@@ -22,6 +23,7 @@ export interface ServiceCache {
   /** Resolves when the informers have synced, the checkpoint is in use, or `signal` fires. */
   readonly ready: Promise<void>
   objects(): Objects
+  readonly isInRotation: IsInRotation
   /** The Services that changed, or whose slices did, since the last call. The first call returns all. */
   takeChanges(): readonly ServiceState[]
   /** The Services whose own ports the machines open, by name. Undefined until the informers have synced. */
@@ -100,6 +102,7 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
     ready: start(),
     stopped,
     objects,
+    isInRotation: trackRotation(slices, options.machineName, systemClock.monotonicMs),
     takeChanges: () => {
       const ofCopy = unseenCopy
       unseenCopy = []

@@ -29,6 +29,8 @@ export interface AgentState {
   readonly inFlight: Set<string>
   /** Start time by UID, until the unit has been observed to leave the inactive state. */
   readonly justStarted: Map<string, number>
+  /** By UID, since when a due stop or restart has waited for the unit to leave its Services. */
+  departingSinceMs: ReadonlyMap<string, number>
   /** Number of files installed since the agent started. */
   installs: number
   /** By UID, the value of `installs` when the unit was started. */
@@ -80,6 +82,7 @@ export function createAgentState(
     refusals: new Map(),
     inFlight: new Set(),
     justStarted: new Map(),
+    departingSinceMs: new Map(),
     installs: 0,
     startedAfter: new Map(),
     expireStarts: (nowMs) => {

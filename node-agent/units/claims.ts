@@ -12,6 +12,7 @@ import { limiter } from '../../lib/async/limiter.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { setCondition } from '../../lib/controller/conditions.ts'
+import { setNotActive } from '../../lib/workloads/unit-state.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { ObjectCache } from '../object-cache.ts'
 import type { AgentState } from './agent-state.ts'
@@ -194,7 +195,7 @@ export function releasePatch(unit: Readonly<Unit>, machineName: string, now: Dat
   return [
     { op: 'test', path: '/status/machineName', value: machineName },
     { op: 'test', path: '/metadata/resourceVersion', value: metadata.resourceVersion },
-    { op: 'add', path: '/status/conditions', value: setCondition(status?.conditions, active, now) },
+    { op: 'add', path: '/status/conditions', value: setNotActive(status?.conditions, active, now) },
     { op: 'add', path: '/status/currentState', value: 'inactive' },
     ...(status?.systemd === undefined ? [] : [{ op: 'remove' as const, path: '/status/systemd' }]),
     ...(status?.listens === undefined ? [] : [{ op: 'remove' as const, path: '/status/listens' }]),

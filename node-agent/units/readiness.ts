@@ -28,7 +28,7 @@ interface ReadinessOptions {
   readonly driver: Pick<UnitDriver, 'kind'>
   readonly machineName: string
   readonly units: Pick<BoundUnits, 'get'>
-  readonly state: Pick<AgentState, 'observed'>
+  readonly state: Pick<AgentState, 'observed' | 'departingSinceMs'>
   readonly onEvent: (unit: Readonly<Unit>, event: UnitEvent, message: string) => void
   /** Called when a probe has a new result. */
   readonly onChange: (uid: string) => void
@@ -38,6 +38,7 @@ interface ReadinessOptions {
 interface ActiveProbe {
   /** Probing restarts when the process or the probe settings change. */
   readonly key: string
+  readonly startedAtUs: number
   readonly wasReady: boolean
   readonly probe: Probe
   failure: string
@@ -67,12 +68,15 @@ export function createReadiness(options: ReadinessOptions): Readiness {
         const unit = holder === machineName ? units.get(uid) : undefined
         const settings = unit?.spec.readinessProbe
         const observed = settings && state.observed.get(unitName)
-        if (!observed || !isActive(observed) || signal.aborted) continue
+        if (!observed || !isActive(observed) || state.departingSinceMs.has(uid) || signal.aborted) continue
         running.add(uid)
-        const key = JSON.stringify([observed.mainPID, settings, unit.spec.ports])
+        const key = JSON.stringify([observed.mainPID, observed.activeEnterTimestampUs, settings, unit.spec.ports])
         if (active.get(uid)?.key === key) continue
-        active.get(uid)?.probe.stop()
-        active.set(uid, startUnitProbe(unit, observed, { settings, key }, options))
+        const previous = active.get(uid)
+        previous?.probe.stop()
+        // A unit without a main process has the same PID, 0, in every run.
+        const isRestarted = previous !== undefined && previous.startedAtUs !== observed.activeEnterTimestampUs
+        active.set(uid, startUnitProbe(unit, observed, { settings, key, isRestarted }, options))
       }
       retainOnly(running)
     },
@@ -82,13 +86,13 @@ export function createReadiness(options: ReadinessOptions): Readiness {
 
 function startUnitProbe(
   unit: Readonly<Unit>,
-  { mainPID }: ObservedUnit,
-  { settings, key }: { readonly settings: Settings; readonly key: string },
+  { mainPID, activeEnterTimestampUs: startedAtUs }: ObservedUnit,
+  { settings, key, isRestarted }: { readonly settings: Settings; readonly key: string; readonly isRestarted: boolean },
   options: ReadinessOptions,
 ): ActiveProbe {
   const { onEvent, onChange, signal } = options
   // A restarted agent keeps the reported readiness and spreads the first probes over one period.
-  const isKnown = unit.status?.systemd?.mainPID === mainPID
+  const isKnown = !isRestarted && unit.status?.systemd?.mainPID === mainPID
   const wasReady = isKnown && findCondition(unit.status?.conditions, READY)?.status === 'True'
   const { initialDelaySeconds = 0, periodSeconds = 10, timeoutSeconds = 1 } = settings
   const place = probeTarget(unit)
@@ -106,7 +110,7 @@ function startUnitProbe(
     },
     onResult: () => onChange(uidOf(unit)),
   })
-  const now: ActiveProbe = { key, wasReady, probe, failure: '' }
+  const now: ActiveProbe = { key, startedAtUs, wasReady, probe, failure: '' }
   return now
 }
 

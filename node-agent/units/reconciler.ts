@@ -7,10 +7,12 @@
  */
 import type { Result } from '../../lib/controller/controller.ts'
 import { AGAIN, type Loop } from '../../lib/controller/loop.ts'
+import { DEPARTURE_POLL_MS, type IsInRotation } from '../services/departures.ts'
 import type { AgentState } from './agent-state.ts'
 import { type ApplyDeps, apply } from './apply.ts'
 import type { BoundUnits } from './bound-units.ts'
 import type { Claims } from './claims.ts'
+import { deferDepartures } from './departures.ts'
 import { DriverUnavailableError, type UnitDriver } from './driver.ts'
 import type { Exclusive } from './exclusive.ts'
 import { type ObserveInput, observe } from './observe.ts'
@@ -28,6 +30,7 @@ export interface ReconcilerDeps extends Omit<ApplyDeps, 'unit'> {
   readonly claims: Claims
   readonly sources: UnitSources['resolve']
   readonly exclusive: Exclusive
+  readonly isInRotation: IsInRotation
   /** Called after each pass with the desired units. */
   readonly onReconciled: (desired: readonly DesiredUnit[]) => void
   /** Called with the error while the manager is unreachable, and with undefined once it responds. */
@@ -62,9 +65,11 @@ async function runPass(deps: ReconcilerDeps): Promise<Result> {
   for (const action of actions) if (action.do === 'claim' || action.do === 'release') claims.begin(action)
   const local = actions.filter(({ do: verb }) => verb !== 'claim' && verb !== 'release')
   const unit = (uid: string) => (isOnline() ? (units.get(uid) ?? templates.get(uid)) : state.cachedUnits.get(uid))
-  await apply(local, observation, { ...deps, unit })
+  const { due, departingSinceMs } = deferDepartures(local, state.departingSinceMs, deps.isInRotation, deps.nowMs())
+  await apply(due, observation, { ...deps, unit })
+  state.departingSinceMs = departingSinceMs
   onReconciled(observation.desired)
-  return scheduleNextPass(local, deps)
+  return scheduleNextPass(due, deps)
 }
 
 function observeInput(deps: ReconcilerDeps): ObserveInput {
@@ -99,5 +104,6 @@ function scheduleNextPass(done: readonly Action[], { state, nowMs }: ReconcilerD
 function nextCheckMs(state: AgentState, nowMs: number): number {
   const due = [...state.refusals.values()].map(({ retryAtMs }) => retryAtMs - nowMs).filter((ms) => ms > 0)
   const starts = state.justStarted.size > 0 ? [START_POLL_MS] : []
-  return Math.max(10, Math.min(RESYNC_MS, ...due, ...starts))
+  const departures = state.departingSinceMs.size > 0 ? [DEPARTURE_POLL_MS] : []
+  return Math.max(10, Math.min(RESYNC_MS, ...due, ...starts, ...departures))
 }

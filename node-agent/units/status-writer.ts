@@ -123,7 +123,8 @@ function createReportTracker({ state, machineName }: StatusWriterDeps) {
   const partsOf = (unit: DesiredUnit): ReportParts => {
     const { uid, unitName } = unit
     const onMachine = [state.observed.get(unitName), state.installed.get(unitName), owners.get(unitName)?.uid]
-    return [unit, ...onMachine, state.records.get(uid), state.refusals.get(uid), state.justStarted.has(uid)]
+    const inTransition = [state.justStarted.has(uid), state.departingSinceMs.has(uid)]
+    return [unit, ...onMachine, ...inTransition, state.records.get(uid), state.refusals.get(uid)]
   }
   return {
     /** Returns the UIDs of the units whose report may have changed. */

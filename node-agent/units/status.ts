@@ -32,6 +32,8 @@ export interface UnitReportInput {
   readonly refusal: string | undefined
   /** Name of the older Unit that has this unit's name on this machine. */
   readonly conflictingUnit: string | undefined
+  /** The unit stops or restarts as soon as it has left its Services. */
+  readonly isDeparting?: boolean
 }
 
 export interface UnitReport {
@@ -72,6 +74,7 @@ export function buildUnitReport(
     record,
     refusal,
     conflictingUnit,
+    isDeparting: state.departingSinceMs.has(unit.uid),
     observed: state.observed.get(unit.unitName),
     installedHash: record ? state.installed.get(unit.unitName)?.contentHash : undefined,
   })
@@ -115,6 +118,7 @@ function verdict(facts: UnitReportInput, isHere: boolean): ActiveVerdict {
   if (isBlockedBySource(facts)) return activeFalse('ConfigMissing', missingText(facts))
   if (!isHere || observed === undefined) return activeFalse('Stopped', isHere ? 'not running' : 'not installed yet')
   if (BAD_LOAD_STATES.has(observed.loadState)) return activeFalse('Refused', `the unit file is ${observed.loadState}`)
+  if (facts.isDeparting) return activeFalse('Stopped', 'stopping (leaving its Services)')
   return byActiveState(observed, facts)
 }
 

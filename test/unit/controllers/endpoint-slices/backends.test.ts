@@ -56,7 +56,7 @@ test('a pod whose subdomain is the Service gets a hostname', () => {
 const unit = (conditions: readonly string[], spec: object = {}): Unit =>
   ({
     metadata: { name: 'a.service', uid: 'u' },
-    spec: { ports: [{ name: 'http', port: 7000, protocol: 'TCP' }], ...spec },
+    spec: { machineName: 'm1', ports: [{ name: 'http', port: 7000, protocol: 'TCP' }], ...spec },
     status: {
       machineName: 'm1',
       currentState: 'launched',
@@ -67,6 +67,7 @@ const PROBED = { readinessProbe: { tcpSocket: { port: 7000 } } }
 
 const UNITS: readonly [what: string, unit: Unit, address: string | undefined, ready: boolean | undefined][] = [
   ['runs', unit(['Active']), '10.1.1.1', true],
+  ['runs, but is moving away', unit(['Active'], { machineName: 'm2' }), '10.1.1.1', false],
   ['does not run', unit([]), '10.1.1.1', false],
   ['runs, and its probe has not succeeded', unit(['Active'], PROBED), '10.1.1.1', false],
   ['runs, and its probe succeeds', unit(['Active', 'Ready'], PROBED), '10.1.1.1', true],
