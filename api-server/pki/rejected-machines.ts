@@ -19,6 +19,7 @@ import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
 import { readSubject } from '../../lib/pki/subject.ts'
 import { checkClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { compileFilter, type Entry, objectOf } from '../registry/entry.ts'
 import { ignoreStatus, StatusError, unauthorized } from '../registry/errors.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'
@@ -67,7 +68,7 @@ function localVolumesOf({ feed }: Registry, machine: Machine): Promise<LocalVolu
 }
 
 function deletionWarnings({ metadata: { name }, status }: Machine): string[] {
-  if (findCondition(status?.conditions, 'Ready')?.status !== 'True') return []
+  if (!isMachineReady({ status })) return []
   const effect =
     status?.agentVersion === '0.1.0'
       ? 'its agent is too old to stop its units and pods, so stop them on the host'

@@ -15,6 +15,7 @@ import { findCondition, hasSameCondition, type NewCondition, setCondition } from
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { findReportingServer } from '../../lib/diagnosis/message-compat.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { addressText } from '../address.ts'
 import type { ReverseTunnels } from '../backends/reverse-tunnels.ts'
 import type { Pki } from '../pki/files.ts'
@@ -73,7 +74,7 @@ export function startReachabilityProbes(options: ProbeOptions): () => Promise<vo
     }
     const context = { ...options, attempts, signal }
     const delayOf = (machine: Machine) => probeDelayMs(machine, attempts, performance.now())
-    await forEachConcurrently(machines.filter(isReady), CONCURRENCY, async (machine) => {
+    await forEachConcurrently(machines.filter(isMachineReady), CONCURRENCY, async (machine) => {
       if (delayOf(machine) === 0) await probeMachine(context, machine)
       if (!signal.aborted) await report(context, machine)
     })
@@ -90,14 +91,12 @@ export function startReachabilityProbes(options: ProbeOptions): () => Promise<vo
   return startReconciler({ name: 'reachability', log, watch, subscribe, debounceMs: DEBOUNCE_MS, reconcile })
 }
 
-const isReady = ({ status }: Machine): boolean => findCondition(status?.conditions, 'Ready')?.status === 'True'
-
 const severity = (condition: NewCondition | undefined): number => BEST_TO_WORST.indexOf(condition?.reason ?? direct)
 
 /** The time until the machine's next probe; infinite if none is needed. */
 export function probeDelayMs(machine: Machine, attempts: Attempts, nowMs: number): number {
   const { metadata, status } = machine
-  if (status?.agent === undefined || !isReady(machine)) return Number.POSITIVE_INFINITY
+  if (status?.agent === undefined || !isMachineReady(machine)) return Number.POSITIVE_INFINITY
   const last = attempts.get(metadata.name)
   if (last?.where !== agentAddress(status.agent) || last.bootID !== status.bootID) return 0
   if (last.why === undefined) return Number.POSITIVE_INFINITY

@@ -16,11 +16,11 @@ import type { Registry } from '../../api-server/registry/registry.ts'
 import { MACHINES_GROUP, machineUser } from '../../crds/access/identity.ts'
 import { Machine } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import type { Condition } from '../../crds/kind/metadata.ts'
 import { connect } from '../../lib/client/client.ts'
 import { renderKubeconfig } from '../../lib/client/kubeconfig.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { GENERATOR, generatorFile } from '../../node-agent/compat-units/generator.ts'
 import { certificateRenewal } from '../../node-agent/machine/certificate.ts'
 import { runAgent } from '../../node-agent/main.ts'
@@ -357,7 +357,6 @@ export function waitForMachinesReady(registry: Registry, names: readonly string[
 function missing(registry: Registry, names: readonly string[]): string[] {
   return names.filter((name) => {
     const entry = registry.find({ kind: Machine, namespace: undefined, name })
-    const status = entry && (objectOf(entry).status as { conditions?: Condition[] } | undefined)
-    return !status?.conditions?.some(({ type, status: value }) => type === 'Ready' && value === 'True')
+    return !isMachineReady(entry && (objectOf(entry) as unknown as Machine))
   })
 }

@@ -3,6 +3,7 @@ import { type BackupStatus, isFinished, sourceKey, sourceOf, VolumeBackup } from
 import { isApiError } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { draftBackup } from './plan.ts'
 import {
   type BackupSet,
@@ -51,8 +52,7 @@ async function tryStart(backup: Backup, round: Round): Promise<BackupStatus | un
   const location = locate(subject, round)
   if (typeof location === 'string') return failed(location)
   const { machineName = '' } = location
-  const ready = findCondition(round.machines.get(machineName)?.status?.conditions, 'Ready')
-  if (ready?.status !== 'True') return failed(`machine ${machineName} is not ready`)
+  if (!isMachineReady(round.machines.get(machineName))) return failed(`machine ${machineName} is not ready`)
 
   // The assignment of its set was interrupted.
   const { name, namespace } = backup.metadata

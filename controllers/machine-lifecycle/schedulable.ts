@@ -6,9 +6,10 @@
 import type { Lease } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Informer } from '../../lib/client/informer.ts'
-import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
+import { setCondition } from '../../lib/controller/conditions.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, sleep } from '../../lib/time/clock.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import type { LeaseMonitor } from './lease-monitor.ts'
 import { LEASE_EXPIRED, READY } from './plan.ts'
 
@@ -40,7 +41,7 @@ export function schedulableMachines({
   const copies = new WeakMap<Readonly<Machine>, Readonly<Machine>>()
   const view = (machine: Readonly<Machine>): Readonly<Machine> => {
     const { metadata, status } = machine
-    if (!expired.has(metadata.name) || findCondition(status?.conditions, READY)?.status !== 'True') return machine
+    if (!expired.has(metadata.name) || !isMachineReady(machine)) return machine
     const conditions = setCondition(status?.conditions, EXPIRED, clock.now())
     const copy = copies.get(machine) ?? { ...machine, status: { ...status, conditions } }
     copies.set(machine, copy)

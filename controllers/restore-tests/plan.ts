@@ -13,6 +13,7 @@ import { requestedSource } from '../../crds/backup/restore-test-history.ts'
 import { type BackupSource, sourceKey, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 
 type Test = Readonly<RestoreTest>
 type Backup = Readonly<VolumeBackup>
@@ -122,7 +123,7 @@ function chooseMachine(preferred: readonly (string | undefined)[], observed: Obs
 function machineState(name: string, { machines, nowMs }: Observed): 'Ready' | 'Unready' | 'Lost' {
   const machine = machines.find(({ metadata }) => metadata.name === name)
   const ready = findCondition(machine?.status?.conditions, 'Ready')
-  if (ready?.status === 'True') return 'Ready'
+  if (isMachineReady(machine)) return 'Ready'
   return isWithin(ready?.lastTransitionTime, MACHINE_GRACE_MS, nowMs) ? 'Unready' : 'Lost'
 }
 

@@ -5,12 +5,12 @@ import type { Logger } from 'pino'
 import { Machine } from '../../crds/machine/machine.ts'
 import { createBackoff } from '../../lib/async/backoff.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
-import { findCondition } from '../../lib/controller/conditions.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { bracketed } from '../../lib/http/host.ts'
 import { httpRequest } from '../../lib/http/request.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import type { Address } from '../etcd-v2-forward/server-settings.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { UnitDriver } from '../units/driver.ts'
@@ -65,8 +65,8 @@ async function reportReadiness(options: CompatUnitOptions, network: Network, sig
   await Promise.all([
     listener && markOnce('etcd', (deadline) => isEtcdHealthy(listener, deadline)),
     markOnce('fleet', async (deadline) => {
-      const { status } = await client.get(Machine, name, { signal: deadline })
-      return findCondition(status?.conditions, 'Ready')?.status === 'True'
+      const machine = await client.get(Machine, name, { signal: deadline })
+      return isMachineReady(machine)
     }),
     aborted(signal),
   ])

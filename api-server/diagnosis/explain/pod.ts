@@ -6,8 +6,9 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Explanation } from '../../../lib/diagnosis/report.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { controllerKind } from '../../../lib/workloads/owner-references.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { containerLabel, findBlockingInitContainer, isSidecar, listContainerStatuses } from '../containers.ts'
 import { summarizeDiagnosis } from './unit.ts'
 
@@ -28,7 +29,7 @@ export function explainPod({ pod, machine, isMachineHidden, diagnosis, localVolu
   const where = { name: metadata.name, namespace: metadata.namespace ?? 'default' }
   const describe = `kubectl describe pod ${where.name} -n ${where.namespace}`
   const ready = findCondition(machine?.status?.conditions, 'Ready')
-  const isHealthy = isMachineHidden ? pod.status?.reason !== 'NodeLost' : ready?.status === 'True'
+  const isHealthy = isMachineHidden ? pod.status?.reason !== 'NodeLost' : isMachineReady(machine)
   if (metadata.deletionTimestamp) {
     const holders = (metadata.finalizers ?? []).map((finalizer) => `held by the finalizer ${finalizer}`)
     const because = [...holders, ...(spec.nodeName && !isTerminal(pod) ? [`${spec.nodeName} is terminating it`] : [])]
@@ -78,9 +79,8 @@ function forceDeleteHints({ metadata, spec }: Readonly<Pod>, localVolumes: reado
 }
 
 function onMachine(pod: Readonly<Pod>, next: readonly string[]): Explanation {
-  const { phase = '', message, conditions = [] } = pod.status ?? {}
-  const isReady = conditions.some(({ type, status }) => type === 'Ready' && status === 'True')
-  const isHealthy = isReady || phase === 'Succeeded'
+  const { phase = '', message } = pod.status ?? {}
+  const isHealthy = isPodAvailable(pod) || phase === 'Succeeded'
   const verdict = `${VERDICTS[phase] ?? 'is being started'} on ${pod.spec.nodeName}`
   return {
     verdict: isHealthy || phase === 'Failed' ? verdict : `${verdict}, and is not ready`,

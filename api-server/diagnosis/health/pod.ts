@@ -8,7 +8,7 @@ import { isRestartingProbeFailure } from '../../../lib/diagnosis/message-compat.
 import { explainEgress, type Policy } from '../../../lib/diagnosis/network-policy.ts'
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { isReady } from '../../../lib/workloads/pod-state.ts'
+import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import {
   type ContainerStatus,
   containerLabel,
@@ -121,7 +121,7 @@ async function checkPodState(pod: Readonly<Pod>, view: View): Promise<HealthResu
   if (status.reason === 'NodeLost') return failed(pod, 'MachineNotReady', `its machine ${spec.nodeName} is not ready`)
   const deletion = checkDeletion(pod, view)
   if (deletion) return deletion
-  const storage = isReady(pod) ? undefined : await findFailedClaim(pod, view)
+  const storage = isPodAvailable(pod) ? undefined : await findFailedClaim(pod, view)
   if (storage) return storage
   if (!spec.nodeName) {
     if (spec.schedulingGates?.length || status.nominatedNodeName) return PROGRESSING
@@ -132,7 +132,7 @@ async function checkPodState(pod: Readonly<Pod>, view: View): Promise<HealthResu
     const result = (await checkCrashLoop(pod, container, view)) ?? checkWaitingContainer(pod, container, view)
     if (result) return result
   }
-  return isReady(pod) ? HEALTHY : await checkUnreadyPod(pod, view)
+  return isPodAvailable(pod) ? HEALTHY : await checkUnreadyPod(pod, view)
 }
 
 async function findFailedClaim(pod: Readonly<Pod>, view: View): Promise<HealthResult | undefined> {

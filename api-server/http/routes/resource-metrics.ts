@@ -19,6 +19,7 @@ import {
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { ReverseTunnels } from '../../backends/reverse-tunnels.ts'
 import { type Entry, objectOf, type RenderedObject } from '../../registry/entry.ts'
 import { StatusError, unavailable } from '../../registry/errors.ts'
@@ -43,8 +44,9 @@ export function createResourceMetrics(
   /** Uses the Machine's conditions to avoid waiting for an agent that is known to be down. */
   const answers = (machine: string): boolean => {
     const entry = registry.find({ kind: Machine, namespace: undefined, name: machine })
-    const { agent, conditions } = (entry && (objectOf(entry) as unknown as Machine).status) ?? {}
-    const isReady = findCondition(conditions, 'Ready')?.status === 'True'
+    const found = entry && (objectOf(entry) as unknown as Machine)
+    const { agent, conditions } = found?.status ?? {}
+    const isReady = isMachineReady(found)
     // The condition may describe another server.
     const isConnected = reverseTunnels.has(machine) || reverseTunnels.direct.has(machine)
     return agent !== undefined && isReady && (isConnected || findCondition(conditions, 'Reachable')?.status !== 'False')

@@ -1,8 +1,8 @@
 /** Decides on which machines a DaemonSet creates and deletes pods, and its status. Pure. */
 import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
-import { isActive, isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { finishedAt, isAvailable as isPodAvailable, untilNextAvailableMs } from '../shared/pods.ts'
+import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { finishedAt, isAvailableFor, untilNextAvailableMs } from '../shared/pods.ts'
 import { byAge, scaleIntOrPercent, shortestDelay, timestamp } from '../shared/values.ts'
 import { targetMachine } from './pod.ts'
 
@@ -54,7 +54,7 @@ export function plan(observed: Observed): Plan {
   const misscheduled = pods.filter((pod) => isActive(pod) && !shouldRun.has(targetMachine(pod) ?? ''))
   const failed = pods.filter((pod) => isTerminal(pod) && !pod.metadata.deletionTimestamp)
   const backoffs = failed.map((pod) => finishedAt(pod) + FAILED_POD_BACKOFF_MS - nowMs)
-  const isAvailable: IsAvailable = (pod) => isPodAvailable(pod, set.spec, nowMs)
+  const isAvailable: IsAvailable = (pod) => isAvailableFor(pod, set.spec, nowMs)
   const rolled =
     set.spec.updateStrategy?.type === 'OnDelete'
       ? NOTHING
@@ -139,7 +139,7 @@ function computeStatus(
     desiredNumberScheduled: shouldRun.size,
     currentNumberScheduled: count(({ updated, outdated }) => (updated ?? outdated) !== undefined),
     numberMisscheduled: new Set(misscheduled.map(targetMachine)).size,
-    numberReady: count(({ updated, outdated }) => [updated, outdated].some((pod) => pod && isReady(pod))),
+    numberReady: count(({ updated, outdated }) => [updated, outdated].some((pod) => pod && isPodAvailable(pod))),
     updatedNumberScheduled: count(({ updated }) => updated !== undefined),
     numberAvailable,
     numberUnavailable: shouldRun.size - numberAvailable,

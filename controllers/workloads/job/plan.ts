@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { backoffMs } from '../../../lib/async/backoff.ts'
-import { isActive, isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { finishedAt, sortForDeletion } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
 import { decideOutcome, type Outcome } from './completion.ts'
@@ -42,7 +42,7 @@ export function plan(observed: Observed): Plan {
     ...counted.counts,
     ...timesOf(observed),
     active: left.length,
-    ready: left.filter(isReady).length,
+    ready: left.filter(isPodAvailable).length,
     terminating: terminating.length + surplus.length,
     conditions: conditionsOf(observed, outcome),
   }

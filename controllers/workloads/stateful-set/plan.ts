@@ -1,8 +1,8 @@
 /** Decides which pods a StatefulSet creates and deletes next, and its status. Pure. */
 import type { Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
-import { isActive, isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { isAvailable as isPodAvailable, untilNextAvailableMs } from '../shared/pods.ts'
+import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isAvailableFor, untilNextAvailableMs } from '../shared/pods.ts'
 import { scaleIntOrPercent } from '../shared/values.ts'
 import { ordinalOf, type Replica } from './pod.ts'
 
@@ -48,7 +48,7 @@ export function plan(observed: Observed): Plan {
     .filter(([ordinal]) => !isMember(ordinal))
     .toSorted(([one = 0], [other = 0]) => other - one)
     .map(([, pod]) => pod)
-  const isAvailable = (pod: Readonly<Pod> | undefined) => isPodAvailable(pod, set.spec, nowMs)
+  const isAvailable = (pod: Readonly<Pod> | undefined) => isAvailableFor(pod, set.spec, nowMs)
   return {
     ...nextSteps({ set, members, surplus, update, isAvailable }),
     status: computeStatus(observed, isAvailable),
@@ -127,7 +127,7 @@ function computeStatus({ set, pods, update }: Observed, isAvailable: State['isAv
   const { replicas: wanted = 1, updateStrategy } = set.spec
   const active = pods.filter(isActive)
   const have = (revision: string) => active.filter((pod) => revisionOf(pod) === revision).length
-  const readyReplicas = active.filter(isReady).length
+  const readyReplicas = active.filter(isPodAvailable).length
   const [current, updatedReplicas] = [currentRevision(set, update), have(update)]
   const isDone =
     updateStrategy?.type !== 'OnDelete' &&

@@ -3,6 +3,7 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
+import { isPodAvailable } from '../../../../lib/workloads/pod-state.ts'
 import { isServing } from '../../../../lib/workloads/unit-state.ts'
 import type { Fault } from '../projection/projection.ts'
 import { ANNOUNCE_NAMES, type AnnounceNames } from './names.ts'
@@ -46,10 +47,9 @@ function firstPort({ spec }: Pod): number | undefined {
   return spec.containers.flatMap(({ ports = [] }) => ports)[0]?.containerPort
 }
 
-function podEndpoint({ status }: Pod): Announcement['at'] | undefined {
-  const { podIP, conditions = [] } = status ?? {}
-  const isReady = conditions.some((one) => one.type === 'Ready' && one.status === 'True')
-  return podIP && isReady ? { address: podIP } : undefined
+function podEndpoint(pod: Pod): Announcement['at'] | undefined {
+  const podIP = pod.status?.podIP
+  return podIP && isPodAvailable(pod) ? { address: podIP } : undefined
 }
 
 function unitEndpoint(unit: Unit): Announcement['at'] | undefined {

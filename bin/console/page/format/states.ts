@@ -42,6 +42,7 @@ export function unitState(cell: Cell): State {
   // A crash loop: systemd keeps restarting the unit.
   if (active === 'activating' && /^Starting: ./.test(reason)) return { label: 'failing', tone: 'broken' }
   if (active === 'inactive' && /^(?:Completed|Loaded)/.test(reason)) return { label: 'done', tone: 'quiet' }
+  if (active === 'active' && /^(?:ProbeFailed|NotAnswered)/.test(reason)) return { label: 'not ready', tone: 'warning' }
   return ACTIVE[active] ?? { label: 'waiting', tone: 'working' }
 }
 
