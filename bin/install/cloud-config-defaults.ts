@@ -2,10 +2,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
+import { typedClient } from '../../lib/client/typed-client.ts'
 import type { DaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
 import type { Api } from '../cli/client/api.ts'
 import type { CommandContext } from '../cli/client/session.ts'
-import { typedClient } from '../cli/client/typed-client.ts'
 
 const NETWORK_KEY = '/v2/keys/coreos.com/network/config'
 const DEFAULT_NETWORK = '{"Network": "10.244.0.0/16"}'

@@ -15,8 +15,8 @@ import { Secret } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError, isApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
 import { retryOnConflict } from '../../../lib/client/conflicts.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import type { Session } from '../client/session.ts'
-import { typedClient } from '../client/typed-client.ts'
 import { tablePrinter } from '../terminal/table.ts'
 
 const POLL_INTERVAL_MS = 200

@@ -2,8 +2,8 @@
 import { FLEET_V1_USER, MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { ClusterRoleBinding } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import type { Session } from '../client/session.ts'
-import { typedClient } from '../client/typed-client.ts'
 
 const NAME = 'flotilla:fleet-socket'
 

@@ -1,11 +1,11 @@
 /** Reads the state of a host that is compared before and after its upgrade. */
 import { Pod, Unit } from '../../../crds/index.ts'
 import type { Kind, ObjectOf } from '../../../crds/kind/kind.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import type { Workload } from '../../../lib/update/health-gates.ts'
 import * as podState from '../../../lib/workloads/pod-state.ts'
 import { isActive, isInDesiredState, isServing } from '../../../lib/workloads/unit-state.ts'
 import type { Session } from '../client/session.ts'
-import { typedClient } from '../client/typed-client.ts'
 
 export type Reader = Pick<Session, 'api' | 'signal'>
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { typedClient } from '../../../../../bin/cli/client/typed-client.ts'
-import { Secret } from '../../../../../crds/kubernetes/index.ts'
+import { Secret } from '../../../../crds/kubernetes/index.ts'
+import { typedClient } from '../../../../lib/client/typed-client.ts'
 
 const test = suite('typed client of a command')
 
