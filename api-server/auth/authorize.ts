@@ -17,6 +17,7 @@ import {
 import { changesOnlyTestResult } from '../../crds/backup/restore-test.ts'
 import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/machine/volume-directories.ts'
 import { changesOnlyProgress, TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
+import { CONTROL_PLANE_PATH } from '../../lib/server-api/control-plane.ts'
 import { isAllowedMirror, isMirrorOn } from './mirror-restrictions.ts'
 
 export interface ResourceAttributes {
@@ -289,8 +290,10 @@ const CONTROLLERS: Role = {
     { verbs: ['patch'], groups: ['networking.k8s.io'], resources: ['ingresses'], subresources: ['status'] },
     // The ACME controller stores its account key and the certificates.
     { verbs: ['create'], groups: [''], resources: ['secrets'], subresources: OBJECT },
+    // Upgrades run a script on each machine. Creating Units already lets the controllers run code there as root.
+    { verbs: ['create', 'get'], groups: [FLOTILLA], resources: ['machines'], subresources: ['exec'] },
   ],
-  paths: DISCOVERY_PATHS,
+  paths: [...DISCOVERY_PATHS, { verbs: ['get'], paths: [`${CONTROL_PLANE_PATH}/members`] }],
 }
 
 const CERTIFICATES = {

@@ -5,7 +5,8 @@ import type { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
 import { claimsToBeMachine, MACHINES_GROUP, machineUser } from '../../crds/access/identity.ts'
 import { type ApiClient, connect } from '../../lib/client/client.ts'
-import { knownServers, serverOf } from '../../lib/client/known-servers.ts'
+import { knownServers } from '../../lib/client/known-servers.ts'
+import { serverOf, serversFile } from '../../lib/client/server-addresses.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
 import { CONFIG_DIR } from '../../lib/os/installation.ts'
 import type { LegacySettings } from '../../node-agent/etcd-v2-forward/listeners.ts'
@@ -48,7 +49,7 @@ export async function agent(flags: AgentFlags): Promise<void> {
   // Not fatal: units must start and keep running without a server.
   const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
   if (outdated !== undefined) log.error(outdated)
-  const file = join(dataDir, 'agent', 'servers.json')
+  const file = serversFile(dataDir, 'agent')
   const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
   const name = flags.name ?? machineNameFor(kubeconfig)
   const tls = certificateOf(kubeconfig)

@@ -2,14 +2,14 @@
  * Runs the controllers, either as `flotilla controllers` against any reachable API server, or in the process of `up`.
  */
 import { hostname } from 'node:os'
-import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
 import { addressText, parseListen } from '../../api-server/address.ts'
 import type { ApiServer } from '../../api-server/main.ts'
 import { CONTROLLER_CONNECTIONS, runControllers } from '../../controllers/main.ts'
 import { connect } from '../../lib/client/client.ts'
-import { knownServers, serverOf } from '../../lib/client/known-servers.ts'
+import { knownServers } from '../../lib/client/known-servers.ts'
+import { serverOf, serversFile } from '../../lib/client/server-addresses.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { checkCertificateValidity, loadKubeconfig } from '../cli/client/kubeconfig.ts'
 import { createLog, stopSignal } from './daemon.ts'
@@ -34,7 +34,7 @@ export async function controllers(flags: ControllersFlags): Promise<void> {
   if (outdated !== undefined) throw new Error(outdated)
   const [log, signal] = [createLog(flags.logLevel, 'controllers'), stopSignal()]
   const metrics = flags.metricsListen === undefined ? undefined : await listenForMetrics(flags.metricsListen, log)
-  const file = join(flags.dataDir, 'controllers', 'servers.json')
+  const file = serversFile(flags.dataDir, 'controllers')
   const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
   const client = connect({ kubeconfig, servers: servers.list, ...CONNECTION })
   // Controllers started by `up` use its PID, so that a restarted process resumes the leader lease immediately.

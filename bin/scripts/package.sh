@@ -115,6 +115,7 @@ Depends: libc6 (>= 2.34), libstdc++6 (>= 11), systemd (>= 249), dbus${libnode:+,
 Recommends: iproute2, nftables, conntrack, wireguard-tools, wireguard-go, haproxy, restic, rsync, attr, openssh-client, ca-certificates, docker.io | docker-ce
 Suggests: etcd-server
 Flotilla-Store-Formats: embedded=$(store_format embedded/format.ts) etcd=$(store_format etcd/layout.ts)
+Flotilla-Upgrade-Controller: yes
 Section: admin
 Priority: optional
 Description: runs a fleet of Linux machines like one

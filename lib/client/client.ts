@@ -11,8 +11,9 @@ import type { ApiObject, Kind, Metadata, ObjectOf } from '../../crds/kind/kind.t
 import { ServiceAccount } from '../../crds/kubernetes/index.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { type Credentials, type CredentialsSource, createCredentials } from './credentials.ts'
-import { createTransport, type Query, queryString, type Transport } from './transport.ts'
+import { createTransport, type Query, queryString, type Requests, type Transport } from './transport.ts'
 import { type WatchOptions, watchOnce } from './watch.ts'
+import { openSocket, type Sockets } from './websocket.ts'
 
 export interface CallOptions {
   /** Default 5 000 (lists: 30 000), scaled by the lease. */
@@ -135,7 +136,7 @@ export interface UpgradeOptions extends WriteOptions {
   readonly query?: Query
 }
 
-export interface ApiClient extends ApiReader, ApiWriter {
+export interface ApiClient extends ApiReader, ApiWriter, Requests, Sockets {
   /** Opens a connection to a subresource. The caller owns it. */
   upgrade(kind: Kind, name: string, options: UpgradeOptions): Promise<Duplex>
   createToken(account: string, options: TokenOptions): Promise<IssuedToken>
@@ -166,7 +167,10 @@ const PATCH_TYPES = { merge: 'application/merge-patch+json', json: 'application/
 export function connect(options: ConnectOptions): ApiClient {
   const credentials = createCredentials(options)
   const accept = `application/json${options.dropsManagedFields ? ';drop=metadata.managedFields' : ''}`
-  const { request, upgrade } = createTransport(credentials, options.userAgent ?? 'flotilla', { ...options, accept })
+  const { request, exchange, upgrade } = createTransport(credentials, options.userAgent ?? 'flotilla', {
+    ...options,
+    accept,
+  })
   return {
     ...createObjectClient(request),
     metadata: createMetadataClient(request, credentials, accept),
@@ -185,6 +189,8 @@ export function connect(options: ConnectOptions): ApiClient {
         body: scale,
       }),
     upgrade: (kind, name, o) => upgrade(objectPath(kind, name, o) + queryString(o.query), o.protocol, o.signal),
+    request: exchange,
+    openSocket: (path, signal) => openSocket(credentials, path, signal),
     reconnect: credentials.reconnect,
     close: () => credentials.close(),
   }

@@ -2,6 +2,7 @@
  * Client credentials. client-node's KubeConfig supports every method (certificates, tokens, exec plugins, proxies) but
  * creates a connection pool per request, so it is wrapped to use our pools.
  */
+import type { RequestOptions } from 'node:https'
 import { createSecureContext, type SecureContextOptions } from 'node:tls'
 import { type DispatcherOptions, HttpMethod, KubeConfig, RequestContext } from '@kubernetes/client-node'
 import { Agent, buildConnector, type Dispatcher } from 'undici'
@@ -18,6 +19,10 @@ export interface Access {
 export interface Credentials {
   /** Scheme, host, port and path prefix, without a slash at the end. */
   readonly server: string
+  /** The servers to fail over to. */
+  readonly servers: ServerList | undefined
+  /** Certificates and headers for a connection outside the pools. Rereads the credentials every time. */
+  httpsOptions(): Promise<RequestOptions>
   /** The dispatcher and headers for requests. Credential files are reread after `maxAgeMs`. */
   access(): Promise<Access>
   /** Reports an authentication failure, so that the next call rereads the credentials. */
@@ -84,6 +89,12 @@ export function createCredentials(source: CredentialsSource): Credentials {
   }
   return {
     server,
+    servers,
+    httpsOptions: async () => {
+      const options: RequestOptions = {}
+      await kubeconfig.applyToHTTPSOptions(options)
+      return options
+    },
     access: () => accessTo(calls),
     leaseAccess: () => accessTo(leases),
     invalidate: () => known.clear(),

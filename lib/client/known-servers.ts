@@ -3,11 +3,7 @@
  *
  * The list is polled, because it rarely changes and a watch would cost one more connection per machine.
  */
-import { readFileSync } from 'node:fs'
-import { mkdir, rename, writeFile } from 'node:fs/promises'
-import { dirname } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import type { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
 import { EndpointSlice } from '../../crds/kubernetes/endpoint-slice.ts'
 import { isServerSlice } from '../../crds/subnet/server-slices.ts'
@@ -16,6 +12,7 @@ import type { Runnable } from '../controller/runnable.ts'
 import { sleep, systemClock } from '../time/clock.ts'
 import { explainApiFailure, isApiError } from './api-error.ts'
 import type { ApiReader } from './client.ts'
+import { readServers, SERVER_NAME, writeServers } from './server-addresses.ts'
 import { createServerList, type ServerAddress, type ServerList } from './server-list.ts'
 
 export interface KnownServersOptions {
@@ -38,8 +35,6 @@ export interface KnownServers {
   follow(client: Pick<ApiReader, 'list'>): Runnable
 }
 
-/** The name in every server's certificate. */
-const SERVER_NAME = 'flotilla'
 const POLL_INTERVAL_MS = 30_000
 /** The first poll interval after a start, failure or change. */
 const FIRST_POLL_MS = 2_000
@@ -51,7 +46,7 @@ export function knownServers({
   log,
   refreshIntervalMs = POLL_INTERVAL_MS,
 }: KnownServersOptions): KnownServers {
-  let found = read(file)
+  let found = readServers(file)
   const list = createServerList([configured, ...found])
   const server = `${configured.host}:${configured.port}`
   const pause = createBackoff({ firstMs: Math.min(FIRST_POLL_MS, refreshIntervalMs), maxMs: refreshIntervalMs })
@@ -64,7 +59,9 @@ export function knownServers({
     found = now
     pause.reset()
     list.replace([configured, ...found])
-    await write(file, found).catch((err: unknown) => log.warn({ err, file }, 'cannot save the list of API servers'))
+    await writeServers(file, found).catch((err: unknown) =>
+      log.warn({ err, file }, 'cannot save the list of API servers'),
+    )
   }
   const start = async (client: Pick<ApiReader, 'list'>, signal: AbortSignal): Promise<void> => {
     let lastLogged: string | undefined
@@ -88,18 +85,6 @@ export function knownServers({
   }
 }
 
-/** Throws if the kubeconfig has no current cluster. */
-export function serverOf(kubeconfig: KubeConfig): ServerAddress {
-  const cluster = kubeconfig.getCurrentCluster()
-  if (!cluster) throw new Error('the kubeconfig names no current cluster')
-  const { hostname, port, protocol } = new URL(cluster.server)
-  const address = {
-    host: hostname.replace(/^\[(.*)\]$/, '$1'),
-    port: Number(port || (protocol === 'http:' ? 80 : 443)),
-  }
-  return cluster.tlsServerName === undefined ? address : { ...address, serverName: cluster.tlsServerName }
-}
-
 type Slice = Pick<EndpointSlice, 'endpoints' | 'ports' | 'metadata'>
 
 /** Every address on its slice's first TCP port; those that are not ready come last. */
@@ -115,25 +100,4 @@ export function addressesOf(slices: readonly Slice[]): ServerAddress[] {
     )
   })
   return all.toSorted((one, other) => Number(other.isReady) - Number(one.isReady)).map(({ address }) => address)
-}
-
-/** Empty if the file is missing or invalid; the configured server is still known. */
-function read(file: string): ServerAddress[] {
-  try {
-    const found: unknown = JSON.parse(readFileSync(file, 'utf8'))
-    return Array.isArray(found) ? found.filter(isAddress) : []
-  } catch {
-    return []
-  }
-}
-
-function isAddress(value: unknown): value is ServerAddress {
-  const { host, port, serverName } = (value ?? {}) as Record<string, unknown>
-  return typeof host === 'string' && Number.isInteger(port) && serverName === SERVER_NAME
-}
-
-async function write(file: string, servers: readonly ServerAddress[]): Promise<void> {
-  await mkdir(dirname(file), { recursive: true, mode: 0o700 })
-  await writeFile(`${file}.new`, JSON.stringify(servers), { mode: 0o600 })
-  await rename(`${file}.new`, file)
 }

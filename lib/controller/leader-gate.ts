@@ -93,6 +93,8 @@ export function gatedClient(client: ApiClient, run: LeaderGate['run']): ApiClien
     createToken: (account, options) => gated(options, (o) => client.createToken(account, o)),
     getScale: (resource, name, options) => gated(options, (o) => client.getScale(resource, name, o)),
     updateScale: (resource, scale, options) => gated(options, (o) => client.updateScale(resource, scale, o)),
+    request: (method, path, options) => gated(options, (o) => client.request(method, path, o)),
+    openSocket: (path, signal) => run(signal, (gatedSignal) => client.openSocket(path, gatedSignal)),
     watch: client.watch,
     upgrade: client.upgrade,
     reconnect: client.reconnect,

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The part of "flotilla upgrade" that runs on a host, as root. The client sends this text, and provides it in $script.
+# The part of "flotilla upgrade" that runs on a host, as root. lib/upgrade sends this text, and provides it in $script.
 # A rollback uses only bash, dpkg and systemd, so it works whatever state the new package is in.
 set -uo pipefail
 umask 022
@@ -7,41 +7,124 @@ export LC_ALL=C DEBIAN_FRONTEND=noninteractive PATH=/usr/sbin:/usr/bin:/sbin:/bi
 
 # Not in /var/lib/flotilla, where the sandboxed server could replace what root runs.
 state=/var/lib/flotilla-upgrade
+# SHA256.deb for each stored package.
+packages=$state/packages
+# The result of each recent attempt, under its ID: the outcome, and on further lines the cause of a failure.
+attempts=$state/attempts
 work=$state/work
 unit=flotilla-upgrade.service
 # Exists exactly while an upgrade is in progress.
 unit_file=/etc/systemd/system/$unit
 
-field() { dpkg-query --show --showformat="\${$1}" flotilla 2>/dev/null; }
-fail() { echo "$*" && exit 1; }
+EXIT_REFUSED=3
+EXIT_NO_COPY=4
+# Enough for two upgrades with two architectures.
+MAX_PACKAGES=4
+MAX_ATTEMPTS=20
+MAX_KILLS=2
 
+field() { dpkg-query --show --showformat="\${$1}" flotilla 2>/dev/null; }
+# fail MESSAGE [STATUS]
+fail() { echo "$1" >&2 && exit "${2:-$EXIT_REFUSED}"; }
+require_digest() { [[ $1 =~ ^[0-9a-f]{64}$ ]] || fail 'the digest is invalid'; }
+require_id() { [[ $1 =~ ^[[:alnum:]_][[:alnum:]_.-]{0,99}$ ]] || fail 'the ID of the attempt is invalid'; }
+has_digest() { [[ $(sha256sum <"$1") == "$2 "* ]]; }
+create_directories() { install -d -m 700 "$state" "$packages" "$attempts" || fail "cannot write to $state"; }
+# keep_newest DIRECTORY COUNT
+keep_newest() { ls -t "$1" | tail -n "+$(($2 + 1))" | xargs -I {} rm -f "$1/{}"; }
+
+# A server that is restarting must not be taken for a machine. The optional DNS service counts only while it runs.
 active_services() {
-  for name in flotilla-{server,controllers,agent,names}; do
-    if systemctl --quiet is-active "$name"; then echo "$name"; fi
+  local name
+  for name in flotilla-{server,controllers,agent}; do
+    if [[ $(systemctl is-active "$name") =~ ^(active|activating|deactivating)$ ]]; then echo "$name"; fi
   done
+  if systemctl --quiet is-active flotilla-names; then echo flotilla-names; fi
+}
+
+# "start" holds the lock until it has created the service.
+is_busy() { { [[ -d $state ]] && ! flock --shared --nonblock "$state" true; } || [[ -e $unit_file ]]; }
+running_attempt() { is_busy && cat "$work/id" 2>/dev/null; }
+
+# Fails if the attempt is unknown.
+print_attempt() {
+  if [[ -n $1 && $(running_attempt) == "$1" ]]; then
+    printf '%s\n' "attempt=$1" state=running
+  elif [[ -f $attempts/$1 ]]; then
+    printf '%s\n' "attempt=$1" "state=$(head -n 1 "$attempts/$1")" "message=$(sed 1d "$attempts/$1" | base64 -w 0)"
+  else
+    return 1
+  fi
 }
 
 # inspect VERSION: prints KEY=VALUE lines, and changes nothing.
 inspect() {
   local services version order=newer store=etcd
+  # Checked first: a package that is read afterward cannot be one that has been rolled back since.
+  if is_busy; then echo isBusy=true; fi
+  print_attempt "$(running_attempt || ls -t "$attempts" 2>/dev/null | head -n 1)"
   services=$(active_services | xargs)
-  echo "services=$services"
-  if [[ -e $unit_file ]]; then echo 'busy=true'; fi
+  printf '%s\n' "services=$services" "hostname=$HOSTNAME" "addresses=$(hostname -I)" \
+    "packages=$(ls "$packages" 2>/dev/null | sed 's/\.deb$//' | xargs)"
   [[ -n $services && $(systemctl show -P ExecStart $services) == *path=/usr/bin/flotilla\ * && -w /usr ]] || return 0
   version=$(field Version) || return 0
   if dpkg --compare-versions "$version" lt "$1"; then order=older; fi
   if dpkg --compare-versions "$version" eq "$1"; then order=same; fi
   if [[ -d /var/lib/flotilla/store ]]; then store=embedded; fi
-  printf '%s\n' "version=$version" "order=$order" "status=$(field Status)" "store=$store" "hostname=$HOSTNAME" \
-    "architecture=$(dpkg --print-architecture)" "formats=$(field Flotilla-Store-Formats)" "addresses=$(hostname -I)"
+  printf '%s\n' "version=$version" "build=$(installed_build)" "order=$order" "status=$(field Status)" "store=$store" \
+    "architecture=$(dpkg --print-architecture)" "formats=$(field Flotilla-Store-Formats)" \
+    "hasController=$(field Flotilla-Upgrade-Controller)"
 }
 
-# Keeps the reserve below which the agent evicts pods.
+# require_space DIRECTORY BYTES: keeps the reserve below which the agent evicts pods.
 require_space() {
   local size free
   read -r size free < <(df --output=size,avail -BM "$1" | tail -n 1 | tr -d M)
-  local needed=$(($2 + (size < 10240 ? size / 10 : 1024)))
+  local needed=$(($2 / 1024 / 1024 + 1 + (size < 10240 ? size / 10 : 1024)))
   ((free >= needed)) || fail "the disk of $1 has $free MiB free, but the upgrade needs $needed MiB"
+}
+
+# verify SHA256: fails unless the package is stored and intact. Removes a corrupt copy.
+verify() {
+  require_digest "$1"
+  local file=$packages/$1.deb
+  [[ -f $file ]] || fail 'the package is not stored on this host' $EXIT_NO_COPY
+  has_digest "$file" "$1" || { rm -f "$file"; fail 'the stored package was corrupt' $EXIT_NO_COPY; }
+  # Packages are collected in the order of their last use.
+  touch -c "$file" || true
+}
+
+# send SHA256: prints the package.
+send() { verify "$1" && cat "$packages/$1.deb"; }
+
+# store SHA256 BYTES: reads the package from standard input.
+store() {
+  require_digest "$1"
+  create_directories
+  # A power failure leaves these behind.
+  find "$packages" -name '.partial.*' -mmin +30 -delete
+  require_space "$state" "$2"
+  partial=$packages/.partial.$$
+  trap 'rm -f "$partial"' EXIT
+  head -c "$2" >"$partial" || fail "cannot write to $packages"
+  has_digest "$partial" "$1" || fail 'the package arrived incomplete or corrupt' $EXIT_NO_COPY
+  sync "$partial" && mv "$partial" "$packages/$1.deb" && sync "$packages" || fail "cannot write to $packages"
+  keep_newest "$packages" $MAX_PACKAGES
+}
+
+# prune SHA256...: removes all other packages.
+prune() {
+  local file
+  for file in "$packages"/*.deb; do
+    [[ " $* " == *" $(basename "$file" .deb) "* ]] || rm -f "$file"
+  done
+}
+
+remove_older_versions() {
+  local file
+  for file in "$packages"/*.deb; do
+    if dpkg --compare-versions "$(dpkg-deb --field "$file" Version)" lt "$(field Version)"; then rm -f "$file"; fi
+  done
 }
 
 # Setting no selections takes dpkg's locks and changes nothing.
@@ -67,46 +150,59 @@ repack_installed() {
   dpkg-deb --build -Znone "$root" "$work/previous.deb" >/dev/null && rm -r "$root"
 }
 
+# The attempt counts as running until the host is free for the next one.
 clean_up() {
   nft delete table ip flotilla-upgrade 2>/dev/null
   systemctl --quiet disable "$unit" 2>/dev/null
-  rm -rf "$work" "$unit_file"
+  rm -rf "$work"/{root,*.deb} "$unit_file" "$work"
   systemctl daemon-reload
 }
 
-# start VERSION SHA256 MEBIBYTES SECONDS CAN_ROLL_BACK: reads one line of check settings and then the package from
-# standard input, and hands over to a service. If this fails, the host is unchanged.
+# start ID SHA256 INSTALLED_BYTES SECONDS CAN_ROLL_BACK: reads one line of check settings from standard input, hands
+# over to a service, and prints the attempt. If this fails, the host is unchanged.
 start() {
-  local settings
-  mkdir -p -m 700 "$state" && exec 9<"$state" || exit
-  flock --wait 5 9 && [[ ! -e $unit_file ]] || fail 'another upgrade is in progress'
-  dpkg --compare-versions "$(field Version)" lt "$1" || fail "version $(field Version) was installed in the meantime"
-  rm -rf "$work" "$state/result"
-  require_space "$state" "$3"
-  require_space /usr/lib/flotilla $(($3 / 2))
-  wait_for_dpkg || exit
+  local id=$1 digest=$2 installed_bytes=$3 seconds=$4 can_roll_back=$5 settings version message
+  require_id "$id"
+  read -r settings || exit
+  create_directories
+  exec 9<"$state"
+  if ! flock --wait 5 9 || [[ -e $unit_file ]]; then
+    print_attempt "$id" || fail 'another upgrade is in progress'
+    return
+  fi
+  rm -rf "$work"
+  if print_attempt "$id"; then return; fi
+
   trap clean_up EXIT
-  mkdir "$work" && read -r settings && echo "$settings" >"$work/check.json" && cat >"$work/new.deb" || exit
-  [[ $(sha256sum <"$work/new.deb") == "$2 "* ]] || fail 'the package arrived incomplete'
+  rm -f "$state/result"
+  # The previous version exists twice while it is repacked.
+  require_space "$state" $((2 * installed_bytes))
+  require_space /usr/lib/flotilla "$installed_bytes"
+  mkdir "$work" && echo "$id" >"$work/id" && echo "$settings" >"$work/check.json" || fail "cannot write to $work"
+  (verify "$digest") && ln "$packages/$digest.deb" "$work/new.deb" || exit $EXIT_REFUSED
+  version=$(dpkg-deb --field "$work/new.deb" Version) || exit $EXIT_REFUSED
+  dpkg --compare-versions "$(field Version)" le "$version" || fail "the newer version $(field Version) is installed"
+  message=$(wait_for_dpkg) || fail "$message"
   repack_installed || fail 'cannot save the installed package for a rollback'
-  printf '%s\n' "$script" >"$state/upgrade.sh" && sync -f "$state" || exit
+  printf '%s\n' "$script" >"$state/upgrade.sh" && sync -f "$state" || fail "cannot write to $state"
   # The client's disconnection must no longer remove the files.
   trap '' TERM HUP INT
-  cat >"$unit_file" <<UNIT || exit
+  cat >"$unit_file" <<UNIT || fail "cannot write $unit_file"
 [Unit]
-Description=Flotilla upgrade to $1
+Description=Flotilla upgrade to $version
 StartLimitIntervalSec=0
 
 [Service]
-ExecStart=/bin/bash $state/upgrade.sh run $(field Version) $4 $5 $(active_services | xargs)
+ExecStart=/bin/bash $state/upgrade.sh run $(field Version) $seconds $can_roll_back $(active_services | xargs)
 Restart=on-failure
 RestartSec=2
 
 [Install]
 WantedBy=multi-user.target
 UNIT
-  systemctl --quiet enable --now "$unit" || exit
+  systemctl --quiet enable --now "$unit" || exit $EXIT_REFUSED
   trap - EXIT
+  print_attempt "$id"
 }
 
 install_package() {
@@ -122,20 +218,24 @@ check_services() {
   local name id
   for name in "${services[@]}"; do
     id=$(systemctl show -P InvocationID "$name")
-    if systemctl --quiet is-active "$name" && [[ $id == "${invocations[$name]:=$id}" ]]; then continue; fi
+    if [[ $id == "${invocations[$name]:=$id}" ]] && systemctl --quiet is-active "$name"; then continue; fi
     echo "$name has exited:"
     journalctl --quiet --output=cat --since="@$started" "_SYSTEMD_UNIT=$name.service" | tail -n 8 | cut -c 1-300
     return 1
   done
 }
 
-# The new program must confirm its health in time. Silence, a crash or any other output is a failure.
-try_new_package() {
-  systemctl list-units --failed --plain --no-legend | cut -d ' ' -f 1 >"$work/failed-units"
-  install_package "$work/new.deb" || return
-  timeout --kill-after=5 "$seconds" /usr/bin/flotilla __check-upgrade "$work" >"$work/verdict" 2>&1 &
+# Whether a service that check_services has seen was ended by SIGKILL, which need not be the package's fault.
+was_killed() {
+  journalctl --sync
+  [[ -n $(journalctl --quiet --since="@$started" EXIT_CODE=killed EXIT_STATUS=9 "${invocations[@]/#/INVOCATION_ID=}") ]]
+}
+
+# check_health SECONDS: the new program must confirm its health in time. Silence or a crash is a failure.
+check_health() {
+  timeout --kill-after=5 "$1" /usr/bin/flotilla __check-upgrade "$work" >"$work/verdict" 2>&1 &
   while kill -0 $! 2>/dev/null; do
-    check_services || { kill $! && return 1; }
+    check_services || { kill $! 2>/dev/null; wait $!; return 1; }
     sleep 0.5
   done
   check_services || return
@@ -144,8 +244,31 @@ try_new_package() {
   return 1
 }
 
+try_new_package() {
+  local name old_invocations deadline kills=0
+  systemctl list-units --failed --plain --no-legend | cut -d ' ' -f 1 >"$work/failed-units"
+  old_invocations=$(systemctl show -P InvocationID "${services[@]}")
+  install_package "$work/new.deb" || return
+  # The package ignores a failed restart, and after a rebuild the old process would report the expected version.
+  for name in "${services[@]}"; do
+    if [[ $old_invocations == *"$(systemctl show -P InvocationID "$name")"* ]]; then systemctl restart "$name"; fi
+  done
+  deadline=$((SECONDS + seconds))
+  until check_health $((deadline > SECONDS ? deadline - SECONDS : 1)); do
+    ((++kills <= MAX_KILLS)) && was_killed || return
+    systemctl start "${services[@]}"
+    invocations=()
+  done
+}
+
+# 0.3.0 clients read $state/result.
 finish() {
-  { echo "$1" && cat "$work/failure"; } | tee "$state/result.new" && mv "$state/result"{.new,} && sync -f "$state" || exit
+  { echo "$1" && cat "$work/failure"; } | tee "$attempts/$(<"$work/id")" "$state/result.new" || exit
+  sync -f "$state" && mv "$state/result"{.new,} && sync "$state" || exit
+  keep_newest "$attempts" $MAX_ATTEMPTS
+  if [[ $1 == upgraded ]]; then remove_older_versions; fi
+  # Keeps the next "start" waiting until this service has exited.
+  exec 9<"$state" && flock --wait 10 9
   clean_up
   exit 0
 }
@@ -176,11 +299,11 @@ run() {
   finish failed
 }
 
-# Prints the outcome, and on further lines the cause of a failure.
-result() {
-  if [[ -e $unit_file ]]; then systemctl start "$unit"; fi
-  while [[ -e $unit_file ]]; do sleep 0.5; done
-  cat "$state/result"
+# attempt ID: prints the attempt if it is known, and resumes one whose service was stopped.
+attempt() {
+  require_id "$1"
+  if [[ -e $unit_file ]]; then flock --shared --nonblock "$state" systemctl --no-block start "$unit" 2>/dev/null; fi
+  print_attempt "$1" || true
 }
 
 "$@"

@@ -2,7 +2,7 @@
 
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Machine } from '../../crds/index.ts'
+import type { Lease, Machine } from '../../crds/index.ts'
 import { run } from '../../lib/os/command.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { CheckSettings, Workload } from '../../lib/update/health-gates.ts'
@@ -12,7 +12,8 @@ import { failedUnits, systemBus } from './system-bus.ts'
 
 /** The fleet's view of the host. */
 export interface FleetQueries {
-  readonly getMachine: () => Promise<Machine | undefined>
+  readonly getMachine: (name: string) => Promise<Machine>
+  readonly getLease: (machine: string) => Promise<Lease>
   readonly listWorkloads: () => Promise<readonly Workload[]>
   /** Rejects unless an API server is ready. */
   readonly pingServer: (signal: AbortSignal) => Promise<void>
@@ -38,7 +39,7 @@ export async function waitUntilHealthy(
   fleet: FleetQueries,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const health = createHostHealth(fleet)
+  const health = createHostHealth(fleet, settings.machine)
   const findFailure = async (): ReturnType<Health['findFailure']> => {
     const failure = await health.findFailure(settings, signal)
     if (failure || !settings.isServer) return failure
@@ -60,7 +61,7 @@ export async function waitUntilHealthy(
   return false
 }
 
-function createHostHealth(fleet: FleetQueries): Health {
+function createHostHealth(fleet: FleetQueries, machine: string | undefined): Health {
   return machineHealth({
     driver: {
       observe: async ([unit = '']) => {
@@ -71,11 +72,25 @@ function createHostHealth(fleet: FleetQueries): Health {
     failedUnits: () => failedUnits(systemBus()),
     workloads: fleet.listWorkloads,
     conditions: async () => {
-      const status = (await fleet.getMachine())?.status
-      if (status?.agentVersion !== packageFile.version) throw new Error('the new agent has not reported to a server')
+      if (machine === undefined) return []
+      const { status } = await fleet.getMachine(machine)
+      if (
+        status?.agentVersion !== packageFile.version ||
+        !(await isRenewedByRunningAgent(await fleet.getLease(machine)))
+      )
+        throw new Error('the new agent has not reported to a server')
       return status.conditions ?? []
     },
     awaitedPods: () => undefined,
     pingServer: fleet.pingServer,
   })
+}
+
+/** After a rebuild, the version does not distinguish the new agent's reports. Both times are from this host's clock. */
+async function isRenewedByRunningAgent(lease: Lease): Promise<boolean> {
+  const { stdout } = await run('systemctl', ['show', '-P', 'ExecMainStartTimestampMonotonic', 'flotilla-agent'])
+  const nowMicroseconds = Number(process.hrtime.bigint() / 1_000n)
+  const agentAgeMs = (nowMicroseconds - Number(stdout)) / 1_000
+  const renewalAgeMs = Date.now() - Date.parse(lease.spec?.renewTime ?? '')
+  return renewalAgeMs < agentAgeMs
 }

@@ -1,28 +1,26 @@
 /** The CLI's view of the shared transport: untyped paths, kubeconfig discovery, and errors worded for a terminal. */
 import { readFileSync } from 'node:fs'
-import type { RequestOptions as HttpsOptions } from 'node:https'
 import { KubeConfig } from '@kubernetes/client-node'
 import { ApiError, type Cause, explainUnreachable } from '../../../lib/client/api-error.ts'
 import { createCredentials } from '../../../lib/client/credentials.ts'
 import { createServerList, type ServerAddress } from '../../../lib/client/server-list.ts'
 import { createTransport, type RequestOptions, type Requests, type Transport } from '../../../lib/client/transport.ts'
+import { openSocket, type Sockets } from '../../../lib/client/websocket.ts'
 import { parseJson, toJson } from '../../../lib/encoding/json.ts'
 import { isInstalled } from '../../../lib/os/installation.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { type KubeconfigChoice, kubeconfigPaths, ownServerAddresses } from './kubeconfig.ts'
+import { agentServerAddresses, type KubeconfigChoice, kubeconfigPaths, ownServerAddresses } from './kubeconfig.ts'
 
 export { lineBatches } from '../../../lib/encoding/lines.ts'
 
 /** Calls reject with `ApiError`, `UnreachableError` or the signal's reason. */
-export interface Api extends Requests, Pick<Transport, 'stream'> {
+export interface Api extends Requests, Sockets, Pick<Transport, 'stream'> {
   readonly server: string
   /** The namespace of the kubeconfig's context. */
   readonly namespace: string
   /** In PEM format; undefined if the kubeconfig has none. */
   readonly caCertificate: string | undefined
-  /** Certificates and headers for opening a WebSocket. */
-  upgradeOptions(): Promise<HttpsOptions>
   close(): Promise<void>
 }
 
@@ -34,7 +32,7 @@ export function openApi(
 ): Api {
   const paths = kubeconfigPaths(choice, env)
   const kubeconfig = readKubeconfigs(paths)
-  const addresses = servers ?? ownServerAddresses(kubeconfig, paths[0])
+  const addresses = servers ?? agentServerAddresses(kubeconfig, paths[0]) ?? ownServerAddresses(kubeconfig, paths[0])
   const timeoutMs = scaledTimeout(COMMAND_TIMEOUT_MS)
   const credentials = createCredentials({
     kubeconfig,
@@ -64,11 +62,7 @@ export function openApi(
       const fail = failure(options.signal)
       return catchStreamError(await transport.stream(path, omitEmptyParameters(options)).catch(fail), fail)
     },
-    upgradeOptions: async () => {
-      const options: HttpsOptions = {}
-      await kubeconfig.applyToHTTPSOptions(options)
-      return options
-    },
+    openSocket: (path, signal) => openSocket(credentials, path, signal).catch(failure(signal)),
     close: () => credentials.close(),
   }
 }

@@ -7,9 +7,10 @@ import { basename, delimiter, dirname, join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
 import { machineUser } from '../../../crds/access/identity.ts'
 import { REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
+import { readServers, serverOf, serversFile } from '../../../lib/client/server-addresses.ts'
 import type { ServerAddress } from '../../../lib/client/server-list.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
-import { DEFAULT_DATA_DIR, isInstalled } from '../../../lib/os/installation.ts'
+import { CONFIG_DIR, DATA_DIR, DEFAULT_DATA_DIR, isInstalled } from '../../../lib/os/installation.ts'
 import { checkClock } from '../../../lib/time/clock.ts'
 import { describeFileError } from '../terminal/failure.ts'
 
@@ -44,6 +45,12 @@ function missing(wanted: readonly string[], named: string | undefined, listed: r
     ? 'run this as root on a server ("flotilla install server" creates one)'
     : 'start a fleet with "flotilla up"'
   return `there is no kubeconfig at ${paths}: ${next}, or name one with --kubeconfig FILE`
+}
+
+/** Every server that the installed agent knows, if `path` is its kubeconfig. The one it joined through may be gone. */
+export function agentServerAddresses(config: KubeConfig, path: string): ServerAddress[] | undefined {
+  if (path !== join(CONFIG_DIR, 'kubeconfig')) return undefined
+  return [serverOf(config), ...readServers(serversFile(DATA_DIR, 'agent'))]
 }
 
 /**

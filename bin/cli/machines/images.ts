@@ -3,11 +3,11 @@ import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { Readable } from 'node:stream'
 import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
+import { attach, captureOutput } from '../../../lib/client/exec.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
 import { describeFailure } from '../client/api.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { openSocket, receive, sendInput } from './exec.ts'
 
 /** Each machine receives the whole archive. */
 const AT_ONCE = 4
@@ -49,24 +49,15 @@ export async function loadImages(session: Session, file: string, machines: reado
 
 /** Resolves with the names of the images. */
 async function send(session: Session, file: string, machine: string, onSent: (bytes: number) => void): Promise<string> {
-  const { signal } = session
-  const socket = await openSocket(session, `${objectPath(MACHINES, machine)}/images`)
+  const { api, signal } = session
+  const socket = await api.openSocket(`${objectPath(MACHINES, machine)}/images`, signal)
   const archive = createReadStream(file)
-  const stop = (): void => socket.terminate()
-  signal.addEventListener('abort', stop, { once: true })
-  let names = ''
-  const write = async (piece: string | Uint8Array): Promise<void> => {
-    names += Buffer.from(piece as Uint8Array).toString()
-  }
+  const stdin = Readable.from(counted(archive, onSent))
   try {
-    const ended = receive({ signal, out: { write, errorBytes: write } }, socket)
-    sendInput(Readable.from(counted(archive, onSent)), socket)
-    await ended
-    return names.trim().replaceAll('\n', ', ')
+    const { stdout, stderr } = await captureOutput((output) => attach(socket, { ...output, stdin }, signal))
+    return (stdout + stderr).trim().replaceAll('\n', ', ')
   } finally {
-    signal.removeEventListener('abort', stop)
     archive.destroy()
-    socket.terminate()
   }
 }
 

@@ -1,15 +1,21 @@
 /** `flotilla __check-upgrade`, which upgrade-host.sh runs on a host that it has just upgraded. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { text } from 'node:stream/consumers'
-import { Machine } from '../../../crds/index.ts'
+import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { Lease, Machine } from '../../../crds/index.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
+import { listWorkloads } from '../../../lib/upgrade/checks.ts'
 import { type FleetQueries, readCheckSettings, waitUntilHealthy } from '../../../node-agent/update/health-check.ts'
 import { openApi } from '../../cli/client/api.ts'
 import { assess } from '../../cli/client/diagnosis.ts'
-import type { CommandContext } from '../../cli/client/session.ts'
-import { list, listWorkloads, type Reader } from '../../cli/upgrade/workloads.ts'
+import type { CommandContext, Session } from '../../cli/client/session.ts'
+
+type Reader = Pick<Session, 'api' | 'signal'>
+
+/** Shorter than the limit of a gate, because a canceled request does not cause a failover. */
+const PING_TIMEOUT_MS = 8_000
 
 /** Prints `healthy` once all checks have passed for the soak time. Rejects with a failure that outlasts its timeout. */
 export async function checkUpgrade(directory: string, { signal, print }: CommandContext): Promise<void> {
@@ -22,15 +28,14 @@ export async function checkUpgrade(directory: string, { signal, print }: Command
 }
 
 function createFleetQueries(reader: Reader, machineName: string | undefined): FleetQueries {
+  const { api, signal } = reader
+  const client = typedClient(api)
   return {
-    getMachine: async () => {
-      const [machine] = await list(reader, Machine, `metadata.name=${machineName}`)
-      return machine
-    },
-    listWorkloads: () => listWorkloads(reader, machineName),
-    pingServer: async (signal) => {
-      await text(await reader.api.stream('/readyz', { silenceMs: 0, signal }))
-    },
+    getMachine: (name) => client.get(Machine, name, { signal }),
+    getLease: (name) => client.get(Lease, name, { namespace: MACHINE_LEASES, signal }),
+    listWorkloads: () => listWorkloads(api, machineName, signal),
+    pingServer: async (deadline) =>
+      void (await api.request('GET', '/readyz', { signal: deadline, timeoutMs: PING_TIMEOUT_MS })),
     findLeaderProblem: async () => {
       try {
         const [leader] = await assess(reader, [{ kind: CONTROL_PLANE, name: 'leader' }])

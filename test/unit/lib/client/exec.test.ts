@@ -2,8 +2,8 @@ import { Readable } from 'node:stream'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { WebSocket } from 'ws'
-import { sendInput } from '../../../../../bin/cli/machines/exec.ts'
-import { until } from '../../../../support/until.ts'
+import { sendInput } from '../../../../lib/client/exec.ts'
+import { until } from '../../../support/until.ts'
 
 const test = suite('input of a remote command')
 

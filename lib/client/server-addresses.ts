@@ -1,0 +1,46 @@
+/** The addresses of API servers that are known without a request: from a kubeconfig, and from a daemon's cache file. */
+import { readFileSync } from 'node:fs'
+import { mkdir, rename, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import type { KubeConfig } from '@kubernetes/client-node'
+import type { ServerAddress } from './server-list.ts'
+
+/** The name in every server's certificate. */
+export const SERVER_NAME = 'flotilla'
+
+/** Throws if the kubeconfig has no current cluster. */
+export function serverOf(kubeconfig: KubeConfig): ServerAddress {
+  const cluster = kubeconfig.getCurrentCluster()
+  if (!cluster) throw new Error('the kubeconfig names no current cluster')
+  const { hostname, port, protocol } = new URL(cluster.server)
+  const address = {
+    host: hostname.replace(/^\[(.*)\]$/, '$1'),
+    port: Number(port || (protocol === 'http:' ? 80 : 443)),
+  }
+  return cluster.tlsServerName === undefined ? address : { ...address, serverName: cluster.tlsServerName }
+}
+
+export function serversFile(dataDir: string, daemon: 'agent' | 'controllers'): string {
+  return join(dataDir, daemon, 'servers.json')
+}
+
+/** Empty if the file is missing or invalid; the configured server is still known. */
+export function readServers(file: string): ServerAddress[] {
+  try {
+    const found: unknown = JSON.parse(readFileSync(file, 'utf8'))
+    return Array.isArray(found) ? found.filter(isAddress) : []
+  } catch {
+    return []
+  }
+}
+
+function isAddress(value: unknown): value is ServerAddress {
+  const { host, port, serverName } = (value ?? {}) as Record<string, unknown>
+  return typeof host === 'string' && Number.isInteger(port) && serverName === SERVER_NAME
+}
+
+export async function writeServers(file: string, servers: readonly ServerAddress[]): Promise<void> {
+  await mkdir(dirname(file), { recursive: true, mode: 0o700 })
+  await writeFile(`${file}.new`, JSON.stringify(servers), { mode: 0o600 })
+  await rename(`${file}.new`, file)
+}
