@@ -20,7 +20,7 @@ import { type Fleet, findFleet, isSameFleet, openThroughServer } from './fleet.t
 import { type Host, inspectHost } from './host.ts'
 import { fetchKubeconfig, prepareKubeconfigPath } from './kubeconfig.ts'
 import type { LoginContext } from './login.ts'
-import { choosePackage, readPackages } from './packages.ts'
+import { choosePackage, findRebuild, readPackages } from './packages.ts'
 import { createPrompts } from './prompts.ts'
 import { disconnect } from './ssh.ts'
 import { checkMachine, checkServer, installFirstServer, installPackages, joinFleet } from './steps.ts'
@@ -123,6 +123,11 @@ function assertCanJoin(host: Host, allHosts: readonly Host[], fleet: Fleet | und
 
 async function ensurePackages(host: Host, fleet: Fleet | undefined, context: Context): Promise<void> {
   const deb = choosePackage(host, context.packages, fleet?.version)
+  const rebuild = findRebuild(host, context.packages)
+  if (rebuild && !deb)
+    context.note(
+      `${host.target}: keeps another build of ${host.version}; to replace it, run "flotilla upgrade ${rebuild.path}"`,
+    )
   const createsFleet = fleet === undefined && host.target === context.targets[0]
   const becomesServer = !host.isServer && (context.asServers || createsFleet)
   const withEtcd = becomesServer && !host.hasEtcd

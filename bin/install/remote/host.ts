@@ -8,6 +8,8 @@ export interface Host extends Connection {
   readonly architecture: string | undefined
   /** The version of the Flotilla package, if it is completely installed. */
   readonly version: string | undefined
+  /** Compares with `DebianPackage.build`. */
+  readonly build: string | undefined
   readonly hasEtcd: boolean
   /** The server's service is enabled. */
   readonly isServer: boolean
@@ -23,12 +25,14 @@ export const ADMIN_KUBECONFIG = '/var/lib/flotilla/kubeconfig'
 
 export async function inspectHost(target: string, context: LoginContext): Promise<Host> {
   const connection = await logIn(target, context)
-  const fields = parseFields(await connection.run(loadScript('inspect', [ADMIN_KUBECONFIG])))
+  const script = loadScript('installed-build') + loadScript('inspect', [ADMIN_KUBECONFIG])
+  const fields = parseFields(await connection.run(script))
   return {
     ...connection,
     hostname: fields.hostname,
     architecture: fields.architecture,
     version: fields.version,
+    build: fields.build,
     hasEtcd: fields.hasEtcd === 'yes',
     isServer: fields.isServer === 'yes',
     hasAdminKubeconfig: fields.hasAdminKubeconfig === 'yes',

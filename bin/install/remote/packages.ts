@@ -49,7 +49,8 @@ export function choosePackage(
 
   // A member is never upgraded here, because that requires a rollout.
   const isMember = host.ca !== undefined
-  if (installed && (isMember || compareReleases(installed, wanted) === 0)) return undefined
+  if (installed && isMember) return undefined
+  if (installed && compareReleases(installed, wanted) === 0) return findRebuild(host, packages)
 
   if (deb === undefined)
     throw new Error(`no package for its architecture, ${architecture}: pass --package FILE; see "npm run package"`)
@@ -58,4 +59,10 @@ export function choosePackage(
   if (installed && compareReleases(installed, wanted) > 0)
     throw new Error(`it has the newer ${installed}: run "apt remove flotilla" on it`)
   return deb
+}
+
+/** The package that has the host's version, but other files. */
+export function findRebuild(host: Host, packages: readonly DebianPackage[]): DebianPackage | undefined {
+  const deb = packages.find(({ architecture }) => architecture === host.architecture)
+  return deb?.version === host.version && deb?.build !== host.build ? deb : undefined
 }

@@ -3,7 +3,14 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { installationRoot } from '../../../lib/os/installation.ts'
 
-type ScriptName = 'prelude' | 'probe' | 'check-password' | 'inspect' | 'install-packages' | 'check-machine'
+type ScriptName =
+  | 'prelude'
+  | 'probe'
+  | 'check-password'
+  | 'installed-build'
+  | 'inspect'
+  | 'install-packages'
+  | 'check-machine'
 
 /** The text of a script in manifests/install/remote, with `args` as its positional parameters. */
 export function loadScript(name: ScriptName, args: readonly string[] = []): string {

@@ -12,6 +12,7 @@ if command -v etcd >/dev/null; then echo hasEtcd=yes; fi
 
 # Prints nothing for a package that is only partly installed.
 dpkg-query --status flotilla | sed -n '/^Status: [a-z]* ok installed$/,$s/^Version: /version=/p'
+echo "build=$(installed_build)"
 
 admin_kubeconfig=/dev/null
 if systemctl --quiet is-enabled flotilla-server; then

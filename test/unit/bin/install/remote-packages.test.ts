@@ -26,4 +26,12 @@ test("a host is not downgraded, and gets no other version than the fleet's", () 
   assert.throws(() => choose({ version: '0.1.0' }, '0.1.0'), /the fleet runs 0\.1\.0: upgrade it/)
 })
 
+test('a rebuilt package replaces the same version, except on a member', () => {
+  const deb = { ...PACKAGES[0], build: 'new' } as DebianPackage
+  const host = { architecture: deb.architecture, version: deb.version, build: 'old' } as Host
+  assert.is(choosePackage(host, [deb]), deb)
+  assert.is(choosePackage({ ...host, build: 'new' }, [deb]), undefined)
+  assert.is(choosePackage({ ...host, ca: 'ca' }, [deb]), undefined)
+})
+
 test.run()
