@@ -1,12 +1,15 @@
 /** Debian hosts with the packages of packages.sh in /opt/packages/all. */
 import { join } from 'node:path'
 import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
+import { RELEASE_COMMITS } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 
 export const PACKAGES = '/opt/packages/all'
 export const WAIT_TIMEOUT_MS = 60_000
 /** All hosts share the cores of one. */
 export const LEASE = '--lease-duration 2m'
+
+const RELEASES = (['0.2.0', '0.3.0'] as const).map((version) => `${version}=${RELEASE_COMMITS[version]}`).join(' ')
 
 export type UpgradeHosts = Awaited<ReturnType<typeof openUpgradeHosts>>
 
@@ -16,10 +19,14 @@ export async function openUpgradeHosts(repository: readonly string[] = []) {
   return {
     ...hosts,
     async createAll(names: readonly string[]) {
-      const { code, output } = await hosts.clone(`cp -r "$(${join(import.meta.dirname, 'packages.sh')})" $OUT/all`)
+      const { code, output } = await hosts.clone(
+        `cp -r "$(${join(import.meta.dirname, 'packages.sh')} ${RELEASES})" $OUT/all`,
+      )
       if (code !== 0) throw new Error(output)
       await Promise.all(names.map(hosts.create))
     },
+    /** The path of a host's file for this process. */
+    path: (name: string, file: string) => `/proc/${hosts.machine(name).pid()}/root${file}`,
     joinLine: async (server: string, options = '') =>
       /^flotilla join .*$/m.exec(await on(server, `flotilla token create ${options}`))?.[0] ?? 'false',
     /** Runs a command that may fail, and may take minutes. */

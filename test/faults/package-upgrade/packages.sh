@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Builds release 0.2.0, this tree, and a newer and several broken packages from it, and prints their directory.
+# Usage: packages.sh VERSION=COMMIT...
+# Builds those releases, this tree, and rebuilt, newer and broken packages from it, and prints their directory.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 export FAST=1 NODE_LICENSE=$PWD/LICENSE
@@ -12,26 +13,32 @@ mkdir -p "$out"
 exec 9>"$out.lock"
 flock 9
 
-if [[ ! -e $out/0.2.0.deb ]]; then
-  mkdir "$work/old"
-  git archive 2c7118d4 | tar -x -C "$work/old"
-  ln -s "$PWD/node_modules" "$work/old/"
-  (cd "$work/old" && OUT=$work/old npm run --silent package >&2)
-  mv "$work"/old/*.deb "$out/0.2.0.deb"
-fi
+for release in "$@"; do
+  version=${release%=*} old=$work/${release#*=}
+  [[ ! -e $out/$version.deb ]] || continue
+  mkdir "$old"
+  git archive "${release#*=}" | tar -x -C "$old"
+  ln -s "$PWD/node_modules" "$old/"
+  (cd "$old" && OUT=$old npm run --silent package >&2)
+  mv "$old"/*.deb "$out/$version.deb"
+done
 
-# variant NAME SCRIPT: repacks the newer package after running SCRIPT in a copy of its tree.
+# variant NAME SCRIPT: repacks $work/tree after running SCRIPT in a copy of it.
 variant() {
   cp -al "$work/tree" "$work/$1"
   (cd "$work/$1" && eval "$2")
   dpkg-deb --build --root-owner-group -Zzstd -z1 "$work/$1" "$out/$1.deb" >/dev/null
 }
+hang() { sed -i "2i [ \"\$1\" != $1 ] || exec sleep infinity" usr/lib/flotilla/flotilla; }
 crash() { sed -i "2i [ \"\$1\" != $1 ] || { echo 'this $1 is broken'; exit 1; }" usr/lib/flotilla/flotilla; }
 
 if [[ $(cat "$out/inputs" 2>/dev/null) != "$inputs" ]]; then
   OUT=$work bash bin/scripts/package.sh >&2
   mv "$work"/*.deb "$out/current.deb"
   dpkg-deb --raw-extract "$out/current.deb" "$work/tree"
+  variant rebuilt 'echo 1 >usr/lib/flotilla/rebuilt'
+  variant rebuilt-again 'echo 2 >usr/lib/flotilla/rebuilt'
+  variant rebuilt-agent-hangs 'hang agent'
   sed -i 's/^Version: .*/Version: 9.0.0/' "$work/tree/DEBIAN/control"
   sed -i 's/name:"flotilla",version:"[^"]*"/name:"flotilla",version:"9.0.0"/' "$work"/tree/usr/lib/flotilla/dist/*.js
   # As in a real release, the files that the running programs were loaded from disappear.
@@ -40,6 +47,7 @@ if [[ $(cat "$out/inputs" 2>/dev/null) != "$inputs" ]]; then
   variant newer :
   variant cannot-start 'rm usr/lib/flotilla/node; sed -i "2i exit 1" DEBIAN/{prerm,postrm}'
   variant server-crashes 'crash server'
+  variant controllers-crash 'crash controllers'
   variant agent-crashes 'crash agent'
   variant migrates 'crash server; sed -i "s/embedded=[0-9]*/embedded=99/" DEBIAN/control'
   variant older 'rm -r usr; sed -i "s/^Version: .*/Version: 0.0.1/" DEBIAN/control'

@@ -15,7 +15,8 @@ const SETTINGS: CheckSettings = {
 }
 
 const LEADERLESS_FLEET: FleetQueries = {
-  getMachine: async () => undefined,
+  getMachine: () => Promise.reject(new Error('no machine')),
+  getLease: () => Promise.reject(new Error('no lease')),
   listWorkloads: async () => [],
   pingServer: async () => {},
   findLeaderProblem: async () => 'no leader',
