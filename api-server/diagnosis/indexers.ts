@@ -21,6 +21,7 @@ import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { directoryMachine, directoryState } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING, READY } from '../../crds/unit/unit-conditions.ts'
+import { findUnfinishedRestart } from '../../crds/unit/unit-restart.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
@@ -116,7 +117,8 @@ function isUnitSettled(unit: Readonly<Unit>): boolean {
   const { metadata, spec, status } = unit
   if (metadata.deletionTimestamp) return false
   if (spec.desiredState === 'inactive') return true
-  if (isParent(unit)) return findCondition(status?.conditions, PROGRESSING)?.reason === 'Complete'
+  if (isParent(unit))
+    return findCondition(status?.conditions, PROGRESSING)?.reason === 'Complete' && !findUnfinishedRestart(unit)
   const isUnready = findCondition(status?.conditions, READY)?.status === 'False'
   return isUnitAvailable(unit) && !isUnready && (status?.systemd?.restarts ?? 0) < CRASH_LOOP_RESTARTS
 }

@@ -50,6 +50,7 @@ const RECORDED_KINDS: ReadonlySet<Kind> = new Set([
 const UNIT = Unit as unknown as Kind
 const ACTIONS: ReadonlyMap<string, UserAction> = new Map([
   ['restart', { reason: 'Restarted', verb: 'restarted' }],
+  ['cancel-restart', { reason: 'RestartCanceled', verb: 'canceled the restart of' }],
   ['reload', { reason: 'Reloaded', verb: 'reloaded' }],
   ['kill', { reason: 'Signalled', verb: 'sent a signal to' }],
 ])
@@ -57,7 +58,7 @@ const ACTIONS: ReadonlyMap<string, UserAction> = new Map([
 export interface UserEventRecorder {
   /** Called after each client write is stored. */
   recordChange(author: Author, change: Change): void
-  /** Called after an agent accepts a unit action: `restart`, `reload` or `kill`. */
+  /** Called after a unit action is accepted: `restart`, `cancel-restart`, `reload` or `kill`. */
   recordUnitAction(author: Author, unit: string, action: string): void
   /** Records Events until `signal` aborts. */
   run(signal: AbortSignal): Promise<void>

@@ -8,6 +8,7 @@ import type { PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
+import { isRestartAdvancing } from '../../crds/unit/unit-restart.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { type BudgetContext, memberName, observeBudget, recordDisruptions } from '../../lib/workloads/disruption.ts'
 import { isRunningUnready, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
@@ -99,8 +100,9 @@ function allowanceOfSet(parent: Readonly<Unit>, children: readonly Readonly<Unit
 }
 
 /** Whether instances are about to be updated. A stalled rollout does not count. */
-function isRolling({ metadata, status }: Readonly<Unit>): boolean {
-  if (status?.observedGeneration !== metadata.generation) return true
+function isRolling(parent: Readonly<Unit>): boolean {
+  const { metadata, status } = parent
+  if (status?.observedGeneration !== metadata.generation || isRestartAdvancing(parent)) return true
   const isBehind = (status?.updatedReplicas ?? 0) < (status?.desiredReplicas ?? 0)
   return isBehind && findCondition(status?.conditions, PROGRESSING)?.reason === 'RollingOut'
 }

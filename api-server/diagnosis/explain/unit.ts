@@ -18,6 +18,7 @@ import {
   parseSchedulingFailure,
 } from '../../../lib/diagnosis/message-compat.ts'
 import type { Explanation } from '../../../lib/diagnosis/report.ts'
+import { explainUnitSet } from './unit-set.ts'
 
 export interface UnitSnapshot {
   readonly unit: Readonly<Unit>
@@ -80,17 +81,7 @@ function inactive({ unit }: UnitSnapshot): Explanation | undefined {
 }
 
 function parent({ unit }: UnitSnapshot): Explanation | undefined {
-  const { readyReplicas = 0, desiredReplicas = unit.spec.replicas } = unit.status ?? {}
-  if (!isParent(unit) || desiredReplicas === undefined) return undefined
-  const progressing = findCondition(unit.status?.conditions, 'Progressing')
-  const isStuck = progressing?.status === 'False'
-  const isHealthy = readyReplicas >= desiredReplicas && !isStuck
-  return {
-    verdict: `${readyReplicas} of ${desiredReplicas} instances run`,
-    tone: isHealthy ? 'good' : 'warn',
-    because: ['each instance is a separate unit', ...(progressing && !isHealthy ? [progressing.message] : [])],
-    next: isHealthy ? [] : [`flotilla status ${unit.metadata.name}`],
-  }
+  return isParent(unit) ? explainUnitSet(unit) : undefined
 }
 
 function findScheduledCondition(unit: Readonly<Unit>): Condition | undefined {

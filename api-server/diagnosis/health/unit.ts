@@ -1,10 +1,19 @@
 /** The health of units and unit sets. */
+
 import { ConfigMap, Machine, Secret, Unit } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
-import { ACTIVE, READY, PROGRESSING as ROLLOUT, SCHEDULED } from '../../../crds/unit/unit-conditions.ts'
+import {
+  ACTIVE,
+  DEADLINE_EXCEEDED,
+  READY,
+  PROGRESSING as ROLLOUT,
+  SCHEDULED,
+} from '../../../crds/unit/unit-conditions.ts'
+import { findUnfinishedRestart } from '../../../crds/unit/unit-restart.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
+import { restartOperation } from '../../../lib/diagnosis/restart.ts'
 import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { explainUnit } from '../explain/unit.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
@@ -15,6 +24,7 @@ import { RECOVERY_MS, readinessGraceMs } from './pod.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
+  CONTROLLER_GRACE_MS,
   checkDeletion,
   createObjectRef,
   failed,
@@ -25,6 +35,7 @@ import {
   PROGRESSING,
   toAssessment,
   toObjectRef,
+  withOperation,
 } from './result.ts'
 import { checkUnscheduled, diagnoseScheduling } from './scheduling.ts'
 
@@ -38,7 +49,8 @@ export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Asse
   const isPending = !name && !isParent(unit) && unit.spec.desiredState !== 'inactive'
   const diagnosis = isPending ? await diagnoseScheduling(unit, view) : undefined
   const explanation = explainUnit({ unit, machine, isMachineHidden, diagnosis, now: view.now })
-  return toAssessment(unit, explanation, await checkUnit(unit, view))
+  const operation = findUnfinishedRestart(unit) && restartOperation(unit)
+  return withOperation(toAssessment(unit, explanation, await checkUnit(unit, view)), operation)
 }
 
 export async function checkUnit(unit: Readonly<Unit>, view: View): Promise<HealthResult> {
@@ -67,18 +79,34 @@ async function checkUnitSet(set: Readonly<Unit>, view: View): Promise<HealthResu
   const rollout = findCondition(set.status?.conditions, ROLLOUT)
   if (rollout === undefined) return set.spec.desiredState === 'inactive' ? HEALTHY : PROGRESSING
   if (set.status?.observedGeneration !== set.metadata.generation) return PROGRESSING
+  const restart = findUnfinishedRestart(set)
+  if (restart?.phase === 'Pending') {
+    const message = 'no controller has begun its restart; check that the controllers are running and upgraded'
+    return afterGrace(failed(set, 'RestartStalled', message, { since: restart.requestedAt }), CONTROLLER_GRACE_MS, view)
+  }
   const instances = await listOwnedCandidates<Unit>(set, Unit, view)
   const parts = instances.map((instance) => checkDeletion(instance, view) ?? checkInstance(instance, view))
   // If an updated instance had failed, the set would report that. These are about to be replaced.
   const isReplacing = rollout.reason === 'RollingOut'
   const failure = firstFailure(parts.filter(({ cause }) => !(isReplacing && cause?.reason === 'Failed')))
+  if (rollout.reason === DEADLINE_EXCEEDED) return checkOverdueRollout(set, rollout, failure)
   if (failure) return failure
+  if (restart?.phase === 'Stalled') return failed(set, 'RestartStalled', restart.message)
   if (rollout.reason === 'Held') return HEALTHY
   // The set reports a failed instance before that instance's grace period has ended.
   if (isAnyProgressing(parts)) return PROGRESSING
   if (rollout.status === 'False')
     return failed(set, rollout.reason, rollout.message, { since: rollout.lastTransitionTime })
   return rollout.reason === 'Complete' ? HEALTHY : PROGRESSING
+}
+
+/** Waiting commands give up on this reason. The cause keeps an instance's log, or points at the instance's machine. */
+function checkOverdueRollout(set: Readonly<Unit>, rollout: Condition, failure: HealthResult | undefined): HealthResult {
+  const { reason, message, lastTransitionTime: since } = rollout
+  if (failure?.cause === undefined) return failed(set, reason, message, { since })
+  const { cause } = failure
+  if (cause.object.kind !== Unit.kind) return failure
+  return { ...failure, cause: { ...cause, reason, message: `${cause.message} (${reason})` } }
 }
 
 function checkInstance(unit: Readonly<Unit>, view: View): HealthResult {

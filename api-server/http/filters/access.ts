@@ -1,9 +1,12 @@
 /** Authentication, impersonation (`kubectl --as`) and authorization of HTTP requests. */
+
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
+import { isDeepStrictEqual } from 'node:util'
 import { ANONYMOUS, AUTHENTICATED_GROUP, type Credential, type Identity } from '../../../crds/access/identity.ts'
 import { Machine, Unit, VolumeTransfer } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { recordAt } from '../../../crds/kind/record.ts'
 import { percentDecode } from '../../../lib/http/query.ts'
 import { isOutsideCertificateValidity, isPeerCertificateExpired } from '../../../lib/http/serve.ts'
 import { checkClock } from '../../../lib/time/clock.ts'
@@ -83,6 +86,7 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
         fleetObjectGuard(authorizer, identity, attributes, refuse),
         escalationGuard(authorizer, identity, target),
         unitSecretGuard(authorizer, identity, target, refuse),
+        unitRestartGuard(decision, refuse),
         unitRestoreGuard(authorizer, identity, attributes, refuse),
         restoreTestGuard(authorizer, identity, attributes, refuse),
         userEventGuard({ registry, authorizer, identity }, verb, target, refuse),
@@ -122,6 +126,15 @@ function unitSecretGuard(
     const reason = checkSecretAccess(authorizer, identity, next, next === object ? undefined : object)
     if (reason !== undefined)
       throw refuse(`units.flotilla.dev ${JSON.stringify(next.metadata.name)} is forbidden: ${reason}`)
+  }
+}
+
+/** A machine may still hold a unit that has become a set, and must not restart the instances on other machines. */
+function unitRestartGuard({ condition }: Allowed, refuse: (message: string) => Error): Guard | undefined {
+  if (condition !== 'holds-unit') return undefined
+  return (object, next = object) => {
+    if (isDeepStrictEqual(recordAt(object.status, 'restart'), recordAt(next.status, 'restart'))) return
+    throw refuse('a machine cannot change status.restart of a unit')
   }
 }
 

@@ -19,6 +19,7 @@ import { bind } from '../subresources/binding.ts'
 import { evict } from '../subresources/eviction.ts'
 import { getRevisions, historyVerbOf, objectTargetOf, postUndo } from '../subresources/history.ts'
 import { createToken } from '../subresources/token-request.ts'
+import { type AuthorizedSetAction, authorizeSetAction, serveSetAction } from '../subresources/unit-set-action.ts'
 import { patch } from './patch.ts'
 import { get, list, watch } from './read.ts'
 import { create, remove, removeAll, update } from './write.ts'
@@ -55,6 +56,7 @@ interface Plan {
   readonly query: URLSearchParams
   readonly verb: Verb
   readonly guard: Call['guard']
+  readonly setAction?: AuthorizedSetAction
 }
 
 interface ResourceOptions {
@@ -71,6 +73,8 @@ export async function resourceRoutes(app: FastifyInstance, options: ResourceOpti
       authorize: (request) => planResource(options, request),
       serve: (request, reply, plan) => {
         if (plan === undefined) return reply.callNotFound()
+        if (plan.setAction)
+          return serveSetAction(options.resources.registry, options.userEvents, plan.setAction, request, reply)
         if (options.proxy.handles(plan.target)) return forwardToAgent(options, plan, request, reply)
         return serveResource(options.resources, plan, request, reply)
       },
@@ -87,6 +91,8 @@ function planResource(
   if (target === undefined) return authorizeUnrouted(access, request)
   const verb = verbOf(method, target, query)
   if (proxy.handles(target)) {
+    const setAction = authorizeSetAction({ registry, access }, raw, target, query)
+    if (setAction) return { target, query, verb, guard: undefined, setAction }
     record.isLongRunning = true
     return { target, query, verb, guard: access.authorize(raw, verb, target) }
   }

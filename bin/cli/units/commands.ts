@@ -109,7 +109,8 @@ function addRestart(program: Command, io: Io): void {
     program.command('restart').description('restart units, workloads or pods and wait until they are up'),
   )
     .argument('<what...>', 'units (".service" is optional), or KIND/[NAMESPACE/]NAME of workloads or pods')
-    .option('--timeout <duration>', 'how long to wait for each workload or pod; 0 means no limit', '5m')
+    .option('--timeout <duration>', 'how long to wait for each workload, pod or instance; 0 means no limit', '5m')
+    .option('--cancel', 'cancel the rolling restart of a replicated or Global unit')
     .action((words, options) =>
       runClient(io, options, async (session) =>
         (await import('../workloads/restart.ts')).restart(session, words, options),
@@ -117,7 +118,8 @@ function addRestart(program: Command, io: Io): void {
     )
   withExamples(command, [
     'flotilla restart web.service',
-    'flotilla restart web@.service             its instances, within maxUnavailable',
+    'flotilla restart web@.service             its instances, within maxUnavailable; continues after Ctrl-C',
+    'flotilla restart web@.service --cancel    leave the remaining instances running',
     'flotilla restart deployment/shop          a rolling restart',
     'flotilla restart pod/billing/db-0         its StatefulSet replaces it',
   ])
@@ -129,7 +131,7 @@ function addReload(program: Command, io: Io): void {
   )
     .argument('<unit...>', 'unit names; ".service" is optional. Sets reload one instance at a time')
     .action((units, options) =>
-      runClient(io, options, async (session) => (await import('./unit-actions.ts')).restart(session, units, 'reload')),
+      runClient(io, options, async (session) => (await import('./unit-actions.ts')).reload(session, units)),
     )
   withExamples(command, ['flotilla reload web.service'])
 }

@@ -1,33 +1,51 @@
-/**
- * `flotilla restart`, `reload` and `kill`. A set restarts like a rollout: at most maxUnavailable at a time, stopping at
- * the first failure.
- */
+/** Actions that a unit's agent performs on request: `flotilla reload`, `kill`, and `restart` of a single unit. */
 import { maxUnavailableOf } from '../../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { READY } from '../../../crds/unit/unit-conditions.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { type ActionResponse, describeInactiveReason } from '../../../lib/agent-api/observed-unit.ts'
-import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
 import { objectPath, UNITS } from '../../../lib/client/resources.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { failure, isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
 import { type Api, describeFailure } from '../client/api.ts'
-import { readObject } from '../client/objects.ts'
+import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
+import { deadlineAfter } from '../workloads/wait.ts'
 import { isActive } from './unit-status.ts'
-import { asUnit, holderOf, instancesOf, unitNameOf } from './units.ts'
+import { holderOf, instancesOf, readUnit, unitNameOf } from './units.ts'
 
-export type Verb = 'restart' | 'reload'
+type Verb = 'restart' | 'reload'
+type ProcessState = NonNullable<Unit['status']>['systemd']
 
-/** Returns 1 if a unit failed to restart or reload. */
-export async function restart(session: Session, words: readonly string[], verb: Verb = 'restart'): Promise<number> {
-  const { api, signal } = session
+const POLL_MS = 250
+
+/** Returns 1 if a unit failed to reload. */
+export async function reload(session: Session, words: readonly string[]): Promise<number> {
   for (const name of words.map(unitNameOf)) {
-    const unit = asUnit(await readObject(api, UNITS, name, { signal }))
-    const isUp = isParent(unit)
-      ? await restartSet(session, unit, verb)
-      : await restartAll(session, [requireLaunched(unit, verb)], 1, verb)
-    if (!isUp) return 1
+    const unit = await readUnit(session.api, name, session.signal)
+    const targets = await listTargets(session, unit, 'reload')
+    if (!(await actOnEach(session, targets, 'reload'))) return 1
   }
   return 0
+}
+
+/** The unit itself, or the scheduled instances of a set. Throws if the action is not possible. */
+export async function listTargets(
+  { api, out, signal }: Session,
+  unit: Readonly<Unit>,
+  verb: Verb,
+): Promise<Readonly<Unit>[]> {
+  if (!isParent(unit)) return [requireLaunched(unit, verb)]
+  const { name } = unit.metadata
+  const instances = await instancesOf(api, unit, signal)
+  const placed = instances.filter((instance) => holderOf(instance) !== undefined)
+  if (placed.length === 0) throw new Error(`no instance of ${name} is on any machine: flotilla why ${name}`)
+  if (verb === 'restart' && maxUnavailableOf(unit.spec.maxUnavailable, instances.length) === 0)
+    throw new Error(`${name} has maxUnavailable 0, which blocks restarts: restart its instances by name`)
+  if (placed.length < instances.length) out.note(`${instances.length - placed.length} instances are not scheduled`)
+  return placed.map((instance) => requireLaunched(instance, verb))
 }
 
 /** Refuses to restart a unit that is meant to be stopped. Reloads are validated by the machine. */
@@ -37,54 +55,64 @@ function requireLaunched(unit: Readonly<Unit>, verb: Verb): Readonly<Unit> {
   throw new Error(`${name} is not launched (desiredState ${unit.spec.desiredState}): flotilla start ${name}`)
 }
 
-async function restartSet(session: Session, set: Readonly<Unit>, verb: Verb): Promise<boolean> {
-  const { api, out, signal } = session
-  const { name } = set.metadata
-  const instances = await instancesOf(api, set, signal)
-  const placed = instances.filter((unit) => holderOf(unit) !== undefined)
-  if (placed.length === 0) throw new Error(`no instance of ${name} is on any machine: flotilla why ${name}`)
-  const atOnce = verb === 'reload' ? 1 : maxUnavailableOf(set.spec.maxUnavailable, instances.length)
-  if (atOnce === 0)
-    throw new Error(`${name} has maxUnavailable 0, which blocks restarts: restart its instances by name`)
-  if (placed.length < instances.length) out.note(`${instances.length - placed.length} instances are not scheduled`)
-  const units = placed.map((unit) => requireLaunched(unit, verb))
-  return await restartAll(session, units, atOnce, verb)
-}
-
-class NotUpError extends Error {}
-
-async function restartAll(
-  { api, out, signal }: Session,
+/** Acts on one unit at a time, and returns false at the first failure. `timeoutMs` limits each wait for readiness. */
+export async function actOnEach(
+  session: Session,
   units: readonly Readonly<Unit>[],
-  atOnce: number,
   verb: Verb,
+  timeoutMs = 0,
 ): Promise<boolean> {
-  const work = async (unit: Readonly<Unit>) => ({ unit, answer: await restartOne(api, unit, verb, signal) })
-  let reportedCount = 0
-  try {
-    await mapConcurrentlyInOrder(units, atOnce, work, async ({ unit, answer }) => {
-      reportedCount++
-      if (answer.refused === undefined) return await out.line(upText(unit, answer, verb))
-      out.note(downText(unit, answer.refused, verb))
-      throw new NotUpError()
-    })
-    return true
-  } catch (error) {
+  const { out, signal } = session
+  for (const [index, unit] of units.entries()) {
+    const { refused, before, after } = await actOnUnit(session, unit, verb, timeoutMs)
     signal.throwIfAborted()
-    if (!(error instanceof NotUpError)) throw error
-    if (reportedCount < units.length)
-      out.note(`aborted: ${units.length - reportedCount} of ${units.length} were not ${verb}ed`)
-    return false
+    if (refused !== undefined) {
+      const skipped = units.length - index - 1
+      out.note(formatFailure(unit, refused, verb))
+      if (skipped > 0) out.note(`aborted: ${skipped} of ${units.length} were not ${verb}ed`)
+      return false
+    }
+    await out.line(formatSuccess(unit, before, after, verb))
   }
+  return true
 }
 
 /** Never rejects: a failed request becomes a refusal in the answer. */
-async function restartOne(api: Api, unit: Readonly<Unit>, verb: Verb, signal: AbortSignal): Promise<ActionResponse> {
+async function actOnUnit(
+  session: Session,
+  unit: Readonly<Unit>,
+  verb: Verb,
+  timeoutMs: number,
+): Promise<ActionResponse> {
   try {
-    const answer = await runUnitAction(api, unit.metadata.name, { do: verb }, signal)
-    return { ...answer, ...checkRestartResult(answer) }
+    const response = await runUnitAction(session.api, unit.metadata.name, { do: verb }, session.signal)
+    const answer = { ...response, ...checkRestartResult(response) }
+    if (verb === 'reload' || answer.refused !== undefined || !unit.spec.readinessProbe) return answer
+    return { ...answer, ...(await waitUntilReady(session, unit, answer, deadlineAfter(timeoutMs))) }
   } catch (error) {
     return { refused: describeFailure(error) }
+  }
+}
+
+/** Empty once the new process passes its readiness probe. `previous` is the unit before the restart. */
+async function waitUntilReady(
+  { api, signal }: Session,
+  previous: Readonly<Unit>,
+  { before }: ActionResponse,
+  untilMs: number,
+): Promise<Pick<ActionResponse, 'refused'>> {
+  const { name, resourceVersion } = previous.metadata
+  for (;;) {
+    const unit = await retryTransient(signal, () => readUnit(api, name, signal), { untilMs })
+    // The restart does not change the generation, and the status may still describe the previous process.
+    const isPreviousProcess = Boolean(before?.mainPID) && unit.status?.systemd?.mainPID === before?.mainPID
+    if (!isPreviousProcess && isUnitAvailable(unit)) return {}
+    const cause = unit.metadata.resourceVersion === resourceVersion ? undefined : failure(unit)
+    if (cause !== undefined) return { refused: cause }
+    const probeResult = findCondition(unit.status?.conditions, READY)?.message ?? 'no result'
+    if (performance.now() >= untilMs) return { refused: `timed out waiting for its readiness probe: ${probeResult}` }
+    await sleep(systemClock, POLL_MS, signal)
+    signal.throwIfAborted()
   }
 }
 
@@ -97,13 +125,13 @@ export function checkRestartResult({ refused, after }: ActionResponse): Pick<Act
   return rest === undefined || rest.how === 'done' ? {} : { refused: describeInactiveReason(rest) }
 }
 
-function upText(unit: Readonly<Unit>, { before, after }: ActionResponse, verb: Verb): string {
+export function formatSuccess(unit: Readonly<Unit>, before: ProcessState, after: ProcessState, verb: Verb): string {
   const { name } = unit.metadata
   const pids = before && after?.mainPID ? `, process ${before.mainPID || 'none'} -> ${after.mainPID}` : ''
   return `${name} ${verb}ed on ${holderOf(unit)}: ${after?.activeState} (${after?.subState})${pids}`
 }
 
-function downText(unit: Readonly<Unit>, why: string, verb: Verb): string {
+export function formatFailure(unit: Readonly<Unit>, why: string, verb: Verb): string {
   const { name } = unit.metadata
   return `${name} was not ${verb}ed on ${holderOf(unit)}: ${printable(why)}\n  flotilla journal ${name} -n 50`
 }
@@ -136,7 +164,7 @@ export async function kill(session: Session, words: readonly string[], options: 
   const { api, out, signal } = session
   let missed = 0
   for (const name of words.map(unitNameOf)) {
-    const unit = asUnit(await readObject(api, UNITS, name, { signal }))
+    const unit = await readUnit(api, name, signal)
     for (const each of isParent(unit) ? await instancesOf(api, unit, signal) : [unit]) {
       const query = { do: 'kill', signal: options.signal, who: options.killWho }
       const { refused } = await runUnitAction(api, each.metadata.name, query, signal)

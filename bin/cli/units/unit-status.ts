@@ -2,10 +2,14 @@
  * Renders a unit in the style of `systemctl status`, from the machine's own output if available and otherwise from the
  * API, with fleet-level rows added. Also renders sets.
  */
+
 import { age } from '../../../crds/kind/age.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { findUnfinishedRestart } from '../../../crds/unit/unit-restart.ts'
 import { INSTANCE_OF, isGlobal } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { describeRestartProgress } from '../../../lib/diagnosis/restart.ts'
+import { isRunningUnready } from '../../../lib/workloads/unit-state.ts'
 import { type Paint, printable, type Tone } from '../terminal/output.ts'
 import { holderOf } from './units.ts'
 
@@ -132,6 +136,7 @@ export function renderSetStatus({ set, instances, isAll }: SetView, paint: Paint
     `    Desired: ${set.spec.desiredState}`,
     `  Instances: ${paint(tone, counts(set))}`,
     ...rollRow(set),
+    ...restartRow(set),
     ...(shown.length > 0 ? [''] : []),
     ...shown.map((unit) => instanceLine(unit, width, paint, now)),
     ...(shown.length < instances.length ? [`  and ${instances.length - shown.length} more: --all`] : []),
@@ -153,9 +158,17 @@ function rollRow({ status }: Readonly<Unit>): string[] {
   return roll ? [`       Roll: ${printable(`${roll.reason}: ${roll.message}`)}`] : []
 }
 
+function restartRow(set: Readonly<Unit>): string[] {
+  const restart = findUnfinishedRestart(set)
+  return restart
+    ? [`    Restart: ${restart.phase}: ${describeRestartProgress(set)}; ${printable(restart.message)}`]
+    : []
+}
+
 function instanceLine(unit: Readonly<Unit>, width: number, paint: Paint, now: Date): string {
   const { tone, mark } = statusSymbolOf(unit)
   const where = holderOf(unit) ?? 'not scheduled'
-  const state = `${paint(tone, activeText(unit))}${since(unit, now)}`
+  const readiness = isRunningUnready(unit) ? ', not ready' : ''
+  const state = `${paint(tone, activeText(unit))}${since(unit, now)}${readiness}`
   return `  ${paint(tone, mark)} ${unit.metadata.name.padEnd(width)}  ${where}  ${printable(state)}`
 }

@@ -5,7 +5,7 @@ import { checkUnitName } from '../../../crds/unit/unit-name.ts'
 import { parentUid } from '../../../crds/unit/unit-set.ts'
 import { UNITS } from '../../../lib/client/resources.ts'
 import type { Api } from '../client/api.ts'
-import { listObjects } from '../client/objects.ts'
+import { listObjects, readObject } from '../client/objects.ts'
 
 /** The machine that holds the unit, else the one it is scheduled to. */
 export function holderOf({ spec, status }: Readonly<Unit>): string | undefined {
@@ -23,6 +23,10 @@ export async function instancesOf(api: Api, set: Readonly<Unit>, signal: AbortSi
     .map(asUnit)
     .filter((unit) => isInstanceOf(unit, set))
     .toSorted(byName)
+}
+
+export async function readUnit(api: Api, name: string, signal: AbortSignal): Promise<Readonly<Unit>> {
+  return asUnit(await readObject(api, UNITS, name, { signal }))
 }
 
 export function asUnit(object: ApiObject | Readonly<Record<string, unknown>>): Readonly<Unit> {

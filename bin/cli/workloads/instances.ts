@@ -6,7 +6,7 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import { CRON_JOBS, JOBS, PODS, UNITS } from '../../../lib/client/resources.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import { isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { failure, isExitedOrSkipped } from '../../../lib/workloads/unit-state.ts'
+import { failure, isExitedOrSkipped, isRunningUnready } from '../../../lib/workloads/unit-state.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import { asUnit } from '../units/units.ts'
 import { type Client, readMembers } from './members.ts'
@@ -20,7 +20,7 @@ export interface Instance extends Reference {
   readonly restarts: number
   /** Changes with every start. */
   readonly runId: string
-  /** A pod that is not ready, or a unit that has failed. */
+  /** It has failed or is not ready. */
   readonly isDown: boolean
   /** A unit that has exited cleanly or was skipped, other than a completed oneshot. */
   readonly hasExited?: boolean
@@ -56,7 +56,7 @@ function instanceOf(member: ApiObject, owner: string): Instance[] {
     const unit = asUnit(member)
     const { restarts = 0, mainPID = 0 } = unit.status?.systemd ?? {}
     const runId = `${uid} ${unit.status?.machineName} ${mainPID}`
-    const isDown = failure(unit) !== undefined
+    const isDown = failure(unit) !== undefined || isRunningUnready(unit)
     if (unit.spec.desiredState !== 'launched') return []
     return [{ ...common, type: UNITS, restarts, runId, isDown, hasExited: isExitedOrSkipped(unit) }]
   }

@@ -21,16 +21,18 @@ import { readObject } from '../client/objects.ts'
 import { formatReference, parseReference, type Reference } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
-import { restart as restartUnits } from '../units/unit-actions.ts'
+import { cancelRestart, restartUnit } from '../units/restart.ts'
 import { readMembers } from './members.ts'
 import { deadlineAfter, printFailure, waitUntilHealthy } from './wait.ts'
 
 interface RestartOptions {
-  /** For each workload or pod. */
+  /** For each workload, pod or instance of a unit. */
   readonly timeout: string
+  readonly cancel?: boolean
 }
 
 interface WorkloadSpec {
+  readonly minReadySeconds?: number
   readonly paused?: boolean
   readonly updateStrategy?: { readonly type?: string; readonly rollingUpdate?: { readonly partition?: number } }
 }
@@ -48,13 +50,22 @@ const POLL_MS = 500
 export async function restart(session: Session, words: readonly string[], options: RestartOptions): Promise<number> {
   const timeoutMs = parseDurationMs(options.timeout)
   const references = words.map((word) => parseRestartable(word, session.api.namespace))
+  if (options.cancel) return await cancelRestarts(session, references)
   for (const reference of references) {
     const isUp =
       reference.type === UNITS
-        ? (await restartUnits(session, [reference.name])) === 0
+        ? await restartUnit(session, reference.name, timeoutMs)
         : await restartPods(session, reference, deadlineAfter(timeoutMs))
     if (!isUp) return 1
   }
+  return 0
+}
+
+async function cancelRestarts(session: Session, references: readonly Reference[]): Promise<number> {
+  const other = references.find(({ type }) => type !== UNITS)
+  if (other)
+    throw new Error(`--cancel works only for units, not for ${formatReference(other)}; see "kubectl rollout --help"`)
+  for (const { name } of references) await cancelRestart(session, name)
   return 0
 }
 
@@ -76,13 +87,13 @@ async function restartPods(session: Session, reference: Reference, untilMs: numb
   const label = formatReference(reference)
   const object = await readObject(api, type, name, { namespace, signal })
   if (type === PODS) return await replacePod(session, object as Pod, ownerOf(object, label), untilMs)
-  const { paused, updateStrategy } = object.spec as WorkloadSpec
+  const { paused, updateStrategy, minReadySeconds = 0 } = object.spec as WorkloadSpec
   if (paused) throw new Error(`${label} is paused: kubectl -n ${namespace} rollout resume deployment/${name}`)
   const pods = await readActivePods(session, reference)
   // A template change would not reach all pods of these.
   if (type === REPLICA_SETS || updateStrategy?.type === 'OnDelete' || updateStrategy?.rollingUpdate?.partition) {
     for (const pod of pods.toSorted((one, other) => Number(isReady(one)) - Number(isReady(other))))
-      if (!(await replacePod(session, pod, reference, untilMs))) return false
+      if (!(await replacePod(session, pod, reference, untilMs, minReadySeconds))) return false
   } else if (!(await rollOut(session, reference, pods, untilMs))) return false
   await out.line(pods.length === 0 ? `${label} had no pods to restart` : `${label} restarted`)
   return true
@@ -115,7 +126,13 @@ async function readActivePods(session: Session, owner: Reference): Promise<Pod[]
   return ((await readMembers(session, owner)) as Pod[]).filter(isActive)
 }
 
-async function replacePod(session: Session, pod: Pod, owner: Reference, untilMs: number): Promise<boolean> {
+async function replacePod(
+  session: Session,
+  pod: Pod,
+  owner: Reference,
+  untilMs: number,
+  minReadySeconds = 0,
+): Promise<boolean> {
   const { out, signal } = session
   const referenceOf = ({ metadata: { namespace, name } }: Pod): Reference => ({ type: PODS, namespace, name })
   const label = formatReference(referenceOf(pod))
@@ -130,7 +147,7 @@ async function replacePod(session: Session, pod: Pod, owner: Reference, untilMs:
     const pods = await retryTransient(signal, () => readActivePods(session, owner), { untilMs })
     const successor = pods.find(({ metadata }) => !known.has(metadata.uid))
     if (successor) {
-      const isUp = await waitFor(session, referenceOf(successor), untilMs)
+      const isUp = await waitFor(session, referenceOf(successor), untilMs, minReadySeconds)
       if (isUp) await out.line(`${label} replaced by ${formatReference(referenceOf(successor))}`)
       return isUp
     }
@@ -154,8 +171,9 @@ async function evict({ api, out, signal }: Session, { metadata }: Pod, untilMs: 
   await retryTransient(signal, request, { untilMs, onRetry }).catch(ignoreApiError(404, 409))
 }
 
-async function waitFor(session: Session, reference: Reference, untilMs: number): Promise<boolean> {
-  const failure = await waitUntilHealthy(session, [reference], { untilMs, stableMs: STABLE_MS })
+async function waitFor(session: Session, reference: Reference, untilMs: number, minReadySeconds = 0): Promise<boolean> {
+  const stableMs = Math.max(STABLE_MS, minReadySeconds * 1_000)
+  const failure = await waitUntilHealthy(session, [reference], { untilMs, stableMs })
   if (failure) await printFailure(session, failure)
   return failure === undefined
 }

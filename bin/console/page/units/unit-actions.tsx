@@ -1,8 +1,6 @@
 /** Unit actions. Each is a small patch or a subresource request. */
 
-import { type Signal, signal } from '@preact/signals'
 import { isMirror } from '../../../../crds/machine/mirror.ts'
-import { maxUnavailableOf } from '../../../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { isParent } from '../../../../crds/unit/unit-set.ts'
 import type { Action } from '../components/actions.tsx'
@@ -11,7 +9,7 @@ import { ReplicaInput } from '../components/replica-input.tsx'
 import { patch } from '../data/api.ts'
 import { KINDS } from '../kinds.ts'
 import { remove } from '../objects/remove.ts'
-import { restart, restartNow } from './restart.ts'
+import { restart, rollingRestartActions } from './restart.ts'
 
 export const UNITS = '/apis/flotilla.dev/v1/units'
 
@@ -26,11 +24,12 @@ export function unitPath(name: string): string {
 export function actionsOf(unit: Readonly<Unit>, placed: readonly string[]): readonly Action[] {
   const { name } = unit.metadata
   const instances = placed.length
-  if (isMirror(unit)) return unit.status?.machineName ? [restart(name)] : []
+  const singleRestart = unit.status?.machineName ? [restart(name)] : []
+  if (isMirror(unit)) return singleRestart
   const isWanted = unit.spec.desiredState === 'launched'
-  const again = isParent(unit) ? restartSet(unit, placed) : unit.status?.machineName && restart(name)
+  const restarts = isParent(unit) ? rollingRestartActions(unit, instances) : singleRestart
   return [
-    ...(isWanted && again ? [again] : []),
+    ...(isWanted ? restarts : []),
     ...(unit.spec.replicas === undefined ? [] : [scale(unit)]),
     isWanted ? stop(unit, instances) : start(unit),
     remove(
@@ -90,44 +89,4 @@ function scale({ metadata: { name }, spec: { replicas = 0 } }: Readonly<Unit>): 
     permission: unitPermission(name),
     run: () => patch(unitPath(name), { spec: { replicas: desired.replicas } }),
   }
-}
-
-/**
- * Rolling restart of a set, like `flotilla restart`: respects maxUnavailable and stops at the first failure. `placed`
- * are the scheduled instances. Returns undefined if there are none, or if maxUnavailable is 0.
- */
-function restartSet({ metadata: { name }, spec }: Readonly<Unit>, placed: readonly string[]): Action | undefined {
-  const atOnce = maxUnavailableOf(spec.maxUnavailable, placed.length)
-  if (atOnce === 0 || placed.length === 0) return undefined
-  const done = signal(0)
-  return {
-    title: 'Restart',
-    targetName: name,
-    effect: <RestartProgress all={placed.length} atOnce={atOnce} done={done} />,
-    permission: { verb: 'create', group: 'flotilla.dev', resource: 'units/action' },
-    run: async () => {
-      for (done.value = 0; done.value < placed.length; done.value += atOnce)
-        await Promise.all(placed.slice(done.value, done.value + atOnce).map(restartNow))
-    },
-  }
-}
-
-function RestartProgress({
-  all,
-  atOnce,
-  done,
-}: {
-  readonly all: number
-  readonly atOnce: number
-  readonly done: Signal<number>
-}) {
-  return (
-    <>
-      <p>
-        The {all} instances are restarted in place, {atOnce === 1 ? 'one' : atOnce} at a time. Keep this page open. The
-        restart stops if an instance fails to start.
-      </p>
-      <progress aria-label="Restarted" max={all} value={Math.min(done.value, all)} />
-    </>
-  )
 }
