@@ -8,6 +8,7 @@ import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import { CERTIFICATE_EXPIRED, REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
+import { findDisconnection, isIsolated, NETWORK_UNAVAILABLE } from '../../../crds/machine/network-isolation.ts'
 import { REACHABLE, REACHABLE_REASONS } from '../../../crds/machine/reachable.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
@@ -65,9 +66,18 @@ function availability({ metadata, spec, status }: Readonly<Machine>): Omit<Expla
   if (isDraining({ spec }) && isForUpdate) return { verdict: `${drain} for its update`, tone: 'warn', next: ofBudget }
   if (isDraining({ spec })) return { verdict: drain, tone: 'warn', next: [...ofBudget, uncordon] }
   if (spec?.unschedulable) return { verdict: 'is ready, and takes no new units', tone: 'warn', next: [uncordon] }
+  if (isIsolated({ status })) return explainIsolation({ metadata, status })
   const isTainted = spec?.taints?.some(({ effect }) => effect !== 'PreferNoSchedule')
   if (isTainted) return { verdict: 'is ready, and tainted', tone: 'warn', next: ['remove spec.taints to use it'] }
   return { verdict: 'is ready', tone: 'good', next: [] }
+}
+
+function explainIsolation(machine: Pick<Machine, 'metadata' | 'status'>): Omit<Explanation, 'because'> {
+  if (!findDisconnection(machine))
+    return { verdict: 'is waiting for its pod network to be stable', tone: 'warn', next: [] }
+  const repair = 'fix the cause that NetworkReady reports; a machine behind NAT needs the WireGuard backend'
+  const drain = `or move its workloads: flotilla drain ${machine.metadata.name}`
+  return { verdict: 'is outside the pod network', tone: 'warn', next: [repair, drain] }
 }
 
 function nextFor(name: string, { status, reason }: Condition): string[] {
@@ -91,6 +101,7 @@ function otherConditions({ status }: Readonly<Machine>): string[] {
     .filter(
       ({ type, status, reason }) =>
         reason === REACHABLE_REASONS.tunneled ||
+        type === NETWORK_UNAVAILABLE ||
         isDockerOverlayProblem({ reason }) ||
         (type !== 'Ready' && (isPressure(type) ? status === 'True' : status !== 'True' || type === DRAINED)),
     )

@@ -4,6 +4,7 @@ import { backendOfPod, backendOfUnit } from '../../../controllers/endpoint-slice
 import { findUnmetRequirement, selects } from '../../../crds/kind/label-selector.ts'
 import type { EndpointSlice, Pod, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
+import { isIsolated } from '../../../crds/machine/network-isolation.ts'
 import { suggestSpelling } from '../../../crds/unit/ignored-settings.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { READY } from '../../../crds/unit/unit-conditions.ts'
@@ -43,6 +44,7 @@ interface Member {
   readonly name: string
   readonly labels: Readonly<Record<string, string>>
   readonly isUnit: boolean
+  readonly machine: string | undefined
   /** Why it receives no traffic, regardless of ports. */
   readonly problem: MemberProblem | undefined
   readonly ports: readonly NamedPort[]
@@ -183,6 +185,7 @@ function listMembers({ service, pods, units, machines }: ServiceSnapshot): Membe
       .map((pod) => ({
         ...podMember(pod),
         isUnit: false,
+        machine: pod.spec.nodeName,
         problem: service.spec.publishNotReadyAddresses ? undefined : findPodProblem(pod, machines),
         ports: pod.spec.containers.flatMap(({ ports = [] }) =>
           ports.map(({ name, containerPort }) => ({ name, port: containerPort })),
@@ -192,6 +195,7 @@ function listMembers({ service, pods, units, machines }: ServiceSnapshot): Membe
     ...withoutSets(units.filter(isBehind)).map((unit) => ({
       ...unitMember(unit),
       isUnit: true,
+      machine: unit.status?.machineName,
       problem: findUnitProblem(unit),
       ports: unit.spec.ports ?? [],
       // Which address it has does not matter here.
@@ -250,6 +254,7 @@ function explainBackends(snapshot: ServiceSnapshot, members: readonly Member[]):
     const problem =
       member.problem ??
       findMissingPort(snapshot, member) ??
+      findIsolation(snapshot, member) ??
       findPolicyProblem(snapshot, member) ??
       findRefusedPort(snapshot, member)
     return problem ? [{ ...problem, description: `${member.name} ${problem.description}` }] : []
@@ -297,6 +302,11 @@ function findMissingPort(
     description: `has no ${lost.protocol} port named ${lost.targetPort}; it has ${own.join(', ') || 'none'}`,
     next: `set targetPort of port ${lost.port} to one that ${name} has, or name its port ${lost.targetPort}`,
   }
+}
+
+function findIsolation({ machines }: ServiceSnapshot, { machine = '' }: Member): MemberProblem | undefined {
+  if (!isIsolated(machines.find(({ metadata }) => metadata.name === machine))) return undefined
+  return { description: `is on ${machine}, which is outside the pod network`, next: whyMachine(machine) }
 }
 
 function findPolicyProblem(snapshot: ServiceSnapshot, member: Member): MemberProblem | undefined {

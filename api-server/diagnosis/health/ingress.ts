@@ -21,7 +21,7 @@ import {
   toAssessment,
   toObjectRef,
 } from './result.ts'
-import { assessService } from './service.ts'
+import { assessBackends } from './service.ts'
 
 const EXPIRY_NOTICE_MS = 14 * 86_400_000
 
@@ -47,7 +47,7 @@ export async function assessIngress(ingress: Ingress, view: View): Promise<Asses
   const services: Assessment[] = []
   for (const name of new Set(verdict.routes.flatMap(({ backend }) => backend?.name ?? []))) {
     const service = view.get<Service>(Service, namespace, name)
-    const explanation = service && (await assessService(service, view))
+    const explanation = service && (await assessBackends(service, view))
     if (explanation) services.push(explanation)
     backends.set(name, { service, explanation, isHidden: !view.canGet(Service, namespace, name) })
   }

@@ -6,6 +6,12 @@ import { DRAINED } from '../../../crds/machine/drain.ts'
 import { describeLocalVolumes, findLocalVolumes } from '../../../crds/machine/local-volumes.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import { CERTIFICATE_EXPIRED } from '../../../crds/machine/machine-removal.ts'
+import {
+  isIsolated,
+  NETWORK_READY,
+  NETWORK_UNAVAILABLE,
+  PEERS_UNREACHABLE,
+} from '../../../crds/machine/network-isolation.ts'
 import { CHANNEL_READY } from '../../../crds/update-policy/release.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
@@ -90,16 +96,20 @@ function checkCondition(machine: Readonly<Machine>, condition: Condition, view: 
   const failure = (name: string) =>
     failed(machine, name, `${type}: ${message}`, { machine: machine.metadata.name, since, inputs: [] })
   if (isPressure(type)) return status === 'True' ? failure(type) : HEALTHY
+  // NetworkReady reports the fault. If it has none, the machine is about to be restored.
+  if (type === NETWORK_UNAVAILABLE) return status === 'True' ? PROGRESSING : HEALTHY
   if (isDockerOverlayProblem(condition)) return failure(reason)
   // A machine that runs only units needs no Docker.
   if (status !== 'False' || reason === 'NoDocker') return HEALTHY
   if (type === DRAINED)
     return reason === 'Held' ? afterGrace(failure('DrainBlocked'), DRAIN_GRACE_MS, view) : PROGRESSING
   // Every machine fails to reach one that is down, and that machine is the problem.
-  if (reason === 'PeersUnreachable' && isAnyMachineDown(view)) return HEALTHY
+  if (reason === PEERS_UNREACHABLE && !isIsolated(machine) && isAnyMachineDown(view)) return HEALTHY
   const [name, graceMs = 0] = (Object.hasOwn(REQUIRED, type) && REQUIRED[type]) || []
   if (name === undefined) return HEALTHY
-  return isRebooting(machine, view) ? PROGRESSING : afterGrace(failure(name), graceMs, view)
+  if (isRebooting(machine, view)) return PROGRESSING
+  const isConfirmed = type === NETWORK_READY && isIsolated(machine)
+  return isConfirmed ? failure(name) : afterGrace(failure(name), graceMs, view)
 }
 
 function isAnyMachineDown(view: View): boolean {

@@ -16,6 +16,7 @@ import {
   Subnet,
   Unit,
 } from '../../../crds/index.ts'
+import { isIsolated } from '../../../crds/machine/network-isolation.ts'
 import { contains, parseRange } from '../../../crds/subnet/ipv4-range.ts'
 import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
 import { deniesAllIngress, type Policy, selectIngressPolicies } from '../../../lib/diagnosis/network-policy.ts'
@@ -33,6 +34,7 @@ import { byLabel, byService, byTemplateLabel } from '../indexers.ts'
 import { listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { matchesNoMachine, noMatchingMachine } from './daemon-set.ts'
+import { withPortConflicts } from './load-balancer.ts'
 import { checkPod } from './pod.ts'
 import {
   APPLY_GRACE_MS,
@@ -75,7 +77,12 @@ export async function isServing(service: Readonly<Service>, view: View): Promise
   return !deniesAllIngress(selectIngressPolicies(policies, pod.metadata.labels ?? {}), { ...endpoint, names })
 }
 
-export function assessService(service: Readonly<Service>, view: View): Promise<Assessment> {
+export async function assessService(service: Readonly<Service>, view: View): Promise<Assessment> {
+  return withPortConflicts(await assessBackends(service, view), service, view)
+}
+
+/** Ignores the Service's external ports, which an Ingress does not use. */
+export function assessBackends(service: Readonly<Service>, view: View): Promise<Assessment> {
   return view.memoize(`service ${keyOf(service)}`, () => assessOnce(service, view))
 }
 
@@ -83,7 +90,7 @@ async function assessOnce(service: Readonly<Service>, view: View): Promise<Asses
   const { namespace } = service.metadata
   if (!view.canList(EndpointSlice, namespace) || !view.canList(Pod, namespace))
     return toBriefAssessment(service, 'was not checked, because you may not list its pods and EndpointSlices', HEALTHY)
-  if (view.query === undefined && (await isServing(service, view)))
+  if (view.query === undefined && !isAnyMachineIsolated(view) && (await isServing(service, view)))
     return toBriefAssessment(service, 'has endpoints', HEALTHY)
   const selector = service.spec.selector ?? {}
   // Units are cluster-scoped, and only the Services of one namespace select them.
@@ -109,6 +116,11 @@ async function assessOnce(service: Readonly<Service>, view: View): Promise<Asses
     checkDeletion(service, view) ??
     (explanation.tone === 'bad' ? await checkOutage({ ...snapshot, workloads }, explanation, view) : HEALTHY)
   return { ...toAssessment(service, explanation, result), probes: planProbes(snapshot, view) }
+}
+
+/** A ready endpoint may then be unreachable, because a Service's last endpoints are never withdrawn. */
+function isAnyMachineIsolated(view: View): boolean {
+  return view.memoize('any machine isolated', () => view.list<Machine>(Machine).some(isIsolated))
 }
 
 /** Backends that are stopped or scaled to zero on purpose leave the Service healthy. */
