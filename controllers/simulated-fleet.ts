@@ -7,6 +7,7 @@ import { findDrainGroups } from '../crds/machine/drain.ts'
 import { keyOf } from '../lib/client/informer.ts'
 import * as disruption from '../lib/workloads/disruption.ts'
 import { isPodAvailable } from '../lib/workloads/pod-state.ts'
+import { type FindMachine, isPodCutOff, isUnitCutOff } from '../lib/workloads/reachability.ts'
 import { isUnitAvailable } from '../lib/workloads/unit-state.ts'
 import { createBudget } from './drain/budget.ts'
 import { createLastReplicaGuard, type FindReplicas, workloadKey } from './drain/last-replica.ts'
@@ -166,9 +167,18 @@ export class SimulatedFleet {
     return groups.map((group) => ({ ...group, members: this.named(group.units.map(({ metadata }) => metadata.name)) }))
   }
 
+  readonly #findMachine: FindMachine = (name) => this.get(Machine, name)
+
+  /** Whether other machines cannot reach the workload on its current machine. */
+  isCutOff({ unit, pod, machine }: Workload): boolean {
+    const findCurrent: FindMachine = () => this.#findMachine(machine)
+    return pod ? isPodCutOff(pod, findCurrent) : isUnitCutOff(unit, findCurrent)
+  }
+
   readonly observeBudget = (budget: Budget) => disruption.observeBudget(budget, this.#contextOf(budget), this.now)
   readonly #contextOf = (budget: Budget): disruption.BudgetContext => ({
     find: this.#ownersIn(budget.metadata.namespace),
+    findMachine: this.#findMachine,
     ...this.current(this.#members.get(budget) ?? []),
   })
 
@@ -195,13 +205,20 @@ export class SimulatedFleet {
       return parent && { parent, children: () => this.current(this.workloads.get(metadata.name)?.replicas ?? []).units }
     }
     const budgetsOf = ({ metadata }: kinds.Unit) => this.workloads.get(metadata.name)?.budgets ?? []
-    const lookups = { setOf, budgetsOf, contextOf: this.#contextOf, findReplicas: this.#findReplicas }
+    const lookups = {
+      setOf,
+      budgetsOf,
+      contextOf: this.#contextOf,
+      findReplicas: this.#findReplicas,
+      findMachine: this.#findMachine,
+    }
     if (!pod) return createBudget(lookups, this.now).claim(this.current(group).units)
-    if (budgets.length === 0) return createLastReplicaGuard(this.#findReplicas).claim(this.current(group).pods)
+    if (budgets.length === 0) return createLastReplicaGuard(lookups).claim(this.current(group).pods)
     const [budget, another] = disruption.canIgnoreBudget(pod) ? [] : budgets
     if (!budget || another) return another && 'it has more than one disruption budget'
     const status = this.observeBudget(budget)
     if (status.disruptionsAllowed > 0 || disruption.canEvictUnready(budget, pod, status)) return undefined
+    if (disruption.canEvictCutOff(budget, pod, this.#contextOf(budget), this.now)) return undefined
     return `the disruption budget ${budget.metadata.name} needs ${status.desiredHealthy} and has ${status.currentHealthy}`
   }
 }

@@ -4,10 +4,12 @@
  * was computed from. A change to a pod or unit reconciles only the budgets that select it.
  */
 import { type Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
-import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
+import { createInformer, distinctChanges, type Informer, keyOf } from '../../lib/client/informer.ts'
 import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, systemClock } from '../../lib/time/clock.ts'
@@ -20,6 +22,7 @@ type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 
 export interface DisruptionOptions extends BudgetSources, ControllerDeps {
   readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'update'>
+  readonly machines: Source<Machine>
   readonly pods: Source<Pod>
   readonly units: Source<Unit>
 }
@@ -32,7 +35,7 @@ const PAUSE_FACTOR = 4
 
 /** Must be started by the leader. Its informer runs only while it does. */
 export function createDisruption(options: DisruptionOptions): Runnable {
-  const { client, pods, units, log, clock = systemClock } = options
+  const { client, machines, pods, units, log, clock = systemClock } = options
   const [selectedPods, selectedUnits] = [createSelectorIndex(), createSelectorIndex()]
   const onBudget = (key: string): void => {
     for (const index of [selectedPods, selectedUnits]) index.setSelector(key, budgets.get(key)?.spec?.selector)
@@ -48,6 +51,7 @@ export function createDisruption(options: DisruptionOptions): Runnable {
     const context = {
       pods: selectedPods.targetsOf(key).flatMap((pod) => pods.get(pod) ?? []),
       units: selectedUnits.targetsOf(key).flatMap((unit) => units.get(unit) ?? []),
+      findMachine: machines.get,
       find: createOwnerLookup(budget.metadata.namespace ?? '', options),
     }
     const { statusUpdate, requeueAtMs } = plan({ budget, context, now: clock.now() })
@@ -70,10 +74,14 @@ export function createDisruption(options: DisruptionOptions): Runnable {
     for (const object of source.list()) onChange(keyOf(object))
     return source.subscribe(onChange)
   }
+  const followIsolation = (): (() => void) =>
+    distinctChanges(machines, isIsolated).subscribe(() => {
+      for (const budget of budgets.list()) controller.enqueue(keyOf(budget))
+    })
   const following: Runnable = {
     name: 'disruption trigger',
     start: async (signal) => {
-      const unsubscribes = [follow(pods, selectedPods), follow(units, selectedUnits)]
+      const unsubscribes = [follow(pods, selectedPods), follow(units, selectedUnits), followIsolation()]
       await aborted(signal)
       for (const unsubscribe of unsubscribes) unsubscribe()
     },

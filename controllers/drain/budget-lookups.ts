@@ -1,6 +1,7 @@
 /** Finds the limits on disrupting a unit or pod in the informers, for drains and volume moves. */
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { parentName, parentUid } from '../../crds/unit/unit-set.ts'
 import { type Informer, namespaceOf } from '../../lib/client/informer.ts'
@@ -12,6 +13,7 @@ import { workloadKey } from './last-replica.ts'
 export type Indexed<T> = Pick<Informer<T>, 'get' | 'list' | 'inGroup' | 'groups' | 'subscribe'>
 
 export interface LookupSources {
+  readonly machines: Pick<Informer<Machine>, 'get'>
   readonly units: Indexed<Unit>
   readonly pods: Indexed<Pod>
   readonly budgets: Indexed<PodDisruptionBudget>
@@ -26,7 +28,7 @@ export interface Overlay {
 }
 
 export function createBudgetLookups(
-  { units, pods, budgets, ownersIn }: LookupSources,
+  { machines, units, pods, budgets, ownersIn }: LookupSources,
   overlay: Overlay,
 ): BudgetLookups {
   const findBudgets = (member: Readonly<Unit | Pod>): Readonly<PodDisruptionBudget>[] =>
@@ -42,6 +44,7 @@ export function createBudgetLookups(
       return { parent, children: () => units.inGroup(parentUid, uid).map(overlay.unit) }
     },
     budgetsOf: findBudgets,
+    findMachine: machines.get,
     findReplicas: (pod) => {
       const scale = scaleFor(pod.metadata, { find: ownersIn(pod.metadata.namespace ?? '') })
       if (scale === undefined || overlay.isLeaving(pod) || findBudgets(pod).length > 0) return undefined
@@ -54,6 +57,7 @@ export function createBudgetLookups(
       )
       return {
         find: ownersIn(UNITS_NAMESPACE),
+        findMachine: machines.get,
         units: findLabelCandidates(units, [spec?.selector]).map(overlay.unit),
         pods: inNamespace as unknown as ApiObject[],
       }

@@ -10,7 +10,14 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { isRestartAdvancing } from '../../crds/unit/unit-restart.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { type BudgetContext, memberName, observeBudget, recordDisruptions } from '../../lib/workloads/disruption.ts'
+import {
+  type BudgetContext,
+  countAllowedIgnoringIsolation,
+  memberName,
+  observeBudget,
+  recordDisruptions,
+} from '../../lib/workloads/disruption.ts'
+import { type FindMachine, isUnitCutOff } from '../../lib/workloads/reachability.ts'
 import { isRunningUnready, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { FindReplicas } from './last-replica.ts'
 
@@ -25,6 +32,8 @@ interface Allowance {
   /** Describes the limit in messages. */
   readonly label: string
   remaining: number
+  /** The part of `remaining` that depends on replicas on isolated machines, and that only those may use. */
+  cutOff: number
   readonly disrupted: Readonly<Unit>[]
 }
 
@@ -44,11 +53,18 @@ export interface BudgetLookups {
   /** Holds at least the budget's members. */
   contextOf(budget: Readonly<PodDisruptionBudget>): BudgetContext
   readonly findReplicas: FindReplicas
+  readonly findMachine: FindMachine
 }
 
 export function createBudget(lookups: BudgetLookups, now: Date): Budget {
   const ofSets = allowancesOfSets(lookups)
   const disruptions = disruptionsOf(lookups, now)
+  const countCutOff = (units: readonly Readonly<Unit>[]): number =>
+    units.filter((unit) => isUnitCutOff(unit, lookups.findMachine)).length
+  const isExceeded = ({ remaining, cutOff }: Allowance, units: readonly Readonly<Unit>[]): boolean => {
+    const reachable = units.length - countCutOff(units)
+    return units.length > remaining || reachable > Math.max(0, remaining - cutOff)
+  }
   return {
     claim: (unitGroup) => {
       const needs = new Map<Allowance, Readonly<Unit>[]>()
@@ -56,10 +72,11 @@ export function createBudget(lookups: BudgetLookups, now: Date): Budget {
       for (const unit of unitGroup.filter(isUnitAvailable))
         for (const allowance of [...ofSets(unit), ...disruptions.allowancesFor(unit)])
           needs.set(allowance, [...(needs.get(allowance) ?? []), unit])
-      const short = [...needs].find(([allowance, units]) => units.length > allowance.remaining)
+      const short = [...needs].find(([allowance, units]) => isExceeded(allowance, units))
       if (short) return short[0].label
       for (const [allowance, units] of needs) {
         allowance.remaining -= units.length
+        allowance.cutOff -= countCutOff(units)
         allowance.disrupted.push(...units)
       }
       return undefined
@@ -70,33 +87,43 @@ export function createBudget(lookups: BudgetLookups, now: Date): Budget {
   }
 }
 
-function allowancesOfSets({ setOf }: BudgetLookups): AllowancesOf {
+function allowancesOfSets({ setOf, findMachine }: BudgetLookups): AllowancesOf {
   const known = new Map<string, Allowance>()
   return (unit) => {
     const set = setOf(unit)
     if (set === undefined) return []
     const { name } = set.parent.metadata
-    const allowance = known.get(name) ?? allowanceOfSet(set.parent, set.children())
+    const allowance = known.get(name) ?? allowanceOfSet(set.parent, set.children(), findMachine)
     known.set(name, allowance)
     return [allowance]
   }
 }
 
-function allowanceOfSet(parent: Readonly<Unit>, children: readonly Readonly<Unit>[]): Allowance {
+function allowanceOfSet(
+  parent: Readonly<Unit>,
+  children: readonly Readonly<Unit>[],
+  findMachine: FindMachine,
+): Allowance {
   const { name } = parent.metadata
   // A rolling update and a drain do not see each other's decisions, so both could take an instance down at once.
-  if (isRolling(parent)) return { label: `${name} is rolling out`, remaining: 0, disrupted: [] }
+  if (isRolling(parent)) return { label: `${name} is rolling out`, remaining: 0, cutOff: 0, disrupted: [] }
   const desired = parent.spec.replicas ?? children.length
   const available = children.filter(isUnitAvailable).length
   const most = maxUnavailableOf(parent.spec.maxUnavailable, desired)
   const unavailable = Math.max(0, desired - available)
-  const unready = children.find(isRunningUnready)
-  const cause = unready ? `: ${unready.metadata.name} is not ready on ${unready.status?.machineName}` : ''
+  const cutOff = children.filter((child) => isUnitAvailable(child) && isUnitCutOff(child, findMachine))
+  const cause = describeCause(children.find(isRunningUnready), cutOff[0])
   return {
-    label: `${name} allows ${most} unavailable and has ${unavailable}${cause}`,
+    label: `${name} allows ${most} unavailable and has ${unavailable + cutOff.length}${cause}`,
+    cutOff: cutOff.length,
     remaining: Math.max(0, most - unavailable),
     disrupted: [],
   }
+}
+
+function describeCause(unready: Readonly<Unit> | undefined, cutOff: Readonly<Unit> | undefined): string {
+  if (unready) return `: ${unready.metadata.name} is not ready on ${unready.status?.machineName}`
+  return cutOff ? `: ${cutOff.metadata.name} is outside the pod network on ${cutOff.spec.machineName}` : ''
 }
 
 /** Whether instances are about to be updated. A stalled rollout does not count. */
@@ -110,10 +137,12 @@ function isRolling(parent: Readonly<Unit>): boolean {
 function disruptionsOf({ budgetsOf, contextOf }: BudgetLookups, now: Date): Disruptions {
   const evaluate = (each: Readonly<PodDisruptionBudget>) => {
     const budget = each as unknown as ApiObject
-    const observed = observeBudget(budget, contextOf(each), now)
+    const context = contextOf(each)
+    const observed = observeBudget(budget, context, now)
     const { desiredHealthy, currentHealthy, disruptionsAllowed } = observed
     const label = `the disruption budget ${budget.metadata.name} needs ${desiredHealthy} and has ${currentHealthy}`
-    const allowance: Allowance = { label, remaining: disruptionsAllowed, disrupted: [] }
+    const remaining = countAllowedIgnoringIsolation(budget, context, now)
+    const allowance: Allowance = { label, remaining, cutOff: remaining - disruptionsAllowed, disrupted: [] }
     return { budget, observed, allowance }
   }
   const known = new Map<string, ReturnType<typeof evaluate>>()

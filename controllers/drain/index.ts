@@ -9,6 +9,7 @@ import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import { DRAINED, EVICT_FROM_ANNOTATION, MOVED_FROM, MOVED_UNREADY, withoutDrain } from '../../crds/machine/drain.ts'
 import { Machine } from '../../crds/machine/machine.ts'
+import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { parentUid } from '../../crds/unit/unit-set.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
@@ -96,7 +97,10 @@ export function createDrain(options: DrainOptions): Runnable {
     filterSubscription(
       machines,
       (machine) =>
-        interest.lacksCapacity || needsDrainReconcile(machine) || interest.machines.has(machine.metadata.name),
+        interest.lacksCapacity ||
+        needsDrainReconcile(machine) ||
+        isIsolated(machine) ||
+        interest.machines.has(machine.metadata.name),
     ),
     filterSubscription(units, (unit) => isRelevant(unit, interest)),
     filterSubscription(

@@ -5,6 +5,7 @@
 import { controllerOf } from '../../crds/kind/owners.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isActive, isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
+import { type FindMachine, isPodCutOff } from '../../lib/workloads/reachability.ts'
 
 export interface Replicas {
   readonly desired: number
@@ -27,17 +28,24 @@ export function workloadKey({ metadata }: Readonly<Pod>): string | undefined {
   return owner.name.endsWith(suffix) ? `${metadata.namespace}/${owner.name.slice(0, -suffix.length)}` : owner.uid
 }
 
-export function createLastReplicaGuard(findReplicas: FindReplicas): LastReplicaGuard {
+interface ReplicaLookups {
+  readonly findReplicas: FindReplicas
+  readonly findMachine: FindMachine
+}
+
+export function createLastReplicaGuard({ findReplicas, findMachine }: ReplicaLookups): LastReplicaGuard {
   const reserved = new Set<string | undefined>()
   const remainsAvailable = (pod: Readonly<Pod>): boolean => isPodAvailable(pod) && !reserved.has(pod.metadata.uid)
+  const isCutOff = (pod: Readonly<Pod>): boolean => isPodCutOff(pod, findMachine)
   return {
     claim: (group) => {
       const uids = new Set(group.map(({ metadata }) => metadata.uid))
       for (const { desired, pods } of group.filter(isPodAvailable).flatMap((pod) => findReplicas(pod) ?? [])) {
         const others = pods.filter(({ metadata }) => !uids.has(metadata.uid))
         const stopsAllReplicas = pods.length - others.length >= desired
-        if (stopsAllReplicas || others.some(remainsAvailable)) continue
-        const awaited = describeAwaited(others.filter(isActive))
+        const substitutes = others.filter((pod) => !isCutOff(pod) || group.every(isCutOff))
+        if (stopsAllReplicas || substitutes.some(remainsAvailable)) continue
+        const awaited = describeAwaited(others.filter(isActive), findMachine)
         if (awaited !== undefined) return `it is the last available replica, and ${awaited}`
       }
       for (const uid of uids) reserved.add(uid)
@@ -47,8 +55,10 @@ export function createLastReplicaGuard(findReplicas: FindReplicas): LastReplicaG
 }
 
 /** Returns undefined if waiting is futile because no machine can run a replacement, as in a fleet of one machine. */
-function describeAwaited(others: readonly Readonly<Pod>[]): string | undefined {
+function describeAwaited(others: readonly Readonly<Pod>[], findMachine: FindMachine): string | undefined {
   const unready = others.find((pod) => pod.spec.nodeName && !isPodAvailable(pod))
   if (unready !== undefined) return `${unready.metadata.name} is not ready on ${unready.spec.nodeName}`
+  const cutOff = others.find((pod) => isPodCutOff(pod, findMachine))
+  if (cutOff !== undefined) return `${cutOff.metadata.name} is outside the pod network on ${cutOff.spec.nodeName}`
   return others.some(isUnschedulable) ? undefined : 'no replacement has started yet'
 }

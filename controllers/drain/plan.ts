@@ -76,7 +76,7 @@ export function plan(observed: Observed): Action[] {
   const byMachine = new Map(observed.machines.map((machine) => [machine.metadata.name, machine]))
   const limits = {
     budget: createBudget(observed.lookups, observed.now),
-    lastReplicas: createLastReplicaGuard(observed.lookups.findReplicas),
+    lastReplicas: createLastReplicaGuard(observed.lookups),
     fitsOnOtherMachine: observed.fitsOnOtherMachine,
   }
   const leaves = machinesToLeave(observed).map((name) => planMachineDrain(name, byMachine.get(name), observed, limits))

@@ -10,6 +10,7 @@ import { Deployment, type Pod, ReplicaSet, ReplicationController, StatefulSet } 
 import { Unit } from '../../crds/unit/unit.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
 import { isPodAvailable, isTerminal } from './pod-state.ts'
+import { type FindMachine, isPodCutOff, isUnitCutOff } from './reachability.ts'
 import { isUnitAvailable } from './unit-state.ts'
 
 /** Units are cluster-scoped; budgets in this namespace cover them. */
@@ -21,6 +22,7 @@ export interface BudgetContext extends Pick<RelatedObjects, 'find'> {
   readonly pods: readonly ApiObject[]
   /** Empty outside `UNITS_NAMESPACE`. */
   readonly units: readonly Readonly<Unit>[]
+  readonly findMachine: FindMachine
 }
 
 /** The computed fields of a budget's status. */
@@ -62,15 +64,23 @@ export function memberName({ metadata, spec }: Readonly<Unit>): string {
   return `${metadata.name}@${spec.machineName ?? ''}`
 }
 
-function membersOf(budget: ApiObject, { pods, units }: BudgetContext): Member[] {
+function membersOf(budget: ApiObject, { pods, units, findMachine }: BudgetContext): Member[] {
   const isCounted = (unit: Readonly<Unit>) => !isParent(unit) && unit.spec.desiredState !== 'inactive'
   return [
     ...pods
       .filter((pod) => budgetSelects(budget, pod) && !isTerminal(pod as Pod))
-      .map((pod) => ({ name: pod.metadata.name, metadata: pod.metadata, isAvailable: isPodAvailable(pod as Pod) })),
+      .map((pod) => ({
+        name: pod.metadata.name,
+        metadata: pod.metadata,
+        isAvailable: isPodAvailable(pod as Pod) && !isPodCutOff(pod as Pod, findMachine),
+      })),
     ...units
       .filter((unit) => budgetSelects(budget, unit) && isCounted(unit))
-      .map((unit) => ({ name: memberName(unit), metadata: unit.metadata, isAvailable: isUnitAvailable(unit) })),
+      .map((unit) => ({
+        name: memberName(unit),
+        metadata: unit.metadata,
+        isAvailable: isUnitAvailable(unit) && !isUnitCutOff(unit, findMachine),
+      })),
   ]
 }
 
@@ -91,6 +101,19 @@ export function observeBudget(budget: ApiObject, around: BudgetContext, now: Dat
     ...(Object.keys(disruptedPods).length > 0 && { disruptedPods }),
     ...(generation !== undefined && { observedGeneration: generation }),
   }
+}
+
+/**
+ * The disruptions allowed if members on isolated machines count as healthy. This limit applies to those members: they
+ * could otherwise never be moved to a machine where they are reachable.
+ */
+export function countAllowedIgnoringIsolation(budget: ApiObject, around: BudgetContext, now: Date): number {
+  return observeBudget(budget, { ...around, findMachine: () => undefined }, now).disruptionsAllowed
+}
+
+/** Whether the pod is on an isolated machine, and may be evicted even if the budget's status allows no disruption. */
+export function canEvictCutOff(budget: ApiObject, pod: ApiObject, around: BudgetContext, now: Date): boolean {
+  return isPodCutOff(pod as Pod, around.findMachine) && countAllowedIgnoringIsolation(budget, around, now) > 0
 }
 
 /** Recently granted evictions, which may not be observed yet. */

@@ -3,11 +3,13 @@
 import { Pod, PodDisruptionBudget } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { isRecord } from '../../../crds/kind/record.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import {
   type BudgetContext,
   type BudgetStatus,
   budgetSelects,
+  canEvictCutOff,
   canEvictUnready,
   canIgnoreBudget,
   observeBudget,
@@ -98,9 +100,11 @@ export async function reserveDisruption(registry: Registry, pod: ApiObject, dryR
 
 function reserveInBudget(registry: Registry, budget: ApiObject, pod: ApiObject): ApiObject {
   const now = new Date()
-  const status = observeBudget(budget, loadBudgetContext(registry, budget), now)
+  const context = loadBudgetContext(registry, budget)
+  const status = observeBudget(budget, context, now)
   if (canEvictUnready(budget, pod, status)) return withBudgetStatus(budget, status, now)
-  if (status.disruptionsAllowed <= 0) throw refusal(budget.metadata.name, status)
+  if (status.disruptionsAllowed <= 0 && !canEvictCutOff(budget, pod, context, now))
+    throw refusal(budget.metadata.name, status)
   return recordDisruptions(budget, status, [pod.metadata.name], now)
 }
 
@@ -112,6 +116,7 @@ function loadBudgetContext(registry: Registry, budget: ApiObject): BudgetContext
     budgetSelects(budget, { metadata: { name: '', ...(labels && { labels }) } })
   return {
     find,
+    findMachine: (name) => find(Machine as Kind, name) as Machine | undefined,
     pods: list(POD, isSelected),
     units: namespace === UNITS_NAMESPACE ? (list(UNIT, isSelected) as unknown as Unit[]) : [],
   }

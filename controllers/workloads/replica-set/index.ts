@@ -1,5 +1,6 @@
 /** The ReplicaSet and ReplicationController controller: keeps the desired number of pods. */
 import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
@@ -11,6 +12,8 @@ export interface ReplicaSetOptions extends WorkloadOptions {
   readonly kind: typeof ReplicaSet | typeof ReplicationController
   readonly sets: Owners<PodSet>
   readonly pods: Source<Pod>
+  /** Lets a scale-down remove the pods of isolated machines first. */
+  readonly machines?: Pick<Source<Machine>, 'get'>
 }
 
 export function createReplicaSets(options: ReplicaSetOptions): Runnable {
@@ -20,7 +23,7 @@ export function createReplicaSets(options: ReplicaSetOptions): Runnable {
     owners: options.sets,
     owns: { pods: ownPods(options.pods, selectorOf, { adopts: (_, pod) => isActive(pod) }) },
     plan: (set, { pods, nowMs }) => {
-      const { missing, surplus, status, requeueAfterMs } = plan(set, pods.items, nowMs)
+      const { missing, surplus, status, requeueAfterMs } = plan(set, pods.items, nowMs, options.machines?.get)
       const { template } = set.spec
       const creates = template
         ? Array.from({ length: missing }, () => () => pods.create(podFromTemplate(set, template)))

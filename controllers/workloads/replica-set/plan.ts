@@ -4,6 +4,7 @@ import type { Selector } from '../../../crds/kind/label-selector.ts'
 import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { isActive, isReady } from '../../../lib/workloads/pod-state.ts'
+import type { FindMachine } from '../../../lib/workloads/reachability.ts'
 import { isAvailable, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
 import { timestamp } from '../shared/values.ts'
 
@@ -19,7 +20,12 @@ export interface Plan {
   readonly requeueAfterMs: number | undefined
 }
 
-export function plan(set: Readonly<PodSet>, pods: readonly Readonly<Pod>[], nowMs: number): Plan {
+export function plan(
+  set: Readonly<PodSet>,
+  pods: readonly Readonly<Pod>[],
+  nowMs: number,
+  findMachine?: FindMachine,
+): Plan {
   const active = pods.filter(isActive)
   const { replicas = 1, template } = set.spec
   const missing = set.metadata.deletionTimestamp ? 0 : replicas - active.length
@@ -28,7 +34,7 @@ export function plan(set: Readonly<PodSet>, pods: readonly Readonly<Pod>[], nowM
   const conditions = before.filter(({ type }) => type !== REPLICA_FAILURE || missing !== 0)
   return {
     missing: Math.max(0, missing),
-    surplus: missing < 0 ? sortForDeletion(active).slice(0, -missing) : [],
+    surplus: missing < 0 ? sortForDeletion(active, findMachine).slice(0, -missing) : [],
     status: {
       ...previous,
       replicas: active.length,

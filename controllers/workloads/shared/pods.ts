@@ -6,6 +6,7 @@ import { Pod, type ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
 import { isActive, isReady, readyForMs } from '../../../lib/workloads/pod-state.ts'
+import { type FindMachine, isPodCutOff } from '../../../lib/workloads/reachability.ts'
 import { bySelector, type Ownership, type Source } from './dependents.ts'
 import { shortestDelay } from './values.ts'
 
@@ -71,14 +72,18 @@ export function podFromTemplate(owner: Readonly<ApiObject>, template: PodTemplat
   }
 }
 
-/** Sorts pods in Kubernetes' scale-down order: unscheduled, pending, unready, cheap, crowded and young pods first. */
-export function sortForDeletion(pods: readonly Readonly<Pod>[]): Readonly<Pod>[] {
+/**
+ * Sorts pods in Kubernetes' scale-down order: unscheduled, pending, unready, cheap, crowded and young pods first.
+ * Pods on isolated machines follow the unready ones.
+ */
+export function sortForDeletion(pods: readonly Readonly<Pod>[], findMachine?: FindMachine): Readonly<Pod>[] {
   const onMachine = new Map<string, number>()
   for (const { spec } of pods) onMachine.set(spec.nodeName ?? '', (onMachine.get(spec.nodeName ?? '') ?? 0) + 1)
   const rank = (pod: Readonly<Pod>): number[] => [
     pod.spec.nodeName ? 1 : 0,
     ['Pending', 'Unknown', 'Running'].indexOf(pod.status?.phase ?? 'Pending'),
     isReady(pod) ? 1 : 0,
+    findMachine && isPodCutOff(pod, findMachine) ? 0 : 1,
     Number(pod.metadata.annotations?.['controller.kubernetes.io/pod-deletion-cost'] ?? 0),
     -(onMachine.get(pod.spec.nodeName ?? '') ?? 0),
     -readySince(pod),

@@ -57,7 +57,7 @@ const service = (name: string, isActive = true, metadata: object = {}, spec: Par
   })
 
 const PODS = [pod('one', true), pod('two', true), pod('three', false)]
-const AROUND = { pods: PODS, units: [], find: () => undefined }
+const AROUND = { pods: PODS, units: [], find: () => undefined, findMachine: () => undefined }
 
 for (const [title, spec, expect] of [
   [
