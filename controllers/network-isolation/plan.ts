@@ -4,6 +4,7 @@ import {
   findDisconnection,
   isIsolated,
   NETWORK_READY,
+  PEERS_REACHABLE,
   PEERS_UNREACHABLE,
 } from '../../crds/machine/network-isolation.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
@@ -33,6 +34,7 @@ export interface Action {
 export function readConnectivity(machine: Readonly<Machine>): Connectivity {
   if (!isMachineReady(machine)) return 'down'
   if (findDisconnection(machine)) return 'disconnected'
+  if (findCondition(machine.status?.conditions, PEERS_REACHABLE)) return 'inconclusive'
   return findCondition(machine.status?.conditions, NETWORK_READY)?.status === 'True' ? 'connected' : 'inconclusive'
 }
 
@@ -41,7 +43,7 @@ export function computeDelays(leaseDurationMs: number): Delays {
   return {
     // Agents notice a fleet-wide fault at different times, and the first must not be blamed for it.
     isolateAfterMs: 8_000 + leaseDurationMs / 4,
-    // A restarted agent reports success until its probes have failed again, which takes about 15 s plus a lease.
+    // A restarted agent reports no fault until its probes have failed again, which takes about 15 s plus a lease.
     restoreAfterMs: 25_000 + 1.25 * leaseDurationMs,
   }
 }

@@ -6,6 +6,8 @@ import type { Condition } from '../kind/metadata.ts'
 import type { Machine } from './machine.ts'
 
 export const NETWORK_READY = 'NetworkReady'
+/** Present, as Unknown, while an agent that has just started is waiting for the first answer of another machine. */
+export const PEERS_REACHABLE = 'PeersReachable'
 /** Present only while it is True. */
 export const NETWORK_UNAVAILABLE = 'NetworkUnavailable'
 /** A pod that tolerates this taint can be scheduled to an isolated machine, as in Kubernetes. */

@@ -5,7 +5,7 @@ import { AUTHORITIES_ANNOTATION } from '../../crds/access/ca-rotation.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { NETWORK_READY } from '../../crds/machine/network-isolation.ts'
+import { NETWORK_READY, PEERS_REACHABLE } from '../../crds/machine/network-isolation.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { INGRESS_READY } from '../../lib/ingress/class.ts'
@@ -24,7 +24,13 @@ const DOCKER_READY = 'DockerReady'
 const NAMES_READY = 'NamesReady'
 /** Present only if the machine has static manifests. */
 const MANIFESTS_READ = 'ManifestsRead'
-const OPTIONAL_CONDITIONS: readonly string[] = [NETWORK_READY, NAMES_READY, MANIFESTS_READ]
+const OPTIONAL_CONDITIONS: readonly string[] = [NETWORK_READY, PEERS_REACHABLE, NAMES_READY, MANIFESTS_READ]
+const AWAITING_PEERS: NewCondition = {
+  type: PEERS_REACHABLE,
+  status: 'Unknown',
+  reason: 'Probing',
+  message: 'no other machine has answered the network probe yet',
+}
 
 type Status = NonNullable<Machine['status']>
 
@@ -154,6 +160,7 @@ function conditionsOf(
   const others = reported.filter(({ type }) => !replaced.includes(type))
   const sometimes = [
     ...(network === undefined ? [] : [{ type: NETWORK_READY, ...about, ...networkReady(network) }]),
+    ...(network?.isAwaitingPeers ? [{ ...AWAITING_PEERS, ...about }] : []),
     ...(dns === undefined ? [] : [{ type: NAMES_READY, ...about, ...namesReady(dns) }]),
     ...(ingress ? [{ type: INGRESS_READY, ...about, ...ingress }] : []),
     ...(manifests?.files ? [{ type: MANIFESTS_READ, ...about, ...manifestsRead(manifests) }] : []),

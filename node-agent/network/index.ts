@@ -269,7 +269,7 @@ function createStatus({ log, onState }: NetworkOptions, services: () => ServiceN
 /** Readiness waits for an imminent restart of Docker. Pods work whether or not its default bridge has joined. */
 function withDocker(probe: NetworkState | undefined, docker: OverlayState | undefined): NetworkState | undefined {
   if (!probe?.isReady) return probe
-  if (docker?.reason) return { isReady: true, reason: docker.reason, message: `${probe.message}; ${docker.message}` }
+  if (docker?.reason) return { ...probe, reason: docker.reason, message: `${probe.message}; ${docker.message}` }
   return docker && probe
 }
 

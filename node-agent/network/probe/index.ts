@@ -85,8 +85,9 @@ function createProber(options: ProbeOptions) {
       ]),
     ]
     if (counts.some((count) => count % FAILURE_THRESHOLD === 1)) options.onMiss()
+    const isAwaitingPeers = peers.isAwaitingFirstResult()
     return {
-      verdict: evaluateProbeResults({ ...target, dnsMisses, serviceMisses, isDnsUp, peers: records }),
+      verdict: evaluateProbeResults({ ...target, dnsMisses, serviceMisses, isDnsUp, isAwaitingPeers, peers: records }),
       isSuspicious: counts.some((count) => count > 0 && count < FAILURE_THRESHOLD),
     }
   }

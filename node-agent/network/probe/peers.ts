@@ -53,7 +53,10 @@ export function createPeers(client: ApiReader) {
   /** While the sample is silent, one further peer is tried in each probe. The sample moves to one that answers. */
   let extra: Peer | undefined
   let extraCount = 0
+  let isAwaitingFirstResult = true
   return {
+    /** True until a peer has answered, or all of them have turned out to be down. */
+    isAwaitingFirstResult: (): boolean => isAwaitingFirstResult,
     /** `peers` begins with this machine's successor, so that each machine is probed by a few others. */
     sample: (peers: readonly Peer[]): Peer[] => {
       if (extra && tracked.get(extra.name)?.isReached)
@@ -76,9 +79,15 @@ export function createPeers(client: ApiReader) {
       tracked = new Map(records.map((record) => [record.name, record]))
       const isUseless = ({ misses, renewals }: TrackedPeer) => misses >= 2 * FAILURE_THRESHOLD && renewals === 0
       if (records.slice(0, SAMPLE_SIZE).every(isUseless)) offset += 1
+      if (records.some(({ isReached }) => isReached) || records.every(isDown)) isAwaitingFirstResult = false
       return records
     },
   }
+}
+
+/** A peer that reports a fault of its own counts as down. */
+function isDown({ misses, renewals }: TrackedPeer): boolean {
+  return misses >= FAILURE_THRESHOLD && renewals === 0
 }
 
 function unknown(name: string): TrackedPeer {

@@ -8,6 +8,8 @@ export interface NetworkState {
   /** The reason of the NetworkReady condition. Default: InNetwork or NotInNetwork. */
   readonly reason?: string
   readonly message: string
+  /** The local checks pass, but no peer has answered yet and their silence is still unexplained. */
+  readonly isAwaitingPeers?: true
   /** The applied Service range, unless it is the default, which is all that older servers know. */
   readonly serviceCIDR?: string
 }
@@ -43,6 +45,7 @@ export interface Results {
   /** DNS answers the machine itself. */
   readonly isDnsUp: boolean
   readonly peers: readonly PeerRecord[]
+  readonly isAwaitingPeers?: boolean
 }
 
 /** Undefined while a local check has neither succeeded nor reached the threshold: the previous verdict stands. */
@@ -63,7 +66,7 @@ export function evaluateProbeResults(results: Results): NetworkState | undefined
     return failed('InboundBlocked', `pods of other machines cannot connect to pods here; ${allowForwarding(range)}`)
   if (blocked.length > 0)
     return failed(PEERS_UNREACHABLE, `${silence}; allow ${transport} between the machines, in both directions`)
-  return { isReady: true, message: `has ${range}` }
+  return { isReady: true, message: `has ${range}`, ...(results.isAwaitingPeers && { isAwaitingPeers: true }) }
 }
 
 /** Two renewals show that its agent ran throughout, and did not merely stop after the first. */
