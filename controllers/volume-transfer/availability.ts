@@ -38,7 +38,7 @@ function findBlocker(members: Members, observed: Observed): string | undefined {
   })
   const units = (leader.status?.units ?? []).flatMap((name) => observed.getUnit(name) ?? [])
   if (units.length > 0) return createBudget(lookups, observed.now).claim(units)
-  return createLastReplicaGuard(lookups.findReplicas).claim(listPods(members, observed))
+  return createLastReplicaGuard(lookups).claim(listPods(members, observed))
 }
 
 /** Transfers that are still copying go in order of age, so that two never rely on each other's replica. */

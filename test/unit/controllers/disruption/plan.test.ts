@@ -11,7 +11,13 @@ const NOW = new Date('2031-01-01T00:10:00Z')
 
 function pod(name: string, ready: boolean): ApiObject {
   const status = { phase: 'Running', conditions: [{ type: 'Ready', status: ready ? 'True' : 'False' }] }
-  return { apiVersion: 'v1', kind: 'Pod', metadata: { name, namespace: 'default', labels: { app: 'a' } }, status }
+  return {
+    apiVersion: 'v1',
+    kind: 'Pod',
+    spec: {},
+    metadata: { name, namespace: 'default', labels: { app: 'a' } },
+    status,
+  }
 }
 
 function budget(spec: object, status?: object): PodDisruptionBudget {
@@ -164,8 +170,8 @@ const COUNTS: readonly [
 ]
 for (const [title, spec, { pods = [], units = [], status }, expect] of COUNTS)
   test(title, () => {
-    const reported = plan({ budget: budget(spec, status), context: { pods, units, find }, now: NOW }).statusUpdate
-      ?.status
+    const reported = plan({ budget: budget(spec, status), context: { ...AROUND, pods, units, find }, now: NOW })
+      .statusUpdate?.status
     assert.equal(
       [reported?.expectedPods, reported?.currentHealthy, reported?.desiredHealthy, reported?.disruptionsAllowed],
       [...expect],

@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/load-balancer/plan.ts'
 import type { Service } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
+import { isolated } from '../../../support/network-conditions.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('load balancer ingress')
@@ -43,5 +44,47 @@ const CASES: readonly [what: string, service: Service, machines: readonly Machin
 
 for (const [what, one, machines, expected] of CASES)
   test(`the ingress ${what}`, () => assert.equal(plan([one], machines)[0]?.ingress, expected))
+
+const HOST = at({ InternalIP: '192.0.2.1' })
+const PORT = { port: 30_000, protocol: 'TCP' } as const
+const WEB = { ...service({ ports: [PORT] }), metadata: { name: 'web', namespace: 'a', creationTimestamp: '2' } }
+
+function older(spec: object, namespace = 'a'): Service {
+  return { ...service({ ports: [PORT], ...spec }), metadata: { name: 'wiki', namespace, creationTimestamp: '1' } }
+}
+
+const RIVALS: readonly [what: string, rival: Service, holder: string | undefined][] = [
+  ['an older LoadBalancer takes the port', older({}), 'the Service wiki'],
+  ['a Service in another namespace is not named', older({}, 'b'), 'a Service in another namespace'],
+  [
+    'a node port takes the port',
+    older({ type: 'NodePort', ports: [{ port: 80, nodePort: 30_000 }] }),
+    'the Service wiki',
+  ],
+  ['an external IP takes the port', older({ type: 'ClusterIP', externalIPs: ['192.0.2.1'] }), 'the Service wiki'],
+  ['another protocol leaves the port free', older({ ports: [{ ...PORT, protocol: 'UDP' }] }), undefined],
+  ['another class leaves the port free', older({ loadBalancerClass: 'a/b' }), undefined],
+]
+
+for (const [what, rival, holder] of RIVALS)
+  test(what, () => {
+    const [update] = plan([WEB, rival], [HOST])
+    assert.is(update?.portsError, holder && `port 30000/TCP is in use by ${holder} on every machine`)
+    assert.is(update?.ingress.length, holder ? 0 : 1)
+  })
+
+test('a machine that reports the port as taken is left out', () => {
+  const portConflicts = [{ ...PORT, service: 'a/web', holder: 'Process' as const }]
+  const taken = { ...HOST, status: { ...HOST.status, portConflicts } }
+  const [update] = plan([WEB], [taken, at({ InternalIP: '192.0.2.2' })])
+  assert.equal(update?.ingress, [{ ip: '192.0.2.2' }])
+  assert.is(update?.portsError, 'port 30000/TCP is in use by a program on m')
+})
+
+test('an isolated machine is left out, unless the traffic policy is Local', () => {
+  const machines = [isolated(HOST), at({ InternalIP: '192.0.2.2' })]
+  assert.equal(plan([WEB], machines)[0]?.ingress, [{ ip: '192.0.2.2' }])
+  assert.is(plan([service({ externalTrafficPolicy: 'Local' })], machines)[0]?.ingress.length, 2)
+})
 
 test.run()

@@ -317,8 +317,17 @@ for (const [rule, rows] of Object.entries(TABLES))
   for (const [title, units, machines, expect] of rows)
     test(`${rule}: ${title}`, () => assert.equal(plan({ units, machines, assumed: new Map() }).map(brief), expect))
 
-/** Rules that apply only to pods are tested in pod-rules.test.ts and pressure.test.ts. */
-const POD_RULES = ['claims', 'hostPorts', 'nodeAffinity', 'podAffinity', 'podSpread', 'pressure', 'runsPods']
+/** Rules for pods are tested in pod-rules.test.ts, pod-network.test.ts and pressure.test.ts. */
+const POD_RULES = [
+  'claims',
+  'hostPorts',
+  'nodeAffinity',
+  'podAffinity',
+  'podNetwork',
+  'podSpread',
+  'pressure',
+  'runsPods',
+]
 
 test('every scheduling rule has a table of test cases', () => {
   assert.equal([...Object.keys(TABLES), ...POD_RULES].toSorted(), RULES.map(({ name }) => name).toSorted())

@@ -216,6 +216,12 @@ export class Simulation {
       return objects
     }
     const ownersIn: LookupSources['ownersIn'] = () => (kind, name) => this.get(kind, name) as ApiObject | undefined
-    return { units: cache(Unit), pods: cache(Pod), budgets: cache(PodDisruptionBudget), ownersIn } as LookupSources
+    return {
+      machines: cache(Machine),
+      units: cache(Unit),
+      pods: cache(Pod),
+      budgets: cache(PodDisruptionBudget),
+      ownersIn,
+    } as LookupSources
   }
 }

@@ -50,7 +50,7 @@ test('an unresponsive peer is not a network fault if it is down, older, or repor
 })
 
 test('a running peer that stays unresponsive is a network fault, even if it reports the same fault', async () => {
-  for (const m2 of [{}, { reason: 'PeersUnreachable' }])
+  for (const m2 of [{}, { reason: 'PeersUnreachable' }, { reason: 'DockerRestartPending' }])
     assert.is((await verdictFor({ m2 }))?.reason, 'PeersUnreachable')
 })
 
@@ -62,6 +62,11 @@ test('a machine that reaches one of two peers is ready, and reports the unreacha
 test('dead peers in the sample are replaced by others', async () => {
   const dead = { renewals: 0 }
   assert.match((await verdictFor({ m2: dead, m3: dead, m4: dead, m5: {} }))?.message ?? '', /^no reply .* of m5;/)
+})
+
+test('a machine whose whole sample is cut off finds a peer that answers', async () => {
+  const verdict = await verdictFor({ m2: {}, m3: {}, m4: {}, m5: {}, m6: { answers: ['reply', 'callback'] } })
+  assert.is(verdict?.isReady, true)
 })
 
 test('a few lost probe packets do not change the result', () => {
