@@ -15,12 +15,14 @@ import type { CommandContext } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 import { printable } from '../../cli/terminal/output.ts'
 import { step } from '../../cli/terminal/progress.ts'
+import { machineNameOfHost } from '../../daemons/machine-name.ts'
 import { waitForEtcd } from './etcd-health.ts'
 import { type Fleet, findFleet, isSameFleet, openThroughServer } from './fleet.ts'
 import { type Host, inspectHost } from './host.ts'
 import { fetchKubeconfig, prepareKubeconfigPath } from './kubeconfig.ts'
 import type { LoginContext } from './login.ts'
 import { choosePackage, findRebuild, readPackages } from './packages.ts'
+import { findNetworkFault } from './pod-network.ts'
 import { createPrompts } from './prompts.ts'
 import { disconnect } from './ssh.ts'
 import { checkMachine, checkServer, installFirstServer, installPackages, joinFleet } from './steps.ts'
@@ -160,7 +162,11 @@ async function joinHosts(hosts: readonly Host[], fleet: Fleet, context: Context)
     if (!isMember) await joinFleet(host, 'machine', fleet, context)
     if (asServers && !host.isServer) await oneServerAtATime(() => joinFleet(host, 'server', fleet, context))
     const roles = asServers || host.isServer ? 'a machine and a server' : 'a machine'
-    await context.print(`${host.target}: ready as ${roles}`)
+    const fault = await checkPodNetwork(host, fleet, context)
+    const result = fault
+      ? `joined as ${roles}, but its pod network is not ready: ${printable(fault)}`
+      : `ready as ${roles}`
+    await context.print(`${host.target}: ${result}`)
     return host
   })
   if (asServers && joined.length > 0) {
@@ -168,6 +174,12 @@ async function joinHosts(hosts: readonly Host[], fleet: Fleet, context: Context)
     await context.print(conditions)
   }
   return joined
+}
+
+function checkPodNetwork(host: Host, fleet: Fleet, context: Context): Promise<string | undefined> {
+  const name = host.machineName ?? machineNameOfHost(host.hostname ?? '')
+  const check = (): Promise<string | undefined> => findNetworkFault(fleet.flotilla, name, context.signal)
+  return step(context, `${host.target}: checking the pod network`, check, () => host.target)
 }
 
 /** Works on several hosts at once. Reports each failure as it happens, and resolves with the other hosts in order. */
