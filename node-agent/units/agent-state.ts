@@ -97,6 +97,13 @@ export function createAgentState(
   return state
 }
 
+const RestartStamp = z.object({
+  requestedAt: z.string(),
+  /** The unit's hash without the stamp. */
+  unstampedHash: z.string(),
+})
+export type RestartStamp = Readonly<z.infer<typeof RestartStamp>>
+
 const UnitRecord = z.object({
   uid: z.string(),
   name: z.string(),
@@ -106,6 +113,12 @@ const UnitRecord = z.object({
   epoch: z.string(),
   /** Started once with this hash in this epoch. */
   started: z.boolean(),
+  /** The stamp that `hash` covers. */
+  stamp: RestartStamp.optional(),
+  /** A restart whose outcome is not recorded yet. */
+  pendingRestart: z
+    .object({ hash: z.string(), stamp: RestartStamp.optional(), replacedInvocation: z.string() })
+    .optional(),
 })
 /** The agent's actions on a unit. Survives an agent restart. */
 export type UnitRecord = Readonly<z.infer<typeof UnitRecord>>

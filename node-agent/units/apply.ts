@@ -2,6 +2,7 @@
  * Applies the planned actions in batches, so that many units share one fsync, reload and D-Bus round trip. A unit that
  * fails is excluded from later batches and retried with backoff, without affecting the others.
  */
+
 import type { Logger } from 'pino'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { backoffMs } from '../../lib/async/backoff.ts'
@@ -12,9 +13,10 @@ import type { Outcome, UnitControl, UnitDriver } from './driver.ts'
 import type { Exclusive } from './exclusive.ts'
 import { attemptKey } from './observe.ts'
 import type { Action, DesiredUnit, Observation, Verb } from './plan.ts'
+import { noteRestarts } from './restart-stamps.ts'
 
 export interface ApplyDeps {
-  readonly driver: Pick<UnitDriver, 'install' | 'remove' | 'start' | 'stop' | 'restart'>
+  readonly driver: Pick<UnitDriver, 'install' | 'remove' | 'start' | 'stop' | 'restart' | 'invocation'>
   readonly state: AgentState
   readonly objectCache: ObjectCache<Unit>
   readonly records: RecordFile
@@ -54,10 +56,22 @@ export async function apply(
     await run('keep')
     await Promise.all([run('stop'), run('remove')])
     await run('install')
+    await savePendingRestarts(actions, round)
     await Promise.all([run('start'), run('restart')])
   } finally {
     await deps.records.save(deps.state.records)
   }
+}
+
+async function savePendingRestarts(
+  actions: readonly Action[],
+  { desired, failed, state, records, driver }: ApplyContext,
+): Promise<void> {
+  const restarts = actions.filter((action) => action.do === 'restart' && !failed.has(action.uid))
+  const stamped = restarts.flatMap(({ uid }) => desired.get(uid) ?? []).filter(({ stamp }) => stamp !== undefined)
+  if (stamped.length === 0) return
+  await noteRestarts(stamped, state.records, driver)
+  await records.save(state.records)
 }
 
 /** Returns the manager's error by unit name. Units without an entry succeeded. */
@@ -162,7 +176,7 @@ function recordSuccess(
   } else if (verb === 'stop') {
     if (state.records.has(uid)) put({ started: false })
   } else {
-    put({ hash, epoch, started: true })
+    put({ hash, epoch, started: true, stamp: desired.get(uid)?.stamp, pendingRestart: undefined })
     state.justStarted.set(uid, nowMs())
     state.startedAfter.set(uid, state.installs)
     state.refusals.delete(uid)

@@ -1,4 +1,5 @@
 /** Collects the desired and actual state into the observation that `plan` takes. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { hasStoppedFinalizer } from '../../crds/unit/unit-exclusive.ts'
@@ -11,6 +12,7 @@ import type { UnitDriver } from './driver.ts'
 import { type Exclusive, isExclusive } from './exclusive.ts'
 import type { DesiredUnit, Observation } from './plan.ts'
 import { filesHash, missingSources, renderUnit, type Sources, unsupportedFields } from './render.ts'
+import { describeStamp, skipNeedlessRestarts } from './restart-stamps.ts'
 
 export interface ObserveInput {
   readonly machineName: string
@@ -25,7 +27,7 @@ export interface ObserveInput {
   readonly exclusive: Pick<Exclusive, 'gates' | 'refusal' | 'term' | 'dropIns'>
 }
 
-type Observer = Pick<UnitDriver, 'kind' | 'installed' | 'observe' | 'unsupported'>
+type Observer = Pick<UnitDriver, 'kind' | 'installed' | 'invocation' | 'observe' | 'unsupported'>
 
 /** Rejects with DriverUnavailableError while the manager is unreachable, without discarding state. */
 export async function observe(driver: Observer, state: AgentState, now: ObserveInput): Promise<Observation> {
@@ -33,6 +35,7 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
   const busy = [...state.inFlight]
   if (state.needsResync) await readInstalled(driver, state)
   const desired = now.units.map((unit) => desiredUnit(unit, driver, state, now))
+  await skipNeedlessRestarts(desired, state.records, driver)
   await readStates(driver, state, desired, now.nowMs)
   const gates = await now.exclusive.gates(desired.filter(({ exclusive }) => exclusive).map(({ uid }) => uid))
   state.expireStarts(now.nowMs)
@@ -165,6 +168,7 @@ function readUnit(
     name: unit.metadata.name,
     unitName: unitNameOf(unit),
     hash: restartHash(unit),
+    stamp: describeStamp(unit),
     ...(missing === undefined ? { file, filesHash: filesHash(file) } : { file: undefined, filesHash: undefined }),
     contentHash: contentHash(content),
     desiredState: isForOthers ? ('loaded' as const) : effectiveDesiredState(unit),

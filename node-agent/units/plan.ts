@@ -7,7 +7,7 @@
 import { isEssentialHostUnit } from '../../crds/unit/unit-name.ts'
 import { isRunning, isStopping, type ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
 import { isStaticUid } from '../bound-objects.ts'
-import type { Installed, UnitRecord } from './agent-state.ts'
+import type { Installed, RestartStamp, UnitRecord } from './agent-state.ts'
 import type { UnitFile } from './driver.ts'
 import type { Gate } from './exclusive.ts'
 import type { MissingSource } from './render.ts'
@@ -16,6 +16,8 @@ import type { MissingSource } from './render.ts'
 export interface DesiredUnit extends UnitId {
   /** The `restartHash`. A change restarts the unit. */
   readonly hash: string
+  /** Present once a rolling restart has reached the unit. */
+  readonly stamp?: RestartStamp | undefined
   /** The files to install, including generated drop-ins; undefined while a source is missing. */
   readonly file: UnitFile | undefined
   readonly filesHash: string | undefined
