@@ -97,6 +97,19 @@ test('a failed unit can be restarted', async () => {
   await see(/admin restarted Unit broken\.service/)
 })
 
+test('the restart of a set completes after its page is closed', async () => {
+  const readPid = async () => (await product.admin.get(Unit, 'web@3.service')).status?.systemd?.mainPID
+  const readPhase = async () => (await product.admin.get(Unit, 'web@.service')).status?.restart?.phase
+  const before = await until(readPid, { what: 'the last instance runs' })
+  await open('/units/web@.service')
+  await press('Restart')
+  await confirm('Restart web@.service')
+  await until(readPhase, { what: 'the request is recorded' })
+  await open('/')
+  await until(async () => (await readPhase()) === 'Complete', { what: 'the restart completes', timeoutMs: 60_000 })
+  assert.is.not(await readPid(), before)
+})
+
 test('a log follows its unit to another machine during a drain', async () => {
   const from = await machineOf('mover.service')
   const log = await page.context().newPage()

@@ -1,0 +1,69 @@
+// deadline: 300 s
+/** A rolling restart under systemd restarts each instance once and in place, whichever process is killed. */
+import * as assert from 'uvu/assert'
+import { Unit } from '../../../crds/unit/unit.ts'
+import { readRestartStamp } from '../../../crds/unit/unit-restart.ts'
+import { parentName } from '../../../crds/unit/unit-set.ts'
+import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
+import { killCommandWhen, startKillableControllers } from '../../support/kills.ts'
+import { type LabFleet, startLabFleet, type TestUnitSpec } from '../../support/lab/lab-fleet.ts'
+import { flotilla } from '../../support/product.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+
+const test = suiteOf('rolling restarts of units', { needs: ['lab'] })
+const TIMEOUT_MS = 180_000
+const RECORD_START = 'ExecStartPre=/bin/sh -c "echo %n >> /run/starts"'
+const SLEEP = 'ExecStart=/bin/sleep infinity'
+let lab: LabFleet
+
+test.before(async () => {
+  lab = await startLabFleet(2, ['--controllers', 'separate'])
+})
+test.after(() => lab?.[Symbol.asyncDispose]())
+
+async function createSet(name: string, spec: TestUnitSpec): Promise<Readonly<Unit>[]> {
+  await lab.apply({ [name]: { service: [RECORD_START, SLEEP], ...spec } })
+  await lab.waitForUnit(name, ({ status }) => status?.readyReplicas === (spec.spec?.replicas ?? 2), TIMEOUT_MS)
+  const { items } = await lab.product.admin.list(Unit)
+  return items.filter((unit) => parentName(unit) === name)
+}
+
+/** Counts on the machine that each instance had when it was read, so that a moved instance lacks a start. */
+async function countStarts(instances: readonly Readonly<Unit>[]): Promise<number[]> {
+  const counts: number[] = []
+  for (const { metadata, spec } of instances)
+    counts.push(Number(await lab.on(spec.machineName ?? '', `grep -cxF ${spec.unitName ?? metadata.name} /run/starts`)))
+  return counts
+}
+
+function describeStep(unit: Readonly<Unit>): string | undefined {
+  const { metadata, spec, status } = unit
+  if (status?.restart?.phase === 'Pending') return 'requested'
+  return readRestartStamp(spec) && `${metadata.name} ${isUnitAvailable(unit) ? 'available' : 'stamped'}`
+}
+
+test('a restart completes after SIGKILL of the client, and of the leader at each step', async () => {
+  const name = 'web@.service'
+  const { product } = lab
+  const instances = await createSet(name, { spec: { replicas: 3, minReadySeconds: 2 } })
+  await using controllers = await startKillableControllers(product)
+  await using kills = await controllers.killAtEachStep(Unit, describeStep)
+  await killCommandWhen(['restart', name], product, async () => (await product.admin.get(Unit, name)).status?.restart)
+  await lab.waitForUnit(name, ({ status }) => status?.restart?.phase === 'Complete', TIMEOUT_MS)
+  assert.equal(await countStarts(instances), [2, 2, 2])
+  for (const step of ['requested', ...instances.map(({ metadata }) => `${metadata.name} stamped`)])
+    assert.ok(kills.steps.includes(step), `no kill at "${step}", only at ${kills.steps}`)
+})
+
+test('an agent that is killed while it restarts an instance of a Global unit does not repeat the restart', async () => {
+  const killAgent = 'ExecStop=/bin/systemctl kill --signal=KILL --kill-who=main flotilla-agent'
+  const instances = await createSet('log.service', { service: [RECORD_START, SLEEP, killAgent], xFleet: 'Global=true' })
+  const agentPid = await lab.mainPid('flotilla-agent', 'm1')
+  await flotilla(['restart', 'log.service'], { ...lab.product, timeoutMs: TIMEOUT_MS })
+  await lab.waitForUnit('log.service', ({ status }) => status?.restart?.phase === 'Complete', TIMEOUT_MS)
+  assert.equal(await until(() => countStarts(instances), { what: 'the agents answer' }), [2, 2])
+  assert.is.not(await lab.mainPid('flotilla-agent', 'm1'), agentPid)
+})
+
+test.run()

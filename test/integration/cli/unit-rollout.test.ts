@@ -1,0 +1,61 @@
+// extended, deadline: 120 s
+/** Rollouts of a replicated unit whose new version runs, but is never ready. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type CountingSet, createCountingSet } from '../../support/counting-set.ts'
+import { until } from '../../support/until.ts'
+import { commandsFor } from './atomic-manifests.ts'
+
+const test = suite('unready rollouts of units')
+let fleet: ControlPlane
+const { apply, flotilla } = commandsFor(() => fleet)
+
+test.before(async () => {
+  fleet = await startControlPlane()
+  await fleet.startMachine('m1')
+})
+test.after(() => fleet[Symbol.asyncDispose]())
+
+const probe = (program: string) => ({ exec: { command: [program] }, periodSeconds: 1, timeoutSeconds: 2 })
+const GOOD = { readinessProbe: probe('true') }
+const BAD_PROBE = { readinessProbe: probe('false'), progressDeadlineSeconds: 5 }
+const BAD_VERSION = { ...BAD_PROBE, environment: [{ name: 'VERSION', value: '2' }] }
+const withSpec = ({ manifest }: CountingSet, spec: object) => ({ ...manifest, spec: { ...manifest.spec, ...spec } })
+
+test('the deadline survives a leader change, is reported, and undo restarts only the unready instance', async () => {
+  const set = await createCountingSet(fleet.admin, 'web', GOOD)
+  await apply(0, '', withSpec(set, BAD_VERSION))
+  await until(async () => (await set.read()).status?.updatedReplicas === 1, { what: 'one updated instance' })
+  await fleet.stopControllers()
+  const before = await set.read()
+  fleet.startControllers()
+  const { status } = await set.waitForReason('ProgressDeadlineExceeded')
+  assert.equal(status?.rollout, before.status?.rollout)
+  assert.is(status?.readyReplicas, 2)
+  assert.match((await flotilla('status -o json')).stdout, 'ProgressDeadlineExceeded')
+  assert.match((await flotilla(`why ${set.name}`)).stdout, /did not become available within 5 s[\s\S]*flotilla undo/)
+
+  assert.is((await flotilla(`undo unit/${set.name}`)).code, 0)
+  await set.waitForReason('Complete')
+  assert.equal(set.countStarts(), [3, 1, 1])
+})
+
+test('apply --atomic reverts at the deadline, without touching the good instances', async () => {
+  const set = await createCountingSet(fleet.admin, 'atomic', GOOD)
+  const { stderr } = await apply(1, '--atomic --min-ready 0', withSpec(set, BAD_VERSION))
+  assert.match(stderr, 'the previous versions are healthy again')
+  assert.not.match(stderr, 'timed out')
+  assert.equal(set.countStarts(), [3, 1, 1])
+})
+
+test('a change of only the probe stops at the first instance, and restarts none', async () => {
+  const set = await createCountingSet(fleet.admin, 'probe', GOOD)
+  await apply(1, '--wait', withSpec(set, BAD_PROBE))
+  const { status } = await set.read()
+  assert.equal([status?.updatedReplicas, status?.readyReplicas], [1, 2])
+  await apply(0, '--wait --min-ready 0', set.manifest)
+  assert.equal(set.countStarts(), [1, 1, 1])
+})
+
+test.run()
