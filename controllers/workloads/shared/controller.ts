@@ -109,13 +109,7 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
     const prerequisites = opened.flatMap((each) => each.prerequisites)
     const plan: Plan<Owner['status']> =
       prerequisites.length > 0 ? { writes: prerequisites } : workload.plan(owner, context)
-    try {
-      await applyPlan(plan, writer.updateStatus)
-    } catch (error) {
-      // In a terminating namespace, a workload outlives its pods and cannot replace them.
-      if (isNamespaceTerminating(error)) return DONE
-      throw error
-    }
+    if ((await applyPlan(plan, writer.updateStatus)) === 'namespace terminating') return DONE
     if (plan.writes.length > 0) return { requeueAfterMs: 0 }
     const requeueAfterMs = shortestDelay([
       plan.requeueAfterMs,
@@ -151,7 +145,7 @@ export function withWatches(controller: Controller, watches: readonly Watch[], i
 async function applyPlan<Status>(
   { writes, status, statusFirst, statusOnFailure, statusEvents }: Plan<Status>,
   updateStatus: (status: Status | undefined, events?: readonly EventDetails[]) => Promise<void>,
-): Promise<void> {
+): Promise<'applied' | 'namespace terminating'> {
   if (statusFirst || writes.length === 0) await updateStatus(status, statusEvents)
   const batch = writes.slice(0, MAX_WRITES)
   const errors: unknown[] = []
@@ -159,10 +153,12 @@ async function applyPlan<Status>(
   const failures = errors.filter((error) => !isStaleWrite(error))
   const failure = failures.find((error) => !isNamespaceTerminating(error)) ?? failures[0]
   // Conflicts in a batch that made progress are resolved by the next reconcile.
-  if (errors.length === 0 || (failure === undefined && errors.length < batch.length)) return
+  if (errors.length === 0 || (failure === undefined && errors.length < batch.length)) return 'applied'
   // The write's error is the one to report; the retry stores the status again.
   if (!statusFirst)
     await updateStatus(failure && statusOnFailure ? statusOnFailure(failure) : status).catch(() => undefined)
+  // In a terminating namespace, a workload outlives its pods and cannot replace them.
+  if (isNamespaceTerminating(failure)) return 'namespace terminating'
   throw failure ?? errors[0]
 }
 
