@@ -18,6 +18,9 @@ export interface ServerOptions {
   readonly version?: string
   /** Gives each replica a state directory or a claim. */
   readonly isStateful?: boolean
+  /** Creates a Global unit or a DaemonSet for the machines with this value of the label `role`. */
+  readonly onEachMachineWithRole?: string
+  readonly readinessProbe?: object
   /** Overrides fields of the workload's spec. */
   readonly spec?: object
 }
@@ -40,17 +43,26 @@ function serverCommand(version: string): string[] {
 }
 
 /** The Unit `NAME@.service`, with two instances. */
-export function buildUnitServers({ name, version = '1', isStateful, spec }: ServerOptions): object {
+export function buildUnitServers(options: ServerOptions): object {
+  const {
+    name,
+    version = '1',
+    isStateful,
+    onEachMachineWithRole: role,
+    readinessProbe = READINESS_PROBE,
+    spec,
+  } = options
+  const global = role ? `[X-Fleet]\nGlobal=true\nMachineMetadata=role=${role}\n` : ''
   const state = isStateful ? `StateDirectory=${name}-%i\n` : ''
   return {
     apiVersion: 'flotilla.dev/v1',
     kind: 'Unit',
-    metadata: { name: `${name}@.service`, labels: { app: name } },
+    metadata: { name: role ? `${name}.service` : `${name}@.service`, labels: { app: name } },
     spec: {
-      replicas: 2,
-      content: `[Service]\nExecStart=${serverCommand(version).join(' ')}\n${state}`,
+      ...(!role && { replicas: 2 }),
+      content: `[Service]\nExecStart=${serverCommand(version).join(' ')}\n${state}${global}`,
       ports: [{ port: PORT }],
-      readinessProbe: READINESS_PROBE,
+      readinessProbe,
       resources: RESOURCES,
       ...spec,
     },
@@ -58,27 +70,36 @@ export function buildUnitServers({ name, version = '1', isStateful, spec }: Serv
 }
 
 /** A Deployment or StatefulSet with two pods, which have no preStop hook. */
-export function buildPodServers({ name, version = '1', isStateful, spec }: ServerOptions): object {
+export function buildPodServers(options: ServerOptions): object {
+  const {
+    name,
+    version = '1',
+    isStateful,
+    onEachMachineWithRole: role,
+    readinessProbe = READINESS_PROBE,
+    spec,
+  } = options
   const labels = { app: name }
   const pod = withHostDirectory(buildHostMountedPod(serverCommand(version)), DIRECTORY)
   const containers = pod.containers.map((container) => ({
     ...container,
-    readinessProbe: READINESS_PROBE,
+    readinessProbe,
     resources: RESOURCES,
     volumeMounts: [...(container.volumeMounts ?? []), ...(isStateful ? [{ name: 'data', mountPath: '/data' }] : [])],
   }))
+  const replicatedKind = isStateful ? 'StatefulSet' : 'Deployment'
   const claim = {
     metadata: { name: 'data' },
     spec: { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Mi' } } },
   }
   return {
     apiVersion: 'apps/v1',
-    kind: isStateful ? 'StatefulSet' : 'Deployment',
+    kind: role ? 'DaemonSet' : replicatedKind,
     metadata: { name },
     spec: {
-      replicas: 2,
+      ...(!role && { replicas: 2 }),
       selector: { matchLabels: labels },
-      template: { metadata: { labels }, spec: { ...pod, containers, restartPolicy: 'Always' } },
+      template: { metadata: { labels }, spec: { ...pod, containers, restartPolicy: 'Always', nodeSelector: { role } } },
       ...(isStateful && { serviceName: name, podManagementPolicy: 'Parallel', volumeClaimTemplates: [claim] }),
       ...spec,
     },
