@@ -6,7 +6,6 @@
 
 import { EndpointSlice, Endpoints, type Pod, type Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
 import { gatewayOf, readSubnets } from '../../crds/subnet/subnet-network.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
@@ -21,7 +20,7 @@ import { createMutationCache } from '../mutation-cache.ts'
 import { createSelectorIndex } from '../selector-index.ts'
 import { type Backend, backendOfPod, backendOfUnit } from './backends.ts'
 import { createBatching } from './batching.ts'
-import { withdrawIsolated } from './isolation.ts'
+import { isOutOfRotation, withdrawIsolated } from './isolation.ts'
 import { createServiceReconciler, selectorOf, serviceOf } from './reconcile.ts'
 import type { WriterOptions } from './writer.ts'
 
@@ -65,7 +64,7 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
     getService: services.get,
     backendsOf: (service) => {
       const backends = members.targetsOf(keyOf(service)).flatMap((key) => backendAt(service, key) ?? [])
-      return withdrawIsolated(service, backends, (name) => isIsolated(machines.get(name)))
+      return withdrawIsolated(service, backends, (name) => isOutOfRotation(machines.get(name)))
     },
   })
   const warnings = { events: options.events, objectOf: services.get }
@@ -86,7 +85,7 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
     for (const pod of pods.inGroup(machineOfPod, machine)) onTarget(keyOf(pod), pod)
   }
   const addresses = createMachineAddresses(subnets, onMachine)
-  const isolationChanges = { ...distinctChanges(machines, isIsolated), list: () => [] }
+  const isolationChanges = { ...distinctChanges(machines, isOutOfRotation), list: () => [] }
   const following = followAll([
     { source: services, onChange: onService },
     { source: pods, onChange: (key) => onTarget(key, pods.get(key)) },

@@ -1,6 +1,15 @@
-/** Withdraws a Service's endpoints on machines that are outside the pod network. Pure. */
+/** Withdraws a Service's endpoints on machines that are outside the pod network, or are rebooting. Pure. */
 import type { Service } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import type { Backend } from './backends.ts'
+
+/** Includes the trial, because the readiness of a replica may still be that from before the reboot. */
+const REBOOT_PHASES: ReadonlySet<string | undefined> = new Set(['Rebooting', 'RollingBack', 'Trial'])
+
+export function isOutOfRotation(machine: Readonly<Machine> | undefined): boolean {
+  return isIsolated(machine) || REBOOT_PHASES.has(machine?.status?.update?.phase)
+}
 
 /**
  * A withdrawn endpoint is serving but not ready, so only its own machine uses it. An endpoint stays ready unless other

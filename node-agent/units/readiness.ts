@@ -28,7 +28,7 @@ interface ReadinessOptions {
   readonly driver: Pick<UnitDriver, 'kind'>
   readonly machineName: string
   readonly units: Pick<BoundUnits, 'get'>
-  readonly state: Pick<AgentState, 'observed' | 'departingSinceMs'>
+  readonly state: Pick<AgentState, 'observed' | 'departingSinceMs' | 'startedAfter'>
   readonly onEvent: (unit: Readonly<Unit>, event: UnitEvent, message: string) => void
   /** Called when a probe has a new result. */
   readonly onChange: (uid: string) => void
@@ -74,8 +74,10 @@ export function createReadiness(options: ReadinessOptions): Readiness {
         if (active.get(uid)?.key === key) continue
         const previous = active.get(uid)
         previous?.probe.stop()
-        // A unit without a main process has the same PID, 0, in every run.
-        const isRestarted = previous !== undefined && previous.startedAtUs !== observed.activeEnterTimestampUs
+        // The PID does not identify a run: it is 0 without a main process, and may repeat after a reboot.
+        const isRestarted = previous
+          ? previous.startedAtUs !== observed.activeEnterTimestampUs
+          : state.startedAfter.has(uid)
         active.set(uid, startUnitProbe(unit, observed, { settings, key, isRestarted }, options))
       }
       retainOnly(running)

@@ -30,7 +30,7 @@ import { type Health, machineHealth } from './health.ts'
 import { openJournal } from './journal.ts'
 import { packagesEngine, watchRebootRequired } from './packages.ts'
 import { openRaucEngine } from './rauc/index.ts'
-import { createLogindRebooter } from './reboot.ts'
+import { afterLeavingServices, createLogindRebooter } from './reboot.ts'
 import { blockingRules, evaluatePolicy, type UpdateRules } from './rules.ts'
 import { type EngineInfo, stalledState, type UpdateState, unsupportedState, updateState } from './status.ts'
 import type { UpdateDependencies } from './steps.ts'
@@ -162,7 +162,7 @@ function open(
   return createUpdater({
     downloads: overrides?.engine ? openDownloads(directory) : openScopedDownloads(directory, downloader),
     health: createHealth(options, observer),
-    rebooter: createLogindRebooter({ callBus, log }),
+    rebooter: afterLeavingServices(createLogindRebooter({ callBus, log })),
     ...overrides,
     engine,
     journal: openJournal(dataDir, log),

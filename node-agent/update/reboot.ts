@@ -5,6 +5,7 @@
 import type { Logger } from 'pino'
 import { run } from '../../lib/os/command.ts'
 import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
+import { PROPAGATION_MS } from '../services/departures.ts'
 import { BusRefusedError } from '../units/systemd/dbus-connection.ts'
 import { type SystemBusCall, startUnit } from './system-bus.ts'
 
@@ -61,6 +62,19 @@ export function createLogindRebooter({
       else await startUnit(callBus, 'reboot.target', 'replace-irreversibly')
       if (await sleep(clock, SHUTDOWN_TIMEOUT_MS, signal))
         throw new Error('the machine is still up after the reboot request')
+    },
+  }
+}
+
+/** For the reported phase to reach the controllers, and the withdrawal of the endpoints to reach all machines. */
+const LEAVE_SERVICES_MS = 1_000 + PROPAGATION_MS
+
+/** Lets the replicas that no drain moves, such as those of DaemonSets, leave their Services before the reboot. */
+export function afterLeavingServices(rebooter: Rebooter): Rebooter {
+  return {
+    ...rebooter,
+    reboot: async (signal) => {
+      if (await sleep(systemClock, LEAVE_SERVICES_MS, signal)) await rebooter.reboot(signal)
     },
   }
 }
