@@ -43,6 +43,7 @@ import { NotificationReceiver } from './notification/receiver.ts'
 import { Subnet } from './subnet/subnet.ts'
 import { Unit } from './unit/unit.ts'
 import { UpdatePolicy } from './update-policy/update-policy.ts'
+import { Upgrade } from './upgrade/upgrade.ts'
 
 /** The kinds that are installed as CustomResourceDefinitions on an external kube-apiserver. */
 export const FLOTILLA_KINDS: readonly Kind[] = [
@@ -56,6 +57,7 @@ export const FLOTILLA_KINDS: readonly Kind[] = [
   VolumeTransfer,
   RestoreTest,
   NotificationReceiver,
+  Upgrade,
 ]
 export const CORE_KINDS: readonly Kind[] = [
   Namespace,
@@ -101,6 +103,7 @@ export {
   Subnet,
   Unit,
   UpdatePolicy,
+  Upgrade,
   VolumeBackup,
   VolumeTransfer,
 }

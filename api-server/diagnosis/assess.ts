@@ -1,4 +1,5 @@
 /** Dispatches an object to the health check of its kind. */
+
 import {
   CronJob,
   Job,
@@ -9,6 +10,7 @@ import {
   Service,
   Unit,
   UpdatePolicy,
+  Upgrade,
 } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
@@ -32,6 +34,7 @@ import { assessReceiver } from './health/receiver.ts'
 import { HEALTHY, isOfKind, STUCK_TERMINATING, toBriefAssessment, toObjectRef } from './health/result.ts'
 import { assessService } from './health/service.ts'
 import { assessUnit } from './health/unit.ts'
+import { assessUpgrade } from './health/upgrade.ts'
 import { assessClaim, assessVolume } from './health/volume.ts'
 import { assessWorkload } from './health/workload.ts'
 import { WORKLOADS } from './owners.ts'
@@ -43,6 +46,7 @@ type Check = (object: never, view: View) => Assessment | Promise<Assessment>
 const CHECKS: readonly (readonly [Kind, Check])[] = [
   [Machine, assessMachine],
   [UpdatePolicy, assessUpdatePolicy],
+  [Upgrade, assessUpgrade],
   [PersistentVolume, assessVolume],
   [PersistentVolumeClaim, assessClaim],
   [Unit, assessUnit],

@@ -10,6 +10,7 @@ import {
   Subnet,
   Unit,
   UpdatePolicy,
+  Upgrade,
 } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
@@ -115,7 +116,8 @@ async function findCandidates(view: View): Promise<PartialObject[]> {
   add((await findCandidateVolumes(view)).map((volume) => findBoundClaim(volume, view) ?? volume))
   for (const kind of [PersistentVolumeClaim, Unit, ...WORKLOADS, Pod])
     await forEachYielding(await view.listCandidates(kind), (candidate) => add([findTopOwner(candidate, view)]))
-  for (const kind of [UpdatePolicy, CronJob, HorizontalPodAutoscaler, Service, network.Ingress]) add(view.list(kind))
+  for (const kind of [UpdatePolicy, Upgrade, CronJob, HorizontalPodAutoscaler, Service, network.Ingress])
+    add(view.list(kind))
   add(view.list(NotificationReceiver))
   for (const kind of [Namespace, ...view.storedKinds().filter(hasStandardConditions)])
     add(await view.listCandidates(kind))

@@ -1,7 +1,9 @@
 /** Plans the writes to a policy's Machines, with and without a reboot lock. Pure. */
+
 import type { Machine } from '../../crds/machine/machine.ts'
 import { releaseOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { REBOOTING_PHASES } from '../../lib/update/rebooting.ts'
 import type { PolicyLimits } from './limits.ts'
 import { buildChange, type Change } from './machine-change.ts'
 import {
@@ -11,7 +13,6 @@ import {
   hasAcknowledged,
   type MachinePatch,
   REBOOT_LOCK_ANNOTATION,
-  REBOOTING_PHASES,
   type RebootLockState,
   restoreMachine,
   revokeLock,

@@ -2,7 +2,8 @@
  * The update controller reboots machines into the release of their UpdatePolicy, a few at a time. It owns
  * `spec.desiredUpdate` of Machines and the status of UpdatePolicies, whose `holders` other clients share. It cordons
  * and drains a machine that holds a reboot lock and uncordons it afterward. Concurrent instances are safe: locks are
- * granted by a conditional write, and all other state is stored in the objects.
+ * granted by a conditional write, and all other state is stored in the objects. It also rolls out packages of
+ * Flotilla itself (upgrade/).
  */
 
 import type { Selector } from '../../crds/kind/label-selector.ts'
@@ -13,6 +14,7 @@ import { Machine } from '../../crds/machine/machine.ts'
 import { SERVERS_SELECTOR } from '../../crds/subnet/server-slices.ts'
 import { REBOOT_STRATEGY_LABEL, rebootLocksOf } from '../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { Upgrade } from '../../crds/upgrade/upgrade.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import { createInformer, distinctChanges, filterSubscription, type Informer } from '../../lib/client/informer.ts'
@@ -29,6 +31,7 @@ import { type Change, hasUpdateState } from './machine-change.ts'
 import type { UpdateOptions } from './options.ts'
 import { type MachinePrecondition, plan, type Report } from './plan.ts'
 import { createRebalancer } from './rebalancer.ts'
+import { createUpgrader } from './upgrade/index.ts'
 
 const ROUND = 'all policies'
 const WRITES_AT_ONCE = 8
@@ -44,6 +47,8 @@ export function createUpdates(options: UpdateOptions): Runnable {
   const policies = createInformer({ client, kind: UpdatePolicy, log })
   const ofServers = { namespace: 'default', labelSelector: SERVERS_SELECTOR }
   const slices = createInformer({ client, kind: EndpointSlice, ...ofServers, log })
+  const upgrades = createInformer({ client, kind: Upgrade, log })
+  const listServers = (): Set<string> => new Set(addressesOf(slices.list()).map(({ host }) => host))
   const followClock = createClockStepHandler(options, policies, clock)
   const listPods = (machine: string) => [machine, ''].flatMap((name) => pods?.inGroup(machineOfPod, name) ?? [])
   let restUntilMs = 0
@@ -54,8 +59,8 @@ export function createUpdates(options: UpdateOptions): Runnable {
     if (begunMs < restUntilMs) return { requeueAfterMs: restUntilMs - begunMs }
     if (!(await followClock(signal))) return { requeueAfterMs: RETRY.firstMs }
     const now = clock.now()
-    const servers = new Set(addressesOf(slices.list()).map(({ host }) => host))
-    const observed = { policies: policies.list(), machines: machines.list(), servers, now }
+    const isUpgrading = upgrades.list().some(({ status }) => status?.lockID !== undefined)
+    const observed = { policies: policies.list(), machines: machines.list(), servers: listServers(), isUpgrading, now }
     const { reports, changes, requeueAt } = plan({ ...observed, listPods })
     isWriting = reports.length + changes.length > 0
     restUntilMs = clock.monotonicMs() + PAUSE_FACTOR * (clock.monotonicMs() - begunMs)
@@ -83,17 +88,20 @@ export function createUpdates(options: UpdateOptions): Runnable {
     { subscribe: inputs.subscribe, isRelevant },
     { subscribe: machines.subscribe, isRelevant: () => isWriting },
   ]
-  const sources = [policies, slices, ...ofMachines, ...ofPods]
+  const sources = [policies, slices, upgrades, ...ofMachines, ...ofPods]
   const trigger = createTrigger('update trigger', sources, () => controller.enqueue(ROUND))
   const rebalancer = createRebalancer(options, policies.list)
   const rebalancing = [rebalancer, createTrigger('rebalance trigger', [policies], () => rebalancer.enqueue(ROUND))]
   // The group starts its members in order, so no API server is missed because the informer has not synced.
   return group('update', [
+    // Not awaited, because it cannot sync with a server that predates the kind.
+    { name: upgrades.name, start: upgrades.start },
     policies,
     slices,
     controller,
     trigger,
     createChannelPoller(options, policies),
+    createUpgrader({ ...options, upgrades, policies, listServers }),
     ...rebalancing,
   ])
 }

@@ -1,14 +1,10 @@
 /** Builds the minimal merge patch for a Machine's update. Pure. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
-import {
-  type Desired,
-  type MachinePatch,
-  REBOOT_LOCK_ANNOTATION,
-  REBOOTING_PHASES,
-  restoreMachine,
-} from './reboot-lock.ts'
+import { REBOOTING_PHASES } from '../../lib/update/rebooting.ts'
+import { type Desired, type MachinePatch, REBOOT_LOCK_ANNOTATION, restoreMachine } from './reboot-lock.ts'
 
 export interface Change {
   readonly machine: Readonly<Machine>

@@ -18,6 +18,8 @@ export interface Observed {
   /** The addresses of the running API servers. */
   readonly servers: ReadonlySet<string>
   readonly listPods?: ListPods
+  /** Suspends the reboots of a new policy too, which does not have the upgrade's lock yet. */
+  readonly isUpgrading?: boolean
   readonly now: Date
 }
 
@@ -43,12 +45,19 @@ export interface Plan {
   readonly requeueAt: Date | undefined
 }
 
-export function plan({ policies, machines, servers: addresses, listPods = () => [], now }: Observed): Plan {
+export function plan({
+  policies,
+  machines,
+  servers: addresses,
+  listPods = () => [],
+  isUpgrading = false,
+  now,
+}: Observed): Plan {
   const shares = assignMachines(policies, machines)
   const servers = serversOf(policies, machines, addresses)
   const rollouts = policies.flatMap((policy) => {
     const membership = shares.get(policy.metadata.name)
-    return membership ? planRollout(policy, membership, { machines, servers, listPods, now }) : []
+    return membership ? planRollout(policy, membership, { machines, servers, listPods, isUpgrading, now }) : []
   })
   const owned = new Set([...shares.values()].flatMap((share) => share.machines))
   return {

@@ -2,12 +2,14 @@
  * The lifecycle of a reboot lock: the machine is drained, reboots, and is uncordoned when it is healthy. Each step is
  * recorded on the Machine, so any controller can continue or undo it. Pure.
  */
+
 import { DRAIN_TAINT, DRAINED, drainTaint, isDraining, withoutDrain } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { AWAITED_PODS, type Grant, holderOf } from '../../crds/update-policy/reboot-locks.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { Phase } from '../../lib/update/members.ts'
+import { REBOOTING_PHASES } from '../../lib/update/rebooting.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { awaitedPods, awaitedPodsPatch, DRAINED_OWNERS, drainedOwners, type ListPods } from './drained-pods.ts'
 
@@ -23,14 +25,6 @@ export const REBOOT_DEADLINE_MS = 15 * 60_000
 /** Margin for clock skew: an unreachable agent may use its lock until it expires by the agent's own clock. */
 export const CLOCK_SKEW_MS = 60_000
 
-/** Phases in which the machine is about to reboot or has not finished its trial. */
-export const REBOOTING_PHASES: ReadonlySet<Phase | undefined> = new Set<Phase>([
-  'Activating',
-  'Rebooting',
-  'Trial',
-  'Soaking',
-  'RollingBack',
-])
 /** Final phases, which an agent reports only for the current boot. */
 const ENDED: ReadonlySet<Phase | undefined> = new Set<Phase>(['Idle', 'Confirmed', 'FellBack', 'RolledBack'])
 /** Phases that need an operator. */

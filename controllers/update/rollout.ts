@@ -8,6 +8,7 @@ import {
   type RebootLocks,
   rebootLocksOf,
   strategyOf,
+  UPGRADE_IN_PROGRESS,
 } from '../../crds/update-policy/reboot-locks.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { type Release, releaseOf } from '../../crds/update-policy/release.ts'
@@ -15,6 +16,7 @@ import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { coversRelease, isAhead, releaseName } from '../../lib/update/members.ts'
 import { createDisruptionLimiter, findUnavailable, type Servers } from '../../lib/update/reboot-limiter.ts'
 import type { Membership } from '../../lib/update/reboot-membership.ts'
+import { REBOOTING_PHASES } from '../../lib/update/rebooting.ts'
 import { computeProgress, type Member, type Progress } from '../../lib/update/stages.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { planIdleChanges, planLockHolderChanges } from './changes.ts'
@@ -28,7 +30,6 @@ import {
   isLockReleasable,
   isPostponed,
   REBOOT_LOCK_ANNOTATION,
-  REBOOTING_PHASES,
   type RebootLockState,
 } from './reboot-lock.ts'
 import { type Candidate, getUpdateForLock, resolveTarget, type UpdateTarget } from './target.ts'
@@ -55,13 +56,14 @@ interface Fleet {
   readonly machines: readonly Readonly<Machine>[]
   readonly servers: Servers
   readonly listPods: ListPods
+  readonly isUpgrading: boolean
   readonly now: Date
 }
 
 export function planRollout(
   policy: Readonly<UpdatePolicy>,
   membership: Membership,
-  { machines: allMachines, servers, listPods, now }: Fleet,
+  { machines: allMachines, servers, listPods, isUpgrading, now }: Fleet,
 ): Rollout {
   const { machines } = membership
   const limits = resolveLimits(policy, now, listPods)
@@ -79,7 +81,10 @@ export function planRollout(
   const progress = isStaged ? computeProgress(policy, release, inStages, isNew, now) : undefined
   const released = locks.filter((lock) => isLockReleasable(lock, now))
   const remaining = settleLegacyLocks(releaseLocks(rebootLocksOf(policy), released), allMachines)
-  const { granted, blocker } = grantLocks({ policy, members, limits, progress, remaining, servers })
+  const isSuspended = isUpgrading || policy.status?.upgradeLockID !== undefined
+  const { granted, blocker } = isSuspended
+    ? { granted: [], blocker: UPGRADE_IN_PROGRESS }
+    : grantLocks({ policy, members, limits, progress, remaining, servers })
   return {
     policy,
     membership,

@@ -45,9 +45,12 @@ export function freeRebootLocks(policy: Policy, machines?: number): number {
   return maxRebootLocks(policy, machines) - rebootLocksOf(policy).holders.length
 }
 
+export const UPGRADE_IN_PROGRESS = 'Flotilla is being upgraded'
+
 /** Returns why no lock can be granted now, even if some are free. */
 export function explainLocksSuspended({ spec, status }: Policy, now: Date): string | undefined {
   if (spec.paused) return 'the policy is paused'
+  if (status?.upgradeLockID !== undefined) return UPGRADE_IN_PROGRESS
   if (status?.haltedReason !== undefined) return `the rollout is halted: ${status.haltedReason}`
   const opening = evaluateWindows(spec, now)
   if (opening.isOpen) return undefined

@@ -291,6 +291,10 @@ export const UpdatePolicy = defineKind({
           .describe('Time since which all machines of the current stage have been healthy.'),
         holders: z.array(z.string()).optional().describe('Holders of the reboot locks.'),
         grants: z.array(Grant).optional().describe('Details of the reboot locks.'),
+        upgradeLockID: z
+          .string()
+          .optional()
+          .describe('Set while an Upgrade keeps new reboot locks from being granted.'),
         turnSeconds: z
           .array(z.int())
           .optional()

@@ -141,6 +141,7 @@ export const UNITS = clusterScoped(builtIn('flotilla.dev', 'Unit', 'units', 'un'
 export const MACHINES = clusterScoped(builtIn('flotilla.dev', 'Machine', 'machines', 'ma'))
 export const SUBNETS = clusterScoped(builtIn('flotilla.dev', 'Subnet', 'subnets'))
 export const UPDATE_POLICIES = clusterScoped(builtIn('flotilla.dev', 'UpdatePolicy', 'updatepolicies'))
+export const UPGRADES = clusterScoped(builtIn('flotilla.dev', 'Upgrade', 'upgrades'))
 export const NAMESPACES = clusterScoped(builtIn('', 'Namespace', 'namespaces', 'ns'))
 export const VOLUMES = clusterScoped(builtIn('', 'PersistentVolume', 'persistentvolumes', 'pv'))
 export const CLAIMS = builtIn('', 'PersistentVolumeClaim', 'persistentvolumeclaims', 'pvc')
@@ -175,9 +176,10 @@ const KNOWN_TYPES: readonly ResourceType[] = [
   CLAIMS,
   VOLUMES,
   UPDATE_POLICIES,
+  UPGRADES,
 ]
 
-/** Resolves the name of a machine, workload, Service, Ingress, volume or UpdatePolicy type without discovery. */
+/** Resolves the name of a machine, workload, Service, Ingress, volume or rollout type without discovery. */
 export function knownType(word: string): ResourceType | undefined {
   return KNOWN_TYPES.find((type) => namesOf(type).includes(word.toLowerCase()))
 }

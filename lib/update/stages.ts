@@ -21,6 +21,10 @@ const DEFAULT_STAGES: readonly Stage[] = [
   { name: 'all' },
 ]
 
+interface StagedPolicy extends Pick<Readonly<UpdatePolicy>, 'status'> {
+  readonly spec: Pick<UpdatePolicy['spec'], 'stages' | 'approvals'>
+}
+
 export interface Member {
   readonly machine: Readonly<Machine>
   readonly updateState: UpdateState
@@ -53,7 +57,7 @@ export function stagesOf({ stages = [] }: Pick<Readonly<UpdatePolicy['spec']>, '
 
 /** `isNew`: the stage in the status belongs to a different release. */
 export function computeProgress(
-  { spec, status }: Pick<Readonly<UpdatePolicy>, 'spec' | 'status'>,
+  { spec, status }: StagedPolicy,
   release: Release,
   members: readonly Member[],
   isNew: boolean,
@@ -142,7 +146,7 @@ function evaluateStage(stage: Stage, members: readonly Member[]): StageState {
   }
 }
 
-export function stageSize({ machines, percent }: Stage, selected: number): number {
+function stageSize({ machines, percent }: Stage, selected: number): number {
   if (machines !== undefined) return Math.min(machines, selected)
   return percent === undefined ? selected : Math.ceil((selected * percent) / 100)
 }

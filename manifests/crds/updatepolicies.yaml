@@ -553,6 +553,9 @@ spec:
                     required:
                       - holder
                       - grantedAt
+                upgradeLockID:
+                  description: Set while an Upgrade keeps new reboot locks from being granted.
+                  type: string
                 turnSeconds:
                   description: Durations of the most recent reboots. No lock is granted if a reboot that long would outlast the
                     maintenance window.

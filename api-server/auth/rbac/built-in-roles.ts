@@ -95,7 +95,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(READ, FLOTILLA, 'units/log', 'units/scale', 'units/status-text', 'updatepolicies', 'updatepolicies/status'),
     rule(READ, FLOTILLA, 'backuppolicies', ...withStatus('backuprepositories', 'volumebackups')),
     rule(READ, FLOTILLA, ...withStatus('notificationreceivers', 'volumetransfers')),
-    rule(READ, FLOTILLA, ...withStatus('restoretests')),
+    rule(READ, FLOTILLA, ...withStatus('restoretests', 'upgrades')),
     rule(READ, '', 'nodes', 'nodes/status'),
     rule(READ, 'networking.k8s.io', 'ingresses/log'),
     // The same Events as in the core group, the only one that Kubernetes' `view` role covers.

@@ -8,6 +8,7 @@ import { isFinished as isBackupFinished, VolumeBackup } from '../../../crds/back
 import { PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
 import { RESTORED_FROM } from '../../../crds/machine/volume-directories.ts'
 import { isFinished as isTransferFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { isFinished as isUpgradeFinished, Upgrade } from '../../../crds/upgrade/upgrade.ts'
 import { encodeCredentials, type Repository } from '../../../lib/restic/repository.ts'
 import { kindPrefix, storeKey } from '../../registry/entry.ts'
 import { KEY_RECORD, readRecord, type SecretKey } from '../../store/encryption/record.ts'
@@ -50,6 +51,7 @@ export class Safeguards {
     if (item.key.startsWith(kindPrefix(PersistentVolume))) return edit(item, this.#markRestored)
     if (item.key.startsWith(kindPrefix(VolumeBackup))) return edit(item, this.#cancelBackup)
     if (item.key.startsWith(kindPrefix(VolumeTransfer))) return edit(item, this.#cancelTransfer)
+    if (item.key.startsWith(kindPrefix(Upgrade))) return edit(item, this.#cancelUpgrade)
     return item
   }
 
@@ -76,6 +78,11 @@ export class Safeguards {
     const [leaderUid] = transfer.status?.members ?? []
     if (leaderUid !== undefined && leaderUid !== transfer.metadata.uid) return
     transfer.status = { ...transfer.status, phase: 'Failed', message: INTERRUPTED, phaseTime: this.#time }
+  }
+
+  /** The package may be the reason for the restore, and the hosts may run a later build by now. */
+  readonly #cancelUpgrade = (upgrade: Upgrade): void => {
+    if (!isUpgradeFinished(upgrade)) upgrade.spec.cancel = true
   }
 
   #replaceCredentials(item: KeyValue, repository: Repository): KeyValue {

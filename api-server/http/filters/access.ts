@@ -24,6 +24,7 @@ import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import { serviceAccountGroups, serviceAccountOf } from '../../auth/rbac/policy.ts'
 import { restoreTestGuard } from '../../auth/restore-tests.ts'
 import { checkSecretAccess } from '../../auth/unit-sources.ts'
+import { authorizeUpgradeWrite } from '../../auth/upgrades.ts'
 import { machineRejection } from '../../pki/rejected-machines.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import { badRequest, forbidden, unauthorized } from '../../registry/errors.ts'
@@ -81,6 +82,7 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
       const decision = authorizer.decide(identity, attributes)
       const refuse = (message: string) => accessDenied(identity, message, target.kind, attributes.name)
       if (!decision.allowed) throw refuse(decision.reason)
+      authorizeUpgradeWrite(authorizer, identity, attributes, refuse)
       const guards = [
         conditionGuard(identity, decision, () => refuse(forbiddenMessage(identity, attributes))),
         fleetObjectGuard(authorizer, identity, attributes, refuse),

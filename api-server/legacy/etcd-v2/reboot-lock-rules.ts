@@ -1,4 +1,5 @@
 /** Applies the limits of an UpdatePolicy to the locks that locksmithctl and FleetLock clients request. */
+
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { EndpointSlice } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
@@ -8,8 +9,10 @@ import {
   type RebootLocks,
   rebootLocksOf,
   strategyOf,
+  UPGRADE_IN_PROGRESS,
 } from '../../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { Upgrade } from '../../../crds/upgrade/upgrade.ts'
 import { addressesOf } from '../../../lib/client/known-servers.ts'
 import { createDisruptionLimiter, findUnavailable, serversOf } from '../../../lib/update/reboot-limiter.ts'
 import { assignMachines } from '../../../lib/update/reboot-membership.ts'
@@ -35,6 +38,8 @@ export function admitLocks(
   if (added.length === 0) return wanted
   const suspended = strategyOf(policy) === 'off' ? 'its strategy is off' : explainLocksSuspended(policy, now)
   if (suspended !== undefined) return suspended
+  // A new policy does not have the upgrade's lock yet.
+  if (cached<Upgrade>(registry, Upgrade as Kind).some(({ status }) => status?.lockID)) return UPGRADE_IN_PROGRESS
   const machines = cached<Machine>(registry, Machine as Kind)
   const policies = cached<UpdatePolicy>(registry, UpdatePolicy as Kind)
   const addresses = addressesOf(cached<EndpointSlice>(registry, EndpointSlice as Kind)).map(({ host }) => host)

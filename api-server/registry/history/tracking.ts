@@ -11,6 +11,7 @@ const UNTRACKED_RESOURCES: ReadonlySet<string> = new Set([
   'events',
   'leases.coordination.k8s.io',
   'restoretests.flotilla.dev',
+  'upgrades.flotilla.dev',
   'volumebackups.flotilla.dev',
   'volumetransfers.flotilla.dev',
 ])

@@ -1,7 +1,9 @@
 /** `flotilla update status`: summarizes each UpdatePolicy and its machines. */
 
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { MACHINES } from '../../../lib/client/resources.ts'
+import { isFinished, type Upgrade } from '../../../crds/upgrade/upgrade.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { MACHINES, UPGRADES } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { summarizeUpdate } from '../../../lib/diagnosis/update.ts'
 import { assignMachines } from '../../../lib/update/reboot-membership.ts'
@@ -55,6 +57,16 @@ export async function updateStatus(
   if (output === 'json') await out.line(JSON.stringify(statuses, null, 4))
   else if (statuses.length === 0) out.note(NO_POLICY)
   else await out.write(statuses.map((status) => formatLines(status, out)).join('\n'))
+  if (output === undefined && words.length === 0) await printUpgrade(session)
+}
+
+/** Prints nothing if the server predates the kind, or the user may not read it. */
+async function printUpgrade({ api, out, signal }: Session): Promise<void> {
+  const list = await listObjects(api, UPGRADES, { signal }).catch(ignoreApiError(403, 404))
+  const upgrade = list?.items[0] as Upgrade | undefined
+  if (upgrade?.status === undefined || isFinished(upgrade)) return
+  const { phase, message } = upgrade.status
+  await out.line(`upgrade/${upgrade.metadata.name} ${out.paint(TONES[phase] ?? 'bold', phase)}: ${printable(message)}`)
 }
 
 function statusOf(policy: Policy, own: readonly Readonly<Machine>[], now: Date): PolicyStatus {

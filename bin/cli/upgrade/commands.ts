@@ -8,9 +8,10 @@ export function addUpgradeCommands(program: Command, io: Io, takeBackup: Upgrade
   const command = withKubeconfig(program.command('upgrade'))
     .summary('upgrade Flotilla itself on all Debian hosts')
     .description(
-      'Takes a backup, then installs the package through the agents: on the servers one at a time, on one machine, and on the rest. Units and pods keep running. A host that does not become healthy reinstalls its previous version by itself, and the rollout halts. Run the command again to continue.',
+      'Takes a backup, and hands the package to the fleet, which installs it: on the servers one at a time, on one machine, and on the rest. Units and pods keep running. A host that does not become healthy reinstalls its previous version by itself, and the rollout halts. Run the command again to retry. The rollout continues after Ctrl-C, and a host that is off is upgraded when it returns.',
     )
-    .argument('<package...>', 'the .deb file; one for each architecture in the fleet')
+    .argument('[package...]', 'one .deb file for each architecture in the fleet; omit it to follow the last upgrade')
+    .option('--cancel', 'upgrade no further host, and wait for those that are installing')
     .option('--dry-run', 'check the hosts and print the plan, but change nothing')
     .option('--backup <file>', 'where to write the backup (default: flotilla-before-VERSION-TIME.backup)')
     .option('--encrypt-with <keyfile>', 'encrypt the backup with this key file (or set FLOTILLA_BACKUP_PASSPHRASE)')
@@ -25,5 +26,7 @@ export function addUpgradeCommands(program: Command, io: Io, takeBackup: Upgrade
   withExamples(command, [
     'flotilla upgrade flotilla_0.3.0_amd64.deb --dry-run',
     'flotilla upgrade flotilla_0.3.0_amd64.deb flotilla_0.3.0_arm64.deb',
+    'flotilla upgrade',
+    'flotilla upgrade --cancel',
   ])
 }

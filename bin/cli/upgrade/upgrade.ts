@@ -1,21 +1,33 @@
-/** `flotilla upgrade`: rolls a package out. Each host decides alone whether to keep it, so this keeps no state. */
-import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
-import { Lease } from '../../../crds/index.ts'
+/** `flotilla upgrade`: checks the hosts, takes a backup, hands the packages to the fleet and follows the rollout. */
+
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
-import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
-import { type DebianPackage, readPackage } from '../../../lib/os/debian-package.ts'
-import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../../lib/server-api/server-status.ts'
-import { readFleetReport } from '../client/diagnosis.ts'
+import { isOlder } from '../../../crds/update-policy/release.ts'
+import { isCanceled, isFinished, type Upgrade, upgradePhase } from '../../../crds/upgrade/upgrade.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { readPackage } from '../../../lib/os/debian-package.ts'
+import { STORE_MIGRATION } from '../../../lib/upgrade/eligibility.ts'
+import { createHosts } from '../../../lib/upgrade/hosts.ts'
 import type { KubeconfigChoice } from '../client/kubeconfig.ts'
 import type { CommandContext, Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
-import { inspectHosts } from './hosts.ts'
-import { isServer, leaderLast, machineStages, type Plan, planUpgrade, type Server, type Target } from './plan.ts'
-import { type Rollout, upgradeHost, waitForResult } from './upgrade-host.ts'
-import { list } from './workloads.ts'
+import { bootstrap, type Timing, waitForBusyHost } from './bootstrap.ts'
+import { followUpgrade, hasSamePackages, INCOMPLETE, reportResult } from './follow.ts'
+import {
+  type Host,
+  leaderLast,
+  needsBootstrap,
+  type PackageFile,
+  type Plan,
+  planUpgrade,
+  runsServer,
+  SERVER_REMEDY,
+} from './plan.ts'
+import { createReporter } from './reporter.ts'
+import { cancelUpgrade, readUpgrade, toUpgradePackage, uploadPackages, writeUpgrade } from './request.ts'
+import { inspectHosts, listServers, readLeaderIdentity, type UpgradeSession } from './survey.ts'
 
 export interface UpgradeOptions extends KubeconfigChoice {
   readonly dryRun?: boolean
+  readonly cancel?: boolean
   readonly backup?: string
   readonly encryptWith?: string
   readonly soak: string
@@ -25,116 +37,169 @@ export interface UpgradeOptions extends KubeconfigChoice {
   takeBackup(file: string, flags: UpgradeOptions, context: CommandContext): Promise<void>
 }
 
-const MIGRATION = 'this version migrates the store, so a server that fails cannot roll back and needs the backup'
-const CONCURRENT_HOSTS = 5
+interface Request {
+  readonly version: string
+  readonly packages: readonly PackageFile[]
+  readonly timing: Timing
+  readonly options: UpgradeOptions
+}
 
-/** Exits with 1 unless every host that runs the package has the new version. */
-export async function upgrade(session: Session, files: readonly string[], options: UpgradeOptions): Promise<number> {
-  const { out, signal } = session
-  const soakMs = parseDurationMs(options.soak)
-  const timeoutMs = parseDurationMs(options.healthTimeout)
-  const packages = await Promise.all(files.map((file) => readPackage(file, signal)))
-  const version = commonVersion(packages)
+/** Exits with 1 unless every host that runs the package has the new one. */
+export async function upgrade(base: Session, files: readonly string[], options: UpgradeOptions): Promise<number> {
+  const session = { ...base, hosts: createHosts(base.api), reporter: createReporter(base.out) }
+  if (options.dryRun && (options.cancel || files.length === 0))
+    throw new Error('--dry-run requires a package, and cannot be combined with --cancel')
+  if (options.cancel) return cancel(session)
+  if (files.length > 0) return start(session, await readRequest(session, files, options))
+  const existing = await readUpgrade(session)
+  if (existing === undefined)
+    throw new Error('there is no upgrade to follow; to start one: flotilla upgrade PACKAGE.deb')
+  return attach(session, existing)
+}
+
+async function attach(session: UpgradeSession, existing: Upgrade): Promise<number> {
+  const { version } = existing.spec
+  session.out.note(`following the upgrade to ${version} that was requested earlier`)
+  await reportResult(session, await followUpgrade(session, existing), version)
+  return 0
+}
+
+async function cancel(session: UpgradeSession): Promise<number> {
+  const { out } = session
+  const existing = await readUpgrade(session)
+  if (existing === undefined || isFinished(existing)) {
+    await out.line('no upgrade is in progress')
+    return 0
+  }
+  // Its own reporter, because a following upgrade prints the same lines again.
+  const { upgraded, total } = await followUpgrade(
+    { ...session, reporter: createReporter(out) },
+    await cancelUpgrade(session),
+  )
+  await out.line(`canceled the upgrade to ${existing.spec.version}; ${upgraded} of ${total} hosts have it`)
+  return 0
+}
+
+async function readRequest({ signal }: Session, files: readonly string[], options: UpgradeOptions): Promise<Request> {
+  const timing = { soakMs: parseDurationMs(options.soak), timeoutMs: parseDurationMs(options.healthTimeout) }
+  const packages: PackageFile[] = []
+  for (const path of files) {
+    const file = await readPackage(path, signal)
+    const [first = file] = packages
+    if (first.version !== file.version)
+      throw new Error(`the packages must have the same version, not ${first.version} and ${file.version}`)
+    const other = packages.find(({ architecture }) => architecture === file.architecture)
+    if (other && other.build !== file.build)
+      throw new Error(`${other.path} and ${file.path} are both for ${file.architecture}; pass one of them`)
+    if (!other) packages.push({ ...file, storeFormats: file.fields.get('Flotilla-Store-Formats') })
+  }
+  return { version: packages[0]?.version ?? '', packages, timing, options }
+}
+
+async function start(session: UpgradeSession, request: Request): Promise<number> {
+  const { version, packages, timing, options } = request
+  // A dry run needs no permission for the Upgrade.
+  const existing = await readUpgrade(session).catch(ignoreApiError(403))
+  const isRunning = existing !== undefined && upgradePhase(existing) === 'RollingOut'
+  const isRepeated = isRunning && hasSamePackages(existing, packages) && !isCanceled(existing)
+  // Without a status, the leader may be a server that this command has yet to upgrade.
+  if (isRunning && existing.status && !options.dryRun) {
+    if (isRepeated) return attach(session, existing)
+    await supersede(session, existing, version)
+  }
 
   const hosts = await inspectHosts(session, version)
-  const busyHost = hosts.find(({ facts }) => facts.busy)
-  if (busyHost) {
-    await out.line(`${busyHost.name}: waiting for the upgrade that is in progress`)
-    const outcome = await waitForResult(session, busyHost, timeoutMs + soakMs)
-    return outcome === 'upgraded' ? upgrade(session, files, options) : 1
-  }
+  const busyHost = hosts.find(({ facts }) => facts?.isBusy)
+  if (busyHost) return (await waitForBusyHost(session, busyHost, version, timing)) ? start(session, request) : 1
 
+  const plan = await check(session, hosts, request)
+  const hasControllerTargets = !plan.targets.every(needsBootstrap) || hosts.some(({ error }) => error !== undefined)
+  const replacesUnfinished = existing !== undefined && !isFinished(existing)
+  const needsController = plan.canRollOut && (hasControllerTargets || replacesUnfinished)
+  if (options.dryRun || (plan.targets.length === 0 && !needsController)) return plan.errors.length === 0 ? 0 : 1
+
+  if (plan.targets.length > 0) await backUp(session, request)
+  await rollOut(session, plan, request, needsController)
+  return 0
+}
+
+/** Stops the running upgrade, because hosts cannot be checked while they install. An older package is likely a mistake. */
+async function supersede(session: UpgradeSession, { spec }: Upgrade, version: string): Promise<void> {
+  if (isOlder(version, spec.version))
+    throw new Error(`the upgrade to ${spec.version} is in progress; to cancel it: flotilla upgrade --cancel`)
+  await cancel(session)
+}
+
+/** Prints the plan. Throws if it needs the user's consent. */
+async function check(session: UpgradeSession, hosts: readonly Host[], request: Request): Promise<Plan> {
+  const { out, reporter } = session
+  const { version, packages, options } = request
   const servers = await listServers(session)
-  const leader = await readLeaderIdentity(session)
-  const plan = planUpgrade(leaderLast(hosts, leader), servers, packages, version)
-  await printPlan(session, plan, servers)
-  const { targets, errors } = plan
-  if (targets.some(({ migratesStore }) => migratesStore) && !options.allowStoreMigration)
-    throw new Error(`${MIGRATION}; pass --allow-store-migration to accept that`)
-  if (targets.length === 0 || options.dryRun) return errors.length === 0 ? 0 : 1
-
-  await backUp(session, version, options)
-  signal.addEventListener('abort', () => out.note('interrupted: hosts that are installing finish by themselves'))
-  const upgraded = await rollOut({ ...session, soakMs, timeoutMs }, targets)
-  signal.throwIfAborted()
-  await out.line(`upgraded ${upgraded} of ${targets.length} hosts to ${version}`)
-  if (upgraded === targets.length && errors.length === 0) return 0
-  throw new Error('the upgrade is incomplete; fix the errors above and run this again to continue')
-}
-
-function commonVersion(packages: readonly DebianPackage[]): string {
-  const [version = '', other] = new Set(packages.map((file) => file.version))
-  if (other) throw new Error(`the packages must have the same version, not ${version} and ${other}`)
-  return version
-}
-
-async function listServers(session: Session): Promise<Server[]> {
-  const leases = await list(session, Lease, 'metadata.namespace=kube-system')
-  const serverLeases = leases.filter(({ metadata }) => metadata.name.startsWith('flotilla-server-'))
-  if (serverLeases.length > 0) return serverLeases.map(toServer)
-  // A server on the embedded store has no Lease.
-  const { serverVersion } = await readFleetReport(session)
-  return [{ address: 'the server', version: serverVersion }]
-}
-
-/** The holder of a server's Lease is `HOST:PORT` or `[IPV6]:PORT`. */
-function toServer({ metadata, spec }: Lease): Server {
-  return {
-    address: spec?.holderIdentity?.replace(/^\[|\]?:\d+$/g, '') ?? '',
-    version: parseServerStatus(metadata.annotations?.[SERVER_STATUS_ANNOTATION])?.version,
+  const plan = planUpgrade(leaderLast(hosts, await readLeaderIdentity(session)), servers, packages, version)
+  const { notes, errors, targets } = plan
+  for (const note of notes) await reporter.line(note)
+  for (const error of errors) reporter.error(error)
+  const rebuilt = targets.filter(({ installed }) => installed.order === 'same')
+  for (const host of targets) {
+    const role = runsServer(host) ? 'server' : 'machine'
+    const suffix = rebuilt.includes(host) ? ' (another build)' : ''
+    await reporter.line(`${host.name}: ${role}, ${host.installed.version} → ${version}${suffix}`)
   }
-}
-
-async function readLeaderIdentity(session: Session): Promise<string | undefined> {
-  const [lease] = await list(session, Lease, `metadata.namespace=default,metadata.name=${CONTROLLERS_LEASE}`)
-  return lease?.spec?.holderIdentity ?? undefined
-}
-
-async function printPlan({ out }: Session, plan: Plan, servers: readonly Server[]): Promise<void> {
-  for (const note of plan.notes) await out.line(note)
-  for (const error of plan.errors) out.note(`error: ${printable(error)}`)
-  for (const host of plan.targets) {
-    const role = isServer(host) ? 'server' : 'machine'
-    await out.line(`${host.name}: ${role}, ${host.facts.version} → ${host.file.version}`)
-  }
-  if (plan.targets.some(isServer) && servers.length < 3)
+  if (targets.some(runsServer) && servers.length < 3)
     out.note('warning: with fewer than three servers, the API is unavailable while one restarts')
+  if (rebuilt.length > 0 && hosts.filter(runsServer).length < servers.length)
+    out.note(`warning: a server cannot be inspected from here, and may run another build; ${SERVER_REMEDY}`)
+  if (targets.some(({ migratesStore }) => migratesStore) && !options.allowStoreMigration)
+    throw new Error(STORE_MIGRATION)
+  return plan
 }
 
-async function backUp({ io, out, signal }: Session, version: string, options: UpgradeOptions): Promise<void> {
+async function backUp({ io, out, signal }: Session, { version, options }: Request): Promise<void> {
   const timestamp = new Date().toISOString().replace(/\W/g, '')
   const file = options.backup ?? `flotilla-before-${version}-${timestamp}.backup`
   await options.takeBackup(file, options, { env: io.env, signal, print: out.line, note: out.note })
 }
 
-/** Upgrades the servers one at a time and, if all succeed, the machines. Returns the number of upgraded hosts. */
-async function rollOut(rollout: Rollout, targets: readonly Target[]): Promise<number> {
-  let upgradedServers = 0
-  for (const server of targets.filter(isServer)) {
-    const outcome = await upgradeHost(rollout, server)
-    if (outcome !== 'upgraded') return upgradedServers
-    upgradedServers++
+/** Throws unless the upgrade is complete. */
+async function rollOut(session: UpgradeSession, plan: Plan, request: Request, needsController: boolean): Promise<void> {
+  const { out, signal } = session
+  const noteInterruption = (): void =>
+    out.note('interrupted: hosts that are installing finish by themselves; run this again to continue')
+  signal.addEventListener('abort', noteInterruption)
+  const ownTargets = plan.targets.filter(needsBootstrap)
+  const ownNames = ownTargets.map(({ name }) => name).join(', ')
+  if (ownNames) out.note(`keep this command running: the controllers cannot upgrade ${ownNames}`)
+  const bootstrapped = await bootstrap(session, ownTargets, request.timing)
+
+  if (bootstrapped < ownTargets.length || !needsController) {
+    await out.line(`upgraded ${bootstrapped} of ${plan.targets.length} hosts to ${request.version}`)
+    if (bootstrapped < plan.targets.length || plan.errors.length > 0) throw new Error(INCOMPLETE)
+    return
   }
-  const machines = targets.filter((host) => !isServer(host))
-  return upgradedServers + (await upgradeInStages(rollout, machines))
+  const requested = await handOver(session, plan, request)
+  signal.removeEventListener('abort', noteInterruption)
+  const targetNames = plan.targets.map(({ name }) => name)
+  const status = await followUpgrade(session, requested, targetNames)
+  await reportResult(session, status, request.version, bootstrapped)
+  if (plan.hasRefusals) throw new Error(INCOMPLETE)
 }
 
-/** A machine that is left unchanged gives its place in the stage to the next. Any other failure halts the rollout. */
-async function upgradeInStages(rollout: Rollout, machines: readonly Target[]): Promise<number> {
-  const waiting = [...machines]
-  let upgraded = 0
-  let isHalted = false
-  const upgradeMachine = async (machine: Target): Promise<void> => {
-    if (isHalted) return
-    const outcome = await upgradeHost(rollout, machine)
-    if (outcome === 'upgraded') upgraded++
-    else if (outcome !== 'unchanged') isHalted = true
-  }
-  for (const stageEnd of machineStages(machines.length)) {
-    while (upgraded < stageEnd && waiting.length > 0 && !isHalted) {
-      const batch = waiting.splice(0, stageEnd - upgraded)
-      await mapConcurrentlyInOrder(batch, CONCURRENT_HOSTS, upgradeMachine, async () => {})
-    }
-  }
-  return upgraded
+async function handOver(
+  session: UpgradeSession,
+  plan: Plan,
+  { version, packages, options }: Request,
+): Promise<Upgrade> {
+  const holders = await uploadPackages(session, plan.holders, packages)
+  if (holders.length === 0) throw new Error(`no machine can store the package, so ${INCOMPLETE}`)
+  const requested = await writeUpgrade(session, {
+    version,
+    packages: packages.map(toUpgradePackage),
+    holders,
+    soak: options.soak,
+    healthTimeout: options.healthTimeout,
+    allowStoreMigration: options.allowStoreMigration,
+    requestedAt: new Date().toISOString(),
+  })
+  session.out.note('the fleet has the package, and continues even if this command ends')
+  return requested
 }

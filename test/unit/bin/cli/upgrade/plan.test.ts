@@ -1,38 +1,41 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Host, leaderLast, machineStages, planUpgrade, type Server } from '../../../../../bin/cli/upgrade/plan.ts'
-import type { DebianPackage } from '../../../../../lib/os/debian-package.ts'
+import {
+  type Host,
+  leaderLast,
+  needsBootstrap,
+  type PackageFile,
+  planUpgrade,
+  type Server,
+} from '../../../../../bin/cli/upgrade/plan.ts'
+import type { Facts } from '../../../../../lib/upgrade/facts.ts'
 
 const test = suite('upgrade plan')
 
-const file = (architecture = 'amd64', formats = 'embedded=4 etcd=2') =>
-  ({
-    version: '0.3.0',
-    architecture,
-    fields: new Map([['Flotilla-Store-Formats', formats]]),
-  }) as unknown as DebianPackage
+const file = (architecture = 'amd64', storeFormats = 'embedded=4 etcd=2') =>
+  ({ version: '0.3.0', build: 'new', architecture, storeFormats, hasController: true }) as PackageFile
 
-function machine(name: string, facts = {}, agentVersion = '0.2.0'): Host {
-  const installed = { version: '0.2.0', order: 'older', status: 'install ok installed', architecture: 'amd64' }
+function machine(name: string, overrides = {}, agentVersion = '0.2.0'): Host {
+  const old = { version: '0.2.0', order: 'older', status: 'install ok installed', architecture: 'amd64' }
+  const fields = { ...old, services: ['flotilla-agent'], store: 'etcd', addresses: [`${name}.address`], ...overrides }
   return {
     name,
     machine: { metadata: { name }, status: { agentVersion } } as Host['machine'],
-    facts: { ...installed, services: 'flotilla-agent', store: 'etcd', addresses: `${name}.address`, ...facts },
+    facts: { ...fields, installed: fields.version && fields } as unknown as Facts,
   }
 }
 const server = (name: string, facts = {}, agentVersion?: string) =>
-  machine(name, { services: 'flotilla-server flotilla-agent', ...facts }, agentVersion)
+  machine(name, { services: ['flotilla-server', 'flotilla-agent'], ...facts }, agentVersion)
 const announced = (...versions: (string | undefined)[]) =>
   versions.map((version, at) => ({ address: `s${at + 1}.address`, version }))
-const planFor = (hosts: Host[], servers: Server[], files: DebianPackage[]) =>
-  planUpgrade(hosts, servers, files, '0.3.0')
+const planFor = (hosts: Host[], servers: Server[], files: PackageFile[]) => planUpgrade(hosts, servers, files, '0.3.0')
 const names = ({ targets }: ReturnType<typeof planUpgrade>) => targets.map(({ name }) => name)
 const SINGLE = [{ address: 'the server', version: undefined }]
-const SAME = { version: '0.3.0', order: 'same' }
+const SAME = { version: '0.3.0', order: 'same', build: 'new' }
 
 test('servers come first, and each host gets the package of its architecture', () => {
   const plan = planFor([machine('a', { architecture: 'arm64' }), server('s1')], SINGLE, [file(), file('arm64')])
-  assert.equal([names(plan), plan.targets[1]?.file.architecture, plan.errors], [['s1', 'a'], 'arm64', []])
+  assert.equal([names(plan), plan.targets[1]?.package.architecture, plan.errors], [['s1', 'a'], 'arm64', []])
 })
 
 test("the controllers' leader is the last server, whatever its machine's name", () => {
@@ -46,7 +49,7 @@ test("the controllers' leader is the last server, whatever its machine's name", 
 test('a machine that cannot get the package is reported, and does not stop the others', () => {
   const hosts = [
     server('s1', SAME),
-    { ...machine('lost'), facts: {}, error: 'is not Ready' },
+    { ...machine('lost'), error: 'is not Ready' },
     machine('arm', { architecture: 'arm64' }),
     machine('held', { status: 'hold ok installed' }),
     machine('partial', { ...SAME, status: 'install ok half-configured' }),
@@ -94,11 +97,20 @@ test('only a new format of the store in use rules out a rollback', () => {
   assert.is(migrates('etcd', 'embedded=4 etcd=3'), true)
 })
 
-test('machines are upgraded in the stages of an OS update', () => {
-  assert.equal([3, 30].map(machineStages), [
-    [1, 1, 2, 3],
-    [1, 3, 15, 30],
-  ])
+test('another build of the installed version is installed', () => {
+  assert.equal(names(planFor([server('s1', SAME), machine('a', { ...SAME, build: 'old' })], SINGLE, [file()])), ['a'])
+})
+
+test('the command itself upgrades only the servers that have no upgrade controller or no agent', () => {
+  const local = { ...server('local', { hasController: true }), machine: undefined }
+  const hosts = [local, server('old'), server('new', { hasController: true }), machine('a')]
+  assert.equal(planFor(hosts, SINGLE, [file()]).targets.map(needsBootstrap), [true, true, false, false])
+})
+
+test('a package that suits no host is not left for the hosts that are off', () => {
+  const off = { ...machine('off'), error: 'is not Ready' }
+  assert.is(planFor([server('s1', { order: 'newer' }), off], announced('0.4.0'), [file()]).canRollOut, false)
+  assert.is(planFor([server('s1', SAME), off], announced('0.3.0'), [file()]).canRollOut, true)
 })
 
 test.run()
