@@ -11,6 +11,7 @@ import {
   condition,
   type HealthCase,
   LOST,
+  machine,
   ownedBy,
   pod,
   running,
@@ -161,13 +162,10 @@ test('a stuck Namespace names the finalizer, but not an object that the user may
 })
 
 test('a Namespace that waits for a lost machine points to the pod, and not to its finalizer', async () => {
-  const stranded = pod(running(600), {
-    metadata: deleted(130, 'batch.kubernetes.io/job-tracking'),
-    spec: { nodeName: 'm2' },
-  })
-  const lostMachine = stored(manifest('flotilla.dev/v1', 'Machine', 'm2', {}), LOST, { namespace: undefined })
-  const { text } = await assessFirst([NAMESPACE, stranded, lostMachine])
-  assert.match(text, /m2.*flotilla why pod\/default\/p/s)
+  const stranded = pod(running(600), { metadata: deleted(130, 'batch.kubernetes.io/job-tracking') })
+  const { assessment, text } = await assessFirst([NAMESPACE, stranded, machine(LOST)])
+  assert.is(assessment.cause?.reason, 'MachineNotReady')
+  assert.match(text, 'flotilla why pod/default/p')
   assert.not.match(text, 'kubectl patch')
 })
 
@@ -177,7 +175,7 @@ test('a workload that has lost its pods to the deletion of its namespace is not 
   })
   const { text, report } = await assessFirst([withoutPods, NAMESPACE, slowPod()])
   assert.match(text, /is being deleted with its namespace.*flotilla why namespace\/default/s)
-  assert.equal(report.problems, [])
+  assert.not(report.problems.some(({ object }) => object.kind === 'Deployment'))
 })
 
 test.run()

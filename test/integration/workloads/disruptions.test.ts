@@ -1,0 +1,128 @@
+/** The control plane's paths that set DisruptionTarget. `lab/disruptions.test.ts` has those that need real machines. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { Pod, PodDisruptionBudget } from '../../../crds/kubernetes/index.ts'
+import { PriorityClass } from '../../../crds/kubernetes/quota.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import type { ApiError } from '../../../lib/client/api-error.ts'
+import { runCommand } from '../../support/cli.ts'
+import { createDisruptedJob } from '../../support/disrupted-job.ts'
+import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
+import { until } from '../../support/until.ts'
+import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
+
+const test = suite('DisruptionTarget')
+const fleet = useWorkloadFleet(test, { machines: { spare: { pool: 'spare' } } })
+/** Long enough that the machines of earlier tests do not count as silent, which would suspend evictions. */
+const LEASE_MS = 3_600_000
+const containers = [{ name: 'c', image: 'app' }]
+/** A machine has room for one such pod. */
+const exclusiveContainers = [{ name: 'c', image: 'app', ports: [{ containerPort: 80, hostPort: 80 }] }]
+
+function evict(name: string, deleteOptions: object = {}): Promise<unknown> {
+  const body = { kind: 'Eviction', metadata: { name }, deleteOptions }
+  return fleet.admin.post(Pod, name, { ...NAMESPACE, subresource: 'eviction', body })
+}
+
+/** The status and reason of a pod's DisruptionTarget condition. */
+async function readDisruption(name: string): Promise<string | undefined> {
+  const { status } = await fleet.admin.get(Pod, name, NAMESPACE)
+  const condition = status?.conditions?.find(({ type }) => type === 'DisruptionTarget')
+  return condition && `${condition.status} ${condition.reason ?? ''}`.trim()
+}
+
+async function run(...args: string[]): Promise<void> {
+  const { code, stderr } = await runCommand([...args, '--timeout', '60s'], fleet)
+  assert.is(code, 0, stderr)
+}
+
+async function preempt(machine: string): Promise<void> {
+  await fleet.admin.create(PriorityClass, { metadata: { name: 'high' }, value: 100 })
+  const spec = { containers: exclusiveContainers, priorityClassName: 'high', nodeSelector: { machine } }
+  await fleet.admin.create(Pod, { metadata: { name: 'urgent' }, spec }, NAMESPACE)
+}
+
+function taint(machine: string): Promise<unknown> {
+  const body = { spec: { taints: [{ key: 'broken', effect: 'NoExecute' }] } }
+  return fleet.admin.patch(Machine, machine, { type: 'merge', body })
+}
+
+async function loseAndRecover(machine: string, pod: string): Promise<void> {
+  await fleet.lose(machine)
+  await until(() => readDisruption(pod), { what: `${pod} is marked`, timeoutMs: 30_000 })
+  fleet.simulatedPods.silence()
+}
+
+async function deleteMachine(machine: string): Promise<void> {
+  await fleet.admin.delete(Machine, machine)
+  await fleet.lose(machine)
+}
+
+const PATHS: [name: string, reason: string, disrupt: (machine: string, pod: string) => Promise<unknown>][] = [
+  ['eviction', 'EvictionByEvictionAPI', (_, pod) => evict(pod)],
+  ['forced-eviction', 'EvictionByEvictionAPI', (_, pod) => evict(pod, { gracePeriodSeconds: 0 })],
+  ['drain', 'EvictionByEvictionAPI', (machine) => run('drain', machine)],
+  ['machine-removal', 'EvictionByEvictionAPI', (machine) => run('machine', 'remove', machine)],
+  ['preemption', 'PreemptionByScheduler', preempt],
+  ['taint', 'DeletionByTaintManager', taint],
+  ['lost-machine', 'DeletionByTaintManager', loseAndRecover],
+  ['deleted-machine', 'DeletionByPodGC', deleteMachine],
+]
+
+for (const [name, reason, disrupt] of PATHS)
+  test(`${name}: the pod is marked with ${reason}, and its Job continues`, async () => {
+    for (const machine of [`${name}-1`, `${name}-2`])
+      await registerSimulatedMachine(fleet.admin, machine, { pool: name, machine }, LEASE_MS)
+    const job = await createDisruptedJob(fleet.admin, name, {
+      containers: exclusiveContainers,
+      nodeSelector: { pool: name },
+    })
+    const pod = await job.runningPod()
+    await disrupt(pod.spec.nodeName ?? '', pod.metadata.name)
+    await job.assertReplaced(pod, reason)
+  })
+
+async function startPod(name: string): Promise<void> {
+  const metadata = { name, labels: { app: name }, finalizers: ['example.com/keep'] }
+  await fleet.admin.create(Pod, { metadata, spec: { containers, nodeName: 'spare' } }, NAMESPACE)
+  const isRunning = async () => (await fleet.admin.get(Pod, name, NAMESPACE)).status?.phase === 'Running'
+  await until(isRunning, { what: `${name} runs` })
+}
+
+function patchStatus(name: string, status: object): Promise<unknown> {
+  return fleet.admin.patch(Pod, name, { ...NAMESPACE, type: 'merge', subresource: 'status', body: { status } })
+}
+
+test('a dry run, a refused eviction and a plain deletion do not mark the pod', async () => {
+  await startPod('kept')
+  await evict('kept', { dryRun: ['All'] })
+  assert.is(await evict('kept', { preconditions: { uid: 'other' } }).catch(({ code }: ApiError) => code), 409)
+  const spec = { minAvailable: 1, selector: { matchLabels: { app: 'kept' } } }
+  await fleet.admin.create(PodDisruptionBudget, { metadata: { name: 'kept' }, spec }, NAMESPACE)
+  assert.is(await evict('kept').catch(({ code }: ApiError) => code), 429)
+  await fleet.admin.delete(Pod, 'kept', NAMESPACE)
+  assert.is(await readDisruption('kept'), undefined)
+})
+
+test('an eviction does not excuse a pod that has already failed', async () => {
+  await startPod('failed')
+  await patchStatus('failed', { phase: 'Failed' })
+  await evict('failed')
+  assert.is(await readDisruption('failed'), undefined)
+})
+
+test('the condition is cleared after two minutes without a deletion, unless the agent set it', async () => {
+  const mark = async (name: string, reason: string, ageMs: number) => {
+    await startPod(name)
+    const lastTransitionTime = new Date(Date.now() - ageMs).toISOString()
+    await patchStatus(name, { conditions: [{ type: 'DisruptionTarget', status: 'True', reason, lastTransitionTime }] })
+  }
+  await mark('recent', 'DeletionByTaintManager', 0)
+  await mark('pressure', 'TerminationByKubelet', 600_000)
+  await mark('stale', 'DeletionByTaintManager', 118_500)
+  await until(async () => (await readDisruption('stale')) === 'False', { what: 'a cleared condition' })
+  assert.is(await readDisruption('recent'), 'True DeletionByTaintManager')
+  assert.is(await readDisruption('pressure'), 'True TerminationByKubelet')
+})
+
+test.run()
