@@ -39,6 +39,7 @@ import { createBackups } from './backups/index.ts'
 import { createDisruption } from './disruption/index.ts'
 import { createStaleTargetCleaner } from './disruption/stale-targets.ts'
 import { createDrain } from './drain/index.ts'
+import { createDrainRequests } from './drain/requests/index.ts'
 import { createEndpointSlices } from './endpoint-slices/index.ts'
 import { createGarbageCollector } from './garbage-collector/index.ts'
 import type { SharedInformers } from './garbage-collector/kinds.ts'
@@ -153,6 +154,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     createStaleTargetCleaner(all),
     createPersistentVolumes(all),
     createVolumeTransfers(all),
+    createDrainRequests(all),
     createUpdates(all),
     createPreemption({ ...all, withCluster: scheduler.withCluster }),
     createAutoscalers(shared),

@@ -11,6 +11,7 @@ import {
   Unit,
   UpdatePolicy,
   Upgrade,
+  VolumeTransfer,
 } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
@@ -26,6 +27,7 @@ import {
   awaitsNamespaceDeletion,
   suggestFinalizerRemoval,
 } from './health/deletion.ts'
+import { assessTransfer } from './health/drain.ts'
 import { assessIngress } from './health/ingress.ts'
 import { assessJob } from './health/job.ts'
 import { assessMachine, assessUpdatePolicy } from './health/machine.ts'
@@ -74,6 +76,7 @@ export async function assess(object: PartialObject, view: View): Promise<Assessm
     return { ...assessment, next: [...assessment.next, ...suggestFinalizerRemoval(object, view)] }
   }
   if (isOfKind(object, NotificationReceiver)) return assessReceiver(object as NotificationReceiver, view)
+  if (isOfKind(object, VolumeTransfer)) return assessTransfer(object as VolumeTransfer)
   const kind = view.findKind(toObjectRef(object))
   if (kind && hasStandardConditions(kind)) return assessByConditions(object as ApiObject, kind, view)
   return toBriefAssessment(object, 'exists; its kind has no health checks', HEALTHY)

@@ -15,8 +15,15 @@ import {
 import type { Kind } from '../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
 import * as network from '../../crds/kubernetes/network.ts'
+import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { NotificationReceiver } from '../../crds/notification/receiver.ts'
-import { type Assessment, CONTROL_PLANE, type FleetReport, type Notice } from '../../lib/diagnosis/report.ts'
+import {
+  type Assessment,
+  CONTROL_PLANE,
+  type FleetReport,
+  type Notice,
+  type Problem,
+} from '../../lib/diagnosis/report.ts'
 import type { Ingress } from '../../lib/ingress/class.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { assess, CHECKED_KINDS } from './assess.ts'
@@ -47,8 +54,9 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
   const unhealthy = assessments.filter(({ health }) => health !== 'healthy')
   const notable = assessments.filter(({ health, object }) => health === 'healthy' && NOTABLE.has(object.kind))
   const controlPlane = assessControlPlane(await state, view)
-  const problems = [...controlPlane, ...unhealthy].flatMap(({ object, verdict, cause, affected = 1, operation }) =>
-    cause ? [{ object, summary: verdict, cause, affected, ...(operation && { operation }) }] : [],
+  const problems: Problem[] = [...controlPlane, ...unhealthy].flatMap(
+    ({ object, verdict, cause, affected = 1, operation }) =>
+      cause ? [{ object, summary: verdict, cause, affected, ...(operation && { operation }) }] : [],
   )
   const backups = await checkBackups(view)
   problems.push(...backups.problems, ...(await checkRestoreTests(view)))
@@ -119,6 +127,7 @@ async function findCandidates(view: View): Promise<PartialObject[]> {
   for (const kind of [UpdatePolicy, Upgrade, CronJob, HorizontalPodAutoscaler, Service, network.Ingress])
     add(view.list(kind))
   add(view.list(NotificationReceiver))
+  add(view.list<VolumeTransfer>(VolumeTransfer).filter((transfer) => !isFinished(transfer)))
   for (const kind of [Namespace, ...view.storedKinds().filter(hasStandardConditions)])
     add(await view.listCandidates(kind))
   const ranks = new Map(CHECKED_KINDS.map(({ kind }, rank) => [kind, rank]))

@@ -16,6 +16,7 @@ import {
   MOVED_FROM,
   MOVED_UNREADY,
 } from '../../crds/machine/drain.ts'
+import { isMovingVolumes } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
@@ -105,7 +106,8 @@ export function plan(observed: Observed): Action[] {
 function machinesToLeave({ machines, units }: Observed): string[] {
   const names = machines.filter(isDraining).map(({ metadata }) => metadata.name)
   const requested = units.filter(isEvicted).flatMap(({ spec }) => spec.machineName ?? [])
-  return [...new Set([...names, ...requested])].toSorted()
+  const held = new Set(machines.filter(isMovingVolumes).map(({ metadata }) => metadata.name))
+  return [...new Set([...names, ...requested])].filter((name) => !held.has(name)).toSorted()
 }
 
 /** Whether the unit was evicted individually, as kubectl drain does. */

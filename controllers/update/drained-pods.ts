@@ -29,9 +29,10 @@ export function drainedOwners({ metadata }: Readonly<Machine>, listPods: ListPod
 }
 
 /** Lists the replacements that are unscheduled, or back on the machine but not ready. Undefined if there are none. */
-export function awaitedPods({ metadata }: Readonly<Machine>, listPods: ListPods): string | undefined {
+export function awaitedPods({ metadata, spec }: Readonly<Machine>, listPods: ListPods): string | undefined {
   const owners = metadata.annotations?.[DRAINED_OWNERS]?.split(',')
-  if (owners === undefined) return undefined
+  // No pod can return to a machine that a drain request keeps cordoned.
+  if (owners === undefined || spec?.drain) return undefined
   const missing = new Map<string | undefined, number>()
   const count = (owner: string | undefined, by: number) => missing.set(owner, (missing.get(owner) ?? 0) + by)
   for (const owner of owners) count(owner, 1)

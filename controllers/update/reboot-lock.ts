@@ -2,8 +2,8 @@
  * The lifecycle of a reboot lock: the machine is drained, reboots, and is uncordoned when it is healthy. Each step is
  * recorded on the Machine, so any controller can continue or undo it. Pure.
  */
-
-import { DRAIN_TAINT, DRAINED, drainTaint, isDraining, withoutDrain } from '../../crds/machine/drain.ts'
+import { DRAINED, drainTaint, isDraining, withDrain, withoutDrain } from '../../crds/machine/drain.ts'
+import { hasActiveRequest, hasFailedRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { AWAITED_PODS, type Grant, holderOf } from '../../crds/update-policy/reboot-locks.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
@@ -71,6 +71,7 @@ export function evaluateLock(
     return { is: 'over', why: 'the machine was replaced by another with the same name' }
   if (hasBegun(grant, machine)) return evaluateReturn(grant, machine, rules)
   if (objection !== undefined) return { is: 'withdrawn', why: objection, isRetryFutile: false }
+  if (hasActiveRequest(machine)) return { is: 'withdrawn', why: 'the machine is being emptied', isRetryFutile: false }
   const { windowState, now } = rules
   if (!windowState.isOpen) return { is: 'withdrawn', why: 'the maintenance window has closed', isRetryFutile: false }
   if (!isMachineReady(machine)) return { is: 'withdrawn', why: 'the machine is not ready', isRetryFutile: false }
@@ -142,7 +143,7 @@ export function beginLock(
   const undo = isCordoned ? 'drain' : 'cordon'
   const annotations = { [REBOOT_LOCK_ANNOTATION]: now.toISOString() }
   if (!drains || isDraining(machine)) return { annotations, spec: {} }
-  const taints = [...withoutDrain(machine), { key: DRAIN_TAINT, effect: 'NoSchedule' as const }]
+  const taints = withDrain(machine)
   // No pod can return to a machine that a user cordoned.
   const owners = isCordoned ? undefined : drainedOwners(machine, listPods)
   const drained = { [UNDO_ANNOTATION]: undo, ...(owners && { [DRAINED_OWNERS]: owners }) }
@@ -165,9 +166,12 @@ export function followDrainedPods(
 }
 
 function undoDrain(machine: Readonly<Machine>, undo: string): MachinePatch['spec'] {
+  // A request that was made during the reboot takes over the cordon and the drain.
+  const isRequested = machine.spec?.drain !== undefined
+  if (isRequested && !hasFailedRequest(machine)) return {}
   const left = withoutDrain(machine)
   const taints = drainTaint(machine) && { taints: left.length > 0 ? left : null }
-  return { ...taints, ...(undo === 'cordon' && { unschedulable: false }) }
+  return { ...taints, ...(undo === 'cordon' && !isRequested && { unschedulable: false }) }
 }
 
 /** Undoes `begin`. Returns undefined if there is nothing to undo. */

@@ -1,6 +1,7 @@
 /** Plans one policy: which machines keep, lose or get a reboot lock, and the writes to each. Pure. */
 
 import { createHash } from 'node:crypto'
+import { hasActiveRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import {
   type Grant,
@@ -250,6 +251,7 @@ function isCandidate({ holders }: RebootLocks, now: Date) {
     machine.status?.bootID !== undefined &&
     machine.metadata.annotations?.[REBOOT_LOCK_ANNOTATION] === undefined &&
     !isPostponed(machine, now) &&
+    !hasActiveRequest(machine) &&
     !holders.includes(holderOf(machine))
 }
 

@@ -32,7 +32,7 @@ import { endOrphanedHold, expireSource } from './clean-up.ts'
 import { findTransfer, type Observed, type Transfer } from './observed.ts'
 import { plan } from './plan.ts'
 
-const WORKLOAD_INFORMERS = [
+export const WORKLOAD_INFORMERS = [
   'statefulSets',
   'deployments',
   'sets',

@@ -33,6 +33,11 @@ export function withoutDrain({ spec }: Pick<Machine, 'spec'>): Taint[] {
   return (spec?.taints ?? []).filter(({ key, effect }) => key !== DRAIN_TAINT || effect !== 'NoSchedule')
 }
 
+export function withDrain(machine: Pick<Machine, 'spec'>, parallel?: number): Taint[] {
+  const value = parallel === undefined ? {} : { value: String(parallel) }
+  return [...withoutDrain(machine), { key: DRAIN_TAINT, effect: 'NoSchedule', ...value }]
+}
+
 /** Uncordoning a machine, with any tool, ends its drain. */
 export function isDraining(machine: Pick<Machine, 'spec'>): boolean {
   return machine.spec?.unschedulable === true && drainTaint(machine) !== undefined

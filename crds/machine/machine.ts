@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
 import { defineKind, type ObjectOf } from '../kind/kind.ts'
 import { Conditions, Quantity, Taint } from '../kind/metadata.ts'
+import { checkDrainRequest, DrainRequest, DrainStatus, dropCanceledRequest } from './drain-fields.ts'
 import { MachineSockets } from './listening-sockets.ts'
 import { PortConflicts } from './port-conflicts.ts'
 
@@ -97,6 +98,9 @@ export const Machine = defineKind({
           .optional()
           .describe('If true, no new units or pods are scheduled on the machine (kubectl cordon).'),
         taints: z.array(Taint).optional().describe('Taints that repel units and pods without a matching toleration.'),
+        drain: DrainRequest.optional().describe(
+          'Request to move the volumes off the machine or to remove it, with a drain. Uncordoning cancels it.',
+        ),
         desiredUpdate: z
           .strictObject({
             version: z.string().describe('Version of the release to install.'),
@@ -184,6 +188,7 @@ export const Machine = defineKind({
           .optional()
           .describe('System image slots of a machine that is updated by RAUC.'),
         update: MachineUpdate.optional().describe('Progress of the system update.'),
+        drain: DrainStatus.optional().describe('Progress of spec.drain.'),
         cloudConfig: z
           .strictObject({
             source: z.string().describe('Path or URL of the cloud-config.'),
@@ -197,6 +202,8 @@ export const Machine = defineKind({
       })
       .optional(),
   },
+  applyDefaults: dropCanceledRequest,
+  check: checkDrainRequest,
   columns: [
     {
       name: 'Ready',

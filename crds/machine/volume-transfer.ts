@@ -1,7 +1,7 @@
 /** VolumeTransfer: one move, restore or revert of a claim's data or a Unit's state. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
-import { UNIT_BACKUP_NAMESPACE } from '../backup/volume-backup.ts'
+import { type BackupSource, UNIT_BACKUP_NAMESPACE } from '../backup/volume-backup.ts'
 import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
 
@@ -121,6 +121,12 @@ type OperationFields = Pick<VolumeTransfer['spec'], 'backupName' | 'revertTransf
 export function transferOperation({ spec }: { readonly spec: OperationFields }): 'Move' | 'Restore' | 'Revert' {
   if (spec.backupName) return 'Restore'
   return spec.revertTransferName ? 'Revert' : 'Move'
+}
+
+/** The claim or Unit that receives the data. */
+export function transferTarget({ metadata, spec }: Readonly<VolumeTransfer>): BackupSource {
+  const kind = spec.unitName ? 'Unit' : 'PersistentVolumeClaim'
+  return { kind, namespace: metadata.namespace ?? '', name: spec.unitName ?? spec.claimName ?? '' }
 }
 
 export function isFinished({ status }: Readonly<VolumeTransfer>): boolean {

@@ -1,5 +1,6 @@
 /** Explains what a machine is waiting for before it reboots into an update. */
 
+import { hasActiveRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import {
   explainLocksSuspended,
@@ -60,6 +61,7 @@ function describeWait(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy>
   const { name } = policy.metadata
   const { holders, grants } = rebootLocksOf(policy)
   if (holders.includes(holderOf(machine))) return `it holds a reboot lock of UpdatePolicy ${name}`
+  if (hasActiveRequest(machine)) return 'it gets no reboot lock while its volumes are moved or it is removed'
   if (strategyOf(policy) === 'off') return `UpdatePolicy ${name} is off: its machines are rebooted manually`
   if (isRebootOff(machine) && !wantsReboot(machine))
     return `its reboot-strategy is off; "flotilla reboot ${machine.metadata.name}" applies the update`

@@ -36,7 +36,7 @@ export const STATE_ANNOTATIONS: ReadonlySet<string> = new Set([
 
 /** The fields of `spec` that are normally assigned after creation. */
 const ASSIGNED_FIELDS: ReadonlyMap<string, readonly string[]> = new Map([
-  ['flotilla.dev/v1 Machine', ['desiredUpdate']],
+  ['flotilla.dev/v1 Machine', ['desiredUpdate', 'drain']],
   ['flotilla.dev/v1 Unit', ['machineName']],
   ['v1 Namespace', ['finalizers']],
   ['v1 PersistentVolume', ['claimRef']],

@@ -132,6 +132,34 @@ spec:
                     required:
                       - key
                       - effect
+                drain:
+                  description: Request to move the volumes off the machine or to remove it, with a drain. Uncordoning cancels it.
+                  type: object
+                  properties:
+                    id:
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      description: Identifies the request. A new value retries one that has failed.
+                    moveVolumes:
+                      description: If true, volumes and Unit state move to other machines first.
+                      type: boolean
+                    allowedVolumes:
+                      description: Limits the moves to these, as pvc/NAMESPACE/NAME or unit/NAME. Other data fails the request.
+                      maxItems: 1000
+                      type: array
+                      items:
+                        type: string
+                    parallel:
+                      description: Number of units to move at once when the drain starts.
+                      type: integer
+                      minimum: 1
+                      format: int64
+                    remove:
+                      description: If true, the Machine is deleted once it is drained.
+                      type: boolean
+                  required:
+                    - id
                 desiredUpdate:
                   description: System release that the machine should run. Set by the update controller.
                   type: object
@@ -520,6 +548,63 @@ spec:
                         - type
                   required:
                     - phase
+                drain:
+                  description: Progress of spec.drain.
+                  type: object
+                  properties:
+                    id:
+                      type: string
+                      description: The request that this status refers to.
+                    phase:
+                      type: string
+                      enum:
+                        - MovingVolumes
+                        - Waiting
+                        - Draining
+                        - Removing
+                        - Succeeded
+                        - Failed
+                      description: Current step. Waiting is for a reboot to finish, or for a moved application to become available.
+                    phaseTime:
+                      type: string
+                      description: Time at which the phase began.
+                    message:
+                      type: string
+                      description: The result, or what the request is waiting for.
+                    remaining:
+                      description: Claims and Units whose data has yet to move.
+                      type: array
+                      items:
+                        type: string
+                    move:
+                      description: The move in progress.
+                      type: object
+                      properties:
+                        volumes:
+                          type: array
+                          items:
+                            type: string
+                          description: The claims that move together, or a Unit.
+                        state:
+                          type: string
+                          enum:
+                            - Pending
+                            - Started
+                            - Moved
+                          description: Whether their VolumeTransfers exist or have succeeded.
+                        availableReplicas:
+                          type: integer
+                          description: Number of their pods or units that were available before the move.
+                          format: int64
+                      required:
+                        - volumes
+                        - state
+                        - availableReplicas
+                  required:
+                    - id
+                    - phase
+                    - phaseTime
+                    - message
                 cloudConfig:
                   description: The most recently applied cloud-config.
                   type: object

@@ -6,6 +6,9 @@
 import { BackupRepository, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
 import { isFinished as isBackupFinished, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
+import { withoutDrain } from '../../../crds/machine/drain.ts'
+import { activeRequest, isMovingVolumes } from '../../../crds/machine/drain-request.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
 import { RESTORED_FROM } from '../../../crds/machine/volume-directories.ts'
 import { isFinished as isTransferFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { isFinished as isUpgradeFinished, Upgrade } from '../../../crds/upgrade/upgrade.ts'
@@ -52,6 +55,7 @@ export class Safeguards {
     if (item.key.startsWith(kindPrefix(VolumeBackup))) return edit(item, this.#cancelBackup)
     if (item.key.startsWith(kindPrefix(VolumeTransfer))) return edit(item, this.#cancelTransfer)
     if (item.key.startsWith(kindPrefix(Upgrade))) return edit(item, this.#cancelUpgrade)
+    if (item.key.startsWith(kindPrefix(Machine))) return edit(item, this.#cancelDrainRequest)
     return item
   }
 
@@ -83,6 +87,14 @@ export class Safeguards {
   /** The package may be the reason for the restore, and the hosts may run a later build by now. */
   readonly #cancelUpgrade = (upgrade: Upgrade): void => {
     if (!isUpgradeFinished(upgrade)) upgrade.spec.cancel = true
+  }
+
+  /** The request may have been canceled since, and the machine may store newer data. */
+  readonly #cancelDrainRequest = (machine: Machine): void => {
+    const id = activeRequest(machine)?.id
+    if (id === undefined) return
+    if (isMovingVolumes(machine)) machine.spec = { ...machine.spec, taints: withoutDrain(machine) }
+    machine.status = { ...machine.status, drain: { id, phase: 'Failed', phaseTime: this.#time, message: INTERRUPTED } }
   }
 
   #replaceCredentials(item: KeyValue, repository: Repository): KeyValue {

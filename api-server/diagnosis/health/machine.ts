@@ -21,6 +21,7 @@ import { explainMachine } from '../explain/machine.ts'
 import { describePeers } from '../explain/pod-network.ts'
 import { byMachine } from '../indexers.ts'
 import type { PartialObject, View } from '../view.ts'
+import { checkDrainRequest, DRAIN_GRACE_MS, explainDrain } from './drain.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
@@ -46,7 +47,6 @@ const REQUIRED: Readonly<Record<string, readonly [reason: string, graceMs: numbe
   ManifestsRead: ['InvalidManifest', 0],
   UniqueMachineID: ['DuplicateMachineID', 0],
 }
-const DRAIN_GRACE_MS = 10 * 60_000
 const REBOOT_GRACE_MS = 15 * 60_000
 
 /** Whether the machine holds a reboot lock, and has not been gone for longer than a reboot takes. */
@@ -86,7 +86,7 @@ export function checkMachine(machine: Readonly<Machine>, view: View): HealthResu
     const message = `update: ${update.phase}: ${update.message ?? 'the agent reported no cause'}`
     parts.push(failed(machine, `Update${update.phase}`, message, { since: update.since, inputs: [] }))
   }
-  parts.push(checkServiceRange(machine, view))
+  parts.push(checkServiceRange(machine, view), checkDrainRequest(machine, view))
   const isBusy = isAnyProgressing(parts) || isRebooting(machine, view)
   return { ...(firstFailure(parts) ?? (isBusy ? PROGRESSING : HEALTHY)), affected: undefined }
 }
@@ -127,7 +127,7 @@ export async function assessMachine(machine: Readonly<Machine>, view: View): Pro
   // The lease of a machine that is down shows its last report.
   const peers = view.query && isMachineReady(machine) ? describePeers(name, view.list<Subnet>(Subnet)) : []
   const because = [...explanation.because, ...volumes, ...peers]
-  return toAssessment(machine, { ...explanation, because }, checkMachine(machine, view))
+  return explainDrain(machine, toAssessment(machine, { ...explanation, because }, checkMachine(machine, view)))
 }
 
 /** Names the volumes whose only copy is on the machine. Empty in a report about the fleet. */

@@ -19,6 +19,7 @@ import {
   meetsCondition,
   type ResourceAttributes,
 } from '../../auth/authorize.ts'
+import { drainRequestGuard } from '../../auth/drain-requests.ts'
 import { fleetObjectGuard } from '../../auth/fleet-objects.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import { serviceAccountGroups, serviceAccountOf } from '../../auth/rbac/policy.ts'
@@ -91,6 +92,7 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
         unitRestartGuard(decision, refuse),
         unitRestoreGuard(authorizer, identity, attributes, refuse),
         restoreTestGuard(authorizer, identity, attributes, refuse),
+        drainRequestGuard(authorizer, identity, attributes, refuse),
         userEventGuard({ registry, authorizer, identity }, verb, target, refuse),
       ].filter((guard) => guard !== undefined)
       if (guards.length === 0) return undefined

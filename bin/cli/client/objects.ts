@@ -132,20 +132,21 @@ const MAX_PATCH_ATTEMPTS = 5
 
 /**
  * Reads an object and applies the merge patch that `plan` returns for it, if any. Starts over after a conflict, because
- * lists are replaced whole and other clients also write them. Returns the last plan.
+ * lists are replaced whole and other clients also write them. Returns the last plan and the resulting object.
  */
 export async function patchWithRetry<Plan extends { readonly patch?: object | undefined }>(
   { api, signal }: { readonly api: Api; readonly signal: AbortSignal },
   type: ResourceType,
   name: string,
   plan: (object: ApiObject) => Plan,
-): Promise<Plan> {
+): Promise<Plan & { readonly stored: ApiObject }> {
   return await retryOnConflict(MAX_PATCH_ATTEMPTS, async () => {
     const object = await readObject(api, type, name, { signal })
     const planned = plan(object)
-    if (planned.patch === undefined) return planned
+    if (planned.patch === undefined) return { ...planned, stored: object }
     const body = withResourceVersion(planned.patch, object.metadata.resourceVersion)
-    await api.request('PATCH', objectPath(type, name), { body, contentType: 'application/merge-patch+json', signal })
-    return planned
+    const contentType = 'application/merge-patch+json'
+    const { value } = await api.request('PATCH', objectPath(type, name), { body, contentType, signal })
+    return { ...planned, stored: value as ApiObject }
   })
 }

@@ -1,5 +1,5 @@
 /** `flotilla drain`, `cordon`, `uncordon`, `simulate` and `machine remove`. */
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
 import { jsonOutputOption } from '../terminal/options.ts'
@@ -18,8 +18,11 @@ function addDrain(program: Command, io: Io): void {
     .argument('<machine>', 'machine name')
     .option('--timeout <duration>', 'how long to wait for the drain; 0 means no limit', '0')
     .option('--parallel <count>', 'maximum number of units to move at once (default: 4)')
-    .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout does not limit this')
+    .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout excludes the copying')
     .option('--dry-run', 'print where the workloads would go; exit with 1 if one would be down or blocked')
+    .addOption(
+      new Option('--cancel', 'cancel the drain and uncordon the machine').conflicts(['dryRun', 'parallel', 'output']),
+    )
     .addOption(jsonOutputOption())
     .action((machine, options) =>
       options.dryRun
@@ -30,6 +33,7 @@ function addDrain(program: Command, io: Io): void {
     'flotilla drain m1',
     'flotilla drain m1 --parallel 1 --timeout 5m',
     'flotilla drain m1 --move-volumes',
+    'flotilla drain m1 --cancel',
     'flotilla uncordon m1          make it schedulable again',
   ])
 }
@@ -47,7 +51,7 @@ function addCordon(program: Command, io: Io): void {
 
 function addUncordon(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('uncordon').description('mark machines as schedulable and cancel any drain'),
+    program.command('uncordon').description('mark machines as schedulable and cancel any drain or removal'),
   )
     .argument('<machine...>', 'machine names')
     .action((machines, options) =>
@@ -79,9 +83,10 @@ export function addMachineRemoveCommand(machine: Command, io: Io): void {
     machine.command('remove').description('drain a machine and revoke its credentials; rejoining requires a new token'),
   )
     .argument('<machine>', 'machine name')
-    .option('--timeout <duration>', 'how long to wait for the drain; 0 means no limit', '5m')
-    .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout does not limit this')
+    .option('--timeout <duration>', 'how long to wait; the removal continues afterward; 0 means no limit', '5m')
+    .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout excludes the copying')
     .option('--force', 'skip the drain, for a machine that is permanently gone')
+    .addOption(new Option('--cancel', 'cancel the removal and uncordon the machine').conflicts('force'))
     .action((name, options) =>
       runClient(io, options, async (session) => (await import('./drain.ts')).removeMachine(session, name, options)),
     )
@@ -89,5 +94,6 @@ export function addMachineRemoveCommand(machine: Command, io: Io): void {
     'flotilla machine remove m1',
     'flotilla machine remove m1 --move-volumes',
     'flotilla machine remove m1 --force',
+    'flotilla machine remove m1 --cancel',
   ])
 }

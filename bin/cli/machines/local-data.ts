@@ -1,12 +1,15 @@
 /** Warns of the data that a drain or a removal leaves on a machine. */
 import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
+import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { PersistentVolume, Pod } from '../../../crds/kubernetes/index.ts'
+import { findDrainGroups } from '../../../crds/machine/drain.ts'
 import { findLocalVolumes, type LocalVolume } from '../../../crds/machine/local-volumes.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES, PODS, type ResourceType, UNITS, VOLUMES } from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
+import { claimsOn, selectStatefulUnits } from '../../../lib/workloads/machine-data.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -22,15 +25,36 @@ interface LocalData {
   readonly unitState?: readonly UnitState[]
 }
 
-export async function warnOfLocalData(session: Session, machine: string): Promise<LocalData> {
+interface MovableData {
+  /** The subjects of the transfers, by `sourceKey`. */
+  readonly volumes: readonly string[]
+  /** The names of the units that move, including those that `MachineOf` ties to a subject. */
+  readonly units: readonly string[]
+}
+
+/** The data that `--move-volumes` takes off the machine. */
+export async function findMovableData(session: Session, machine: string, isRemoval: boolean): Promise<MovableData> {
+  const claims = claimsOn(machine, await select<PersistentVolume>(session, VOLUMES))
+  const units = await select<Unit>(session, UNITS, fieldEquals('spec.machineName', machine))
+  const stateful = selectStatefulUnits(machine, units, isRemoval)
+  const groups = findDrainGroups(machine, units).map((group) => group.units.map(({ metadata }) => metadata.name))
+  return {
+    volumes: [...claims, ...stateful].map(sourceKey),
+    units: groups.filter((names) => stateful.some(({ name }) => names.includes(name))).flat(),
+  }
+}
+
+export async function warnOfLocalData(session: Session, machine: string, moving?: MovableData): Promise<LocalData> {
   const { out } = session
   const listOrWarn = async <T>(kind: string, listing: Promise<T[]>): Promise<T[]> => {
     const found = await listing.catch(ignoreApiError(403))
     if (!found) out.note(`warning: you may not list ${kind}; ${machine} may store the only copy of their data`)
     return found ?? []
   }
-  const volumes = await listOrWarn('PersistentVolumes', findVolumes(session, machine))
-  const unitState = await listOrWarn('Units', findUnitState(session, machine))
+  const allVolumes = await listOrWarn('PersistentVolumes', findVolumes(session, machine))
+  const allUnitState = await listOrWarn('Units', findUnitState(session, machine))
+  const volumes = allVolumes.filter(({ claim }) => !moving?.volumes.includes(`pvc/${claim}`))
+  const unitState = allUnitState.filter(({ unit }) => !moving?.units.includes(unit))
 
   if (volumes.length > 0)
     out.note(

@@ -1,16 +1,12 @@
-/** `flotilla volume move`, and the moves of a drain. */
+/** `flotilla volume move`. */
 
-import { stateDirectories } from '../../../crds/backup/state-directories.ts'
-import { type BackupSource, sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import { findDrainGroups } from '../../../crds/machine/drain.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
-import type { Unit } from '../../../crds/unit/unit.ts'
-import { readXFleet } from '../../../crds/unit/x-fleet.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { CLAIMS, PODS, type ResourceType, UNITS, VOLUMES, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
+import { CLAIMS, PODS, type ResourceType, VOLUMES, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
 import { findClaimGroup, type Workload } from '../../../lib/workloads/claim-groups.ts'
-import { readObjectIfExists } from '../client/objects.ts'
+import { claimsOn } from '../../../lib/workloads/machine-data.ts'
 import type { Session } from '../client/session.ts'
 import { list, parseSource } from './backups.ts'
 import { noteReplacedData } from './replaced-data.ts'
@@ -48,57 +44,15 @@ export async function move(session: Session, words: readonly string[], options: 
 
   let exitCode = 0
   for (const application of applications) {
-    const transfers = await runTransfers(session, toRequests(application, to), session.out.line)
+    const transfers = await runTransfers(session, toRequests(application, to))
     if (transfers) noteReplacedData(session, transfers)
     else exitCode = 1
   }
   return exitCode
 }
 
-/** For `drain --move-volumes`. Moves one application at a time, and returns false at the first failure. */
-export async function moveVolumesOff(session: Session, machine: string, isRemoval: boolean): Promise<boolean> {
-  const volumes = await list<PersistentVolume>(session, VOLUMES)
-  const claims: BackupSource[] = []
-  for (const claim of claimsOn(machine, volumes)) if (await outlivesItsPod(session, claim)) claims.push(claim)
-  const units = selectStatefulUnits(machine, await list<Unit>(session, UNITS), isRemoval)
-  for (const application of await groupByApplication(session, [...claims, ...units], volumes))
-    if (!(await runTransfers(session, toRequests(application), session.out.note))) return false
-  return true
-}
-
-function toRequests(application: Application, machineName?: string): TransferRequest[] {
+function toRequests(application: Application, machineName: string): TransferRequest[] {
   return application.map((target) => ({ target, spec: { machineName } }))
-}
-
-/** The claims that are bound to a provisioned directory on the machine. */
-function claimsOn(machine: string, volumes: Volumes = []): BackupSource[] {
-  const bound = volumes.filter((volume) => directoryMachine(volume) === machine && volume.status?.phase === 'Bound')
-  return bound.map(({ spec }) => {
-    const { namespace = '', name = '' } = spec.claimRef ?? {}
-    return { kind: 'PersistentVolumeClaim', namespace, name }
-  })
-}
-
-async function outlivesItsPod({ api, signal }: Session, { namespace, name }: BackupSource): Promise<boolean> {
-  const claim = await readObjectIfExists(api, CLAIMS, name, { namespace, signal })
-  return claim !== undefined && !claim.metadata.ownerReferences?.some(({ kind }) => kind === 'Pod')
-}
-
-/**
- * One Unit with state from each MachineOf group, whose transfer moves the whole group. A group that a drain does not
- * start elsewhere stays with its state, unless the machine is removed.
- */
-function selectStatefulUnits(machine: string, units: readonly Unit[], isRemoval: boolean): BackupSource[] {
-  // `failover: none` keeps a Unit with its state, which a move does too.
-  const unpinned = units.map((unit): Unit => ({ ...unit, spec: { ...unit.spec, failover: 'reschedule' } }))
-  return findDrainGroups(machine, unpinned)
-    .filter((group) => isRemoval || (group.blockedReason === undefined && !group.units.some(isPinnedByID)))
-    .flatMap((group) => group.units.find((unit) => stateDirectories(unit).length > 0) ?? [])
-    .map(({ metadata }) => sourceFor(metadata))
-}
-
-function isPinnedByID({ metadata, spec }: Readonly<Unit>): boolean {
-  return Boolean(spec.placement?.machineID || readXFleet(spec.content, spec.unitName ?? metadata.name).machineId)
 }
 
 async function groupByApplication(

@@ -1,10 +1,15 @@
 /** `flotilla volume revert` and `discard`: the commands for the data that a transfer has replaced. */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import { replacedStateMachine, transferOperation, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import {
+  replacedStateMachine,
+  transferOperation,
+  transferTarget,
+  type VolumeTransfer,
+} from '../../../crds/machine/volume-transfer.ts'
 import { objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import type { Session } from '../client/session.ts'
 import { list, parseSource } from './backups.ts'
-import { affects, runTransfers, transferTarget } from './transfers.ts'
+import { affects, runTransfers } from './transfers.ts'
 
 interface Options {
   readonly namespace?: string
@@ -25,7 +30,7 @@ export async function revert(session: Session, word: string, options: Options): 
     target: transferTarget(member),
     spec: { revertTransferName: member.metadata.name },
   }))
-  const results = await runTransfers(session, requests, out.line)
+  const results = await runTransfers(session, requests)
   if (results === undefined) return 1
   noteReplacedData(session, results)
   return 0

@@ -90,7 +90,7 @@ export async function restoreSet(
     }
     requests.push({ target: receiver, spec })
   }
-  return dryRun ? [] : await runTransfers(session, requests, out.line)
+  return dryRun ? [] : await runTransfers(session, requests)
 }
 
 function isFromOwnInstant({ spec, status }: Backup): boolean {

@@ -1,7 +1,12 @@
 /** Creates VolumeTransfers and reports their progress. A transfer continues after Ctrl-C. */
 import { randomUUID } from 'node:crypto'
 import { type BackupSource, backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import { isFinished, transferOperation, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import {
+  isFinished,
+  transferOperation,
+  transferTarget,
+  type VolumeTransfer,
+} from '../../../crds/machine/volume-transfer.ts'
 import { collectionPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
@@ -46,7 +51,6 @@ const REVERT_STEPS: Steps = {
 export async function runTransfers(
   session: Session,
   requests: readonly TransferRequest[],
-  print: Print,
 ): Promise<VolumeTransfer[] | undefined> {
   const all = await list<VolumeTransfer>(session, TRANSFERS, requests[0]?.target.namespace)
   const running = requests.map((request) => all.find((one) => !isFinished(one) && isSameRequest(one, request)))
@@ -57,14 +61,8 @@ export async function runTransfers(
   const started: VolumeTransfer[] = []
   for (const [index, request] of requests.entries())
     started.push(running[index] ?? (await create(session, request, group)))
-  const finished = await Promise.all(started.map((transfer) => follow(session, transfer, print)))
+  const finished = await Promise.all(started.map((transfer) => follow(session, transfer)))
   return finished.every(({ status }) => status?.phase === 'Succeeded') ? finished : undefined
-}
-
-/** The claim or Unit that receives the data. */
-export function transferTarget({ metadata, spec }: Readonly<VolumeTransfer>): BackupSource {
-  const kind = spec.unitName ? 'Unit' : 'PersistentVolumeClaim'
-  return { kind, namespace: metadata.namespace ?? '', name: spec.unitName ?? spec.claimName ?? '' }
 }
 
 /** Also true for a Unit that moves with the named one. */
@@ -95,27 +93,38 @@ async function create(
 }
 
 /** Prints the progress and the result, and resolves with the finished transfer. */
-async function follow(session: Session, created: VolumeTransfer, print: Print): Promise<VolumeTransfer> {
-  const label = sourceKey(transferTarget(created))
-  const startMs = performance.now()
+async function follow(session: Session, created: VolumeTransfer): Promise<VolumeTransfer> {
+  const printProgress = createTransferPrinter(session.out.line)
   let transfer = created
-  let shown = { text: '', phase: '', atMs: 0 }
   while (!isFinished(transfer)) {
-    const nowMs = performance.now()
-    const phase = transfer.status?.phase ?? ''
-    const text = describeProgress(transfer, nowMs - startMs)
-    const isDue = phase !== shown.phase || nowMs - shown.atMs > BYTES_EVERY_MS
-    if (text !== shown.text && isDue) {
-      await print(printable(`${label}: ${text}`))
-      shown = { text, phase, atMs: nowMs }
-    }
+    await printProgress(transfer)
     transfer = await poll(session, transfer)
   }
-  const done = PAST_TENSE[transferOperation(transfer)]
+  await printProgress(transfer)
   const { phase, message } = transfer.status ?? {}
-  if (phase === 'Failed') session.out.note(printable(`error: ${label} was not ${done}: ${message}`))
-  else await print(printable(`${label} ${done}: ${message}`))
+  const done = PAST_TENSE[transferOperation(transfer)]
+  if (phase === 'Failed')
+    session.out.note(printable(`error: ${sourceKey(transferTarget(transfer))} was not ${done}: ${message}`))
   return transfer
+}
+
+export type TransferPrinter = (transfer: VolumeTransfer) => Promise<void>
+
+/** Prints the progress and success of one transfer, without repeating itself. The caller reports a failure. */
+export function createTransferPrinter(print: Print): TransferPrinter {
+  const startMs = performance.now()
+  let shown = { text: '', phase: '', atMs: 0 }
+  return async (transfer) => {
+    const nowMs = performance.now()
+    const { phase = '', message = '' } = transfer.status ?? {}
+    const hasSucceeded = phase === 'Succeeded'
+    const text = hasSucceeded ? message : describeProgress(transfer, nowMs - startMs)
+    const isDue = phase !== shown.phase || nowMs - shown.atMs > BYTES_EVERY_MS
+    if (phase === 'Failed' || text === shown.text || !isDue) return
+    shown = { text, phase, atMs: nowMs }
+    const outcome = hasSucceeded ? ` ${PAST_TENSE[transferOperation(transfer)]}` : ''
+    await print(printable(`${sourceKey(transferTarget(transfer))}${outcome}: ${text}`))
+  }
 }
 
 /** Resolves with the same version while the server is unavailable. */

@@ -55,7 +55,7 @@ const CAPACITY_REASONS = new Set(['Unschedulable', 'FailedCreate'])
 
 const findingsOf = ({ problems, progressing }: FleetReport): Finding[] => [
   ...problems.filter((problem) => !isBackupProblem(problem)),
-  ...progressing,
+  ...progressing.filter(({ operation }) => operation?.type !== 'VolumeTransfer'),
 ]
 
 /** Call it before the first write. `changes` may grow later. */

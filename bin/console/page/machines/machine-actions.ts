@@ -1,6 +1,7 @@
 /** Machine actions, equivalent to `flotilla cordon`, `uncordon`, `drain` and `reboot`. */
 import { h } from 'preact'
-import { DRAIN_TAINT, isDraining, withoutDrain } from '../../../../crds/machine/drain.ts'
+import { isDraining, withDrain, withoutDrain } from '../../../../crds/machine/drain.ts'
+import { hasActiveRequest } from '../../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { REBOOT_REQUEST, wantsReboot } from '../../../../crds/update-policy/reboot-locks.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
@@ -16,7 +17,7 @@ export function machineActions(machine: Machine, units: number, policy: UpdatePo
   const isToReboot = wantsReboot(machine)
   return [
     machine.spec?.unschedulable ? uncordon(name) : cordon(name),
-    ...(isDraining(machine) ? [] : [drain(name, units)]),
+    ...(isDraining(machine) || hasActiveRequest(machine) ? [] : [drain(name, units)]),
     ...(isToReboot ? [cancelReboot(name)] : policy ? [requestReboot(name, policy.metadata.name)] : []),
   ]
 }
@@ -44,7 +45,7 @@ export function uncordon(name: string): Action {
   return action(
     name,
     'Uncordon',
-    'The machine becomes schedulable, and any drain stops. Workloads do not move back.',
+    'The machine becomes schedulable, and any drain or removal stops. Workloads do not move back.',
     (machine) => ({
       spec: { unschedulable: false, taints: withoutDrain(machine) },
     }),
@@ -54,9 +55,8 @@ export function uncordon(name: string): Action {
 function drain(name: string, units: number): Action {
   const what = units === 1 ? '1 unit' : `${units} units`
   const effect = `The machine's ${what} and its pods move to other machines, a few at a time. It stays unschedulable until it is uncordoned.`
-  const taint = { key: DRAIN_TAINT, effect: 'NoSchedule' }
   const buildPatch: PatchBuilder = (machine) => ({
-    spec: { unschedulable: true, taints: [...withoutDrain(machine), taint] },
+    spec: { unschedulable: true, taints: withDrain(machine), ...(!hasActiveRequest(machine) && { drain: null }) },
   })
   return action(name, 'Drain', effect, buildPatch, true)
 }

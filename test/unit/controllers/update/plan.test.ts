@@ -503,4 +503,16 @@ test('a manually revoked reboot lock is not used', () => {
   assert.equal([fleet.versions(), get(fleet, name).spec?.unschedulable], [{ '1.0': 3 }, false])
 })
 
+test('a machine whose volumes are to move loses an unused reboot lock, stays cordoned, and gets no other', () => {
+  const fleet = stage(fleetOf({}, ['a']))
+  fleet.control()
+  assert.equal(lockHolders(fleet), ['a'])
+  fleet.change('a', (machine) => ({ ...machine, spec: { ...machine.spec, drain: { id: 'x', moveVolumes: true } } }))
+  fleet.settle()
+  fleet.pass(60 * MINUTE_MS)
+  fleet.settle()
+  assert.equal([lockHolders(fleet), get(fleet, 'a').spec?.unschedulable], [[], true])
+  assert.not.ok(fleet.versions()[release.version])
+})
+
 test.run()

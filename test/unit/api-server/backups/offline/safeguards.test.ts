@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Safeguards } from '../../../../../api-server/backups/offline/safeguards.ts'
 import { storeKey } from '../../../../../api-server/registry/entry.ts'
-import { BackupRepository, Upgrade, VolumeBackup, VolumeTransfer } from '../../../../../crds/index.ts'
+import { BackupRepository, Machine, Upgrade, VolumeBackup, VolumeTransfer } from '../../../../../crds/index.ts'
 import type { Kind } from '../../../../../crds/kind/kind.ts'
 
 const test = suite('safeguards of a restore')
@@ -35,6 +35,11 @@ test('only the first member decides the outcome of a group', () => {
 test('an unfinished upgrade is canceled', () => {
   const cancelAfter = (phase: string) => restore(Upgrade, { metadata: {}, spec: {}, status: { phase } }).spec.cancel
   assert.equal(['RollingOut', 'Incomplete', 'Complete'].map(cancelAfter), [true, true, undefined])
+})
+
+test('an unfinished removal does not resume', () => {
+  const spec = { unschedulable: true, drain: { id: 'a', remove: true } }
+  assert.is(restore(Machine, { spec }).status.drain.phase, 'Failed')
 })
 
 test.run()

@@ -1,0 +1,73 @@
+/** The health of drains, removals and volume transfers. */
+import { UNDO_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
+import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
+import { hasActiveRequest, hasFailedRequest, requestStatus } from '../../../crds/machine/drain-request.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { isFinished, transferOperation, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { drainOperation } from '../../../lib/diagnosis/drain.ts'
+import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import type { View } from '../view.ts'
+import {
+  afterGrace,
+  failed,
+  HEALTHY,
+  type HealthResult,
+  PROGRESSING,
+  toBriefAssessment,
+  withOperation,
+} from './result.ts'
+
+/** How long a drain may be blocked before it is a problem. */
+export const DRAIN_GRACE_MS = 10 * 60_000
+const NOT_STARTED = 'waiting for the controllers'
+
+export function checkDrainRequest(machine: Readonly<Machine>, view: View): HealthResult {
+  const { phase, phaseTime: since, message } = requestStatus(machine) ?? {}
+  const details = { machine: machine.metadata.name, since, inputs: [] }
+  const type = machine.spec?.drain?.remove ? 'Removal' : 'Drain'
+  const subject = `its ${type.toLowerCase()}`
+  if (phase === 'Failed') return failed(machine, `${type}Failed`, `${subject} has failed: ${message}`, details)
+  if (!hasActiveRequest(machine)) return HEALTHY
+  if (phase !== 'Waiting' && phase !== 'Removing') return PROGRESSING
+  return afterGrace(failed(machine, 'DrainBlocked', `${subject} is blocked: ${message}`, details), DRAIN_GRACE_MS, view)
+}
+
+/** Adds the drain or removal that a user has requested, if it is unfinished or has failed. */
+export function explainDrain(machine: Readonly<Machine>, assessment: Assessment): Assessment {
+  const { metadata, spec, status } = machine
+  const drained = findCondition(status?.conditions, DRAINED)
+  if (!hasActiveRequest(machine) && !hasFailedRequest(machine)) {
+    const isForUpdate = metadata.annotations?.[UNDO_ANNOTATION] !== undefined
+    const isInProgress = isDraining(machine) && drained?.status === 'False' && !isForUpdate
+    return isInProgress ? { ...assessment, operation: drainOperation(metadata.name) } : assessment
+  }
+  const operation = drainOperation(metadata.name, spec?.drain)
+  const { phase, message = NOT_STARTED } = requestStatus(machine) ?? {}
+  if (phase === 'Failed') {
+    const because = [...assessment.because, `${operation.type}: Failed: ${message}`]
+    return { ...assessment, because, next: [`fix the cause, then retry: ${operation.follow}`, ...assessment.next] }
+  }
+  const progress = phase === 'Draining' && drained ? drained.message : message
+  const activity = `is being ${spec?.drain?.remove ? 'removed' : 'drained'}: ${progress}`
+  const explained = assessment.cause ? { because: [...assessment.because, `it ${activity}`] } : { verdict: activity }
+  const next = assessment.next.filter((step) => step !== operation.cancel)
+  return withOperation({ ...assessment, ...explained, next }, operation)
+}
+
+const TRANSFER_VERBS = { Move: 'moving', Restore: 'restoring', Revert: 'reverting' } as const
+
+export function assessTransfer(transfer: Readonly<VolumeTransfer>): Assessment {
+  const { metadata, spec, status: { phase = NOT_STARTED, message = '' } = {} } = transfer
+  if (phase === 'Failed') return toBriefAssessment(transfer, 'has failed', failed(transfer, 'TransferFailed', message))
+  if (isFinished(transfer)) return toBriefAssessment(transfer, `has succeeded: ${message}`, HEALTHY)
+  const subject = spec.unitName ? `unit/${spec.unitName}` : `pvc/${spec.claimName}`
+  const progress = message ? `${phase}: ${message}` : phase
+  const verdict = `is ${TRANSFER_VERBS[transferOperation(transfer)]} ${subject}: ${progress}`
+  const object = `volumetransfer ${metadata.name} -n ${metadata.namespace}`
+  return withOperation(toBriefAssessment(transfer, verdict, PROGRESSING), {
+    type: 'VolumeTransfer',
+    follow: `kubectl get ${object} --watch`,
+    cancel: phase === 'Switching' ? undefined : `kubectl delete ${object}`,
+  })
+}

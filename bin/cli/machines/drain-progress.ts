@@ -1,0 +1,78 @@
+/** Prints the units that leave a draining machine, and the transfers that move its data. */
+import { parseSourceKey, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { REQUESTED_BY, requestKey, requestStatus } from '../../../crds/machine/drain-request.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { TRANSFERS, UNITS } from '../../../lib/client/resources.ts'
+import { fieldEquals } from '../../../lib/http/query.ts'
+import { listObjects, readObjectIfExists } from '../client/objects.ts'
+import type { Session } from '../client/session.ts'
+import { listIfAllowed } from '../volumes/backups.ts'
+import { createTransferPrinter, type Print, type TransferPrinter } from '../volumes/transfers.ts'
+
+export interface UnitProgress {
+  /** Prints the units that have left since the last call. */
+  poll(print: Print): Promise<void>
+  /** The units that have left, with their new machines ('' if not yet scheduled), and those still on the machine. */
+  result(): { readonly moved: Readonly<Record<string, string>>; readonly left: readonly string[] }
+}
+
+/** Call it before the drain starts, because units may leave before the first poll. */
+export async function trackUnits(session: Session, machine: string): Promise<UnitProgress> {
+  const { api, signal } = session
+  const moved = new Map<string, string>()
+  let present = await unitsOn(session, machine)
+  return {
+    poll: async (print) => {
+      const before = present
+      present = await unitsOn(session, machine)
+      for (const name of [...before].filter((each) => !present.has(each)).toSorted()) {
+        const unit = (await readObjectIfExists(api, UNITS, name, { signal })) as Unit | undefined
+        moved.set(name, unit?.spec.machineName ?? '')
+        await print(`unit/${name} left ${machine}${describeDestination(unit)}`)
+      }
+    },
+    result: () => ({ moved: Object.fromEntries(moved), left: [...present].toSorted() }),
+  }
+}
+
+function describeDestination(unit: Readonly<Unit> | undefined): string {
+  if (unit === undefined) return ': it is gone'
+  return unit.spec.machineName ? ` for ${unit.spec.machineName}` : ' and is not scheduled yet'
+}
+
+/** Units scheduled to the machine or still running on it. */
+async function unitsOn({ api, signal }: Session, machine: string): Promise<Set<string>> {
+  const names = new Set<string>()
+  for (const path of ['spec.machineName', 'status.machineName']) {
+    const { items } = await listObjects(api, UNITS, { fieldSelector: fieldEquals(path, machine), signal })
+    for (const { metadata } of items) names.add(metadata.name)
+  }
+  return names
+}
+
+/** Prints the progress of a request's transfers, and resolves with the volumes that have yet to move. */
+export type MoveProgress = (machine: Readonly<Machine>) => Promise<string[]>
+
+export function trackMoves(session: Session): MoveProgress {
+  // The user may be allowed to list the transfers of only these namespaces.
+  const namespaces = new Set<string | undefined>()
+  const printers = new Map<string, TransferPrinter>()
+  return async (machine) => {
+    const { remaining = [], move } = requestStatus(machine) ?? {}
+    const unmoved = new Set([...remaining, ...(move?.volumes ?? [])])
+    for (const volume of unmoved) namespaces.add(parseSourceKey(volume)?.namespace)
+    for (const namespace of namespaces) {
+      for (const transfer of await listIfAllowed<VolumeTransfer>(session, TRANSFERS, namespace)) {
+        if (transfer.metadata.annotations?.[REQUESTED_BY] !== requestKey(machine)) continue
+        const volume = sourceKey(transferTarget(transfer))
+        const printer = printers.get(volume) ?? createTransferPrinter(session.out.note)
+        printers.set(volume, printer)
+        await printer(transfer)
+        if (transfer.status?.phase === 'Succeeded') unmoved.delete(volume)
+      }
+    }
+    return [...unmoved]
+  }
+}

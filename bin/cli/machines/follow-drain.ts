@@ -1,0 +1,122 @@
+/** Follows the status of a drain or a removal, through restarts of the server. */
+import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
+import { activeRequest, hasActiveRequest, requestStatus } from '../../../crds/machine/drain-request.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { MACHINES } from '../../../lib/client/resources.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { drainOperation } from '../../../lib/diagnosis/drain.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { readObjectIfExists } from '../client/objects.ts'
+import type { Session } from '../client/session.ts'
+import { isTransientError } from '../client/watch.ts'
+import type { Print } from '../volumes/transfers.ts'
+import { trackMoves, type UnitProgress } from './drain-progress.ts'
+
+interface Drain {
+  /** As stored with the request. */
+  readonly machine: Readonly<Machine>
+  readonly units: UnitProgress
+  /** Starts over while data is copied. */
+  readonly timeoutMs: number
+  readonly print: Print
+}
+
+interface DrainState {
+  readonly outcome: 'pending' | 'copying' | 'draining' | 'removing' | 'done' | 'failed'
+  readonly message: string
+  /** Printed when it changes. */
+  readonly line?: string | undefined
+}
+
+const POLL_INTERVAL_MS = 200
+/** Running controllers respond within milliseconds. */
+const NO_CONTROLLER_AFTER_MS = 5_000
+const NO_CONTROLLER = 'no controller has started the drain: check that "flotilla controllers" is running and upgraded'
+const PENDING: DrainState = { outcome: 'pending', message: NO_CONTROLLER }
+
+/** Resolves with the final state, or with the latest after the timeout. Rejects if the drain is canceled. */
+export async function followDrain(session: Session, drain: Drain): Promise<DrainState> {
+  const { signal } = session
+  const poll = createPoll(session, drain)
+  let startMs = performance.now()
+  let state = PENDING
+  let printed: string | undefined
+  for (;;) {
+    try {
+      state = (await poll()) ?? state
+    } catch (error) {
+      if (signal.aborted || !isTransientError(error)) throw error
+    }
+    if (state.outcome === 'copying') startMs = performance.now()
+    const elapsedMs = performance.now() - startMs
+    const line = state === PENDING && elapsedMs > NO_CONTROLLER_AFTER_MS ? NO_CONTROLLER : state.line
+    if (line !== undefined && line !== printed) await drain.print(line)
+    printed = line ?? printed
+    if (state.outcome === 'done' || state.outcome === 'failed' || elapsedMs >= drain.timeoutMs) return state
+    await sleep(systemClock, Math.min(POLL_INTERVAL_MS, drain.timeoutMs - elapsedMs), signal)
+    signal.throwIfAborted()
+  }
+}
+
+/** The returned function prints what has moved, and resolves with undefined if the status is out of date. */
+function createPoll(session: Session, drain: Drain): () => Promise<DrainState | undefined> {
+  const { api, signal } = session
+  const { name, uid } = drain.machine.metadata
+  const request = activeRequest(drain.machine)
+  const pollMoves = trackMoves(session)
+  let latest = drain.machine
+  return async () => {
+    // Read the machine first, so that its status is no newer than the units and transfers.
+    const current = (await readObjectIfExists(api, MACHINES, name, { signal })) as Machine | undefined
+    const exists = current !== undefined && current.metadata.uid === uid
+    if (exists) latest = current
+    const unmoved = await pollMoves(latest)
+    await drain.units.poll(drain.print)
+    if (!exists) return describeDeletion(latest, unmoved)
+    const isCanceled = request
+      ? latest.spec?.drain?.id !== request.id
+      : !isDraining(latest) && !hasActiveRequest(latest)
+    if (isCanceled) throw new Error(`the ${drainOperation(name, request).type.toLowerCase()} of ${name} was canceled`)
+    return request || hasActiveRequest(latest) ? readRequestState(latest) : readDrainState(latest)
+  }
+}
+
+/** Another client may have deleted the Machine, such as with `--force`. */
+function describeDeletion(lastSeen: Readonly<Machine>, unmoved: readonly string[]): DrainState {
+  const { name } = lastSeen.metadata
+  if (!activeRequest(lastSeen)?.remove) throw new Error(`machine/${name} was deleted during its drain`)
+  if (unmoved.length > 0) throw new Error(`machine/${name} was deleted before these had moved: ${unmoved.join(', ')}`)
+  const drained = readDrainState(lastSeen)
+  return drained?.outcome === 'done' ? drained : { outcome: 'done', message: 'the machine was removed' }
+}
+
+function readRequestState(machine: Readonly<Machine>): DrainState | undefined {
+  const status = requestStatus(machine)
+  if (status === undefined) return undefined
+  const { phase, message, move } = status
+  const drain = readDrainState(machine)
+  switch (phase) {
+    case 'MovingVolumes':
+      return { outcome: 'copying', message, line: move ? undefined : message }
+    case 'Waiting':
+      return { outcome: 'draining', message, line: message }
+    case 'Draining':
+      return { message, ...drain, outcome: 'draining' }
+    case 'Removing':
+      return { outcome: 'removing', message, line: machine.metadata.deletionTimestamp ? message : drain?.line }
+    case 'Succeeded':
+      return { message, ...drain, outcome: 'done' }
+    case 'Failed':
+      return { outcome: 'failed', message }
+  }
+}
+
+/** Ignores a condition that is left over from an earlier drain. */
+function readDrainState({ metadata, status }: Readonly<Machine>): DrainState | undefined {
+  const condition = findCondition(status?.conditions, DRAINED)
+  if (condition === undefined || condition.observedGeneration !== metadata.generation) return undefined
+  const { message, reason } = condition
+  if (condition.status === 'True')
+    return { outcome: 'done', message, line: `machine/${metadata.name} drained: ${message}` }
+  return { outcome: 'draining', message, line: reason === 'Held' ? `waiting: ${message}` : undefined }
+}

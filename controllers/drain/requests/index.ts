@@ -1,0 +1,130 @@
+/**
+ * Carries out `spec.drain` of Machines: moves their volumes, starts their drain and deletes them. It owns `status.drain`
+ * and the VolumeTransfers that it creates, and keeps no state, so any leader can continue a request.
+ */
+import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { Lease } from '../../../crds/kubernetes/index.ts'
+import { hasActiveRequest, isMovingVolumes, REQUESTED_BY, requestKey } from '../../../crds/machine/drain-request.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
+import { isFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { filterSubscription, type Informer, namespaceOf } from '../../../lib/client/informer.ts'
+import { createController, createTrigger, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
+import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { machinesOfUnit } from '../../../lib/workloads/unit-state.ts'
+import { type VolumeTransfersOptions, WORKLOAD_INFORMERS } from '../../volume-transfer/index.ts'
+import { apply, REMOVED_MACHINE } from './apply.ts'
+import { plan } from './plan.ts'
+import type { Observed } from './steps.ts'
+
+export interface DrainRequestsOptions extends VolumeTransfersOptions {
+  readonly leases: Informer<Lease>
+}
+
+/** For transfers and replicas, while a request is active. */
+const POLL_MS = 1_000
+const MARKED = 'marked'
+
+/** Must be started by the leader, after the informers have synced. */
+export function createDrainRequests(options: DrainRequestsOptions): Runnable {
+  const { machines, events, log } = options
+  const warnings = { events, objectOf: machines.get }
+  // A single worker, so that two machines cannot start a move at the same time.
+  const controller = createController({ name: 'drain-request', reconcile: advance(options), warnings, log })
+  const sweeper = createController({ name: 'drain-request-sweep', reconcile: sweep(options), log })
+  const changes = [
+    filterSubscription(machines, (machine) => byRequest(machine) === MARKED),
+    filterSubscription(options.leases, (lease) => byRemoval(lease) === MARKED),
+  ]
+  const trigger = createTrigger('drain-request trigger', changes, () => {
+    for (const { metadata } of machines.inGroup(byRequest, MARKED)) controller.enqueue(metadata.name)
+    sweeper.enqueue('all')
+  })
+  return group('drain-requests', [controller, sweeper, trigger])
+}
+
+function byRequest({ spec, status }: Readonly<Machine>): string | undefined {
+  return spec?.drain || status?.drain ? MARKED : undefined
+}
+
+function byRemoval({ metadata }: Readonly<Lease>): string | undefined {
+  return metadata.annotations?.[REMOVED_MACHINE] ? MARKED : undefined
+}
+
+function advance(options: DrainRequestsOptions): Reconcile {
+  const { client, events } = options
+  return async ({ name }, { signal, log }) => {
+    const observed = await observe(name, options, signal)
+    if (observed === undefined) return DONE
+    const { machine, now } = observed
+    const action = plan(observed)
+    if (action) {
+      await apply(action, { client, events, machine, now, signal })
+      log.info({ machine: name, ...action }, 'action applied')
+    }
+    return hasActiveRequest(machine) ? { requeueAfterMs: POLL_MS } : DONE
+  }
+}
+
+/** Reads Machines and transfers from the server, because a cache may lack this controller's last write. */
+async function observe(
+  name: string,
+  options: DrainRequestsOptions,
+  signal: AbortSignal,
+): Promise<Observed | undefined> {
+  const { client, machines, claims, volumes, units, pods } = options
+  const readMachine = (key: string): Promise<Machine | undefined> =>
+    client.get(Machine, key, { signal }).catch(ignoreApiError(404))
+  const machine = await readMachine(name)
+  if (machine === undefined) return undefined
+  const moving = machines
+    .inGroup(byRequest, MARKED)
+    .filter((other) => other.metadata.name !== name && isMovingVolumes(other))
+  const others = await Promise.all(moving.map(({ metadata }) => readMachine(metadata.name)))
+  const { items: transfers } = await client.list(VolumeTransfer, { signal })
+  return {
+    machine,
+    others: others.filter((other) => other !== undefined),
+    transfers,
+    getClaim: (namespace, claim) => claims.get(`${namespace}/${claim}`),
+    getVolume: (volume) => volumes.get(volume),
+    getUnit: (unit) => units.get(unit),
+    listVolumesOn: (host) => volumes.inGroup(directoryMachine, host),
+    listUnitsOn: (host) => units.inGroup(machinesOfUnit, host),
+    getClaimScope: (namespace) => ({
+      namespace,
+      pods: pods.inGroup(namespaceOf, namespace),
+      workloads: WORKLOAD_INFORMERS.flatMap((kind) => options[kind].list()),
+    }),
+    now: new Date(),
+  }
+}
+
+/** Deletes what outlives a request: the Lease of a removed machine, and the transfers of a canceled request. */
+function sweep(options: DrainRequestsOptions): Reconcile {
+  const { client, machines, leases } = options
+  return async (_, { signal }) => {
+    for (const { metadata } of leases.inGroup(byRemoval, MARKED)) {
+      const { name, uid = '', annotations } = metadata
+      if (machines.get(name)?.metadata.uid === annotations?.[REMOVED_MACHINE]) continue
+      await client.delete(Lease, name, { namespace: MACHINE_LEASES, uid, signal }).catch(ignoreApiError(404, 409))
+    }
+    await cancelOrphanedTransfers(options, signal)
+    return DONE
+  }
+}
+
+async function cancelOrphanedTransfers({ client, machines }: DrainRequestsOptions, signal: AbortSignal): Promise<void> {
+  const { items: transfers } = await client.list(VolumeTransfer, { signal })
+  for (const transfer of transfers) {
+    const { name, namespace = '', resourceVersion = '', annotations, deletionTimestamp } = transfer.metadata
+    const key = annotations?.[REQUESTED_BY]
+    // A transfer that is switching completes anyway, and "volume revert" needs its object.
+    if (!key || deletionTimestamp || isFinished(transfer) || transfer.status?.phase === 'Switching') continue
+    const isOwner = (machine: Readonly<Machine>): boolean => requestKey(machine) === key
+    if (machines.inGroup(byRequest, MARKED).some(isOwner)) continue
+    const { items: current } = await client.list(Machine, { signal })
+    if (!current.some(isOwner)) await client.delete(VolumeTransfer, name, { namespace, resourceVersion, signal })
+  }
+}

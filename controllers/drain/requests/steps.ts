@@ -1,0 +1,41 @@
+/** The input and output of the steps of a drain request. */
+import type { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
+import type { DrainRequest, DrainStatus } from '../../../crds/machine/drain-fields.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import type { ClaimScope } from '../../../lib/workloads/claim-groups.ts'
+
+export interface Observed {
+  readonly machine: Readonly<Machine>
+  /** The other machines whose volumes are moving. */
+  readonly others: readonly Readonly<Machine>[]
+  readonly transfers: readonly Readonly<VolumeTransfer>[]
+  readonly getClaim: (namespace: string, name: string) => Readonly<PersistentVolumeClaim> | undefined
+  readonly getVolume: (name: string) => Readonly<PersistentVolume> | undefined
+  readonly getUnit: (name: string) => Readonly<Unit> | undefined
+  readonly listVolumesOn: (machine: string) => readonly Readonly<PersistentVolume>[]
+  readonly listUnitsOn: (machine: string) => readonly Readonly<Unit>[]
+  readonly getClaimScope: (namespace: string) => ClaimScope
+  readonly now: Date
+}
+
+export type Progress = Omit<DrainStatus, 'id' | 'phaseTime'>
+
+export type Action =
+  | { readonly do: 'report'; readonly progress: Progress }
+  /** Creates the transfers that do not exist yet. */
+  | { readonly do: 'start move'; readonly volumes: readonly string[] }
+  | { readonly do: 'start drain' | 'delete machine' | 'clear request' | 'clear status' }
+
+export interface Incomplete extends Progress {
+  /** Taken once the progress has been stored. Without one, the step waits. */
+  readonly action?: Action
+}
+
+/** Returns undefined if the step is complete or does not apply. */
+export type Step = (request: DrainRequest, observed: Observed) => Incomplete | undefined
+
+export function fail(message: string): Incomplete {
+  return { phase: 'Failed', message }
+}

@@ -1,0 +1,98 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { plan } from '../../../../controllers/drain/requests/plan.ts'
+import { REBOOT_LOCK_ANNOTATION, restoreMachine, UNDO_ANNOTATION } from '../../../../controllers/update/reboot-lock.ts'
+import { withDrain } from '../../../../crds/machine/drain.ts'
+import type { DrainMove, DrainRequest, DrainStatus } from '../../../../crds/machine/drain-fields.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { TransferStatus, VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
+import type { Unit } from '../../../../crds/unit/unit.ts'
+import { machine, unit } from '../../../support/objects.ts'
+
+const test = suite('plan of a drain request')
+const DB = 'unit/db.service'
+const REBOOTING = { [REBOOT_LOCK_ANNOTATION]: '', [UNDO_ANNOTATION]: 'cordon' }
+
+interface State {
+  readonly request?: Partial<DrainRequest>
+  readonly status?: Partial<DrainStatus>
+  readonly annotations?: Record<string, string>
+  /** The machine of the Unit with state, which is not available. */
+  readonly unitOn?: string
+  /** A transfer that a user has created. */
+  readonly transfer?: TransferStatus
+  readonly other?: State
+}
+
+/** By default, the machine is drained and about to be deleted. */
+function buildMachine(name: string, { request, status, annotations = {} }: State): Machine {
+  const drain = { id: 'a', moveVolumes: true, remove: true, ...request }
+  const base = machine(name, { spec: { unschedulable: true, taints: withDrain({}), drain } })
+  const phaseTime = new Date(0).toISOString()
+  const drained = {
+    type: 'Drained',
+    status: 'True',
+    reason: 'Drained',
+    message: '',
+    lastTransitionTime: phaseTime,
+  } as const
+  return {
+    ...base,
+    metadata: { name, annotations },
+    status: {
+      conditions: [...(base.status?.conditions ?? []), drained],
+      drain: { id: 'a', phase: 'Removing', message: 'deleting the Machine', phaseTime, ...status },
+    },
+  }
+}
+
+function describePlan(state: State): string {
+  const db = unit('db.service', {
+    spec: { content: '[Service]\nStateDirectory=db\n', machineName: state.unitOn ?? 'm2' },
+  })
+  const transfer = { metadata: { name: 'manual' }, spec: { unitName: 'db.service' }, status: state.transfer }
+  const action = plan({
+    machine: buildMachine('m1', state),
+    others: state.other ? [buildMachine('m3', state.other)] : [],
+    transfers: state.transfer ? [transfer as VolumeTransfer] : [],
+    getClaim: () => undefined,
+    getVolume: () => undefined,
+    getUnit: () => db,
+    listVolumesOn: () => [],
+    listUnitsOn: (name): Unit[] => (db.spec.machineName === name ? [db] : []),
+    getClaimScope: (namespace) => ({ namespace, pods: [], workloads: [] }),
+    now: new Date(3_600_000),
+  })
+  return action?.do === 'report' ? `${action.progress.phase}: ${action.progress.message}` : (action?.do ?? 'nothing')
+}
+
+function moving(state: DrainMove['state'], availableReplicas = 1): State {
+  return { status: { phase: 'Waiting', move: { volumes: [DB], state, availableReplicas } } }
+}
+
+const moved: TransferStatus = { phase: 'Succeeded', sourceMachine: 'm1', units: ['db.service'] }
+const incoming: TransferStatus = { phase: 'Copying', machineName: 'm1' }
+const CASES: readonly (readonly [string, State, RegExp])[] = [
+  ['an empty, drained machine is deleted', {}, /^delete machine/],
+  ['without a removal, the request succeeds', { request: { remove: false } }, /^Succeeded/],
+  ['data that appears before the deletion moves first', { unitOn: 'm1' }, /^MovingVolumes: moving/],
+  ['data that the author may not move fails it', { unitOn: 'm1', request: { allowedVolumes: [] } }, /^Failed/],
+  ['a Unit that has left without its state fails it', { status: { remaining: [DB] } }, /^Failed.*without its state/],
+  ['a Unit that a user has moved does not', { status: { remaining: [DB] }, transfer: moved }, /^Removing/],
+  ['incoming data is awaited', { transfer: incoming }, /waiting for volumetransfer\/manual/],
+  ['incoming data fails a removal without moves', { transfer: incoming, request: { moveVolumes: false } }, /^Failed/],
+  ['a deleted transfer is not recreated', { ...moving('Started'), unitOn: 'm1' }, /^Failed.*was deleted/],
+  ['a failure is not retried', { status: { phase: 'Failed' }, unitOn: 'm1' }, /^nothing/],
+  ['a new id retries it', { status: { phase: 'Failed' }, request: { id: 'b' }, unitOn: 'm1' }, /moving unit/],
+  ['a moved application must become available', moving('Moved'), /^Waiting: waiting for unit\/db/],
+  ['an application that was unavailable before need not', moving('Moved', 0), /^Removing/],
+  ['one move runs in the fleet at a time', { unitOn: 'm1', other: moving('Moved') }, /from machine\/m3/],
+  ['moves wait for a reboot', { unitOn: 'm1', annotations: REBOOTING }, /^Waiting.*reboot/],
+]
+for (const [title, state, expected] of CASES) test(title, () => assert.match(describePlan(state), expected))
+
+test('the end of a reboot does not cancel a request', () => {
+  assert.equal(restoreMachine(buildMachine('m1', { annotations: REBOOTING }))?.spec, {})
+})
+
+test.run()
