@@ -31,8 +31,6 @@ export interface Hosts {
   start(host: HostName, request: AttemptRequest, signal: AbortSignal): Promise<Attempt>
   /** Does not wait for the result. Undefined if the attempt has not started, or its `start` was interrupted. */
   readAttempt(host: HostName, id: string, signal: AbortSignal): Promise<Attempt | undefined>
-  /** Removes the stored packages whose digests are not in `keep`. */
-  prune(host: HostName, keep: readonly string[], signal: AbortSignal): Promise<void>
 }
 
 const QUERY_TIMEOUT_MS = 15_000
@@ -69,7 +67,6 @@ export function createHosts(api: Sockets): Hosts {
     copy: (host, file, holders, signal) => copyPackage({ runScript, host, file }, holders, signal),
     start,
     readAttempt: async (host, id, signal) => parseAttempt(await query(host, ['attempt', id], signal)),
-    prune: async (host, keep, signal) => void (await query(host, ['prune', ...keep], signal)),
   }
 }
 

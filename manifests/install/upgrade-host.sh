@@ -112,14 +112,6 @@ store() {
   keep_newest "$packages" $MAX_PACKAGES
 }
 
-# prune SHA256...: removes all other packages.
-prune() {
-  local file
-  for file in "$packages"/*.deb; do
-    [[ " $* " == *" $(basename "$file" .deb) "* ]] || rm -f "$file"
-  done
-}
-
 remove_older_versions() {
   local file
   for file in "$packages"/*.deb; do

@@ -1,13 +1,6 @@
 /** `flotilla exec`: runs a command on a machine over the v5.channel.k8s.io WebSocket protocol. */
 import type WebSocket from 'ws'
-import {
-  attach,
-  type Captured,
-  captureOutput,
-  runOnMachine,
-  type Streams,
-  sendWindowSize,
-} from '../../../lib/client/exec.ts'
+import { attach, type Captured, captureOutput, runOnMachine, sendWindowSize } from '../../../lib/client/exec.ts'
 import { MACHINES, objectPath, UNITS } from '../../../lib/client/resources.ts'
 import type { Session } from '../client/session.ts'
 import { unitNameOf } from '../units/units.ts'
@@ -39,15 +32,9 @@ export async function exec(
 }
 
 /** Runs a command on a machine, and returns the beginning of its output. */
-export function capture(
-  { api, signal }: Session,
-  machine: string,
-  command: readonly string[],
-  stdin?: Streams['stdin'],
-): Promise<Captured> {
-  return captureOutput((output) => runOnMachine(api, { machine, command, stdin, ...output }, signal))
+export function capture({ api, signal }: Session, machine: string, command: readonly string[]): Promise<Captured> {
+  return captureOutput((output) => runOnMachine(api, { machine, command, ...output }, signal))
 }
-export type { Captured }
 
 function pathOf({ io }: Session, target: string, command: readonly string[], { stdin, tty }: ExecOptions): string {
   const [kind, name] = target.includes('/') ? splitTarget(target) : ['machine', target]
