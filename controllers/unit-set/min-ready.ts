@@ -1,6 +1,8 @@
 /** How long an updated instance must be available before the rollout continues. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { probeFailureSeconds } from '../../lib/workloads/probe-timing.ts'
 import { restartHash } from '../../lib/workloads/unit-hash.ts'
 import { isServing, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { Spec } from './instances.ts'
@@ -10,8 +12,6 @@ export const PROBE_CHANGED_ANNOTATION = 'flotilla.dev/probe-changed'
 
 /** Default of `minReadySeconds`. Long enough to catch a program that fails immediately. */
 const MIN_READY_SECONDS = 0.5
-/** Time for the agent to report the result of a probe. */
-const REPORT_SECONDS = 2
 
 export interface AvailableTimes {
   readonly parent: Readonly<Unit>
@@ -37,9 +37,7 @@ export function inheritsReadiness(child: Readonly<Unit>, spec: Readonly<Spec>): 
 /** A running unit stays Ready until a changed probe has reached its failure threshold. */
 function inheritedReadinessSeconds({ metadata, spec }: Readonly<Unit>): number {
   if (!spec.readinessProbe || metadata.annotations?.[PROBE_CHANGED_ANNOTATION] !== 'true') return 0
-  const { failureThreshold = 3, periodSeconds = 10, timeoutSeconds = 1 } = spec.readinessProbe
-  const retrySeconds = (failureThreshold - 1) * Math.max(periodSeconds, timeoutSeconds)
-  return periodSeconds + retrySeconds + timeoutSeconds + REPORT_SECONDS
+  return probeFailureSeconds(spec.readinessProbe)
 }
 
 /** Returns the time until the next available instance has been so for long enough, if any. */

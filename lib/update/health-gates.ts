@@ -21,6 +21,8 @@ export interface CheckSettings extends TrialSettings {
   readonly machine: string | undefined
   readonly isServer: boolean
   readonly timeoutMs: number
+  /** The check lasts at least this long, because workloads stay Ready until their probes have failed often enough. */
+  readonly minimumMs?: number
 }
 
 export interface Workload {

@@ -7,11 +7,16 @@ import { CONTROL_PLANE_PATH, type MemberReport } from '../server-api/control-pla
 import { type CheckSettings, readTrialSettings, type Workload } from '../update/health-gates.ts'
 import { assignMachines } from '../update/reboot-membership.ts'
 import { isPodAvailable } from '../workloads/pod-state.ts'
+import { type ProbeTiming, probeFailureSeconds } from '../workloads/probe-timing.ts'
 import { isUnitAvailable } from '../workloads/unit-state.ts'
 
 export interface CheckedHost extends Pick<CheckSettings, 'isServer' | 'soakMs' | 'timeoutMs'> {
   /** Undefined for a server without an agent. */
   readonly machine: Readonly<Machine> | undefined
+}
+
+interface ProbedWorkload extends Workload {
+  readonly probes: readonly ProbeTiming[]
 }
 
 /** Each of these that is True before the upgrade must be True after it. */
@@ -25,11 +30,14 @@ export async function readCheckSettings(api: Requests, host: CheckedHost, signal
     .filter(({ type, status }) => status === 'True' && PRESERVED_CONDITIONS.includes(type))
     .map(({ type }) => ({ condition: type }))
   const workloads = await listWorkloads(api, machine?.metadata.name, signal)
-  const running = workloads.filter(({ isRunning }) => isRunning).map(({ name }) => name)
+  const available = workloads.filter(({ isRunning }) => isRunning)
+  const checked = trialSettings.gates.some(({ workloadsBack }) => workloadsBack) ? available : []
+  const slowestProbeSeconds = Math.max(0, ...checked.flatMap(({ probes }) => probes.map(probeFailureSeconds)))
   return {
     ...trialSettings,
     gates: [...conditionGates, ...trialSettings.gates],
-    before: { running, failedUnits: [] },
+    before: { running: available.map(({ name }) => name), failedUnits: [] },
+    minimumMs: Math.min(slowestProbeSeconds * 1_000, timeoutMs),
     timeoutMs,
     soakMs,
     machine: machine?.metadata.name,
@@ -52,7 +60,7 @@ export async function listWorkloads(
   api: Requests,
   machine: string | undefined,
   signal: AbortSignal,
-): Promise<Workload[]> {
+): Promise<ProbedWorkload[]> {
   if (machine === undefined) return []
   const client = typedClient(api)
   const units = await client.list(Unit, { fieldSelector: `spec.machineName=${machine}`, signal })
@@ -60,10 +68,18 @@ export async function listWorkloads(
   return [
     ...units.items
       .filter(({ metadata, spec }) => !metadata.deletionTimestamp && spec.desiredState !== 'inactive')
-      .map((unit) => ({ name: `unit ${unit.metadata.name}`, isRunning: isUnitAvailable(unit) })),
+      .map((unit) => ({
+        name: `unit ${unit.metadata.name}`,
+        isRunning: isUnitAvailable(unit),
+        probes: unit.spec.readinessProbe ? [unit.spec.readinessProbe] : [],
+      })),
     ...pods.items
       .filter(({ metadata, spec }) => !metadata.deletionTimestamp && (spec.restartPolicy ?? 'Always') === 'Always')
-      .map((pod) => ({ name: `pod ${pod.metadata.namespace}/${pod.metadata.name}`, isRunning: isPodAvailable(pod) })),
+      .map((pod) => ({
+        name: `pod ${pod.metadata.namespace}/${pod.metadata.name}`,
+        isRunning: isPodAvailable(pod),
+        probes: pod.spec.containers.flatMap(({ readinessProbe }) => readinessProbe ?? []),
+      })),
   ]
 }
 

@@ -56,7 +56,8 @@ export async function waitUntilHealthy(
       continue
     }
     healthySinceMs ??= performance.now()
-    if (performance.now() - healthySinceMs >= settings.soakMs) return true
+    const endMs = Math.max(healthySinceMs + settings.soakMs, startMs + (settings.minimumMs ?? 0))
+    if (performance.now() >= endMs) return true
   }
   return false
 }

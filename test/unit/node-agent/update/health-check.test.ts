@@ -31,6 +31,15 @@ test('a missing leader fails a server, but not a machine', async () => {
   assert.equal(await Promise.all([check(true), check(false)]), ['no leader', true])
 })
 
+test('a workload whose probe fails only after the soak time still fails the check', async () => {
+  let checks = 0
+  const fleet = { ...LEADERLESS_FLEET, listWorkloads: async () => [{ name: 'unit web', isRunning: ++checks === 1 }] }
+  const before = { failedUnits: [], running: ['unit web'] }
+  const settings = { ...SETTINGS, gates: [{ workloadsBack: true }], before, minimumMs: 600_000 }
+  const result = await waitUntilHealthy(settings, fleet, new AbortController().signal).catch(errorMessage)
+  assert.is(result, 'not running again yet: unit web')
+})
+
 test('an interrupted check does not report the host as healthy', async () => {
   assert.is(await waitUntilHealthy(SETTINGS, LEADERLESS_FLEET, AbortSignal.abort()), false)
 })
