@@ -41,8 +41,8 @@ export function readConnectivity(machine: Readonly<Machine>): Connectivity {
 /** The probe's timeouts grow with the lease duration, so these do too. */
 export function computeDelays(leaseDurationMs: number): Delays {
   return {
-    // Agents notice a fleet-wide fault at different times, and the first must not be blamed for it.
-    isolateAfterMs: 8_000 + leaseDurationMs / 4,
+    // Agents notice the start and the end of a fleet-wide fault up to two probes apart.
+    isolateAfterMs: 10_000 + leaseDurationMs / 4,
     // A restarted agent reports no fault until its probes have failed again, which takes about 15 s plus a lease.
     restoreAfterMs: 25_000 + 1.25 * leaseDurationMs,
   }
@@ -56,7 +56,7 @@ export function plan(reports: readonly Report[], delays: Delays): Action[] {
   if (isFleetWideFault(members)) return isolated.map(({ machine }) => ({ do: 'fail-open', machine }))
 
   const recovered = isolated.filter((report) => !isDisconnected(report) && report.ageMs >= delays.restoreAfterMs)
-  const confirmed = findOutvoted(members, isolated.length).filter(({ ageMs }) => ageMs >= delays.isolateAfterMs)
+  const confirmed = findOutvoted(members, isolated.length, delays)
   return [
     ...recovered.map(({ machine }): Action => ({ do: 'restore', machine })),
     ...confirmed.map(({ machine }): Action => ({ do: 'isolate', machine })),
@@ -70,10 +70,12 @@ function isFleetWideFault(members: readonly Report[]): boolean {
 }
 
 /** The disconnected members, provided that at least as many machines stay connected as would be isolated. */
-function findOutvoted(members: readonly Report[], isolatedCount: number): Report[] {
-  const suspects = members.filter(isDisconnected)
-  const connectedCount = members.filter(({ connectivity }) => connectivity === 'connected').length
-  if (isolatedCount + suspects.length > connectedCount) return []
+function findOutvoted(members: readonly Report[], isolatedCount: number, delays: Delays): Report[] {
+  // Both sides must be stable, or the first to report a fleet-wide fault and the last to recover would be blamed.
+  const stable = members.filter(({ ageMs }) => ageMs >= delays.isolateAfterMs)
+  const connectedCount = stable.filter(({ connectivity }) => connectivity === 'connected').length
+  if (isolatedCount + members.filter(isDisconnected).length > connectedCount) return []
+  const suspects = stable.filter(isDisconnected)
   // Silence can be the fault of either side, unless two other machines reach each other.
   return connectedCount >= 2 ? suspects : suspects.filter((suspect) => !blamesPeers(suspect))
 }

@@ -33,6 +33,7 @@ const CASES: readonly (readonly [name: string, fleet: readonly State[], actions:
   ['a majority is not isolated one by one', [ISOLATED, ISOLATED, SILENT, OK, OK], ''],
   ['a recent fault is not acted on', [{ ...SILENT, ageMs: 7_000 }, OK, OK], ''],
   ['a probe that fails everywhere isolates no machine', [SILENT, SILENT, SILENT], ''],
+  ['the last machine to recover is not isolated', [SILENT, { ...OK, ageMs: 7_000 }, { ...OK, ageMs: 7_000 }], ''],
   ['two machines that blame each other are not isolated', [SILENT, SILENT], ''],
   ['the first of two machines to report silence is not isolated', [SILENT, OK], ''],
   ['one of two machines is isolated for a local fault', [{ reason: 'InboundBlocked' }, OK], 'isolate m1'],
