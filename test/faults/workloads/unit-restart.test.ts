@@ -9,7 +9,6 @@ import { killCommandWhen, startKillableControllers } from '../../support/kills.t
 import { type LabFleet, startLabFleet, type TestUnitSpec } from '../../support/lab/lab-fleet.ts'
 import { flotilla } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { until } from '../../support/until.ts'
 
 const test = suiteOf('rolling restarts of units', { needs: ['lab'] })
 const TIMEOUT_MS = 180_000
@@ -20,7 +19,7 @@ let lab: LabFleet
 test.before(async () => {
   lab = await startLabFleet(2, ['--controllers', 'separate'])
 })
-test.after(() => lab?.[Symbol.asyncDispose]())
+test.after(async () => lab?.[Symbol.asyncDispose]())
 
 async function createSet(name: string, spec: TestUnitSpec): Promise<Readonly<Unit>[]> {
   await lab.apply({ [name]: { service: [RECORD_START, SLEEP], ...spec } })
@@ -29,11 +28,20 @@ async function createSet(name: string, spec: TestUnitSpec): Promise<Readonly<Uni
   return items.filter((unit) => parentName(unit) === name)
 }
 
+/** The lab's own shells end with the agents that the tests kill. */
+async function exec(machine: string, command: string): Promise<string> {
+  const { code, stdout, stderr } = await flotilla(['exec', machine, '--', ...command.split(' ')], lab.product)
+  assert.is(code, 0, stderr)
+  return stdout
+}
+
 /** Counts on the machine that each instance had when it was read, so that a moved instance lacks a start. */
 async function countStarts(instances: readonly Readonly<Unit>[]): Promise<number[]> {
   const counts: number[] = []
-  for (const { metadata, spec } of instances)
-    counts.push(Number(await lab.on(spec.machineName ?? '', `grep -cxF ${spec.unitName ?? metadata.name} /run/starts`)))
+  for (const { metadata, spec } of instances) {
+    const lines = await exec(spec.machineName ?? '', `grep -cxF ${spec.unitName ?? metadata.name} /run/starts`)
+    counts.push(Number(lines))
+  }
   return counts
 }
 
@@ -59,11 +67,12 @@ test('a restart completes after SIGKILL of the client, and of the leader at each
 test('an agent that is killed while it restarts an instance of a Global unit does not repeat the restart', async () => {
   const killAgent = 'ExecStop=/bin/systemctl kill --signal=KILL --kill-who=main flotilla-agent'
   const instances = await createSet('log.service', { service: [RECORD_START, SLEEP, killAgent], xFleet: 'Global=true' })
-  const agentPid = await lab.mainPid('flotilla-agent', 'm1')
+  const readAgentPid = () => exec('m1', 'systemctl show -P MainPID flotilla-agent')
+  const agentPid = await readAgentPid()
   await flotilla(['restart', 'log.service'], { ...lab.product, timeoutMs: TIMEOUT_MS })
   await lab.waitForUnit('log.service', ({ status }) => status?.restart?.phase === 'Complete', TIMEOUT_MS)
-  assert.equal(await until(() => countStarts(instances), { what: 'the agents answer' }), [2, 2])
-  assert.is.not(await lab.mainPid('flotilla-agent', 'm1'), agentPid)
+  assert.equal(await countStarts(instances), [2, 2])
+  assert.is.not(await readAgentPid(), agentPid)
 })
 
 test.run()
