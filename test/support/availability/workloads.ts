@@ -57,10 +57,11 @@ export function buildUnitServers(options: ServerOptions): object {
   return {
     apiVersion: 'flotilla.dev/v1',
     kind: 'Unit',
-    metadata: { name: role ? `${name}.service` : `${name}@.service`, labels: { app: name } },
+    metadata: { name: role ? `${name}.service` : `${name}@.service` },
     spec: {
       ...(!role && { replicas: 2 }),
       content: `[Service]\nExecStart=${serverCommand(version).join(' ')}\n${state}${global}`,
+      template: { labels: { app: name } },
       ports: [{ port: PORT }],
       readinessProbe,
       resources: RESOURCES,
