@@ -29,6 +29,8 @@ export interface AgentState {
   readonly inFlight: Set<string>
   /** Start time by UID, until the unit has been observed to leave the inactive state. */
   readonly justStarted: Map<string, number>
+  /** By UID, the process that a restart has yet to replace. Its state must not be reported for the new spec. */
+  readonly replacedPids: Map<string, number>
   /** By UID, since when a due stop or restart has waited for the unit to leave its Services. */
   departingSinceMs: ReadonlyMap<string, number>
   /** Number of files installed since the agent started. */
@@ -59,6 +61,8 @@ interface Refusal {
 
 /** A started unit that is still inactive after this time is assumed to have exited already. */
 export const START_VISIBLE_WITHIN_MS = 300
+/** systemd first stops the units that depend on a restarting one, which may take their whole stop timeout. */
+const RESTART_VISIBLE_WITHIN_MS = 120_000
 
 export function createAgentState(
   copies: ReadonlyMap<string, Readonly<Unit>>,
@@ -82,14 +86,18 @@ export function createAgentState(
     refusals: new Map(),
     inFlight: new Set(),
     justStarted: new Map(),
+    replacedPids: new Map(),
     departingSinceMs: new Map(),
     installs: 0,
     startedAfter: new Map(),
     expireStarts: (nowMs) => {
       for (const [uid, startedMs] of state.justStarted) {
         const record = state.records.get(uid)
-        const isIdle =
-          record !== undefined && (state.observed.get(record.unitName)?.activeState ?? 'inactive') === 'inactive'
+        const seen = record && state.observed.get(record.unitName)
+        const isOldProcess = seen?.activeState === 'active' && seen.mainPID === state.replacedPids.get(uid)
+        if (isOldProcess && nowMs - startedMs < RESTART_VISIBLE_WITHIN_MS) continue
+        state.replacedPids.delete(uid)
+        const isIdle = record !== undefined && (seen?.activeState ?? 'inactive') === 'inactive'
         if (!isIdle || nowMs - startedMs >= START_VISIBLE_WITHIN_MS) state.justStarted.delete(uid)
       }
     },

@@ -178,6 +178,8 @@ function recordSuccess(
   } else {
     put({ hash, epoch, started: true, stamp: desired.get(uid)?.stamp, pendingRestart: undefined })
     state.justStarted.set(uid, nowMs())
+    const runningPid = state.observed.get(unitName)?.mainPID
+    if (verb === 'restart' && runningPid) state.replacedPids.set(uid, runningPid)
     state.startedAfter.set(uid, state.installs)
     state.refusals.delete(uid)
   }
