@@ -56,7 +56,7 @@ const Status = z.strictObject({
     .enum(['Copying', 'Stopping', 'Finishing', 'Switching', 'Succeeded', 'Failed'])
     .optional()
     .describe('Current step. Until Switching, a failure or a deletion leaves the claim on its original volume.'),
-  phaseTime: text('Time at which the phase began.'),
+  phaseTime: text('Time at which the phase began, or a move began to wait for other replicas.'),
   message: text('The result, or what the transfer is waiting for.'),
   machineName: text('Machine that receives the data.'),
   sourceMachine: text('Machine that the data is moved from.'),

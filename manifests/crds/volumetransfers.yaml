@@ -125,7 +125,7 @@ spec:
                     - Succeeded
                     - Failed
                 phaseTime:
-                  description: Time at which the phase began.
+                  description: Time at which the phase began, or a move began to wait for other replicas.
                   type: string
                   minLength: 1
                 message:
