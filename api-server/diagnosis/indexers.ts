@@ -20,7 +20,7 @@ import type {
 import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { directoryMachine, directoryState } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { PROGRESSING, READY } from '../../crds/unit/unit-conditions.ts'
+import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { findUnfinishedRestart } from '../../crds/unit/unit-restart.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
@@ -119,8 +119,7 @@ function isUnitSettled(unit: Readonly<Unit>): boolean {
   if (spec.desiredState === 'inactive') return true
   if (isParent(unit))
     return findCondition(status?.conditions, PROGRESSING)?.reason === 'Complete' && !findUnfinishedRestart(unit)
-  const isUnready = findCondition(status?.conditions, READY)?.status === 'False'
-  return isUnitAvailable(unit) && !isUnready && (status?.systemd?.restarts ?? 0) < CRASH_LOOP_RESTARTS
+  return isUnitAvailable(unit) && (status?.systemd?.restarts ?? 0) < CRASH_LOOP_RESTARTS
 }
 
 function groupVolume(volume: Readonly<PersistentVolume>): string[] {

@@ -11,7 +11,6 @@ import { readMemberFile } from '../../api-server/managed-etcd/member.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { serverOf } from '../../lib/client/server-addresses.ts'
 import { typedClient } from '../../lib/client/typed-client.ts'
-import { findCondition } from '../../lib/controller/conditions.ts'
 import type { JoinCredentials } from '../../lib/join/credentials.ts'
 import { run } from '../../lib/os/command.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
@@ -19,6 +18,7 @@ import { findExternalAddress, findSourceAddress } from '../../lib/os/external-ad
 import { readTextIfExists } from '../../lib/os/files.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { removeCompatUnits } from '../../node-agent/compat-units/generator.ts'
 import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
 import { openApi } from '../cli/client/api.ts'
@@ -158,8 +158,8 @@ export async function installAgent(
   const name = chosen ?? machineNameFor(loadKubeconfig(KUBECONFIG))
   const api = openApi({ kubeconfig: KUBECONFIG }, {})
   await waitUntilReady('agent', signal, async () => {
-    const { status } = await typedClient(api).get(Machine, name, { signal })
-    return findCondition(status?.conditions, 'Ready')?.status === 'True'
+    const machine = await typedClient(api).get(Machine, name, { signal })
+    return isMachineReady(machine)
   }).finally(() => api.close())
   await print(`ready: this host is machine ${name}`, 'ready')
 }

@@ -16,7 +16,7 @@ import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
-import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
+import { setCondition } from '../../lib/controller/conditions.ts'
 import {
   type Controller,
   createController,
@@ -27,6 +27,7 @@ import {
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../mutation-cache.ts'
 import { machinesForGlobal, restrictsOtherUnits } from '../scheduler/simulate.ts'
 import { untilDeadlineMs } from './deadline.ts'
@@ -135,10 +136,6 @@ function observe(
     now,
   }
   return { observed, reasons: { instanceNames, machineNames: new Set(answer.blocked) } }
-}
-
-function isMachineReady(machine: Readonly<Machine> | undefined): boolean {
-  return findCondition(machine?.status?.conditions, 'Ready')?.status === 'True'
 }
 
 const GLOBAL = 'global'

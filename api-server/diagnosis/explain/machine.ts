@@ -16,6 +16,7 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import { isHeldByBudget } from '../../../lib/diagnosis/message-compat.ts'
 import type { Explanation } from '../../../lib/diagnosis/report.ts'
 import { explainUpdate, suggestUpdateSteps } from '../../../lib/diagnosis/update.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isActive } from '../../../lib/workloads/unit-state.ts'
 
 interface MachineSnapshot {
@@ -95,7 +96,7 @@ function obstacles({ spec }: Readonly<Machine>): string[] {
 
 function otherConditions({ status }: Readonly<Machine>): string[] {
   // The servers report reachability only while the machine is ready.
-  const isReady = findCondition(status?.conditions, 'Ready')?.status === 'True'
+  const isReady = isMachineReady({ status })
   return (status?.conditions ?? [])
     .filter(({ type }) => isReady || type !== REACHABLE)
     .filter(

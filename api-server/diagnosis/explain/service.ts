@@ -19,7 +19,7 @@ import {
   type ProbeResult,
   type ReadyEndpoint,
 } from '../../../lib/diagnosis/report.ts'
-import { isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { isActive } from '../../../lib/workloads/unit-state.ts'
 import { explainPod } from './pod.ts'
 
@@ -217,7 +217,7 @@ function findPodProblem(pod: Readonly<Pod>, machines: readonly Readonly<Machine>
       description: 'has only an IPv6 address, and Services support only IPv4',
       next: `remove hostNetwork from pod/${namespace}/${name}, or run it on a machine with IPv4`,
     }
-  if (isReady(pod) && !pod.metadata.deletionTimestamp) return undefined
+  if (isPodAvailable(pod)) return undefined
   const machine = machines.find(({ metadata }) => metadata.name === pod.spec.nodeName)
   const { verdict, because } = explainPod({
     pod,

@@ -5,7 +5,7 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { CRON_JOBS, JOBS, PODS, UNITS } from '../../../lib/client/resources.ts'
 import { batches } from '../../../lib/util/batches.ts'
-import { isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { failure, isExitedOrSkipped, isRunningUnready } from '../../../lib/workloads/unit-state.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import { asUnit } from '../units/units.ts'
@@ -64,5 +64,5 @@ function instanceOf(member: ApiObject, owner: string): Instance[] {
   const containers = [...(pod.status?.initContainerStatuses ?? []), ...(pod.status?.containerStatuses ?? [])]
   const restarts = containers.reduce((sum, { restartCount = 0 }) => sum + restartCount, 0)
   const runId = `${uid} ${containers.map(({ containerID }) => containerID).join()}`
-  return isTerminal(pod) ? [] : [{ ...common, type: PODS, restarts, runId, isDown: !isReady(pod) }]
+  return isTerminal(pod) ? [] : [{ ...common, type: PODS, restarts, runId, isDown: !isPodAvailable(pod) }]
 }

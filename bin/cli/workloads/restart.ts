@@ -16,7 +16,7 @@ import {
   UNITS,
 } from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { isActive, isReady } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import { readObject } from '../client/objects.ts'
 import { formatReference, parseReference, type Reference } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
@@ -92,7 +92,7 @@ async function restartPods(session: Session, reference: Reference, untilMs: numb
   const pods = await readActivePods(session, reference)
   // A template change would not reach all pods of these.
   if (type === REPLICA_SETS || updateStrategy?.type === 'OnDelete' || updateStrategy?.rollingUpdate?.partition) {
-    for (const pod of pods.toSorted((one, other) => Number(isReady(one)) - Number(isReady(other))))
+    for (const pod of pods.toSorted((one, other) => Number(isPodAvailable(one)) - Number(isPodAvailable(other))))
       if (!(await replacePod(session, pod, reference, untilMs, minReadySeconds))) return false
   } else if (!(await rollOut(session, reference, pods, untilMs))) return false
   await out.line(pods.length === 0 ? `${label} had no pods to restart` : `${label} restarted`)
@@ -108,7 +108,8 @@ async function rollOut(session: Session, workload: Reference, pods: readonly Pod
     signal,
   })
   // A StatefulSet does not roll out while one of its pods is not ready.
-  if (workload.type === STATEFUL_SETS) for (const pod of pods) if (!isReady(pod)) await evict(session, pod, untilMs)
+  if (workload.type === STATEFUL_SETS)
+    for (const pod of pods) if (!isPodAvailable(pod)) await evict(session, pod, untilMs)
   return await waitFor(session, workload, untilMs)
 }
 

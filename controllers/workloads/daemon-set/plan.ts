@@ -2,7 +2,7 @@
 import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { finishedAt, isAvailable as isAvailableFor, untilNextAvailableMs } from '../shared/pods.ts'
+import { finishedAt, isAvailableFor, untilNextAvailableMs } from '../shared/pods.ts'
 import { byAge, scaleIntOrPercent, shortestDelay, timestamp } from '../shared/values.ts'
 import { targetMachine } from './pod.ts'
 

@@ -3,9 +3,9 @@
 import type { Selector } from '../../../crds/kind/label-selector.ts'
 import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { isActive, isReady } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import type { FindMachine } from '../../../lib/workloads/reachability.ts'
-import { isAvailable, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
+import { isAvailableFor, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
 import { timestamp } from '../shared/values.ts'
 
 export type PodSet = ReplicaSet | ReplicationController
@@ -41,8 +41,8 @@ export function plan(
       fullyLabeledReplicas: active.filter(({ metadata }) =>
         labels.every(([name, value]) => metadata.labels?.[name] === value),
       ).length,
-      readyReplicas: active.filter(isReady).length,
-      availableReplicas: active.filter((pod) => isAvailable(pod, set.spec, nowMs)).length,
+      readyReplicas: active.filter(isPodAvailable).length,
+      availableReplicas: active.filter((pod) => isAvailableFor(pod, set.spec, nowMs)).length,
       observedGeneration: set.metadata.generation ?? 0,
       ...(conditions.length > 0 && { conditions }),
     },

@@ -5,7 +5,7 @@ import type { Selector } from '../../../crds/kind/label-selector.ts'
 import { Pod, type ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
-import { isActive, isReady, readyForMs } from '../../../lib/workloads/pod-state.ts'
+import { isPodAvailable, isReady, readyForMs } from '../../../lib/workloads/pod-state.ts'
 import { type FindMachine, isPodCutOff } from '../../../lib/workloads/reachability.ts'
 import { bySelector, type Ownership, type Source } from './dependents.ts'
 import { shortestDelay } from './values.ts'
@@ -33,9 +33,13 @@ interface MinReady {
   readonly minReadySeconds?: number | undefined
 }
 
-/** The pod is active and has been ready for `minReadySeconds`. */
-export function isAvailable(pod: Readonly<Pod> | undefined, { minReadySeconds = 0 }: MinReady, nowMs: number): boolean {
-  if (pod === undefined || !isActive(pod) || !isReady(pod)) return false
+/** The pod has been available for `minReadySeconds`. */
+export function isAvailableFor(
+  pod: Readonly<Pod> | undefined,
+  { minReadySeconds = 0 }: MinReady,
+  nowMs: number,
+): boolean {
+  if (pod === undefined || !isPodAvailable(pod)) return false
   return minReadySeconds === 0 || readyForMs(pod, nowMs) >= minReadySeconds * 1_000
 }
 

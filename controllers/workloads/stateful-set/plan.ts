@@ -2,7 +2,7 @@
 import type { Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { isAvailable as isAvailableFor, untilNextAvailableMs } from '../shared/pods.ts'
+import { isAvailableFor, untilNextAvailableMs } from '../shared/pods.ts'
 import { scaleIntOrPercent } from '../shared/values.ts'
 import { ordinalOf, type Replica } from './pod.ts'
 
