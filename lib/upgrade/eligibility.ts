@@ -1,4 +1,5 @@
 /** Decides whether a host gets a package. The command's checks and the controller share these rules. Pure. */
+import { hasActiveRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { UpgradePackage } from '../../crds/upgrade/upgrade.ts'
 import { isMachineReady } from '../workloads/machine-state.ts'
@@ -58,6 +59,7 @@ function findStoreFormat(formats: string | undefined, store: string): string | u
 export function explainUnavailable(machine: Readonly<Machine>): string | undefined {
   const remedy = `see "flotilla why machine/${machine.metadata.name}"`
   if (!isMachineReady(machine)) return `is not Ready; ${remedy}`
+  if (hasActiveRequest(machine)) return `is being drained; ${remedy}`
   return undefined
 }
 

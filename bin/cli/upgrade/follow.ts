@@ -1,4 +1,5 @@
 /** Follows the status of the Upgrade, through restarts of the servers. */
+
 import {
   currentStatus,
   type HostStatus,
@@ -9,6 +10,7 @@ import {
 import { formatOperation } from '../../../lib/diagnosis/report.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { REBOOT_WAIT_MS } from '../../../lib/update/rebooting.ts'
 import { UPGRADE_OPERATION } from '../../../lib/upgrade/progress.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { printable } from '../terminal/output.ts'
@@ -115,9 +117,10 @@ export function hasSamePackages({ spec }: Upgrade, packages: readonly { readonly
 /** Throws if a running controller would have changed the status by now. */
 function requireController(upgrade: Upgrade, unchangedMs: number): void {
   const installing = listInstalling(upgrade)
-  if (installing.length === 0 && currentStatus(upgrade) !== undefined) return
+  const isWaiting = installing.length === 0 && currentStatus(upgrade) !== undefined
+  const longestWaitMs = isWaiting ? REBOOT_WAIT_MS : 0
   const limitsMs = installing.map(({ phaseTime, deadline = phaseTime }) => Date.parse(deadline) - Date.parse(phaseTime))
-  if (unchangedMs < Math.max(0, ...limitsMs) + scaledTimeout(CONTROLLER_WAIT_MS)) return
+  if (unchangedMs < Math.max(longestWaitMs, ...limitsMs) + scaledTimeout(CONTROLLER_WAIT_MS)) return
   throw new Error(
     `no controller is running the upgrade; see "flotilla status". All servers need this release: ${SERVER_REMEDY}`,
   )

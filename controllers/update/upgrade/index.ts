@@ -112,9 +112,11 @@ function isIdle({ upgrades, policies }: UpgraderOptions): boolean {
 
 /** Resolves with true if it changed the object, which causes another reconcile. */
 async function syncFinalizer({ client }: UpgraderOptions, upgrade: Upgrade, signal: AbortSignal): Promise<boolean> {
-  const { finalizers: current = [], resourceVersion } = upgrade.metadata
+  const { finalizers: current = [], resourceVersion, deletionTimestamp } = upgrade.metadata
   const isNeeded = upgrade.status?.lockID !== undefined
   if (isNeeded === current.includes(UPGRADE_FINALIZER)) return false
+  // A deleted object accepts no new finalizer, and starts no host.
+  if (isNeeded && deletionTimestamp) return false
   const finalizers = isNeeded ? [...current, UPGRADE_FINALIZER] : current.filter((name) => name !== UPGRADE_FINALIZER)
   const body = { metadata: { finalizers, resourceVersion } }
   await client.patch(Upgrade, UPGRADE_NAME, { type: 'merge', body, signal })

@@ -100,7 +100,11 @@ function planStep(hosts: readonly HostStatus[], generation: number, observed: Ob
   if (start) return start
   if (isCanceled(upgrade)) return { phase: 'Canceled', message: 'no further host is upgraded' }
   if (failure) return { phase: 'Halted', message: summarizeProblem(failure) }
+  return planIdle(hosts, observed)
+}
 
+/** No host is installing or can start. */
+function planIdle(hosts: readonly HostStatus[], observed: Observed): Step {
   const preparing = hosts.filter(({ phase }) => phase === 'Preparing')
   if (preparing.length > 0) {
     const isStuck = idleMs(hosts, observed.now) >= PREPARE_WAIT_MS
@@ -108,10 +112,13 @@ function planStep(hosts: readonly HostStatus[], generation: number, observed: Ob
     return { phase: 'RollingOut', message: `preparing ${listNames(preparing)}` }
   }
   const remaining = hosts.filter((host) => !hasPackage(host) && host.phase !== 'Skipped')
-  if (remaining.length === 0) return { phase: 'Complete', message: `no host needs ${version} anymore` }
+  if (remaining.length === 0) return { phase: 'Complete', message: `${observed.upgrade.spec.version} is rolled out` }
   const waiting = remaining.filter(({ phase }) => phase === 'Waiting')
-  if (waiting.length > 0 && idleMs(waiting, observed.now) < HOST_WAIT_MS)
-    return waitStep('RollingOut', listNames(waiting))
+  // A host that is rebooting is expected back.
+  const reboot = findReboot(observed.policies, observed.machines)
+  const limitMs = reboot === undefined ? HOST_WAIT_MS : REBOOT_WAIT_MS
+  if (waiting.length > 0 && idleMs(waiting, observed.now) < limitMs)
+    return waitStep('RollingOut', reboot ?? listNames(waiting))
   return { phase: 'Incomplete', message: describeLeftOut(remaining.filter(isLeftOut)) }
 }
 

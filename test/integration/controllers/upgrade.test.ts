@@ -66,6 +66,11 @@ test('an upgrade and reboots exclude each other, also while the Upgrade is delet
   await fleetLock(server, 'steady-state')
   await fleet.untilInstalling('a')
   await admin.patch(Machine, 'b', { type: 'merge', body: { metadata: { annotations: { [REBOOT_REQUEST]: 'b-1' } } } })
+  await admin.patch(Machine, 'b', {
+    type: 'merge',
+    subresource: 'status',
+    body: { status: { update: { phase: 'Queued' } } },
+  })
   assert.match((await runCommand(['status'], server)).stdout, /upgrade\/flotilla.*installing on a/)
   await admin.delete(Upgrade, 'flotilla')
   assert.match(await fleetLock(server, 'pre-reboot'), 'Flotilla is being upgraded')

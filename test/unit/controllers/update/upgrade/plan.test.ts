@@ -96,6 +96,15 @@ test('a machine that is off blocks neither others nor reboots, causes no writes,
   assert.equal([await fleet.rollOut(), fleet.status.phase], [['a'], 'Complete'])
 })
 
+test('a machine that is rebooting is awaited, and not reported as off', async () => {
+  const fleet = new UpgradeFleet('a', [policyOf({}, 'base', { holders: ['id-a'] })])
+  fleet.setPower('a', 'off')
+  await fleet.reconcile()
+  await fleet.reconcile(5)
+  assert.is(fleet.status.phase, 'RollingOut')
+  assert.match(fleet.status.message, 'waiting for the reboot of a,')
+})
+
 test('removing a machine that is off completes the upgrade', async () => {
   const fleet = new UpgradeFleet('a b')
   fleet.setPower('a', 'off')
