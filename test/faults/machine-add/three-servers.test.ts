@@ -61,17 +61,24 @@ step('the installation page repeats the command, which restarts nothing, and add
   assert.match(await succeeds('flotilla token list'), 'there are no tokens')
 })
 
-step('without the first server, the page is served and a removed machine is added again', async () => {
-  await hosts.on('host2', 'flotilla machine remove host4 --force')
-  await hosts.machine('host1').kill()
-  await waitForPage('host2')
-  await until(() => hosts.on('host2', 'flotilla token create'), { what: 'a write', timeoutMs: WAIT_TIMEOUT_MS })
-  await hosts.on('host4', 'rm /etc/sudoers.d/admin')
-  const output = await succeeds(
-    `flotilla machine add root@host2 admin@host4 --sudo-password-file <(echo '${PASSWORD}')`,
-  )
-  assert.match(output, /^admin@host4: ready as a machine$/m)
-  assert.match(await hosts.on('host3', 'flotilla get machine host4'), /^host4 +True /m)
-})
+step(
+  'without the first server, the page is served, a member is not restarted, and a removed machine is added again',
+  async () => {
+    await hosts.on('host2', 'flotilla machine remove host4 --force')
+    await hosts.machine('host1').kill()
+    await waitForPage('host2')
+    await until(() => hosts.on('host2', 'flotilla token create'), { what: 'a write', timeoutMs: WAIT_TIMEOUT_MS })
+    await hosts.on('host4', 'rm /etc/sudoers.d/admin')
+    const readAgentPid = () => hosts.on('host2', 'systemctl show -P MainPID flotilla-agent')
+    const agentPid = await readAgentPid()
+    const output = await succeeds(
+      `flotilla machine add root@host2 admin@host4 --sudo-password-file <(echo '${PASSWORD}')`,
+    )
+    assert.match(output, /^admin@host4: ready as a machine$/m)
+    assert.not.match(output, /root@host2: (joining|keeps another build)/)
+    assert.is(await readAgentPid(), agentPid)
+    assert.match(await hosts.on('host3', 'flotilla get machine host4'), /^host4 +True /m)
+  },
+)
 
 test.run()

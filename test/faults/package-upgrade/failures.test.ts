@@ -19,11 +19,8 @@ let old: string
 
 const command = (name: string, options = '') => `flotilla upgrade ${PACKAGES}/${name}.deb --soak 1s ${options}`
 
-async function fails(name: string, expected: RegExp, options = ''): Promise<void> {
-  const { code, output } = await hosts.attempt('server', command(name, options))
-  assert.match(output, expected, output)
-  assert.is(code, 1, output)
-}
+const fails = (name: string, expected: RegExp, options = '') =>
+  hosts.expect('server', command(name, options), 1, expected)
 
 test.before(async () => {
   hosts = await openUpgradeHosts()
@@ -76,6 +73,7 @@ step('a machine that loses power before it is confirmed rolls back at its next b
   await hosts.machine('web-1').kill()
   await hosts.machine('web-1').start()
   assert.match(await hosts.result('web-1'), /^rolled-back\nthe upgrade was interrupted/)
+  await hosts.expect('server', 'flotilla upgrade', 1, /web-1 rolled back.*\n.*the upgrade was interrupted/)
   assert.equal(await hosts.versions(ALL), [NEW, old, old])
 })
 
@@ -98,6 +96,8 @@ step('Ctrl-C while the package is copied leaves the host unchanged', async () =>
 step('an unreachable machine does not stop the others, and a retry upgrades it', async () => {
   await hosts.on('web-1', 'systemctl stop flotilla-agent')
   await fails('newer', /error: web-1: [\s\S]*web-2: upgraded and healthy/)
+  // The machine would otherwise catch up by itself.
+  await hosts.on('server', 'flotilla upgrade --cancel')
   await hosts.on('web-1', 'flotilla install agent')
   // From another host, which cannot inspect the server.
   const remote = `server: https://${hosts.machine('server').address}:6443\n    tls-server-name: flotilla`

@@ -1,5 +1,6 @@
 /** Debian hosts with the packages of packages.sh in /opt/packages/all. */
 import { join } from 'node:path'
+import * as assert from 'uvu/assert'
 import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
 import { RELEASE_COMMITS } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
@@ -16,6 +17,14 @@ export type UpgradeHosts = Awaited<ReturnType<typeof openUpgradeHosts>>
 export async function openUpgradeHosts(repository: readonly string[] = []) {
   const hosts = await openDebianHosts({ repository })
   const { on } = hosts
+  const joinLine = async (server: string, options = '') =>
+    /^flotilla join .*$/m.exec(await on(server, `flotilla token create ${options}`))?.[0] ?? 'false'
+  /** Runs a command that may fail, and may take minutes. */
+  async function attempt(name: string, command: string) {
+    const script = `exec 2>&1; cd /root; export KUBECONFIG=/var/lib/flotilla/kubeconfig; ${command}`
+    const { code, stdout } = await hosts.machine(name).exec(['bash', '-c', script], { timeoutMs: 900_000 })
+    return { code, output: stdout }
+  }
   return {
     ...hosts,
     async createAll(names: readonly string[]) {
@@ -27,13 +36,20 @@ export async function openUpgradeHosts(repository: readonly string[] = []) {
     },
     /** The path of a host's file for this process. */
     path: (name: string, file: string) => `/proc/${hosts.machine(name).pid()}/root${file}`,
-    joinLine: async (server: string, options = '') =>
-      /^flotilla join .*$/m.exec(await on(server, `flotilla token create ${options}`))?.[0] ?? 'false',
-    /** Runs a command that may fail, and may take minutes. */
-    async attempt(name: string, command: string) {
-      const script = `exec 2>&1; cd /root; export KUBECONFIG=/var/lib/flotilla/kubeconfig; ${command}`
-      const { code, stdout } = await hosts.machine(name).exec(['bash', '-c', script], { timeoutMs: 900_000 })
-      return { code, output: stdout }
+    joinLine,
+    attempt,
+    /** Runs a command, and asserts its exit code and output. */
+    async expect(name: string, command: string, expectedCode: number, expectedOutput: RegExp) {
+      const { code, output } = await attempt(name, command)
+      assert.match(output, expectedOutput, output)
+      assert.is(code, expectedCode, output)
+    },
+    async installServers([first = '', ...others]: readonly string[]) {
+      await on(first, `flotilla install server --cluster-init ${LEASE}`)
+      for (const name of others) {
+        await on(name, 'echo FLOTILLA_LEASE_DURATION=2m | tee /etc/flotilla/{server,controllers}.env')
+        await on(name, await joinLine(first, '--server'))
+      }
     },
     versions: (names: readonly string[]) =>
       Promise.all(names.map((name) => on(name, `dpkg-query -W -f '\${Version} \${db:Status-Status}' flotilla`))),

@@ -9,7 +9,7 @@ import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
-import { LEASE, openUpgradeHosts, PACKAGES, signalAt, type UpgradeHosts, WAIT_TIMEOUT_MS } from './hosts.ts'
+import { openUpgradeHosts, PACKAGES, signalAt, type UpgradeHosts, WAIT_TIMEOUT_MS } from './hosts.ts'
 import { createLoad } from './load.ts'
 
 const test = suiteOf('upgrade of three servers from 0.2.0', { needs: ['lab', 'etcd', 'mmdebstrap', 'docker'] })
@@ -35,7 +35,6 @@ let hosts: UpgradeHosts
 let workloadsBefore: string[]
 const load = createLoad()
 
-const fileOf = (name: string, path: string) => `/proc/${hosts.machine(name).pid()}/root${path}`
 const upgrade = (name: string) => `new/usr/bin/flotilla upgrade ${PACKAGES}/${name}.deb --soak 2s`
 const clientLog = () => hosts.on('web-1', 'docker logs $(docker ps -qf ancestor=busybox:1)')
 const workloads = () =>
@@ -54,7 +53,7 @@ const getPage = (name: string) =>
 /** Each write uses a new connection, to the first server that accepts it. */
 async function writeObject(): Promise<void> {
   const servers = SERVERS.map((name) => ({ host: hosts.machine(name).address, port: 6443, serverName: 'flotilla' }))
-  const api = openApi({ kubeconfig: fileOf('s1', '/srv/kubeconfig') }, {}, servers)
+  const api = openApi({ kubeconfig: hosts.path('s1', '/srv/kubeconfig') }, {}, servers)
   const body = { metadata: { name: `load-${load.requests}` } }
   await api.request('POST', '/api/v1/namespaces/default/configmaps', { body }).finally(() => api.close())
 }
@@ -62,18 +61,15 @@ async function writeObject(): Promise<void> {
 async function install(): Promise<void> {
   const { on } = hosts
   for (const name of ALL) {
-    copyFileSync(commandPath('busybox') ?? '', fileOf(name, '/srv/busybox'))
+    copyFileSync(commandPath('busybox') ?? '', hosts.path(name, '/srv/busybox'))
     const role = SERVERS.includes(name) ? 'etcd-server' : 'docker.io'
     await on(
       name,
       `systemctl mask etcd haproxy; apt install --no-install-recommends ${PACKAGES}/0.2.0.deb nftables conntrack haproxy ${role}`,
     )
   }
-  await on('s1', `flotilla install server --cluster-init ${LEASE} && cp $KUBECONFIG /srv/kubeconfig`)
-  for (const name of SERVERS.slice(1)) {
-    await on(name, 'echo FLOTILLA_LEASE_DURATION=2m | tee /etc/flotilla/{server,controllers}.env')
-    await on(name, await hosts.joinLine('s1', '--server'))
-  }
+  await hosts.installServers(SERVERS)
+  await on('s1', 'cp $KUBECONFIG /srv/kubeconfig')
   await on('web-1', importBusyboxScript('busybox:1', '/srv/busybox'))
   for (const name of ALL) await on(name, await hosts.joinLine('s1'))
   await on('s1', `flotilla apply -f - <<'END'${MANIFESTS}\nEND`)
