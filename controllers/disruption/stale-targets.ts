@@ -3,7 +3,7 @@
  * between its two writes. Otherwise a Job would ignore a later failure of the pod itself.
  */
 import { Pod } from '../../crds/kubernetes/index.ts'
-import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
 import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
@@ -33,9 +33,9 @@ export function createStaleTargetCleaner({ client, pods, log, clock = systemCloc
     const { name, namespace = '', resourceVersion } = pod.metadata
     const { conditions } = clearDisruptionTarget(pod.status, now)
     const body = { metadata: { resourceVersion }, status: { conditions } }
-    await writeUnlessChanged(() =>
-      client.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal }),
-    )
+    await client
+      .patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal })
+      .catch(ignoreApiError(404, 409))
     return DONE
   }
   const controller = createController({ name: 'stale-disruption-targets', reconcile, log, clock })
