@@ -33,8 +33,11 @@ export interface IngressFleet {
 }
 
 /** `onStarted` receives the lab as soon as it needs stopping. */
-export async function startIngressFleet(onStarted: (lab: LabFleet) => void): Promise<IngressFleet> {
-  const lab = await startLabFleet(3)
+export async function startIngressFleet(
+  onStarted: (lab: LabFleet) => void,
+  flags: readonly string[] = [],
+): Promise<IngressFleet> {
+  const lab = await startLabFleet(3, flags)
   onStarted(lab)
   const { admin } = lab.product
   const node = await findNodeBinary(lab)
