@@ -33,6 +33,13 @@ create_directories() { install -d -m 700 "$state" "$packages" "$attempts" || fai
 # keep_newest DIRECTORY COUNT
 keep_newest() { ls -t "$1" | tail -n "+$(($2 + 1))" | xargs -I {} rm -f "$1/{}"; }
 
+# on_exit COMMAND: a disconnection sends SIGTERM and then SIGHUP, which must not interrupt the command.
+on_exit() {
+  trap 'ignore_signals; exit 1' TERM HUP INT PIPE
+  trap "ignore_signals; $1" EXIT
+}
+ignore_signals() { trap '' TERM HUP INT PIPE; }
+
 # A server that is restarting must not be taken for a machine. The optional DNS service counts only while it runs.
 active_services() {
   local name
@@ -97,15 +104,22 @@ verify() {
 # send SHA256: prints the package.
 send() { verify "$1" && cat "$packages/$1.deb"; }
 
+# SIGKILL or a power failure leaves a partial copy, which is named after its writer's PID.
+remove_abandoned_copies() {
+  local file
+  for file in "$packages"/.partial.*; do
+    [[ -d /proc/${file##*.} ]] || rm -f "$file"
+  done
+}
+
 # store SHA256 BYTES: reads the package from standard input.
 store() {
   require_digest "$1"
   create_directories
-  # A power failure leaves these behind.
-  find "$packages" -name '.partial.*' -mmin +30 -delete
+  remove_abandoned_copies
   require_space "$state" "$2"
   partial=$packages/.partial.$$
-  trap 'rm -f "$partial"' EXIT
+  on_exit 'rm -f "$partial"'
   head -c "$2" >"$partial" || fail "cannot write to $packages"
   has_digest "$partial" "$1" || fail 'the package arrived incomplete or corrupt' $EXIT_NO_COPY
   sync "$partial" && mv "$partial" "$packages/$1.deb" && sync "$packages" || fail "cannot write to $packages"
@@ -165,7 +179,7 @@ start() {
   rm -rf "$work"
   if print_attempt "$id"; then return; fi
 
-  trap clean_up EXIT
+  on_exit clean_up
   rm -f "$state/result"
   # The previous version exists twice while it is repacked.
   require_space "$state" $((2 * installed_bytes))
@@ -178,7 +192,7 @@ start() {
   repack_installed || fail 'cannot save the installed package for a rollback'
   printf '%s\n' "$script" >"$state/upgrade.sh" && sync -f "$state" || fail "cannot write to $state"
   # The client's disconnection must no longer remove the files.
-  trap '' TERM HUP INT
+  ignore_signals
   cat >"$unit_file" <<UNIT || fail "cannot write $unit_file"
 [Unit]
 Description=Flotilla upgrade to $version
@@ -257,6 +271,7 @@ try_new_package() {
 finish() {
   { echo "$1" && cat "$work/failure"; } | tee "$attempts/$(<"$work/id")" "$state/result.new" || exit
   sync -f "$state" && mv "$state/result"{.new,} && sync "$state" || exit
+  remove_abandoned_copies
   keep_newest "$attempts" $MAX_ATTEMPTS
   if [[ $1 == upgraded ]]; then remove_older_versions; fi
   # Keeps the next "start" waiting until this service has exited.
@@ -270,6 +285,8 @@ run() {
   local previous=$1 seconds=$2 can_roll_back=$3 services=("${@:4}") started=$EPOCHSECONDS
   if [[ -e $state/result ]]; then clean_up && exit; fi
   if [[ ! -e $work/failure ]]; then
+    # "start" may have been killed before it enabled the service.
+    systemctl --quiet --no-reload enable "$unit" || exit
     wait_for_dpkg >"$work/reason" || { mv "$work"/{reason,failure} && finish unchanged; }
     echo 'the upgrade was interrupted, as by a reboot' >"$work/failure" && sync -f "$state" || exit
     if try_new_package >"$work/reason" 2>&1; then : >"$work/failure" && finish upgraded; fi
