@@ -86,7 +86,11 @@ export function buildPodServers(options: ServerOptions): object {
     ...container,
     readinessProbe,
     resources: RESOURCES,
-    volumeMounts: [...(container.volumeMounts ?? []), ...(isStateful ? [{ name: 'data', mountPath: '/data' }] : [])],
+    // A writable hostPath would count as local data, which a rebalance does not move.
+    volumeMounts: [
+      ...(container.volumeMounts ?? []).map((mount) => ({ ...mount, readOnly: true })),
+      ...(isStateful ? [{ name: 'data', mountPath: '/data' }] : []),
+    ],
   }))
   const replicatedKind = isStateful ? 'StatefulSet' : 'Deployment'
   const claim = {
