@@ -1,10 +1,13 @@
 /** Chooses the instances that a rolling update or restart changes next. Pure. */
+
 import { isDeepStrictEqual } from 'node:util'
 import { MOVED_FROM } from '../../crds/machine/drain.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, READY } from '../../crds/unit/unit-conditions.ts'
+import { findUnfinishedRestart } from '../../crds/unit/unit-restart.ts'
 import { readXFleet } from '../../crds/unit/x-fleet.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { isBetweenRuns } from '../../lib/workloads/periodic-units.ts'
 import {
   failure,
   isExitedOrSkipped,
@@ -60,7 +63,7 @@ export function planRollout(input: RolloutInput): Rollout {
   const byState: MembersByState = { up: [], down: [], unplaced: [], unreachable: [], awaited: [], done: [] }
   for (const member of members) byState[classify(member, input, isUpdate)].push(member)
 
-  const failed = updated.filter(({ child }) => child && failure(child) !== undefined)
+  const failed = byState.awaited.filter(isUpdated).filter(({ child }) => child && failure(child) !== undefined)
   const next = maxUnavailable === 0 ? [] : selectNext(byState, failed.length > 0, input)
   const { done, awaited, unreachable } = byState
   return { next: new Set(next), updated, done, failed, awaited, unreachable, maxUnavailable, isUpdate }
@@ -74,12 +77,14 @@ function isUpdated({ instance, child }: Member): boolean {
   return isPresent(child) && isUpToDate(child.spec, instance.spec)
 }
 
-function classify(member: Member, { isReachable, isStable }: RolloutInput, isUpdate: boolean): State {
+function classify(member: Member, { parent, isReachable, isStable }: RolloutInput, isUpdate: boolean): State {
   const { child } = member
   if (!isPresent(child)) return 'awaited'
   const { desiredState, machineName, failover } = child.spec
   if (isUpdated(member)) {
     if (desiredState === 'inactive') return 'done'
+    // The instances of a periodic service may never run all at once, so a restart awaits only one run of each.
+    if (findUnfinishedRestart(parent) && isBetweenRuns(child)) return 'done'
     return isUnitAvailable(child) && (!isUpdate || isStable(child)) ? 'done' : 'awaited'
   }
   if (desiredState === 'inactive' || isMoving(child)) return 'down'

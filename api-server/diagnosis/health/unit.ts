@@ -15,6 +15,7 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { restartOperation } from '../../../lib/diagnosis/restart.ts'
 import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
+import { mayRunPeriodically } from '../../../lib/workloads/periodic-units.ts'
 import { explainUnit } from '../explain/unit.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner, listOwnedCandidates } from '../owners.ts'
@@ -38,9 +39,6 @@ import {
   withOperation,
 } from './result.ts'
 import { checkUnscheduled, diagnoseScheduling } from './scheduling.ts'
-
-/** At least 10 s. Such a unit may run periodically; if it fails instead, that shows while it waits for its restart. */
-const SLOW_RESTART = /^RestartSec=(?:\d{2,9}s?|\d{1,9} ?(?:m|min|h|d))$/m
 
 export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Assessment> {
   const name = unit.spec.machineName
@@ -91,7 +89,7 @@ async function checkUnitSet(set: Readonly<Unit>, view: View): Promise<HealthResu
   const failure = firstFailure(parts.filter(({ cause }) => !(isReplacing && cause?.reason === 'Failed')))
   if (rollout.reason === DEADLINE_EXCEEDED) return checkOverdueRollout(set, rollout, failure)
   if (failure) return failure
-  if (restart?.phase === 'Stalled') return failed(set, 'RestartStalled', restart.message)
+  if (restart?.phase === 'Stalled') return failed(set, 'RestartStalled', `its restart has stalled: ${restart.message}`)
   if (rollout.reason === 'Held') return HEALTHY
   // The set reports a failed instance before that instance's grace period has ended.
   if (isAnyProgressing(parts)) return PROGRESSING
@@ -103,7 +101,9 @@ async function checkUnitSet(set: Readonly<Unit>, view: View): Promise<HealthResu
 /** Waiting commands give up on this reason. The cause keeps an instance's log, or points at the instance's machine. */
 function checkOverdueRollout(set: Readonly<Unit>, rollout: Condition, failure: HealthResult | undefined): HealthResult {
   const { reason, message, lastTransitionTime: since } = rollout
-  if (failure?.cause === undefined) return failed(set, reason, message, { since })
+  const operation = findUnfinishedRestart(set) ? 'restart' : 'rollout'
+  if (failure?.cause === undefined)
+    return failed(set, reason, `its ${operation} has stalled: ${message} (${reason})`, { since })
   const { cause } = failure
   if (cause.object.kind !== Unit.kind) return failure
   return { ...failure, cause: { ...cause, reason, message: `${cause.message} (${reason})` } }
@@ -170,7 +170,7 @@ function checkStoppedUnit(unit: Readonly<Unit>, { message, lastTransitionTime }:
 function checkRunningUnit(unit: Readonly<Unit>, { lastTransitionTime: since }: Condition, view: View): HealthResult {
   const { spec, status } = unit
   const restarts = status?.systemd?.restarts ?? 0
-  if (restarts >= CRASH_LOOP_RESTARTS && !SLOW_RESTART.test(spec.content) && !view.isOlderThan(since, RECOVERY_MS))
+  if (restarts >= CRASH_LOOP_RESTARTS && !mayRunPeriodically(unit) && !view.isOlderThan(since, RECOVERY_MS))
     return failedWithLog(
       unit,
       'CrashLoop',

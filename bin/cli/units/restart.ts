@@ -1,4 +1,5 @@
 /** `flotilla restart` of units. For a set, it requests a rolling restart and follows the status. */
+
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ACTIVE } from '../../../crds/unit/unit-conditions.ts'
 import {
@@ -14,6 +15,7 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import { formatOperation } from '../../../lib/diagnosis/report.ts'
 import { describeRestartProgress, restartOperation } from '../../../lib/diagnosis/restart.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { isBetweenRuns } from '../../../lib/workloads/periodic-units.ts'
 import { isExitedOrSkipped, isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
@@ -96,7 +98,8 @@ async function follow(
     }
     if (restart.restartedReplicas > reported.size) {
       const instances = await retryTransient(signal, () => instancesOf(api, set, signal), { untilMs })
-      const restarted = instances.filter((unit) => readRestartStamp(unit.spec) === stamp && isUnitAvailable(unit))
+      const stamped = instances.filter((unit) => readRestartStamp(unit.spec) === stamp)
+      const restarted = stamped.filter((unit) => isUnitAvailable(unit) || isBetweenRuns(unit))
       const unreported = restarted.filter(({ metadata }) => !reported.has(metadata.name))
       for (const instance of unreported.slice(0, restart.restartedReplicas - reported.size)) {
         if (!(await reportInstance(session, instance, before))) isSuccess = false

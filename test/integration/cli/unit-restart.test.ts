@@ -81,6 +81,16 @@ test('an instance that returns to an older stamp, as from a restored backup, is 
   assert.equal(set.countStarts(), [2, 2, 2])
 })
 
+test('the restart of a periodic service completes after one run of each instance', async () => {
+  const content = '[Service]\nExecStart=/bin/true\nRestart=always\nRestartSec=3600\n'
+  await apply(0, '', unit('periodic', '', { content, replicas: 2 }))
+  for (const name of ['periodic.1.service', 'periodic.2.service'])
+    await until(async () => (await fleet.admin.get(Unit, name)).status?.systemd, { what: `${name} has run` })
+  const { code, stdout, stderr } = await flotilla('restart periodic --timeout 30s')
+  assert.is(code, 0, stderr)
+  assert.match(stdout, 'periodic.2.service restarted on m1')
+})
+
 test('a restart requires units/action on every instance, and no permission to edit', async () => {
   const set = await createCountingSet(fleet.admin, 'guarded', { maxUnavailable: 3 })
   const kubeconfig = join(tempDir(), 'kubeconfig')
