@@ -1,0 +1,99 @@
+// deadline: 300 s
+/** LoadBalancer Services whose port is taken, on three machines. Every address that one lists must lead to it. */
+import * as assert from 'uvu/assert'
+import { Pod, Service } from '../../../crds/index.ts'
+import { findPortsError } from '../../../crds/kubernetes/load-balancer.ts'
+import { send } from '../../support/ingress/objects.ts'
+import { FAULT_REQUIREMENTS } from '../../support/lab/lab-faults.ts'
+import type { LabFleet } from '../../support/lab/lab-fleet.ts'
+import { findNodeBinary } from '../../support/pods/host-mounted-pod.ts'
+import { flotilla } from '../../support/product.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { removeTree } from '../../support/temp-dir.ts'
+import { until, untilMatches } from '../../support/until.ts'
+import { IN_DEFAULT, type IngressFleet, SLOW, startIngressFleet } from '../ingress/fleet.ts'
+
+const test = suiteOf('LoadBalancer ports that are taken', {
+  needs: [...FAULT_REQUIREMENTS, 'docker', 'kubectl', 'haproxy'],
+})
+let lab: LabFleet
+let fleet: IngressFleet
+
+async function expose(name: string, port: number, app = 'pods'): Promise<void> {
+  const spec = { type: 'LoadBalancer', selector: { app }, ports: [{ port, targetPort: 8080 }] }
+  await lab.product.admin.create(Service, { metadata: { name }, spec }, IN_DEFAULT)
+}
+
+/** Waits until the Service has this error, and its addresses give these answers. */
+async function waitForService(name: string, answers: readonly string[], error?: string): Promise<void> {
+  const check = async (): Promise<boolean> => {
+    const service = await lab.product.admin.get(Service, name, IN_DEFAULT)
+    assert.is(findPortsError(service)?.message, error)
+    const port = service.spec.ports?.[0]?.port
+    const addresses = service.status?.loadBalancer?.ingress ?? []
+    const responses = await Promise.all(addresses.map(({ ip = '' }) => send(ip, 'http://any.example/', { port })))
+    assert.equal(
+      responses.map(({ body }) => body),
+      answers,
+    )
+    return true
+  }
+  await until(check, { what: `the addresses of ${name}`, ...SLOW })
+}
+
+test.before(async () => {
+  fleet = await startIngressFleet((started) => {
+    lab = started
+  })
+})
+test.after(async () => {
+  await lab?.[Symbol.asyncDispose]()
+  if (lab) removeTree(lab.product.dataDir)
+})
+
+test('the newer of two Services reports the conflict, and takes over when the older is deleted', async () => {
+  const error = 'port 7000/TCP is in use by the Service blog on every machine'
+  await expose('blog', 7_000, 'unit')
+  await expose('wiki', 7_000)
+  await waitForService('wiki', [], error)
+  for (const command of [['status'], ['why', 'service/wiki']])
+    await untilMatches(async () => (await flotilla(command, lab.product)).stdout, new RegExp(error), SLOW)
+  assert.match(await lab.kubectl('get', 'events', '--field-selector=reason=PortInUse'), error)
+  await lab.kubectl('delete', 'service', 'blog')
+  await waitForService('wiki', ['v1', 'v1', 'v1'])
+})
+
+test('a machine is not listed while one of its programs has the port', async () => {
+  await expose('shop', 7_001)
+  await lab.on('m2', `systemd-run --unit=listener ${await findNodeBinary(lab)} -e 'net.createServer().listen(7001)'`)
+  await waitForService('shop', ['v1', 'v1'], 'port 7001/TCP is in use by a program on m2')
+  await lab.on('m2', 'systemctl stop listener')
+  await waitForService('shop', ['v1', 'v1', 'v1'])
+})
+
+test("a hostPort takes the port, unless it leads to the Service's own pod", async () => {
+  const template = fleet.template('own').spec as Pod['spec']
+  const containers = template.containers.map((container) => ({
+    ...container,
+    ports: [{ containerPort: 8080, hostPort: 7_002 }],
+  }))
+  const spec = { ...template, nodeName: 'm3', containers }
+  await lab.product.admin.create(Pod, { metadata: { name: 'own', labels: { app: 'own' } }, spec }, IN_DEFAULT)
+  await expose('edge', 7_002)
+  await waitForService('edge', ['v1', 'v1'], "port 7002/TCP is in use by a pod's hostPort on m3")
+  await lab.kubectl('set', 'selector', 'service/edge', 'app=own')
+  await waitForService('edge', ['own', 'own', 'own'])
+})
+
+test('the Ingress keeps its port and stays healthy, and another Service type clears the error', async () => {
+  await expose('site', 80)
+  await lab.kubectl('create', 'ingress', 'site', '--rule=site.example/*=site:80')
+  await waitForService('site', [], 'port 80/TCP is in use by the Ingress proxy on every machine')
+  const isHealthy = async (object: string) => (await flotilla(['status', '--check', object], lab.product)).code === 0
+  await until(async () => !(await isHealthy('service/site')), { what: 'the Service is a problem', ...SLOW })
+  assert.ok(await isHealthy('ingress/site'))
+  await lab.kubectl('patch', 'service', 'site', '-p', '{"spec":{"type":"ClusterIP"}}')
+  await waitForService('site', [])
+})
+
+test.run()
