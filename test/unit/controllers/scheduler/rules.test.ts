@@ -1,37 +1,14 @@
 /** The decisions of each placement rule, for fleet's test cases and ours. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Action, plan } from '../../../../controllers/scheduler/plan.ts'
+import { plan } from '../../../../controllers/scheduler/plan.ts'
 import { PREFERENCES, RULES } from '../../../../controllers/scheduler/rules/index.ts'
-import { diagnose } from '../../../../controllers/scheduler/simulate.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
+import { brief, east, fields, file, host, on, tainted, west } from './placement-objects.ts'
 
 const test = suite('placement rules')
-type Placement = NonNullable<Unit['spec']['placement']>
-
-const file = (name: string, xFleet: string, spec: Partial<Unit['spec']> = {}) =>
-  unit(name, { spec: { content: `[Service]\n[X-Fleet]\n${xFleet}\n`, ...spec } })
-const fields = (name: string, placement: Placement, spec: Partial<Unit['spec']> = {}) =>
-  unit(name, { spec: { placement, ...spec } })
-const on = (machineName: string) => ({ machineName })
-
-function host(name: string, labels: Readonly<Record<string, string>> = {}, spec: Machine['spec'] = {}): Machine {
-  const object = machine(name, { spec, machineID: `${name.repeat(4)}0123` })
-  const allocatable = { cpu: '2', memory: '1Gi', units: '3' }
-  return { ...object, metadata: { ...object.metadata, labels }, status: { ...object.status, allocatable } }
-}
-const tainted = (name: string, effect: 'NoSchedule' | 'PreferNoSchedule' | 'NoExecute') =>
-  host(name, {}, { taints: [{ key: 'k', value: 'v', effect }] })
-
-const east = host('m1', { region: 'east', disk: 'ssd', 'kubernetes.io/os': 'linux', cpus: '8' })
-const west = host('m2', { region: 'west', disk: 'hdd', cpus: '16' })
-
-const brief = (action: Action): string =>
-  action.do === 'explain'
-    ? `${action.unit.metadata.name}: ${action.reason}`
-    : `${action.unit.metadata.name} ${action.do} ${action.machine}`
 
 type Row = readonly [title: string, units: readonly Unit[], machines: readonly Machine[], expect: readonly string[]]
 /** One table per rule. A new rule must add its table here. */
@@ -336,73 +313,6 @@ test('every scheduling rule has a table of test cases', () => {
 test('scores that depend only on the machine come first, because machines are cached in that order', () => {
   const flags = PREFERENCES.map(({ isMachineOnly }) => isMachineOnly)
   assert.ok(flags.lastIndexOf(true) < flags.indexOf(false))
-})
-
-/** A placement requirement, and the exact fix suggested for m1. */
-const FIXES: readonly (readonly [title: string, unit: Unit, others: readonly Unit[], fix: string])[] = [
-  [
-    'one command adds all missing metadata',
-    file('a.service', 'MachineMetadata="region=north" "disk=ssd" "tier=gold"'),
-    [],
-    'kubectl label --overwrite machine m1 region=north tier=gold',
-  ],
-  [
-    'an invalid label is not suggested',
-    file('a.service', 'MachineMetadata=disk!=ssd'),
-    [],
-    'remove MachineMetadata=disk!=ssd, which is not a valid machine label; spec.placement.machineSelector supports negation and prefixed labels',
-  ],
-  [
-    'the fix for a missing peer is to apply it',
-    file('a.service', 'MachineOf=b.service'),
-    [],
-    'apply b.service, or remove MachineOf=b.service',
-  ],
-  [
-    'the fix for a pending peer is to run why on it',
-    file('a.service', 'MachineOf=b.service'),
-    [file('b.service', 'MachineID=x')],
-    'get b.service scheduled: flotilla why unit/b.service',
-  ],
-  [
-    'a pattern is not a valid peer',
-    file('a.service', 'MachineOf=b@*.service'),
-    [],
-    'name one unit in MachineOf= instead of b@*.service: patterns are not supported',
-  ],
-  [
-    'the fix for a conflict names the unit that declares it',
-    file('a.service', ''),
-    [file('b.service', 'Conflicts=a*', on('m1'))],
-    'move b.service off m1, or remove a.service from the Conflicts of b.service',
-  ],
-]
-
-for (const [title, requesting, others, fix] of FIXES)
-  test(title, () => {
-    const found = diagnose(requesting, { machines: [east], units: [requesting, ...others], now: new Date() })
-    assert.equal(
-      found?.smallest?.refusals.map((each) => each.fix),
-      [fix],
-    )
-  })
-
-test('the suggested change is the smallest one and is sufficient', () => {
-  const requesting = file('a.service', 'MachineMetadata=disk=nvme')
-  const cordoned = host('m2', { region: 'west' }, { unschedulable: true })
-  const found = diagnose(requesting, { machines: [cordoned, east], units: [requesting], now: new Date() })
-  assert.equal(
-    found?.machines.map(({ refusals }) => refusals.length),
-    [1, 2],
-  )
-  assert.equal(
-    found?.smallest?.refusals.map(({ fix }) => fix),
-    ['kubectl label --overwrite machine m1 disk=nvme'],
-  )
-  const changed = host('m1', { disk: 'nvme' })
-  assert.equal(plan({ units: [requesting], machines: [cordoned, changed], assumed: new Map() }).map(brief), [
-    'a.service bind m1',
-  ])
 })
 
 test.run()
