@@ -34,7 +34,6 @@ export type Action =
 
 type Status = Partial<NonNullable<Subnet['status']>>
 
-/** The Machine condition in which the agent reports whether it has joined the network. */
 /** Lets an API server that expires leases itself act first. */
 const EXPIRY_GRACE_MS = 10_000
 /** Lifetime of a lease whose machine was lost before it set an expiry. */

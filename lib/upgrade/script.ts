@@ -1,4 +1,5 @@
 /** Runs upgrade-host.sh on a host: through its agent, or directly on a server that has none. */
+// biome-ignore lint/style/noRestrictedImports: packages are streamed, and the script cleans up after SIGTERM
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
