@@ -4,19 +4,34 @@ import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { parentName, parentUid } from '../../crds/unit/unit-set.ts'
-import { type Informer, namespaceOf } from '../../lib/client/informer.ts'
+import type { Informer } from '../../lib/client/informer.ts'
 import { findLabelCandidates } from '../../lib/client/label-index.ts'
-import { type BudgetContext, budgetSelects, scaleFor, UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
+import { type BudgetContext, scaleFor, UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
+import { createSelectorIndex } from '../selector-index.ts'
 import type { BudgetLookups } from './budget.ts'
 import { workloadKey } from './last-replica.ts'
 
 export type Indexed<T> = Pick<Informer<T>, 'get' | 'list' | 'inGroup' | 'groups' | 'subscribe'>
 
+/** Returns the budgets that select a unit or pod. */
+export type FindBudgets = (member: Readonly<Unit | Pod>) => Readonly<PodDisruptionBudget>[]
+
+/** `budgets` must still be empty. */
+export function indexBudgets(budgets: Indexed<PodDisruptionBudget>): FindBudgets {
+  const selectors = createSelectorIndex()
+  budgets.subscribe((key) => selectors.setSelector(key, budgets.get(key)?.spec?.selector))
+  return ({ metadata: { name, namespace = UNITS_NAMESPACE, labels = {} } }) => {
+    const keys = selectors.setTarget(name, { namespace, labels })
+    selectors.setTarget(name, undefined)
+    return keys.toSorted().flatMap((key) => budgets.get(key) ?? [])
+  }
+}
+
 export interface LookupSources {
   readonly machines: Pick<Informer<Machine>, 'get'>
   readonly units: Indexed<Unit>
   readonly pods: Indexed<Pod>
-  readonly budgets: Indexed<PodDisruptionBudget>
+  readonly findBudgets: FindBudgets
   readonly ownersIn: (namespace: string) => BudgetContext['find']
 }
 
@@ -28,14 +43,9 @@ export interface Overlay {
 }
 
 export function createBudgetLookups(
-  { machines, units, pods, budgets, ownersIn }: LookupSources,
+  { machines, units, pods, findBudgets, ownersIn }: LookupSources,
   overlay: Overlay,
 ): BudgetLookups {
-  const findBudgets = (member: Readonly<Unit | Pod>): Readonly<PodDisruptionBudget>[] =>
-    budgets
-      .inGroup(namespaceOf, member.metadata.namespace ?? UNITS_NAMESPACE)
-      .filter((budget) => budgetSelects(budget, member))
-      .toSorted((one, other) => one.metadata.name.localeCompare(other.metadata.name))
   return {
     setOf: (unit) => {
       const uid = parentUid(unit)

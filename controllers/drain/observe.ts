@@ -1,5 +1,5 @@
 /** Looks up the objects that drains concern through indexes, so that a drain does not read the rest of the fleet. */
-import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import { DRAINED, drainTaint, EVICT_FROM_ANNOTATION, MOVED_FROM } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
@@ -7,10 +7,12 @@ import { keyOf, versionOf } from '../../lib/client/informer.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { machineOfPod } from '../../lib/workloads/pod-state.ts'
 import { machinesOfUnit } from '../../lib/workloads/unit-state.ts'
-import { createBudgetLookups, type Indexed, type LookupSources } from './budget-lookups.ts'
+import { createBudgetLookups, type Indexed, indexBudgets, type LookupSources } from './budget-lookups.ts'
 import { isEvicted, type Observed } from './plan.ts'
 
-export interface DrainSources extends LookupSources {
+export interface DrainSources extends Omit<LookupSources, 'findBudgets'> {
+  /** Must still be empty. */
+  readonly budgets: Indexed<PodDisruptionBudget>
   readonly machines: Indexed<Machine>
 }
 
@@ -43,7 +45,8 @@ export function createDrainObserver(sources: DrainSources): DrainObserver {
   const newest = (unit: Readonly<Unit>) => learned.get(unit.metadata.name) ?? unit
   const evictedUids = new Map<string, string | undefined>()
   const isLeaving = (pod: Readonly<Pod>): boolean => evictedUids.has(keyOf(pod))
-  const lookups = createBudgetLookups(sources, { unit: newest, isLeaving })
+  const findBudgets = indexBudgets(sources.budgets)
+  const lookups = createBudgetLookups({ ...sources, findBudgets }, { unit: newest, isLeaving })
   return {
     recordEviction: (pod) => void evictedUids.set(keyOf(pod), pod.metadata.uid),
     recordWrite: (unit) => void learned.set(unit.metadata.name, unit),

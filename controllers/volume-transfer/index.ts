@@ -24,7 +24,7 @@ import {
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import type { Workload } from '../../lib/workloads/claim-groups.ts'
 import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
-import { createBudgetLookups } from '../drain/budget-lookups.ts'
+import { createBudgetLookups, type FindBudgets, indexBudgets } from '../drain/budget-lookups.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { apply, type Context } from './apply.ts'
@@ -54,7 +54,7 @@ export interface VolumeTransfersOptions extends ControllerDeps, WorkloadInformer
 
 interface Sources extends VolumeTransfersOptions {
   readonly transfers: Informer<VolumeTransfer>
-  readonly budgets: Informer<PodDisruptionBudget>
+  readonly findBudgets: FindBudgets
 }
 
 /** For deadlines and refused evictions. */
@@ -67,7 +67,7 @@ export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable
   const { client, claims, volumes, pods, units, events, log } = options
   const transfers = createInformer({ client, kind: VolumeTransfer, log, onChange: (key) => controller.enqueue(key) })
   const budgets = createInformer({ client, kind: PodDisruptionBudget, log })
-  const sources: Sources = { ...options, transfers, budgets }
+  const sources: Sources = { ...options, transfers, findBudgets: indexBudgets(budgets) }
   const warnings = { events, objectOf: transfers.get }
   const controller = createController({ name: 'volume-transfer', reconcile: advance(sources), warnings, log })
   const sweeper = createController({ name: 'volume-transfer-sweep', reconcile: sweep(sources), log })

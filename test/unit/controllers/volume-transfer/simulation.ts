@@ -13,7 +13,6 @@ import {
   PersistentVolume,
   PersistentVolumeClaim,
   Pod,
-  PodDisruptionBudget,
   StatefulSet,
   Unit,
   VolumeBackup,
@@ -215,12 +214,13 @@ export class Simulation {
       objects.replace(this.list(kind) as ApiObject[])
       return objects
     }
+    const findBudgets: LookupSources['findBudgets'] = () => []
     const ownersIn: LookupSources['ownersIn'] = () => (kind, name) => this.get(kind, name) as ApiObject | undefined
     return {
       machines: cache(Machine),
       units: cache(Unit),
       pods: cache(Pod),
-      budgets: cache(PodDisruptionBudget),
+      findBudgets,
       ownersIn,
     } as LookupSources
   }
