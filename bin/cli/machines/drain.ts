@@ -7,11 +7,12 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
 import { drainOperation } from '../../../lib/diagnosis/drain.ts'
+import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { trackUnits } from './drain-progress.ts'
 import { followDrain } from './follow-drain.ts'
-import { findMovableData, warnOfLocalData } from './local-data.ts'
+import { findMovableData, type MovableData, warnOfLocalData } from './local-data.ts'
 import { changeSpec, requestDrain } from './request-drain.ts'
 
 interface Options {
@@ -47,7 +48,7 @@ export async function removeMachine(session: Session, word: string, options: Opt
 }
 
 async function requestAndFollow(session: Session, name: string, options: Options, remove: boolean): Promise<number> {
-  const { out, signal } = session
+  const { api, out, signal } = session
   const { moveVolumes = false, timeout } = options
   const timeoutMs = parseDurationMs(timeout) || Number.POSITIVE_INFINITY
   const parallel = parseParallel(options.parallel)
@@ -57,8 +58,12 @@ async function requestAndFollow(session: Session, name: string, options: Options
   }
 
   const units = await trackUnits(session, name)
-  const movable = moveVolumes ? await findMovableData(session, name, remove) : undefined
-  const localData = await warnOfLocalData(session, name, movable)
+  const joined = activeRequest((await readObject(api, MACHINES, name, { signal })) as Machine)
+  const findMovable = (): Promise<MovableData> => findMovableData(session, name, remove || joined?.remove === true)
+  const movable = moveVolumes ? await findMovable() : undefined
+  // Following the moves of another user needs no permission to list volumes.
+  const moving = !movable && joined?.moveVolumes ? await findMovable().catch(ignoreApiError(403)) : movable
+  const localData = await warnOfLocalData(session, name, moving)
   const machine = await requestDrain(session, name, { remove, parallel, volumes: movable?.volumes })
   const request = activeRequest(machine)
   if (request?.remove && !remove)

@@ -25,7 +25,7 @@ interface LocalData {
   readonly unitState?: readonly UnitState[]
 }
 
-interface MovableData {
+export interface MovableData {
   /** The subjects of the transfers, by `sourceKey`. */
   readonly volumes: readonly string[]
   /** The names of the units that move, including those that `MachineOf` ties to a subject. */
