@@ -3,6 +3,7 @@
 import { Machine, Unit } from '../../crds/index.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind/kind.ts'
 import { EVICT_FROM_ANNOTATION, isDraining } from '../../crds/machine/drain.ts'
+import { activeRequest } from '../../crds/machine/drain-request.ts'
 import type { FieldDifference } from '../../lib/history/field-differences.ts'
 import { replicaFields } from '../registry/scale.ts'
 
@@ -38,10 +39,12 @@ const EVICTED = `metadata.annotations.${EVICT_FROM_ANNOTATION}`
 const RESTARTED_AT = 'spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt'
 const PAUSES = ['spec.paused', 'spec.suspend']
 
-/** Stop, start, drain and cordon match regardless of other changes. The rest match only if nothing else changed. */
+/** Stop, start, removal, drain and cordon match regardless of other changes. The rest match only if nothing else changed. */
 const NAMED_ACTIONS: readonly NamedAction[] = [
   { reason: 'Stopped', verb: 'stopped', matches: (all, { kind }) => kind.key === Unit.key && all.some(isStop) },
   { reason: 'Started', verb: 'started', matches: (all, { kind }) => kind.key === Unit.key && all.some(isStart) },
+  { reason: 'RemovalRequested', verb: 'requested the removal of', matches: (_, update) => requests('remove', update) },
+  { reason: 'Drained', verb: 'drained', matches: (_, update) => requests('moveVolumes', update) },
   { reason: 'Drained', verb: 'drained', matches: isDrain },
   { reason: 'Cordoned', verb: 'cordoned', matches: (all, { kind }) => isCordon(all, kind, true) },
   { reason: 'Uncordoned', verb: 'uncordoned', matches: (all, { kind }) => isCordon(all, kind, false) },
@@ -64,6 +67,11 @@ const replicasOf = (kind: Kind) => replicaFields(kind).join('.')
 const isStop = ({ field, before, after }: FieldDifference) =>
   field === 'spec.desiredState' && (after === 'inactive' || before === 'launched')
 const isStart = ({ field, after }: FieldDifference) => field === 'spec.desiredState' && after === 'launched'
+
+function requests(step: 'moveVolumes' | 'remove', { kind, before, after }: Update): boolean {
+  const hasStep = (machine: ApiObject): boolean => activeRequest(machine as Machine)?.[step] === true
+  return kind.key === Machine.key && hasStep(after) && !hasStep(before)
+}
 
 function isDrain(differences: readonly FieldDifference[], { kind, before, after }: Update): boolean {
   if (kind.key === Unit.key) return differences.some(({ field, after }) => field === EVICTED && after !== undefined)

@@ -51,6 +51,8 @@ test('a removal outlives its command, shows in the status, and spares a later ma
   assert.is((await run('machine remove m1 --timeout 10ms', fleet)).code, 1)
   assert.equal(await readRequest(fleet), request, 'the repeated command has joined the request')
   assert.match((await run('status', fleet)).stdout, 'to follow it: flotilla machine remove m1')
+  const isRecorded = async () => (await run('why machine/m1', fleet)).stdout.includes('requested the removal of')
+  await until(isRecorded, { what: 'an Event names the user' })
 
   fleet.startControllers()
   await until(async () => (await fleet.admin.list(Lease, IN_LEASES)).items.length === 0, { what: 'no Lease' })
